@@ -7,7 +7,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use super::topics::{Refusal, catch_up, find, is_valid_name, named_twice};
+use super::topics::{Refusal, catch_up, is_valid_name, named_twice};
 use crate::broker::Broker;
 use crate::configs::{
     ASSIGNMENT_INTERVAL, Change, DRAINING, HEARTBEAT_INTERVAL, Invalid, Rejected, SESSION_TIMEOUT,
@@ -92,10 +92,7 @@ async fn change_topic(
             let text = "Default topic resources are not allowed.";
             return Err(Refusal::new(ResponseError::InvalidRequest, text));
         }
-        name => match find(broker, name).await {
-            Some(topic) => topic,
-            None => existing_topic(broker, name)?,
-        },
+        name => existing_topic(broker, name)?,
     };
     let (scope, seen) = (Scope::Topic, topic.configs.clone());
     let Some(configs) = wish.changed(scope, &seen, validate_only)? else { return Ok(Ok(())) };

@@ -47,7 +47,7 @@ async fn add(
         let code = ResponseError::UnknownTopicOrPartition;
         Refusal::new(code, format!("there is no topic {}", asked.name.as_str()))
     };
-    let topic = topics::find(broker, &asked.name).await.ok_or_else(missing)?;
+    let topic = broker.topic(&asked.name).ok_or_else(missing)?;
     let existing = topic.partitions.len();
     let partitions = new_partitions(broker, &topic, asked)?;
     if validate_only {

@@ -9,7 +9,7 @@ use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
-use super::topics::{catch_up, each_once, find};
+use super::topics::{catch_up, each_once};
 use crate::broker::Broker;
 use crate::dispatch::{Answer, Call, Refused};
 use crate::error::controller_code;
@@ -47,7 +47,13 @@ async fn delete_all(broker: &Broker, request: DeleteTopicsRequest) -> DeleteTopi
     // Another broker may have acknowledged a topic that is not seen here yet.
     catch_up(broker).await;
     let mut responses = Vec::new();
-    for (topic, twice) in each_once(asked, |topic| (topic.name.clone(), topic.topic_id)) {
+    // One topic may be named by its name and by its id.
+    let meant = |asked: &DeleteTopicState| {
+        let name = asked.name.as_ref().filter(|_| asked.topic_id.is_nil());
+        let known = name.and_then(|name| broker.topic(name));
+        known.map_or_else(|| (asked.name.clone(), asked.topic_id), |topic| (None, topic.id))
+    };
+    for (topic, twice) in each_once(asked, meant) {
         responses.push(if twice {
             let result = DeletableTopicResult::default().with_name(topic.name);
             refuse(result.with_topic_id(topic.topic_id), ResponseError::InvalidRequest)
@@ -69,7 +75,7 @@ async fn delete(broker: &Broker, asked: &DeleteTopicState) -> DeletableTopicResu
         Some(_) if !asked.topic_id.is_nil() => {
             return refuse(result, ResponseError::InvalidRequest);
         }
-        Some(name) => find(broker, name).await,
+        Some(name) => broker.topic(name),
         None => broker.topic_by_id(asked.topic_id),
     };
     let Some(topic) = topic else {

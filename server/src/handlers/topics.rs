@@ -64,15 +64,6 @@ pub(super) fn each_once<T, K: Ord>(
     found
 }
 
-/// The topic of this name. Where none is known, it may have been created through another broker a moment ago.
-pub(super) async fn find(broker: &Broker, name: &str) -> Option<Arc<Topic>> {
-    let known = broker.topic(name);
-    if known.is_none() {
-        catch_up(broker).await;
-    }
-    known.or_else(|| broker.topic(name))
-}
-
 /// Sees what other brokers have acknowledged before now. A node that is cut off goes by what it knows.
 pub(super) async fn catch_up(broker: &Broker) {
     if let Err(error) = broker.controller.linearize().await {

@@ -3,6 +3,7 @@
 use jangbu_server::{Config, Node};
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use kafka_protocol::messages::describe_user_scram_credentials_request::UserName;
@@ -72,6 +73,13 @@ async fn what_a_request_names_twice_is_refused_and_the_rest_is_done() {
     let results = client.ask(&request, 5).await.responses;
     let codes = results.iter().map(|r| (r.name.as_ref().unwrap().as_str(), r.error_code));
     assert_eq!(codes.collect::<Vec<_>>(), [("a", INVALID_REQUEST), ("b", 0)]);
+
+    let id = client.ask(&MetadataRequest::default().with_topics(None), 12).await.topics[0].topic_id;
+    let by_name = DeleteTopicState::default().with_name(Some(topic_name("a")));
+    let by_id = DeleteTopicState::default().with_name(None).with_topic_id(id);
+    let request = DeleteTopicsRequest::default().with_topics(vec![by_name, by_id]);
+    let results = client.ask(&request, 6).await.responses;
+    assert_eq!(results.iter().map(|r| r.error_code).collect::<Vec<_>>(), [INVALID_REQUEST]);
     node.shutdown().await;
 }
 
