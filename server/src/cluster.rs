@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::{Arc, OnceLock, Weak};
 
-use jangbu_engine::PartitionId;
+use jangbu_engine::{PartitionId, Term};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 use uuid::Uuid;
@@ -160,6 +160,16 @@ impl Cluster {
         Ok(Led { groups: health::led(&broker, &leading.groups) })
     }
 
+    /// Takes a pre-vote to its replica, unless the group needs no other leader. How many there are the senders bound.
+    async fn answer_pre_vote(self: Arc<Self>, group: PartitionId, term: Term, incoming: Incoming) {
+        if let Some(broker) = self.broker.get().and_then(Weak::upgrade)
+            && health::is_led_by_another(&broker, group, incoming.from, term).await
+        {
+            return incoming.reply.send(Err(format!("the leader of group {group} answers")));
+        }
+        self.network.router().serve(incoming);
+    }
+
     async fn answer_prefer(&self, prefer: Prefer) -> Result<Preferred, String> {
         let broker = self.broker.get().and_then(Weak::upgrade).ok_or("the node is starting")?;
         let result = health::prefer(&broker, PartitionId(prefer.group)).await;
@@ -263,6 +273,12 @@ impl Service for Answers {
                 incoming.reply.send(state.map(Response::Quorum));
             }
             Request::Ping(_) => incoming.reply.send(Ok(Response::Pong(Default::default()))),
+            Request::PreVote(vote) => {
+                let group = PartitionId(vote.group);
+                let term = Term(vote.vote.map_or(0, |vote| vote.term));
+                incoming.request = Request::PreVote(vote);
+                tokio::spawn(Arc::clone(cluster).answer_pre_vote(group, term, incoming));
+            }
             raft => {
                 incoming.request = raft;
                 cluster.network.router().serve(incoming);

@@ -22,7 +22,7 @@ mod reports;
 
 use std::sync::Arc;
 
-pub(crate) use doubts::led;
+pub(crate) use doubts::{is_led_by_another, led};
 pub(crate) use in_sync::BehindHere;
 pub(crate) use leaders::{Preference, hand_over, prefer};
 pub(crate) use moves::Stalled;

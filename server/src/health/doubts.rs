@@ -4,6 +4,9 @@
 //! lives, does not run, because what was stored of it is damaged or because everybody was restarted. So every
 //! node asks now and then, for all groups in one message a node. A leadership that was denied twice in a row is
 //! doubted: it counts as lost until the group says something else.
+//!
+//! A voter asks, too, before it helps to elect another one: whoever stands may be the only one that does not reach the leader, and an
+//! idle leader has no lease that would keep votes back.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -13,8 +16,9 @@ use jangbu_engine::{PartitionId, Term};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::broker::Broker;
+use crate::broker::{Broker, Leader};
 use crate::consensus::{Leadership, ReplicaId};
+use crate::partition::epoch_of;
 use crate::peer::{Lane, Request, Response};
 use crate::proto::peer::Leading;
 
@@ -24,6 +28,8 @@ const ASK: Duration = Duration::from_secs(10);
 const ASK_FIRST: Duration = Duration::from_secs(2);
 /// How long an answer may take.
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// The same while an election waits for it.
+const VOTER_TIMEOUT: Duration = Duration::from_millis(100);
 /// Groups asked for in one message.
 const BATCH: usize = 10_000;
 
@@ -88,7 +94,7 @@ pub(super) async fn run(broker: &Arc<Broker>, doubts: &Doubts) {
         let mut denied = false;
         for (node, groups) in believed {
             for asked in groups.chunks(BATCH) {
-                if let Some(confirmed) = ask(broker, node, asked).await {
+                if let Some(confirmed) = ask(broker, node, asked, TIMEOUT).await {
                     denied |= confirmed.len() < asked.len();
                     doubts.answered(asked, &confirmed);
                 }
@@ -116,10 +122,11 @@ async fn ask(
     broker: &Broker,
     node: i32,
     asked: &[(PartitionId, Belief)],
+    timeout: Duration,
 ) -> Option<HashSet<PartitionId>> {
     let groups = asked.iter().map(|(id, _)| id.0).collect();
     let request = Request::Leading(Leading { groups });
-    match broker.peers.call(node, Lane::Control, request, Vec::new(), TIMEOUT).await {
+    match broker.peers.call(node, Lane::Control, request, Vec::new(), timeout).await {
         Ok(Response::Led(led)) => Some(led.groups.into_iter().map(PartitionId).collect()),
         Ok(_) => None,
         Err(error) => {
@@ -129,11 +136,36 @@ async fn ask(
     }
 }
 
-/// Which of these groups this node leads. One that has ended because of damage says to its end that it does.
+/// Whether a third node leads the group that `candidate` would lead in `term`, and clients are sent to it.
+pub(crate) async fn is_led_by_another(
+    broker: &Broker,
+    id: PartitionId,
+    candidate: i32,
+    term: Term,
+) -> bool {
+    let partition = broker.replicas.get(id).filter(|partition| broker.hears_leader(partition));
+    let Some(belief) = partition.and_then(|known| belief(known.leadership())) else { return false };
+    let leader = belief.0.broker();
+    // An idle leader does not know that it was deposed, nor, while members change, whether it has both majorities.
+    let is_named =
+        broker.leader_of(id) == Some(Leader { broker: leader, epoch: epoch_of(belief.1) });
+    let is_newest = term.0 <= belief.1.0.saturating_add(1);
+    let stays =
+        broker.controller.image().placement(id).is_some_and(|placed| placed.target.is_empty());
+    if leader == candidate || !(is_named && is_newest && stays) {
+        return false;
+    }
+    ask(broker, leader, &[(id, belief)], VOTER_TIMEOUT).await.is_some_and(|led| led.contains(&id))
+}
+
+/// Which of these groups this node leads. One that has ended because of damage, or is cut off from most voters, says to its end that it does.
 pub(crate) fn led(broker: &Broker, groups: &[u32]) -> Vec<u32> {
     let leads = |group: &u32| {
-        let partition = broker.replicas.get(PartitionId(*group));
-        partition.is_some_and(|p| p.leadership().leader == Some(p.replica()) && !p.is_broken())
+        broker.replicas.get(PartitionId(*group)).is_some_and(|p| {
+            p.leadership().leader == Some(p.replica())
+                && !p.is_broken()
+                && broker.hears_majority(&p)
+        })
     };
     groups.iter().copied().filter(leads).collect()
 }

@@ -149,15 +149,30 @@ class Faults(Moves):
         self.cut_while([(n, node.number) for n in self.numbers(self.cluster.others(node))], node)
 
     def link(self):
-        """Two nodes do not reach each other; the third reaches both."""
-        one, other, _ = random.sample(self.cluster.nodes, 3)
+        """The node that leads the metadata and another one do not reach each other; the third reaches both."""
+        controller = self.cluster.admin().list_topics(timeout=30).controller_id
+        one = next(node for node in self.cluster.nodes if node.number == controller)
+        other, third = random.sample(self.cluster.others(one), 2)
         self.cluster.network.cut(both_ways(one.number, [other.number]))
         try:
             goes_on(self.writers)
-            time.sleep(random.uniform(0.5, 3))
+            wait_for(lambda: self.idle_ones_keep_leaders(third, 3), 30, "partitions that nobody writes to have leaders")
             goes_on(self.writers)
         finally:
             self.cluster.network.heal()
+
+    def idle_ones_keep_leaders(self, asked, seconds):
+        """Whether a node names a leader for each partition of the witnesses, and the same one for so long."""
+        connection, end = Connection(asked.kafka, 10), time.monotonic() + seconds
+        try:
+            first = connection.leaders(self.witnessed)
+            while -1 not in first and connection.leaders(self.witnessed) == first:
+                if time.monotonic() > end:
+                    return True
+                time.sleep(0.1)
+            return False
+        finally:
+            connection.close()
 
     def flap(self):
         """A leader is cut off and reached again, quickly and often."""

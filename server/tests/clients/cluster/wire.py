@@ -9,7 +9,7 @@ import time
 
 from kafka.record import MemoryRecordsBuilder
 
-PRODUCE, FETCH, LIST_OFFSETS = 0, 1, 2
+PRODUCE, FETCH, LIST_OFFSETS, METADATA = 0, 1, 2, 3
 LATEST = -1
 
 
@@ -51,6 +51,17 @@ class Connection:
         if struct.unpack_from(">i", answer)[0] != self.sent:
             raise ConnectionError("the answer is of another request")
         return answer[4:]
+
+    def leaders(self, topic):
+        """Metadata 0: who leads each partition, -1 for nobody."""
+        answer = self.ask(METADATA, 0, struct.pack(">i", 1) + text(topic))
+        at, found = answer.index(text(topic)) + len(text(topic)) + 4, []
+        while at < len(answer):
+            found.append(struct.unpack_from(">hii", answer, at)[2])
+            at += 10
+            for _ in ("replicas", "in sync"):
+                at += 4 + 4 * struct.unpack_from(">i", answer, at)[0]
+        return found
 
     def produce(self, topic, partition, value):
         """Produce 3, acks=all, no retries: the error code and the offset."""
