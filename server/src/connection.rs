@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - Answers leave in the order of their requests.
-//! - Produce requests overlap (their batches share syncs); any other request waits until those
+//! - Produce requests overlap each other, and so do commits of offsets (they share syncs); any other request waits until those
 //!   before it are answered, as on a Kafka broker.
 //! - What a connection has taken in and not answered is bounded by [`PIPELINE_MAX`] and, over all
 //!   connections, by the admission of bytes; beyond it the socket is not read.
@@ -21,9 +21,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
-use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesOrdered;
+use futures_util::{FutureExt, StreamExt};
 use kafka_protocol::protocol::StrBytes;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -33,12 +33,12 @@ use tokio_util::sync::CancellationToken;
 
 use crate::answers::Waiting;
 use crate::broker::Broker;
-use crate::dispatch::{self, Answer, Refused, Response};
+use crate::dispatch::{self, Answer, Key, Refused, Response};
 use crate::frame::{self, FrameReader};
 use crate::metrics::Failure;
 use crate::quotas::{self, Kind, Table};
 
-/// Produce requests of one connection that are on their way at the same time.
+/// Requests of one connection that are on their way at the same time.
 const PIPELINE_MAX: usize = 64;
 /// Frames up to this size are not counted against the bytes admitted, nor answers against their room.
 const SMALL_FRAME_BYTES: usize = 16 << 10;
@@ -170,6 +170,8 @@ struct Connection {
     frames: FrameReader<OwnedReadHalf>,
     output: OwnedWriteHalf,
     pending: FuturesOrdered<BoxFuture<'static, (Option<Response>, Option<OwnedSemaphorePermit>)>>,
+    /// The API of the last request, and so of all that are pending.
+    last: Option<Key>,
     /// Until then nothing is read, because the client has taken more than its quota.
     rests_until: Option<Instant>,
 }
@@ -186,7 +188,8 @@ pub(crate) async fn serve(broker: Arc<Broker>, stream: TcpStream, peer: SocketAd
     let pending = FuturesOrdered::new();
     let clients = broker.clients();
     let host = StrBytes::from_string(format!("/{}", peer.ip()));
-    let mut connection = Connection { broker, host, frames, output, pending, rests_until: None };
+    let mut connection =
+        Connection { broker, host, frames, output, pending, last: None, rests_until: None };
     let Err(error) = connection.run(&clients).await else { return };
     connection.broker.metrics.failed(error.failure());
     match error {
@@ -271,7 +274,7 @@ impl Connection {
         let Some(body) = self.frames.body() else { return Err(frame::Error::Truncated.into()) };
         let call = dispatch::Call::parse(body, self.host.clone())?;
         let (key, begun) = (call.key, Instant::now());
-        if !call.overlaps() {
+        if self.last.replace(key) != Some(key) {
             self.drain().await?;
         }
         let permit = permit.filter(|_| !call.waits_for_members());
@@ -339,20 +342,33 @@ impl Connection {
         }
     }
 
-    async fn write(&mut self, response: Option<Response>) -> Result<(), Error> {
-        if response.as_ref().is_some_and(Response::hangs_up) {
-            return Err(Error::Untold);
+    /// Writes an answer, and those behind it that are there by now: small ones together, as one sync has brought them.
+    async fn write(&mut self, first: Option<Response>) -> Result<(), Error> {
+        let (mut next, mut small) = (Some((first, None)), VecDeque::new());
+        while let Some((Some(response), _permit)) = next {
+            if response.hangs_up() {
+                self.write_small(small).await?;
+                return Err(Error::Untold);
+            }
+            self.rest(response.pause());
+            let (chunks, mut room) = response.into_parts();
+            let bytes: usize = chunks.iter().map(Bytes::len).sum();
+            if !room.is_some() && bytes <= SMALL_FRAME_BYTES {
+                small.extend(chunks);
+            } else {
+                self.write_small(std::mem::take(&mut small)).await?;
+                if !room.is_some() {
+                    room = self.broker.answers.reserve(bytes).await;
+                }
+                self.write_large(chunks).await?;
+                drop(room);
+            }
+            next = self.pending.next().now_or_never().flatten();
         }
-        self.rest(response.as_ref().map_or(Duration::ZERO, Response::pause));
-        let Some((mut chunks, room)) = response.map(Response::into_parts) else { return Ok(()) };
-        let bytes: usize = chunks.iter().map(Bytes::len).sum();
-        if room.is_some() || bytes > SMALL_FRAME_BYTES {
-            let _room = match room.is_some() {
-                true => room,
-                false => self.broker.answers.reserve(bytes).await,
-            };
-            return self.write_large(chunks).await;
-        }
+        self.write_small(small).await
+    }
+
+    async fn write_small(&mut self, mut chunks: VecDeque<Bytes>) -> Result<(), Error> {
         let idle = self.idle_max();
         while !chunks.is_empty() {
             let written = tokio::time::timeout(idle, write_some(&mut self.output, &mut chunks));

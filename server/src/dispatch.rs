@@ -176,7 +176,7 @@ pub(crate) struct Response {
 pub(crate) enum Answer {
     /// The response, or none where the client expects none (acks=0).
     Now(Option<Response>),
-    /// The request is taken in; the response comes when this resolves.
+    /// The request is taken in; the response comes when this resolves. The next one of the same API does not wait for that.
     Later(BoxFuture<'static, Option<Response>>),
 }
 
@@ -277,11 +277,6 @@ impl Call {
             .map_err(|e| Refused::Header(e.to_string()))?;
         let RequestHeader { correlation_id, client_id, .. } = header;
         Ok(Self { key, version, correlation_id, client_id, client_host, bytes, body: frame })
-    }
-
-    /// Whether requests before this one may still be unanswered when it begins.
-    pub(crate) fn overlaps(&self) -> bool {
-        self.key == Key::Kafka(ApiKey::Produce)
     }
 
     /// Whether its answer waits for other members of a group, who may need the room of this request for theirs. What of it is kept then has

@@ -4,7 +4,10 @@
 //! - Nothing is allocated for a frame whose length is refused.
 //! - [`FrameReader::next_length`] and [`FrameReader::fill`] can be dropped at any await and called again; no byte is lost.
 
+use std::future::poll_fn;
 use std::io;
+use std::pin::pin;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -54,8 +57,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             return Ok(Some(length));
         }
         while self.buffer.len() < 4 {
-            self.buffer.reserve(READ_AHEAD_BYTES);
-            if self.stream.read_buf(&mut self.buffer).await? == 0 {
+            if poll_fn(|context| self.read_ahead(context)).await? == 0 {
                 return if self.buffer.is_empty() { Ok(None) } else { Err(Error::Truncated) };
             }
         }
@@ -67,6 +69,16 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             }
             _ => Err(Error::Length { length, max: self.bytes_max }),
         }
+    }
+
+    /// Reads what is there. A connection that waits keeps no buffer: the next one that is read gets it, from the processor's cache.
+    fn read_ahead(&mut self, context: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        self.buffer.reserve(READ_AHEAD_BYTES);
+        let read = pin!(self.stream.read_buf(&mut self.buffer)).poll(context);
+        if self.buffer.is_empty() {
+            self.buffer = BytesMut::new();
+        }
+        read
     }
 
     /// Reads until the first `upto` bytes of the body are here.
@@ -99,7 +111,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         self.expected = None;
         let body = self.buffer.split_to(length).freeze();
         if self.buffer.is_empty() {
-            // An idle connection keeps no buffer.
+            // The memory goes with the request.
             self.buffer = BytesMut::new();
         }
         Some(body)

@@ -58,6 +58,11 @@ impl Queue {
         self.bytes > QUEUE_BYTES_MAX
     }
 
+    /// Whether more waits than the next batch takes.
+    pub(super) fn is_long(&self) -> bool {
+        self.bytes > BATCH_BYTES
+    }
+
     pub(super) fn clear(&mut self) {
         *self = Self::default();
     }

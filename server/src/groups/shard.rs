@@ -172,6 +172,11 @@ impl Shard {
         }
     }
 
+    /// Whether so much waits to be stored that nobody should ask for more before being answered.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.state.lock().queue.is_long()
+    }
+
     /// Whether groups are coordinated here, as far as is known.
     pub(super) fn coordinates(&self) -> bool {
         self.state.lock().leading.is_some()

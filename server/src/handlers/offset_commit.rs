@@ -1,6 +1,7 @@
 //! OffsetCommit (8), versions 1 to 10: how far a group has read, answered once it is stored on a majority.
 //!
-//! A partition that cannot be committed is refused by itself; who may commit is asked of the whole request.
+//! A partition that cannot be committed is refused by itself; who may commit is asked of the whole request. The commits of a
+//! connection reach the log in their order, but one does not wait for the answer to the one before: they share syncs.
 
 use std::sync::Arc;
 
@@ -13,12 +14,14 @@ use kafka_protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
+use tokio::sync::oneshot;
 
 use super::groups::{caller, code, stored};
 use crate::broker::{Broker, now_ms};
 use crate::controller::Topic;
-use crate::dispatch::{Answer, Call, Refused};
-use crate::groups::{Commit, Committed};
+use crate::dispatch::{Answer, Call, Refused, Response};
+use crate::groups::effects::Reply;
+use crate::groups::{Commit, Committed, Shard};
 use crate::legacy::offsets::{CommitV1, decode_commit_v1, decode_commit_v10, encode_commit_v10};
 
 /// The generation may be the epoch of a member of a consumer group from this version on.
@@ -26,37 +29,59 @@ const VERSION_MEMBER_EPOCH: i16 = 9;
 /// Topics are named by id from this version on.
 const VERSION_TOPIC_IDS: i16 = 10;
 
-/// Decodes, commits and answers.
+/// Offsets with their topics and partitions.
+type Offsets = Vec<(String, i32, Committed)>;
+
+/// Decodes and commits; the answer follows when that is stored.
 ///
 /// # Errors
 /// [`Refused`] when the request does not decode.
 pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Refused> {
-    let response = match call.version {
+    let (request, timestamps) = match call.version {
         1 => {
             let CommitV1 { request, timestamps } = call.decode_by(decode_commit_v1)?;
-            let response = answer(&broker, &call, request, &timestamps).await;
-            // The answer of version 2 has the same bytes.
-            call.respond_as(&response, 2)?
+            (request, timestamps)
         }
-        VERSION_TOPIC_IDS => {
-            let request = call.decode_by(decode_commit_v10)?;
-            let response = answer(&broker, &call, request, &[]).await;
-            let mut body = BytesMut::new();
-            encode_commit_v10(&response, &mut body).map_err(|e| call.malformed(e))?;
-            call.respond_raw([body.freeze()], call.version)?.with_errors_of(&response)
-        }
-        _ => call.respond(&answer(&broker, &call, call.decode()?, &[]).await)?,
+        VERSION_TOPIC_IDS => (call.decode_by(decode_commit_v10)?, Vec::new()),
+        _ => (call.decode()?, Vec::new()),
     };
-    Ok(Answer::Now(Some(response)))
+    let shard = broker.groups.shard(&broker, request.group_id.as_str());
+    let (offsets, refused) = check_all(&broker, &call, &request, &timestamps);
+    let waits = shard.clone().and_then(|shard| commit(&shard, &call, &request, offsets));
+    let answer = async move {
+        let committed = async { stored(&broker, waits?).await }.await;
+        let response = response(request, refused, committed);
+        // Encoding our own answer fails only on lengths that no request of bounded size leads to.
+        encode(&call, &response).inspect_err(|error| tracing::error!(%error)).ok()
+    };
+    // One connection must not fill the queue that many groups share.
+    if shard.is_ok_and(|shard| shard.is_busy()) {
+        return Ok(Answer::Now(answer.await));
+    }
+    Ok(Answer::Later(Box::pin(answer)))
 }
 
-/// Commits. `timestamps` say when each offset counts as committed, where the client tells.
-async fn answer(
+fn encode(call: &Call, response: &OffsetCommitResponse) -> Result<Response, Refused> {
+    match call.version {
+        // The answer of version 2 has the same bytes.
+        1 => call.respond_as(response, 2),
+        VERSION_TOPIC_IDS => {
+            let mut body = BytesMut::new();
+            encode_commit_v10(response, &mut body).map_err(|e| call.malformed(e))?;
+            Ok(call.respond_raw([body.freeze()], call.version)?.with_errors_of(response))
+        }
+        _ => call.respond(response),
+    }
+}
+
+/// What can be committed, and for each partition of the request why it cannot.
+/// `timestamps` say when each offset counts as committed, where the client tells.
+fn check_all(
     broker: &Broker,
     call: &Call,
-    request: OffsetCommitRequest,
+    request: &OffsetCommitRequest,
     timestamps: &[Vec<i64>],
-) -> OffsetCommitResponse {
+) -> (Offsets, Vec<Option<ResponseError>>) {
     let now_ms = now_ms();
     // From version 2 to 4 the client may say how long the offset is kept.
     let expires_ms =
@@ -83,7 +108,14 @@ async fn answer(
             }
         }
     }
-    let committed = commit(broker, call, &request, offsets).await;
+    (offsets, refused)
+}
+
+fn response(
+    request: OffsetCommitRequest,
+    refused: Vec<Option<ResponseError>>,
+    committed: Result<(), ResponseError>,
+) -> OffsetCommitResponse {
     let mut codes = refused.into_iter().map(|refused| match refused {
         // Who may commit is asked before how much is said with it.
         Some(ResponseError::OffsetMetadataTooLarge) if committed.is_err() => code(committed),
@@ -126,19 +158,17 @@ fn check<'a>(
     Ok(topic)
 }
 
-async fn commit(
-    broker: &Broker,
+fn commit(
+    shard: &Shard,
     call: &Call,
     request: &OffsetCommitRequest,
-    offsets: Vec<(String, i32, Committed)>,
-) -> Result<(), ResponseError> {
+    offsets: Offsets,
+) -> Result<oneshot::Receiver<Reply>, ResponseError> {
     let group = request.group_id.as_str();
-    let shard = broker.groups.shard(broker, group)?;
     let instance = request.group_instance_id.as_ref();
     let caller = caller(&request.member_id, instance, request.generation_id_or_member_epoch);
     let commit = Commit { caller, tells_epoch: call.version >= VERSION_MEMBER_EPOCH, offsets };
-    let waits = shard.ask(|ask| ask.machine.commit(group, commit, ask.token, ask.now, ask.fx))?;
-    stored(broker, waits).await
+    shard.ask(|ask| ask.machine.commit(group, commit, ask.token, ask.now, ask.fx))
 }
 
 fn of_topic(

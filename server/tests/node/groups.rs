@@ -1,5 +1,7 @@
 //! Consumer groups: what a coordinator still knows after a restart, and what the next one knows when it stops.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use jangbu_server::Node;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
@@ -16,11 +18,12 @@ use kafka_protocol::messages::{
     SyncGroupRequest,
 };
 use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::records::RecordBatchDecoder;
 use tempfile::tempdir;
 
 use super::configs::{TOPIC, described};
 use super::forming::{Plan, stop_all};
-use super::harness::{Client, config, start, topic_name};
+use super::harness::{Client, config, record_bytes, start, topic_name};
 use super::replication::until;
 
 const UNKNOWN: i16 = -1;
@@ -54,35 +57,41 @@ fn is_passing(code: i16) -> bool {
     matches!(code, LOADING | NOT_AVAILABLE | NOT_COORDINATOR)
 }
 
+fn committing(name: &str, member: &str, generation: i32, offset: i64) -> OffsetCommitRequest {
+    let partition = OffsetCommitRequestPartition::default()
+        .with_committed_offset(offset)
+        .with_committed_metadata(Some(StrBytes::from_static_str("note")));
+    let topic = OffsetCommitRequestTopic::default()
+        .with_name(topic_name("t"))
+        .with_partitions(vec![partition]);
+    OffsetCommitRequest::default()
+        .with_group_id(group(name))
+        .with_member_id(StrBytes::from_string(member.to_owned()))
+        .with_generation_id_or_member_epoch(generation)
+        .with_topics(vec![topic])
+}
+
 async fn commit(node: &Node, name: &str, member: &str, generation: i32, offset: i64) -> i16 {
     until("a commit is answered", async || {
         let mut client = Client::connect(node).await;
-        let partition = OffsetCommitRequestPartition::default()
-            .with_committed_offset(offset)
-            .with_committed_metadata(Some(StrBytes::from_static_str("note")));
-        let topic = OffsetCommitRequestTopic::default()
-            .with_name(topic_name("t"))
-            .with_partitions(vec![partition]);
-        let request = OffsetCommitRequest::default()
-            .with_group_id(group(name))
-            .with_member_id(StrBytes::from_string(member.to_owned()))
-            .with_generation_id_or_member_epoch(generation)
-            .with_topics(vec![topic]);
+        let request = committing(name, member, generation, offset);
         let code = client.ask(&request, 8).await.topics[0].partitions[0].error_code;
         (!is_passing(code)).then_some(code)
     })
     .await
 }
 
+fn fetching(name: &str) -> OffsetFetchRequest {
+    let topic = OffsetFetchRequestTopic::default()
+        .with_name(topic_name("t"))
+        .with_partition_indexes(vec![0]);
+    OffsetFetchRequest::default().with_group_id(group(name)).with_topics(Some(vec![topic]))
+}
+
 async fn committed(node: &Node, name: &str) -> (i64, String) {
     until("a committed offset", async || {
         let mut client = Client::connect(node).await;
-        let topic = OffsetFetchRequestTopic::default()
-            .with_name(topic_name("t"))
-            .with_partition_indexes(vec![0]);
-        let request =
-            OffsetFetchRequest::default().with_group_id(group(name)).with_topics(Some(vec![topic]));
-        let answer = client.ask(&request, 7).await;
+        let answer = client.ask(&fetching(name), 7).await;
         assert!(answer.error_code == 0 || is_passing(answer.error_code));
         let found = answer.topics.first()?.partitions[0].clone();
         Some((found.committed_offset, found.metadata.unwrap_or_default().to_string()))
@@ -299,5 +308,55 @@ async fn the_topic_of_the_groups_gets_no_more_partitions() {
         CreatePartitionsRequest::default().with_topics(vec![more]).with_timeout_ms(10_000);
     let answer = Client::connect(&node).await.ask(&request, 3).await.results.remove(0);
     assert_eq!(answer.error_code, INVALID_PARTITIONS, "{:?}", answer.error_message);
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commits_that_are_sent_together_share_batches_and_keep_their_order() {
+    // Its hash is 100, so it belongs to partition 0.
+    const NAME: &str = "d";
+    let dir = tempdir().unwrap();
+    let node = start(dir.path()).await;
+    let mut client = Client::connect(&node).await;
+    client.create_topic("t", 1).await;
+    coordinator(&node, NAME).await;
+    assert_eq!(commit(&node, NAME, "", -1, 0).await, 0);
+    let is_refused = |offset: i64| offset % 50 == 0;
+    let request = |offset| committing(NAME, "", if is_refused(offset) { 7 } else { -1 }, offset);
+    let (ids, mut frames): (Vec<_>, Vec<_>) =
+        (1..=200).map(|offset| client.frame(&request(offset), 8)).unzip();
+    frames.push(client.frame(&fetching(NAME), 7).1);
+    client.send_bytes(&frames.concat()).await;
+    for (offset, asked) in (1..).zip(ids) {
+        let (id, answer) = client.receive::<OffsetCommitRequest>(8).await;
+        assert_eq!(
+            (id, answer.topics[0].partitions[0].error_code != 0),
+            (asked, is_refused(offset))
+        );
+    }
+    let (_, fetched) = client.receive::<OffsetFetchRequest>(7).await;
+    assert_eq!(fetched.topics[0].partitions[0].committed_offset, 199, "it has waited for them");
+    let log = client.fetch("__consumer_offsets", 0, 1, Duration::ZERO).await;
+    let batches = RecordBatchDecoder::decode_all(&mut record_bytes(&log)).unwrap().len();
+    assert!((1..150).contains(&batches), "197 commits in {batches} batches");
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_commits_that_are_sent_together_wait_instead_of_being_refused() {
+    // Each record has the name: a commit is 960 KB in the log, and 64 are more than may wait.
+    let name = "g".repeat(12_000);
+    let dir = tempdir().unwrap();
+    let node = start(dir.path()).await;
+    let mut client = Client::connect(&node).await;
+    client.create_topic("t", 1).await;
+    coordinator(&node, &name).await;
+    assert_eq!(commit(&node, &name, "", -1, 0).await, 0);
+    let mut request = committing(&name, "", -1, 1);
+    request.topics[0].partitions.resize_with(80, Default::default);
+    for _ in client.send_burst(&request, 8, 64).await {
+        let (_, answer) = client.receive::<OffsetCommitRequest>(8).await;
+        assert_eq!(answer.topics[0].partitions[0].error_code, 0);
+    }
     node.shutdown().await;
 }
