@@ -6,6 +6,7 @@
 //! writes no inode; recovery stops at the first torn record of the WAL's unsynced end.
 
 mod options;
+mod trash;
 
 use std::fs::File;
 use std::os::unix::fs::OpenOptionsExt;
@@ -18,6 +19,7 @@ use rocksdb::{
 };
 
 use self::options::{Kinds, database_options};
+use self::trash::Trash;
 
 use crate::keys::{self, BucketId};
 use crate::table::starts::Starts;
@@ -41,6 +43,8 @@ pub(crate) struct Db {
     memtables: WriteBufferManager,
     /// None when open read only.
     watermark: Option<Watermark>,
+    /// None when open read only.
+    trash: Option<Trash>,
     lost_changes: u64,
     /// Where logs with a key index begin, for compaction to drop rows below that.
     pub(crate) starts: Starts,
@@ -105,9 +109,13 @@ impl Db {
             .map_err(|error| refused(dir, error))?;
         fail::fail_point!("engine-open-after-store", |_| Err(Error::Closed));
         let (watermark, lost_changes) = keep_watermark(dir, &inner, options.accept_loss)?;
-        let watermark = Some(watermark);
+        let trash = Trash::start().map_err(|error| Error::Directory {
+            dir: dir.to_owned(),
+            reason: format!("starting a thread: {error}"),
+        })?;
+        let (watermark, trash) = (Some(watermark), Some(trash));
         let Kinds { bucket: bucket_options, starts, .. } = kinds;
-        let db = Self { inner, bucket_options, memtables, watermark, lost_changes, starts };
+        let db = Self { inner, bucket_options, memtables, watermark, trash, lost_changes, starts };
         Ok((db, buckets))
     }
 
@@ -165,9 +173,9 @@ impl Db {
         // As a node would, which stops at the first bad record of the log; if not even that goes, whatever can be read.
         let opened = open(true).or_else(|_| open(false));
         let inner = opened.map_err(|error| refused(dir, error))?;
-        let (watermark, lost_changes) = (None, 0);
+        let (watermark, trash, lost_changes) = (None, None, 0);
         let Kinds { bucket: bucket_options, starts, .. } = kinds;
-        let db = Self { inner, bucket_options, memtables, watermark, lost_changes, starts };
+        let db = Self { inner, bucket_options, memtables, watermark, trash, lost_changes, starts };
         Ok((db, buckets))
     }
 
@@ -217,10 +225,17 @@ impl Db {
         self.inner.create_cf(id.family(), &self.bucket_options).map_err(failed("creating a bucket"))
     }
 
-    /// Drops a bucket's family.
+    /// Drops a bucket's family. Its space comes back a little later.
     pub(crate) fn drop_bucket(&self, id: BucketId) -> Result<()> {
         fail::fail_point!("engine-drop-before", |_| Err(injected("dropping a bucket")));
-        self.inner.drop_cf(&id.family()).map_err(failed("dropping a bucket"))
+        let family = id.family();
+        if let Some(trash) = &self.trash {
+            let tables = self.inner.live_files().map_err(failed("listing the tables"))?;
+            for table in tables.iter().filter(|table| table.column_family_name == family) {
+                trash.take(&self.inner.path().join(table.name.trim_start_matches('/')));
+            }
+        }
+        self.inner.drop_cf(&family).map_err(failed("dropping a bucket"))
     }
 
     /// Starts writing a closed bucket's memtable to disk.
