@@ -21,7 +21,7 @@ use crate::read_gate::ReadGate;
 use crate::relaxed::Unsynced;
 use crate::state::{Change, State};
 use crate::stats::Counters;
-use crate::table::newer::Newer;
+use crate::table::clean::Survey;
 use crate::table::starts::Starts;
 use crate::{Error, Result};
 
@@ -57,8 +57,8 @@ pub(crate) struct Core {
     pub(crate) starts: Starts,
     /// Logs with settled batches have been deleted, whose space compactions have not seen yet.
     pub(crate) freed: AtomicBool,
-    /// What cleaning knows of the keys of the log that it cleaned last.
-    pub(crate) newer: Mutex<Newer>,
+    /// What cleaning knows of the records of the log that it cleaned last.
+    pub(crate) survey: Mutex<Survey>,
     failure: Mutex<Option<Error>>,
     closed: AtomicBool,
     cache_bytes: AtomicUsize,
@@ -85,7 +85,7 @@ impl Core {
         Self {
             starts,
             freed: AtomicBool::new(false),
-            newer: Mutex::default(),
+            survey: Mutex::default(),
             db: RwLock::new(Some(db)),
             commands: Queue::default(),
             syncing: Mutex::new(()),

@@ -307,7 +307,17 @@ impl Db {
 
     /// Goes through rows of the key index up to `end`.
     pub(crate) fn key_rows(&self, end: Vec<u8>) -> DBRawIterator<'_> {
+        self.key_rows_with(ReadOptions::default(), end)
+    }
+
+    /// The same for rows that are read once, one after the other: they take the place of no others in the cache.
+    pub(crate) fn key_rows_once(&self, end: Vec<u8>) -> DBRawIterator<'_> {
         let mut options = ReadOptions::default();
+        options.fill_cache(false);
+        self.key_rows_with(options, end)
+    }
+
+    fn key_rows_with(&self, mut options: ReadOptions, end: Vec<u8>) -> DBRawIterator<'_> {
         options.set_iterate_upper_bound(end);
         options.set_background_purge_on_iterator_cleanup(true);
         self.inner.raw_iterator_cf_opt(&self.keys(), options)

@@ -107,7 +107,8 @@ impl<'db> SparseIndex<'db> {
         Ok(Piece { bytes: bytes_max.min(left), ..to_the_end })
     }
 
-    fn next(&mut self) -> Result<Option<SparseRow>> {
+    /// The row behind the one that was found last.
+    pub(crate) fn next(&mut self) -> Result<Option<SparseRow>> {
         self.iterator.next();
         self.row()
     }

@@ -17,8 +17,6 @@ mod build;
 pub(crate) mod clean;
 pub(crate) mod lookup;
 mod maintain;
-pub(crate) mod newer;
-mod noted;
 pub(crate) mod row;
 pub(crate) mod settled;
 mod stage;
@@ -102,8 +100,8 @@ pub struct CleanRules {
 pub struct CleanStep {
     /// Bytes of batches that were read.
     pub read_bytes: u64,
-    /// Bytes of batches that were only looked at, for their keys.
-    pub noted_bytes: u64,
+    /// Bytes of rows of the key index that were read to learn which records stay.
+    pub index_bytes: u64,
     /// Bytes of batches that were written.
     pub written_bytes: u64,
     /// Records that were taken away.

@@ -68,10 +68,18 @@ fn records() -> impl Strategy<Value = Vec<Keyed>> {
     proptest::collection::vec((key, value), 1..12)
 }
 
+/// So large that the sparse index has rows between them, by which cleaning passes batches over.
+fn large_records() -> impl Strategy<Value = Vec<Keyed>> {
+    let record = |(key, byte)| (vec![b'k', key], Some(vec![byte; 70_000]));
+    proptest::collection::vec((0_u8..3, any::<u8>()).prop_map(record), 1..3)
+}
+
 fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         10 => (proptest::collection::vec(records(), 1..12), 0_usize..5, any::<bool>(), any::<bool>())
             .prop_map(|(batches, codec, new_term, lazily)| Step::Append { batches, codec, new_term, lazily }),
+        2 => (proptest::collection::vec(large_records(), 2..8), any::<bool>())
+            .prop_map(|(batches, lazily)| Step::Append { batches, codec: 0, new_term: false, lazily }),
         1 => Just(Step::Blank),
         2 => (0.0..1.0f64).prop_map(Step::Truncate),
         2 => (0.0..1.0f64).prop_map(Step::LogStart),
@@ -755,7 +763,7 @@ fn a_log_that_is_truncated_to_what_is_settled_knows_where_that_ends() {
 }
 
 #[test]
-fn batches_of_which_nothing_stays_are_read_once() {
+fn batches_of_which_nothing_stays_are_not_read() {
     let mut case = Case::new(small());
     case.ready();
     let all = |round| (0..10).map(|key| (vec![key], Some(vec![round; 10_000]))).collect();
@@ -763,10 +771,10 @@ fn batches_of_which_nothing_stays_are_read_once() {
     case.append(&rounds, 0, false);
     let kept = vec![Offset(259)];
     let rules = CleanRules { bytes_max: 1 << 20, kept, ..case.rules(case.model.end(), false) };
-    let (mut noted, mut read, mut removed) = (0, 0, 0);
+    let (mut read, mut removed) = (0, 0);
     loop {
         let step = case.log().clean(&rules).unwrap();
-        (noted, read) = (noted + step.noted_bytes, read + step.read_bytes);
+        read += step.index_bytes + step.read_bytes;
         removed += step.removed;
         if step.is_finished {
             break;
@@ -778,7 +786,36 @@ fn batches_of_which_nothing_stays_are_read_once() {
     let ends: Vec<_> =
         read_all(&case.log(), 0, 1 << 20).iter().map(|b| b.next_offset().0).collect();
     assert_eq!(ends, [260, 500], "a batch that is kept, without records, and the last one");
-    assert!(noted > 4_000_000 && read < 500_000, "{noted} bytes were noted and {read} read again");
+    assert!(read < 500_000, "{read} of 5 million bytes were read");
+    assert_eq!(case.log().cleanliness(Offset(500)).unwrap().dirty_bytes, 0);
+    case.reopen();
+}
+
+#[test]
+fn a_few_records_are_cleaned_without_going_through_the_rows_of_all_keys() {
+    let mut case = Case::new(small());
+    case.ready();
+    let record = |key: u16| (key.to_be_bytes().to_vec(), Some(vec![1]));
+    case.append(&[(0..2000).map(record).collect()], 0, false);
+    while !case.clean(2000, 1, false) {}
+    case.append(&[[0, 1999, 1000, 1999].map(record).into()], 0, false);
+    let step = case.log().clean(&CleanRules { bytes_max: 1 << 20, ..case.rules(2004, false) });
+    assert!(step.unwrap().index_bytes < 2000, "less than a byte for each key");
+    while !case.clean(2004, 1, false) {}
+    case.check();
+    assert_eq!(records_of(&read_all(&case.log(), 0, usize::MAX)).len(), 2000);
+}
+
+#[test]
+fn records_below_a_log_start_in_the_middle_of_their_batch_go() {
+    let mut case = Case::new(small());
+    case.ready();
+    case.append(&[(0..4).map(|key| (vec![key], Some(vec![key]))).collect()], 0, false);
+    case.log().set_log_start(Offset(2)).unwrap();
+    while !case.clean(4, 1, false) {}
+    let left = records_of(&read_all(&case.log(), 2, usize::MAX));
+    assert_eq!(left.iter().map(|record| record.offset).collect::<Vec<_>>(), [2, 3]);
+    case.reopen();
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! The cleaner: has the logs of compacted topics cleaned, and key indexes of logs that were there before built up.
 //!
 //! Every replica on this node is cleaned here, led from here or not. One partition is worked on at a time, the dirtiest
-//! first; a round looks at all of them every `log.cleaner.backoff.ms`, and as soon as much has been appended since.
+//! first; a round looks at all of them every `log.cleaner.backoff.ms`, and when appends pause.
 //!
 //! ```text
 //! look: what is dirty, up to where ──> due? (choice.rs) ──> steps of 4 to 16 MiB, each with its pause (pace.rs) ──> look again
@@ -42,10 +42,10 @@ const SMALL_STEP_BYTES: u64 = 4 << 20;
 const BUILD_PARTS: u64 = 4;
 /// How often is looked whether there is a reason for a round, and how dirty all partitions are while one goes on.
 const LOOK: Duration = Duration::from_millis(500);
-/// A round begins early once so much was appended since the last, over all partitions: the more, the fewer settled batches are
-/// written again for each record that goes, ...
-const EARLY_BYTES: u64 = 256 << 20;
-/// ... or so much, and then nothing for a while.
+/// How often all are looked at for the metrics alone, while one partition is cleaned for long.
+const REPORT: Duration = Duration::from_secs(2);
+/// A round begins early once so much was appended since the last, over all partitions, and then nothing for a while. Never while appends
+/// go on: a pass costs what stays and hardly anything for what goes, so that more of them would write the same keys more often.
 const IDLE_BYTES: u64 = 16 << 20;
 /// A partition that could not be cleaned is tried again after this, twice as late each time, ...
 const RETRY_MIN: Duration = Duration::from_secs(15);
@@ -62,17 +62,16 @@ struct Candidate {
 /// Runs until the node drains.
 async fn run(broker: Arc<Broker>) {
     let mut last = None;
-    let (mut appended, mut looked, mut pause) = (0, 0, LOOK);
+    let (mut appended, mut looked) = (0, 0);
     loop {
         tokio::select! {
             () = broker.draining.cancelled() => return,
-            () = tokio::time::sleep(pause) => {}
+            () = tokio::time::sleep(LOOK) => {}
         }
         let now = broker.engine.stats().appended_bytes;
         let backoff =
             Duration::from_millis(broker.controller.image().own_configs().cleaner_backoff_ms());
-        let since = now.saturating_sub(appended);
-        let early = since >= if now == looked { IDLE_BYTES } else { EARLY_BYTES };
+        let early = now == looked && now.saturating_sub(appended) >= IDLE_BYTES;
         looked = now;
         if !early && last.is_some_and(|last: Instant| last.elapsed() < backoff) {
             continue;
@@ -83,8 +82,6 @@ async fn run(broker: Arc<Broker>) {
             () = round(&broker) => {}
         }
         last = Some(Instant::now());
-        let since = broker.engine.stats().appended_bytes.saturating_sub(appended);
-        pause = if since >= EARLY_BYTES { Duration::ZERO } else { LOOK };
     }
 }
 
@@ -211,8 +208,12 @@ async fn clean(broker: &Broker, dirt: &Dirt) -> Result<(), Error> {
     let id = dirt.partition.id();
     // Behind `until`, so that it names the last batch of every producer that has none behind `until`.
     let kept: Vec<Offset> = dirt.partition.kept(dirt.until);
-    let mut step_bytes = SMALL_STEP_BYTES;
+    let (mut step_bytes, mut reported) = (SMALL_STEP_BYTES, Instant::now());
     loop {
+        if reported.elapsed() > REPORT {
+            broker.compaction.saw(&look(broker).await);
+            reported = Instant::now();
+        }
         let settings = broker.controller.image().partition(id).map(|(topic, _)| topic.settings);
         let Some(settings) = settings.filter(|settings| settings.compact) else { return Ok(()) };
         pace::wait_for_appends(&broker.engine).await;
@@ -231,7 +232,7 @@ async fn clean(broker: &Broker, dirt: &Dirt) -> Result<(), Error> {
         if step.is_finished {
             return Ok(());
         }
-        let bytes = step.read_bytes + step.noted_bytes + step.written_bytes;
+        let bytes = step.read_bytes + step.index_bytes + step.written_bytes;
         step_bytes = next_bytes(work.rest(bytes, step.waited, rate(broker)).await);
     }
 }

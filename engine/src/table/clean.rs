@@ -2,10 +2,10 @@
 //! those that have been superseded since.
 //!
 //! Which records are superseded the key index says: the newest row of a record's key below the bound is another one's. So
-//! what a step costs follows from what it reads, never from how many keys there are. Keys are noted ahead, and what was looked up is
-//! remembered, within a bound (`newer.rs`), so that few of them must be looked up.
+//! what a step costs follows from what it reads, never from how many keys there are.
 //!
-//! - *Settling* reads entries in order, but for batches that are known to have none that stays (`noted.rs`). A record whose key has a
+//! - A *survey* reads rows in their order, so that few keys must be looked up one by one.
+//! - *Settling* reads entries in order, but for batches that are known to have none that stays. A record whose key has a
 //!   newer one below the bound does not become settled. One that is the newest does, and the one of its key that was settled by an
 //!   earlier pass is *marked*.
 //! - *Sweeping* goes through the marks in the order of offsets and writes the batches they lie in without the records.
@@ -26,16 +26,19 @@
 
 mod ahead;
 mod settle;
+mod survey;
 mod sweep;
 
+use std::ops::Range;
+
 use super::lookup::readiness;
-use super::newer::Newer;
 use super::{CleanRules, CleanStep, Cleanliness, KeyIndex};
 use crate::keys::Area;
 use crate::log::PartitionLog;
 use crate::rows::TableRow;
 use crate::{Error, Index, Offset, Result};
 
+pub(crate) use survey::Survey;
 pub(crate) use sweep::Sweep;
 
 /// Bytes that a step may always write, about: appends wait behind it for so long.
@@ -73,6 +76,18 @@ struct View {
     until: Offset,
 }
 
+impl View {
+    /// From where the pass began to its bound.
+    fn pass(&self) -> Range<Offset> {
+        self.table.passed()..self.until
+    }
+
+    /// The first record that is yet to be settled.
+    fn floor(&self) -> Offset {
+        self.table.settled.max(self.log_start)
+    }
+}
+
 impl PartitionLog {
     /// How clean the log is up to `until`.
     ///
@@ -107,7 +122,8 @@ impl PartitionLog {
     }
 
     /// Cleans a little more, durable on return: the next part of what is not settled, and once all is, the settled records
-    /// that are superseded. To be called again until [`CleanStep::is_finished`]. Reads the disk.
+    /// that are superseded. To be called again, with the same `until` and for no other log in between, until
+    /// [`CleanStep::is_finished`]. Reads the disk.
     ///
     /// # Errors
     /// [`crate::Error::NotKeyed`] unless [`KeyIndex::Ready`]; as [`PartitionLog::read`].
@@ -132,22 +148,18 @@ impl PartitionLog {
         if unwritten.is_some_and(|unwritten| unwritten < view.until) {
             self.barrier()?;
         }
-        // What is known is put back only behind a step that has been written.
-        let known = std::mem::take(&mut *self.handle.core.newer.lock());
-        view.until = self.pass_until(&view, &known)?;
-        let mut newer = known.of(&self.partition, view.epoch, view.until);
-        let step = self.next_step(&view, rules, &mut newer)?;
-        *self.handle.core.newer.lock() = newer;
-        Ok(step)
+        let survey = std::mem::take(&mut *self.handle.core.survey.lock());
+        view.until = self.pass_until(&view, &survey)?;
+        self.next_step(&view, rules, survey)
     }
 
     /// Where the pass ends that is under way or begins; at what is settled when nothing may be settled now.
-    fn pass_until(&self, view: &View, known: &Newer) -> Result<Offset> {
+    fn pass_until(&self, view: &View, survey: &Survey) -> Result<Offset> {
         let (settled, until) = (view.table.settled, view.table.pass_until);
-        if settled.max(view.log_start) < until {
+        if view.floor() < until {
             return Ok(if until <= view.until { until } else { settled });
         }
-        if known.is_of(&self.partition, view.epoch, view.until) || view.until <= settled {
+        if survey.is_of(&self.partition, view) || view.until <= settled {
             return Ok(view.until);
         }
         // Where a batch begins, so that the pass can come to its end: nearly always there already.
@@ -156,11 +168,20 @@ impl PartitionLog {
         Ok(head.map_or(view.until, |head| head.base_offset.min(view.until)))
     }
 
-    fn next_step(&self, view: &View, rules: &CleanRules, newer: &mut Newer) -> Result<CleanStep> {
-        if view.table.settled < view.until
-            && let Some(step) = self.settle_more(view, rules, newer)?
-        {
-            return Ok(step);
+    fn next_step(&self, view: &View, rules: &CleanRules, mut survey: Survey) -> Result<CleanStep> {
+        if view.table.settled < view.until {
+            if !survey.is_of(&self.partition, view) {
+                survey = Survey::begin(&self.partition, view);
+            }
+            let index_bytes = survey.read(&*self.handle.core.read()?, view, rules.bytes_max / 4)?;
+            let step = match survey.has_ended() {
+                true => self.settle_more(view, rules, &survey.fates)?,
+                false => Some(CleanStep::default()),
+            };
+            if let Some(step) = step {
+                *self.handle.core.survey.lock() = survey;
+                return Ok(CleanStep { index_bytes, ..step });
+            }
         }
         if view.table.settled > rules.until {
             // A replica that was restarted may know less to be committed than it has cleaned: of what lies behind that, nobody can
@@ -168,7 +189,6 @@ impl PartitionLog {
             return Ok(CleanStep { is_finished: true, ..CleanStep::default() });
         }
         // Nothing is left to be settled.
-        newer.forget_if_full();
-        self.sweep(view, rules, newer)
+        self.sweep(view, rules)
     }
 }

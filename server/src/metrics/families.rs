@@ -177,7 +177,7 @@ pub(super) static FAMILIES: &[Family] = &[
     ),
     counter(
         "jangbu_compaction_read_bytes_total",
-        "Bytes of batches that cleaning read.",
+        "Bytes of batches and of the key index that cleaning read.",
         |from, page| {
             page.value(from.broker.compaction.counts().read_bytes);
         },

@@ -171,11 +171,16 @@ async fn a_log_that_cannot_be_cleaned_is_named_and_takes_what_is_appended() {
     let mut client = Client::connect(&node).await;
     // Everything is dirty, and that is not more than all.
     set(&mut client, TOPIC, "t", "min.cleanable.dirty.ratio", "1").await;
-    fill(&node, 20, 20_000).await;
+    fill(&node, 7, 20_000).await;
+    // Only batches of which something stays are read.
+    let stays = noise(1_000, 20_000);
+    let once = keyed(&[(Some("once"), Some(&stays), 1_000)], Compression::None);
+    assert_eq!(client.produce("t", 0, once).await.error_code, 0);
+    fill(&node, 12, 20_000).await;
     node.shutdown().await;
     // A start writes what the write-ahead log held into tables.
     started(start_node(config(dir.path()))).await.shutdown().await;
-    damage(dir.path(), &noise(73, 20_000));
+    damage(dir.path(), &stays);
 
     let node = started(start_node(config(dir.path()))).await;
     look_often(&node).await;

@@ -4,6 +4,8 @@
 
 use bytes::Bytes;
 
+use super::ahead::Ahead;
+use super::survey::{Fate, Fates};
 use super::sweep::Sweep;
 use super::{ROWS_MAX, View};
 use crate::batch::Header;
@@ -14,8 +16,6 @@ use crate::records::Record;
 use crate::rows::{self, SparseRow, TableRow};
 use crate::state::SPARSE_BYTES;
 use crate::table::maintain::{Rows, Step};
-use crate::table::newer::{Newer, Older};
-use crate::table::noted::Span;
 use crate::table::row::Mark;
 use crate::table::unpacked::{Left, Unpacked};
 use crate::table::{CleanRules, CleanStep, settled};
@@ -29,64 +29,36 @@ const UNPACKED_BYTES: usize = 16 << 20;
 const LOOKUPS_MAX: usize = 4096;
 
 impl PartitionLog {
-    /// Settles the next entries, or notes the keys of some behind them; `None` when there are none below the bound.
+    /// Settles the next entries; `None` when there are none below the bound.
     pub(super) fn settle_more(
         &self,
         view: &View,
         rules: &CleanRules,
-        newer: &mut Newer,
+        fates: &Fates,
     ) -> Result<Option<CleanStep>> {
-        let bytes_max = usize::try_from(rules.bytes_max).unwrap_or(usize::MAX);
-        let (settled, mut start) = (view.table.settled, view.first);
-        if settled > Offset(0) {
+        let mut start = view.first;
+        if view.table.settled > Offset(0) {
             start = start.max(Index(view.table.settled_upto.index.0 + 1));
         }
-        if settled <= view.log_start {
-            newer.nothing_settled();
-        }
+        let ahead = Ahead { log: self, view, rules, fates };
         let mut settling = Settling::new(self, view, rules);
-        if let Some(from) = newer.goes_on((settled, start), view.until) {
-            let from = from.max(view.first);
-            let next = self.note_next(from, view.until, bytes_max, newer)?;
-            if from > start || !next.is_all {
-                let noted_bytes = next.batches.iter().map(|batch| batch.payload.len() as u64).sum();
-                return Ok(Some(CleanStep { noted_bytes, ..CleanStep::default() }));
-            }
-            settling.settle(&next.batches, newer)?;
-            return settling.end();
-        }
-        loop {
-            while let Some(gone) = newer.range.gone((settling.table.settled, start), &rules.kept) {
-                settling.leave_out(&gone);
-                start = Index(gone.last.index.0 + 1);
-            }
-            let end = newer.range.next_gone(start, &rules.kept).unwrap_or(Index(u64::MAX));
-            let next = self.next_batches((start, end), view.until, newer.window(bytes_max))?;
-            let Some(last) = next.batches.last() else {
-                if end == Index(u64::MAX) {
-                    break;
-                }
-                // Entries without records lie before a span that does not follow what is settled: it is read.
-                start = end;
-                continue;
-            };
+        while settling.table.settled < view.until {
+            let next = ahead.next((settling.table.settled, start), settling.room())?;
+            let Some(last) = next.batches.last() else { break };
             start = Index(last.index.0 + 1);
-            settling.settle(&next.batches, newer)?;
-            if settling.is_full() || settling.table.settled != last.next_offset() {
+            if let Some(row) = &next.behind_gone {
+                settling.leave_out(row);
+            }
+            settling.settle(&next.batches, fates)?;
+            if settling.is_full()
+                || settling.has_seen_enough()
+                || settling.table.settled != last.next_offset()
+            {
                 break;
             }
         }
         settling.end()
     }
-}
-
-/// What becomes of a record.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Fate {
-    /// A newer one of its key lies below the bound.
-    Goes,
-    /// It is the newest, and supersedes the one that was settled before.
-    Stays { before: Option<Offset> },
 }
 
 /// A record whose fate the index must tell.
@@ -98,26 +70,6 @@ struct Open<'a> {
     place: (usize, usize),
 }
 
-/// What becomes of the record at `offset` by what is remembered of its key; `None` when the index must tell.
-fn known_fate(
-    (newest, older): (Option<Offset>, Older),
-    offset: Offset,
-    is_noted: bool,
-) -> Option<Fate> {
-    let newest = newest?;
-    if newest > offset {
-        return Some(Fate::Goes);
-    }
-    if newest < offset || !is_noted {
-        return None;
-    }
-    match older {
-        Older::Unknown => None,
-        Older::None => Some(Fate::Stays { before: None }),
-        Older::At(before) => Some(Fate::Stays { before: Some(before) }),
-    }
-}
-
 /// A settling step under way.
 struct Settling<'a> {
     log: &'a PartitionLog,
@@ -127,6 +79,10 @@ struct Settling<'a> {
     step: Step,
     done: CleanStep,
     written: usize,
+    /// Records that were unpacked, their bytes, and how many of them were looked up.
+    records: usize,
+    unpacked: usize,
+    lookups: usize,
     since_row: usize,
     /// Where the step began.
     begun: Offset,
@@ -146,6 +102,9 @@ impl<'a> Settling<'a> {
             step: Step::default(),
             done: CleanStep::default(),
             written: 0,
+            records: 0,
+            unpacked: 0,
+            lookups: 0,
             since_row: SPARSE_BYTES,
             begun: view.table.settled,
             last: None,
@@ -159,41 +118,51 @@ impl<'a> Settling<'a> {
             || self.done.read_bytes >= self.rules.bytes_max
     }
 
-    /// Settles batches of which no record stays, unread.
-    fn leave_out(&mut self, span: &Span) {
-        self.table.position += span.bytes;
-        self.table.settled = span.to;
-        self.last = Some(span.last);
-        self.done.removed += span.records;
+    /// Whether it has looked at enough.
+    fn has_seen_enough(&self) -> bool {
+        self.records >= RECORDS_MAX
+            || self.unpacked >= UNPACKED_BYTES
+            || self.lookups >= LOOKUPS_MAX
+    }
+
+    /// How much more it may read, if all of that stays.
+    fn room(&self) -> usize {
+        let unread = self.rules.bytes_max.saturating_sub(self.done.read_bytes);
+        let unwritten = self.rules.written_max().saturating_sub(self.written);
+        usize::try_from(unread).unwrap_or(usize::MAX).min(unwritten)
+    }
+
+    /// Settles the batches before `row`, of which no record stays, unread. The one at it is settled next.
+    fn leave_out(&mut self, row: &SparseRow) {
+        let from = self.table.settled.max(self.view.log_start);
+        self.done.removed += u64::try_from(row.offset.0 - from.0).unwrap_or(0);
+        self.table.position = row.position;
     }
 
     /// Settles batches until enough is written.
-    fn settle(&mut self, batches: &[Entry], newer: &mut Newer) -> Result<()> {
+    fn settle(&mut self, batches: &[Entry], known: &Fates) -> Result<()> {
         let contents = self.unpack(batches);
-        let fates = self.judge(&contents, newer)?;
-        let mut used = 0;
+        let fates = self.judge(&contents, known)?;
         for ((batch, unpacked), fates) in batches.iter().zip(&contents).zip(&fates) {
-            if self.written >= self.rules.written_max() || self.step.rows.len() >= ROWS_MAX {
+            self.batch(batch, unpacked.as_ref(), fates)?;
+            if self.is_full() {
                 break;
             }
-            self.batch(batch, unpacked.as_ref(), fates, newer)?;
-            used += batch.payload.len();
         }
-        newer.used(used, batches.iter().map(|batch| batch.payload.len()).sum());
         Ok(())
     }
 
     /// The records of the first batches, as many as fit into a step; `None` for a batch that stays as it is or is gone already.
-    fn unpack<'b>(&self, batches: &'b [Entry]) -> Vec<Option<Unpacked<'b>>> {
-        let (mut contents, mut count, mut bytes) = (Vec::new(), 0, 0);
+    fn unpack<'b>(&mut self, batches: &'b [Entry]) -> Vec<Option<Unpacked<'b>>> {
+        let mut contents = Vec::new();
         for batch in batches {
-            if count >= RECORDS_MAX || bytes >= UNPACKED_BYTES {
+            if self.has_seen_enough() {
                 break;
             }
             let is_live = batch.next_offset() > self.view.log_start;
             let unpacked = if is_live { Unpacked::of(&batch.payload) } else { None };
-            count += unpacked.as_ref().map_or(0, Unpacked::count);
-            bytes += unpacked.as_ref().map_or(0, Unpacked::bytes);
+            self.records += unpacked.as_ref().map_or(0, Unpacked::count);
+            self.unpacked += unpacked.as_ref().map_or(0, Unpacked::bytes);
             contents.push(unpacked);
         }
         contents
@@ -201,44 +170,35 @@ impl<'a> Settling<'a> {
 
     /// Says of the records of the first batches which stay: those whose keys have no newer ones below the bound.
     fn judge(
-        &self,
+        &mut self,
         contents: &[Option<Unpacked<'_>>],
-        newer: &mut Newer,
+        known: &Fates,
     ) -> Result<Vec<Vec<Fate>>> {
-        let is_noted = newer.is_noted(self.view.until);
         let (mut fates, mut open) = (Vec::new(), Vec::new());
         for (batch, unpacked) in contents.iter().enumerate() {
-            if open.len() >= LOOKUPS_MAX {
+            if self.lookups + open.len() >= LOOKUPS_MAX {
                 break;
             }
             let mut here = Vec::with_capacity(unpacked.as_ref().map_or(0, Unpacked::count));
-            let stay = unpacked.as_ref().and_then(|unpacked| newer.range.stay_of(unpacked));
             for (offset, record) in unpacked.iter().flat_map(Unpacked::records) {
-                if stay.is_some_and(|stay| stay.binary_search(&offset).is_err()) {
-                    here.push(Fate::Goes);
-                    continue;
-                }
-                // One without a key goes, as with Kafka's cleaner: it is from before the topic was compacted.
-                let known =
-                    record.key.map(|key| (key, known_fate(newer.of_key(key), offset, is_noted)));
-                if let Some((key, None)) = known {
+                // One without a key goes, as with Kafka's cleaner: it is from before the topic was compacted. One below the log start
+                // may have no row any more.
+                let key = record.key.filter(|_| offset >= self.view.log_start);
+                let fate = key.and_then(|_| known.of(offset));
+                if let (Some(key), None) = (key, fate) {
                     open.push(Open { key, offset, place: (batch, here.len()) });
                 }
-                here.push(known.and_then(|(_, fate)| fate).unwrap_or(Fate::Goes));
+                here.push(fate.unwrap_or(Fate::Goes));
             }
             fates.push(here);
         }
-        self.look_up(open, &mut fates, newer)?;
+        self.lookups += open.len();
+        self.look_up(open, &mut fates)?;
         Ok(fates)
     }
 
     /// Asks the index for the records whose fate is not known, in the order of keys.
-    fn look_up(
-        &self,
-        mut open: Vec<Open<'_>>,
-        fates: &mut [Vec<Fate>],
-        newer: &mut Newer,
-    ) -> Result<()> {
+    fn look_up(&self, mut open: Vec<Open<'_>>, fates: &mut [Vec<Fate>]) -> Result<()> {
         if open.is_empty() {
             return Ok(());
         }
@@ -247,22 +207,10 @@ impl<'a> Settling<'a> {
         let mut rows = Rows::new(&db, self.view.area);
         for records in open.chunk_by(|a, b| a.key == b.key) {
             let Open { key, offset, place: (batch, at) } = records[0];
-            let (known, older) = newer.of_key(key);
-            let newest = match known {
-                Some(known) if known == offset && newer.is_noted(self.view.until) => known,
-                _ => self.newest(key, offset, &mut rows)?,
-            };
-            newer.saw(key, newest);
-            if newest > offset {
-                continue;
-            }
-            let before = match older {
-                Older::At(before) => Some(before),
-                Older::None => None,
+            if self.newest(key, offset, &mut rows)? == offset {
                 // What this pass has left out of the settled part has its rows still.
-                Older::Unknown => rows.newest(key, self.table.pass_from)?,
-            };
-            fates[batch][at] = Fate::Stays { before };
+                fates[batch][at] = Fate::Stays { before: rows.newest(key, self.table.pass_from)? };
+            }
         }
         Ok(())
     }
@@ -282,7 +230,6 @@ impl<'a> Settling<'a> {
         batch: &Entry,
         unpacked: Option<&Unpacked<'_>>,
         fates: &[Fate],
-        newer: &mut Newer,
     ) -> Result<()> {
         let bytes = u64::try_from(batch.payload.len()).unwrap_or(0);
         self.done.read_bytes += bytes;
@@ -300,7 +247,7 @@ impl<'a> Settling<'a> {
         let mut fates = fates.iter().copied();
         let filtered = unpacked.filter(self.rules.keeps(last), |offset, record| {
             let Some(Fate::Stays { before }) = fates.next() else { return false };
-            self.stays(offset, record, before, newer);
+            self.stays(offset, record, before);
             true
         });
         let (left, removed) = filtered.map_err(|what| {
@@ -321,18 +268,9 @@ impl<'a> Settling<'a> {
     }
 
     /// Marks what goes for the sake of a record that becomes settled, or the record itself if it may go later.
-    fn stays(
-        &mut self,
-        offset: Offset,
-        record: &Record<'_>,
-        before: Option<Offset>,
-        newer: &mut Newer,
-    ) {
+    fn stays(&mut self, offset: Offset, record: &Record<'_>, before: Option<Offset>) {
         if let Some(before) = before.filter(|before| *before >= self.view.log_start) {
             self.mark(before, Mark::Superseded);
-        }
-        if let Some(key) = record.key {
-            newer.settled(key, offset);
         }
         if record.value.is_none() {
             let horizon = self.rules.horizon();

@@ -13,7 +13,6 @@ use crate::log::PartitionLog;
 use crate::rows::TableRow;
 use crate::state::SPARSE_BYTES;
 use crate::table::maintain::{Rows, Step};
-use crate::table::newer::Newer;
 use crate::table::row::{self, Mark};
 use crate::table::settled::{self, Batches};
 use crate::table::unpacked::{Left, Unpacked};
@@ -27,12 +26,7 @@ const POINT_DELETES_MAX: usize = 256;
 
 impl PartitionLog {
     /// Takes marked records out of settled batches.
-    pub(super) fn sweep(
-        &self,
-        view: &View,
-        rules: &CleanRules,
-        newer: &mut Newer,
-    ) -> Result<CleanStep> {
+    pub(super) fn sweep(&self, view: &View, rules: &CleanRules) -> Result<CleanStep> {
         let sweep = std::mem::take(&mut self.partition.live()?.sweep);
         let from = sweep.to;
         let db = self.handle.core.read()?;
@@ -41,7 +35,6 @@ impl PartitionLog {
             log: self,
             view,
             rules,
-            newer,
             table: view.table,
             step: Step::default(),
             done: CleanStep::default(),
@@ -126,7 +119,6 @@ struct Sweeping<'a> {
     log: &'a PartitionLog,
     view: &'a View,
     rules: &'a CleanRules,
-    newer: &'a mut Newer,
     table: TableRow,
     step: Step,
     done: CleanStep,
@@ -251,7 +243,6 @@ impl Sweeping<'_> {
             self.forget_older(key, *offset, rows)?;
         }
         for (key, offset) in gone {
-            self.newer.gone(key, offset);
             let key = row::row_key(self.view.area, key, offset);
             self.step.rows.push(RowChange::Delete { home: Home::Keys, key });
         }
