@@ -3,14 +3,15 @@
 
 Usage: compaction.py --jangbu BINARY [--rounds 5] [--loads PATTERN] [--scale 1.0] [--out raw.jsonl] [--data DIR] [--sides ...]
 
-`kafka` has its defaults but for log.cleaner.backoff.ms=1000 and segments of 100 MB, as it never cleans the segment that is
-written to. The client is load.c, with 100,000 keys. See README.md.
+Both brokers have their defaults, and their topics the same configs. Those that are to become clean have segments of 100 MB, as Kafka never
+cleans the segment that is written to. The client is load.c, with 100,000 keys. See README.md.
 """
 
 import os
 import re
 import shutil
 import signal
+import subprocess
 import threading
 import time
 import urllib.request
@@ -20,6 +21,7 @@ from run import DEFAULT_BATCH, Bench, Jangbu, Kafka, Load, free_port, main
 KEYS = 100_000
 RECORD = 1024
 COMPACT = ["config=cleanup.policy=compact", "config=min.cleanable.dirty.ratio=0.01"]
+SEGMENTS = "config=segment.bytes=100000000"
 # Rows that are in their key index as they are: the value is small.
 SMALL = 100
 
@@ -63,9 +65,6 @@ class KeyedJangbu(Jangbu):
 
 
 class KeyedKafka(Kafka):
-    def __init__(self, name, directory):
-        super().__init__(name, directory, "log.cleaner.backoff.ms=1000", "log.segment.bytes=100000000")
-
     def held(self):
         return 0  # only the topic itself is looked at
 
@@ -80,20 +79,23 @@ class KeyedKafka(Kafka):
 
 
 class Compaction(Bench):
-    def topic(self, side, name, settings):
-        self.call("create", side, name, 1, 1, *settings)
+    def topic(self, side, name, settings, partitions=1):
+        self.call("create", side, name, partitions, 1, *settings)
         return name
 
-    def produce(self, side, kind, count):
+    def config(self, side, *arguments):
+        subprocess.run([self.options.jangbu, "config", *arguments, "--brokers", side.address], check=True, stdout=subprocess.DEVNULL)
+
+    def produce(self, side, kind, partitions, count):
         settings = COMPACT if kind == "compacted" else []
-        topic = self.topic(side, f"{kind}-{time.time_ns()}", settings)
-        self.measure(f"produce, {kind}", side, RECORD * count / 1e9, lambda: self.call(
-            "produce", side, topic, 1, RECORD, count, DEFAULT_BATCH, f"keys={KEYS}"))
+        topic = self.topic(side, f"{kind}-{time.time_ns()}", settings, partitions)
+        self.measure(f"produce, {kind}, {partitions} part.", side, RECORD * count / 1e9, lambda: self.call(
+            "produce", side, topic, partitions, RECORD, count, DEFAULT_BATCH, f"keys={KEYS}"))
         self.call("delete", side, topic)
 
     def clean(self, side, count):
         """Updates as fast as they go, then until no more than 1.5 times the live bytes are left."""
-        topic = self.topic(side, f"clean-{time.time_ns()}", COMPACT)
+        topic = self.topic(side, f"clean-{time.time_ns()}", [*COMPACT, SEGMENTS])
         cpu, peak, done, before = side.cpu(), [side.rss_mb()], threading.Event(), side.held()
 
         def watch():
@@ -103,28 +105,35 @@ class Compaction(Bench):
         watcher = threading.Thread(target=watch)
         watcher.start()
         begun = time.time()
-        self.call("produce", side, topic, 1, RECORD, count, DEFAULT_BATCH, f"keys={KEYS}")
+        rate = self.call("produce", side, topic, 1, RECORD, count, DEFAULT_BATCH, f"keys={KEYS}")["mb_per_s"]
         produced = time.time()
+        time.sleep(3)  # until metrics say what is there now
         while not side.is_clean(KEYS * RECORD, before) and time.time() - produced < 1800:
             time.sleep(0.5)
         done.set()
         watcher.join()
         clean = time.time()
-        values = {"clean_s": clean - begun, "clean_after_s": clean - produced, "peak_rss_mb": peak[0], "cpu_s": side.cpu() - cpu}
+        values = {"mb_per_s": rate, "clean_s": clean - begun, "clean_after_s": clean - produced, "peak_rss_mb": peak[0], "cpu_s": side.cpu() - cpu}
         self.record(f"{count:,} updates, cleaned", side, values)
         self.call("delete", side, topic)
 
-    def latency(self, side, seconds, cleaning):
-        """20 MB/s to one topic, while another one is being cleaned or not."""
-        other = self.topic(side, f"clean-{time.time_ns()}", COMPACT) if cleaning else None
-        if other:
-            self.call("produce", side, other, 1, RECORD, self.scaled(2_000_000), DEFAULT_BATCH, f"keys={KEYS}")
-        topic = self.topic(side, f"latency-{time.time_ns()}", [])
-        rate = 20_000_000 // RECORD
-        what = "while another topic is cleaned" if cleaning else "alone"
-        self.measure(f"20 MB/s, {what}", side, None, lambda: self.call(
-            "latency", side, topic, 1, RECORD, rate * seconds, rate))
-        for name in filter(None, [topic, other]):
+    def latency(self, side, seconds):
+        """20 MB/s to one topic beside another one that is dirty: while that may not be cleaned yet, and from the moment that it may."""
+        other = self.topic(side, f"dirty-{time.time_ns()}", [*COMPACT, SEGMENTS, "config=min.compaction.lag.ms=3600000"])
+        self.call("produce", side, other, 1, RECORD, self.scaled(1_000_000), DEFAULT_BATCH, f"keys={KEYS}")
+        topic, rate = self.topic(side, f"latency-{time.time_ns()}", []), 20_000_000 // RECORD
+
+        def measure(what):
+            self.measure(f"20 MB/s, {what}", side, None, lambda: self.call("latency", side, topic, 1, RECORD, rate * seconds, rate))
+
+        self.config(side, "set", "broker", "1", "log.cleaner.backoff.ms=500")
+        try:
+            measure("alone")
+            self.config(side, "delete", "topic", other, "min.compaction.lag.ms")
+            measure("while another topic is cleaned")
+        finally:
+            self.config(side, "delete", "broker", "1", "log.cleaner.backoff.ms")
+        for name in (topic, other):
             self.call("delete", side, name)
 
     def table(self, side):
@@ -158,10 +167,9 @@ class Compaction(Bench):
 
     def loads(self):
         scaled, seconds = self.scaled, self.seconds(10)
-        yield Load("produce-plain", lambda s: self.produce(s, "plain", scaled(1_000_000)))
-        yield Load("produce-compacted", lambda s: self.produce(s, "compacted", scaled(1_000_000)))
-        yield Load("latency-alone", lambda s: self.latency(s, seconds, False))
-        yield Load("latency-cleaning", lambda s: self.latency(s, seconds, True))
+        for shape in (("plain", 1), ("compacted", 1), ("compacted", 100)):
+            yield Load("produce-%s-%d" % shape, lambda s, shape=shape: self.produce(s, *shape, scaled(1_000_000)))
+        yield Load("latency", lambda s: self.latency(s, seconds))
         yield Load("clean", lambda s: self.clean(s, scaled(10_000_000)), 2)
         for threads in (1, 8):
             yield Load(f"gets-{threads}", lambda s, t=threads: self.gets(s, scaled(200_000), t), 3, lambda s: hasattr(s, "http"))

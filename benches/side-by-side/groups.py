@@ -16,8 +16,6 @@ import time
 
 from run import HERE, Bench, Jangbu, Kafka, Load, main, shell
 
-GROUPS_COMMITTING = 32
-
 
 class Groups(Bench):
     def __init__(self, options, work):
@@ -42,11 +40,19 @@ class Groups(Bench):
         self.call("create", side, name, partitions, self.replicas)
         return name
 
-    def commits(self, side, seconds):
+    def warm_up(self, sides):
+        """With commits, of which a JVM answers half as many in its first half minute."""
+        for side in sides:
+            topic = self.topic(side, 1)
+            self.start("commits", side, topic, 32, 1, self.seconds(40)).communicate()
+            self.call("delete", side, topic)
+
+    def commits(self, side, groups, ahead, seconds):
+        """Each group has `ahead` commits on their way: one as with commitSync, more as with commitAsync."""
         topic = self.topic(side, 1)
-        process = self.start("commits", side, topic, GROUPS_COMMITTING, seconds)
+        process = self.start("commits", side, topic, groups, ahead, seconds)
         self.told(process)  # every group has committed once, its coordinator exists
-        self.measure(f"commits of {GROUPS_COMMITTING} groups", side, None, lambda: self.told(process))
+        self.measure(f"commits of {groups} groups, {ahead} at a time", side, None, lambda: self.told(process))
         process.wait()
         self.call("delete", side, topic)
 
@@ -73,7 +79,8 @@ class Groups(Bench):
     def loads(self):
         scale = min(1, self.options.scale / 0.4)
         members, groups = max(4, int(100 * scale)), max(5, int(1000 * scale))
-        yield Load("commits", lambda s: self.commits(s, self.seconds(10)))
+        for shape in ((32, 1), (256, 1), (4, 32)):
+            yield Load("commits-%dx%d" % shape, lambda s, shape=shape: self.commits(s, *shape, self.seconds(10)))
         yield Load("join-classic", lambda s: self.join(s, members, "classic"))
         yield Load("join-consumer", lambda s: self.join(s, members, "consumer"), 2)
         yield Load("idle", lambda s: self.idle(s, groups, 10, self.seconds(30), "classic"), 2)

@@ -37,12 +37,21 @@ var formatter = kmsg.NewRequestFormatter(kmsg.FormatterClientID("groups"))
 
 // ask sends a request and reads the answer.
 func (m *member) ask(req kmsg.Request, version int16) kmsg.Response {
+	m.send(req, version)
+	return m.receive(req)
+}
+
+func (m *member) send(req kmsg.Request, version int16) {
 	req.SetVersion(version)
 	m.buffer = formatter.AppendRequest(m.buffer[:0], req, 1)
 	_, err := m.conn.Write(m.buffer)
 	check(err)
+}
+
+// receive reads the answer to the oldest request that has none, which was one like this.
+func (m *member) receive(req kmsg.Request) kmsg.Response {
 	var size [4]byte
-	_, err = io.ReadFull(m.in, size[:])
+	_, err := io.ReadFull(m.in, size[:])
 	check(err)
 	m.buffer = slices.Grow(m.buffer[:0], int(binary.BigEndian.Uint32(size[:])))[:binary.BigEndian.Uint32(size[:])]
 	_, err = io.ReadFull(m.in, m.buffer)

@@ -1,7 +1,7 @@
 // The load of groups.py: commits, members that join, members that only beat. Prints one line of JSON with what was measured.
 //
-//	groups commits ADDRESS TOPIC GROUPS SECONDS          each group commits as fast as it is answered; a line before it, when
-//	                                                     every group has committed once
+//	groups commits ADDRESS TOPIC GROUPS AHEAD SECONDS    each group commits as fast as it is answered, AHEAD commits at a time; a line
+//	                                                     before it, when every group has committed once
 //	groups join ADDRESS TOPIC MEMBERS classic|consumer   until each of so many members has its partitions; then one leaves
 //	groups idle ADDRESS TOPIC GROUPS MEMBERS SECONDS classic|consumer
 //	                                                     prints a line when all have joined, and another after so many seconds;
@@ -50,8 +50,8 @@ func client(address string, options ...kgo.Opt) *kgo.Client {
 	return cl
 }
 
-// commits measures how many offsets are committed in a second, one with each request, one request of each group at a time.
-func commits(address, topic string, groups, seconds int) {
+// commits measures how many offsets are committed in a second, one with each request, `ahead` requests of each group at a time.
+func commits(address, topic string, groups, ahead, seconds int) {
 	makeTopic(address)
 	var lock sync.Mutex
 	var all []time.Duration
@@ -63,22 +63,25 @@ func commits(address, topic string, groups, seconds int) {
 		done.Go(func() {
 			m := connect(address, group(g))
 			defer m.conn.Close()
-			commit := func(offset int64) int16 {
-				req := kmsg.NewPtrOffsetCommitRequest()
-				req.Group, req.Generation = m.group, -1
-				part := kmsg.NewOffsetCommitRequestTopicPartition()
-				part.Offset = offset
-				named := kmsg.NewOffsetCommitRequestTopic()
-				named.Topic, named.Partitions = topic, append(named.Partitions, part)
-				req.Topics = append(req.Topics, named)
-				resp := m.ask(req, 7).(*kmsg.OffsetCommitResponse)
+			req := kmsg.NewPtrOffsetCommitRequest()
+			req.Group, req.Generation = m.group, -1
+			named := kmsg.NewOffsetCommitRequestTopic()
+			named.Topic, named.Partitions = topic, append(named.Partitions, kmsg.NewOffsetCommitRequestTopicPartition())
+			req.Topics = append(req.Topics, named)
+			commit := func() {
+				named.Partitions[0].Offset++
+				m.send(req, 7)
+			}
+			answer := func() int16 {
+				resp := m.receive(req).(*kmsg.OffsetCommitResponse)
 				if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
 					check(fmt.Errorf("a commit of one partition was answered with %+v", resp))
 				}
 				return resp.Topics[0].Partitions[0].ErrorCode
 			}
 			for end := time.Now().Add(patience); ; time.Sleep(100 * time.Millisecond) {
-				code := commit(0) // The coordinator may have to be made first.
+				commit()
+				code := answer() // The coordinator may have to be made first.
 				if code == 0 {
 					break
 				}
@@ -89,12 +92,19 @@ func commits(address, topic string, groups, seconds int) {
 			warm.Done()
 			<-start
 			var mine []time.Duration
-			for end := time.Now().Add(time.Duration(seconds) * time.Second); time.Now().Before(end); {
-				began := time.Now()
-				if code := commit(int64(len(mine))); code != 0 {
+			sent := make(chan time.Time, ahead)
+			for end := time.Now().Add(time.Duration(seconds) * time.Second); ; {
+				for len(sent) < ahead && time.Now().Before(end) {
+					sent <- time.Now()
+					commit()
+				}
+				if len(sent) == 0 {
+					break
+				}
+				if code := answer(); code != 0 {
 					check(fmt.Errorf("a commit was answered with %d", code))
 				}
-				mine = append(mine, time.Since(began))
+				mine = append(mine, time.Since(<-sent))
 			}
 			lock.Lock()
 			all = append(all, mine...)
@@ -169,7 +179,7 @@ func main() {
 	args := os.Args[2:]
 	switch os.Args[1] {
 	case "commits":
-		commits(args[0], args[1], number(args[2]), number(args[3]))
+		commits(args[0], args[1], number(args[2]), number(args[3]), number(args[4]))
 	case "join":
 		join(args[0], args[1], number(args[2]), args[3])
 	case "idle":
