@@ -129,6 +129,40 @@ impl TopicSettings {
     }
 }
 
+/// Further typed settings of one topic. New settings go here: [`TopicSettings`] is public with
+/// public fields, so adding a field to it would break its users.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct ExtraSettings {
+    /// `segment.ms`: the age at which Kafka would roll the active segment, in ms.
+    pub(crate) segment_ms: i64,
+    /// `segment.bytes`: the size at which Kafka would roll the active segment, in bytes.
+    pub(crate) segment_bytes: i64,
+    /// Whether compressed batches are decompressed to check their record count, offsets and timestamps.
+    pub(crate) validate_compressed: bool,
+}
+
+impl ExtraSettings {
+    /// The settings of a topic without overrides.
+    pub(crate) fn defaults() -> Self {
+        Self::new(&BTreeMap::new(), &BrokerConfigs::default())
+            .expect("every default satisfies its own rule, which a test checks")
+    }
+
+    /// Resolves the settings from the topic's overrides and the broker's defaults. Fails as
+    /// [`TopicSettings::new`] does.
+    pub(crate) fn new(
+        topic: &BTreeMap<String, String>,
+        broker: &BrokerConfigs,
+    ) -> Result<Self, Invalid> {
+        let text = |name| text(name, topic, broker);
+        Ok(Self {
+            segment_ms: number("segment.ms", text("segment.ms")?)?,
+            segment_bytes: number("segment.bytes", text("segment.bytes")?)?,
+            validate_compressed: boolean(text("jangbu.validate.compressed")?).unwrap_or(true),
+        })
+    }
+}
+
 /// The checked value of a topic config, trimmed. What the broker says for all topics speaks against no other config of this one: where
 /// a topic cannot have it, it has the default.
 fn text<'a>(

@@ -9,10 +9,10 @@ use kafka_protocol::messages::describe_configs_response::DescribeConfigsResource
 use kafka_protocol::protocol::StrBytes;
 
 use super::{
-    Accept, Ask, BrokerConfigs, BrokerValues, Compression, ConfigDef, Durability, Invalid, Kind,
-    Row, Source, Standing, TimestampType, TopicSettings, Valid, broker_config, broker_configs,
-    describe_broker, describe_every_broker, describe_topic, is_dynamic, topic_config,
-    topic_configs, topic_policies, validate_topic_config, validate_topic_configs,
+    Accept, Ask, BrokerConfigs, BrokerValues, Compression, ConfigDef, Durability, ExtraSettings,
+    Invalid, Kind, Row, Source, Standing, TimestampType, TopicSettings, Valid, broker_config,
+    broker_configs, describe_broker, describe_every_broker, describe_topic, is_dynamic,
+    topic_config, topic_configs, topic_policies, validate_topic_config, validate_topic_configs,
 };
 use crate::groups::DYNAMIC;
 
@@ -374,7 +374,7 @@ fn keys_synonyms_and_documentation_come_only_when_asked_for() {
     let rows = describe_topic(&map(&[]), &BrokerConfigs::default(), &ask);
     assert_eq!(rows[0].documentation, topic_config("retention.ms").map(|def| def.doc));
     let all = Ask { keys: Some(&[]), ..Ask::default() };
-    assert_eq!(describe_topic(&map(&[]), &BrokerConfigs::default(), &all).len(), 35);
+    assert_eq!(describe_topic(&map(&[]), &BrokerConfigs::default(), &all).len(), 36);
 }
 
 #[test]
@@ -503,6 +503,21 @@ fn only_a_topic_itself_opts_out_of_the_sync() {
     assert_eq!(settings.durability, Durability::Relaxed);
     let message = refusal("jangbu.durability", "none");
     assert!(message.ends_with("must be one of: strict, relaxed"), "{message}");
+}
+
+#[test]
+fn extra_settings_follow_the_topic_else_the_broker_else_the_default() {
+    let kafkas = ExtraSettings {
+        segment_ms: 604_800_000,
+        segment_bytes: 1 << 30,
+        validate_compressed: true,
+    };
+    assert_eq!(ExtraSettings::defaults(), kafkas);
+    let topic = map(&[("segment.ms", "5"), ("jangbu.validate.compressed", "False")]);
+    let broker = broker(&[("log.roll.ms", "9"), ("log.segment.bytes", "2097152")]);
+    let expected =
+        ExtraSettings { segment_ms: 5, segment_bytes: 2 << 20, validate_compressed: false };
+    assert_eq!(ExtraSettings::new(&topic, &broker), Ok(expected));
 }
 
 #[test]

@@ -25,6 +25,7 @@ static CONFIGS: &[ConfigDef] = rows! {
     "index.interval.bytes" Int "4096" (min 0) rw "Bytes between two entries of the offset index." => "log.index.interval.bytes";
     "jangbu.durability" String "strict" (one "strict" "relaxed") rw "When a record is acknowledged: once it is synced on a majority (strict), or once a majority has written it, to be synced within 50 ms (relaxed).";
     "jangbu.key.index" Boolean "false" () rw "Whether the topic can be asked for keys; a compacted topic always can.";
+    "jangbu.validate.compressed" Boolean "true" () rw "Whether each compressed batch is decompressed to check its record count, offsets and timestamps; with false a plausible batch header is trusted.";
     "leader.replication.throttled.replicas" List "" (replicas) rw "Leader replicas whose replication is throttled: partition:broker pairs or *.";
     "local.retention.bytes" Long "-2" (min -2) rw "Bytes kept locally when there is remote storage; -2 means as retention.bytes." => "log.local.retention.bytes";
     "local.retention.ms" Long "-2" (min -2) rw "Time kept locally when there is remote storage, in ms; -2 means as retention.ms." => "log.local.retention.ms";
@@ -103,6 +104,7 @@ static POLICIES: &[Policy] = policies! {
     "index.interval.bytes" NoMeaning Accept::Any, "the index is the storage engine's";
     "jangbu.durability" Acts Accept::Any, "records are acknowledged before they are synced";
     "jangbu.key.index" Acts Accept::Any, "every record is entered in an index by its key";
+    "jangbu.validate.compressed" Acts Accept::Any, "compressed batches are decompressed and their records checked";
     "leader.replication.throttled.replicas" Acts Accept::Any, "which replicas that are being added the rate holds back; without a list, all of them";
     "local.retention.bytes" Stored Accept::Any, "used only with remote storage, which does not exist yet";
     "local.retention.ms" Stored Accept::Any, "used only with remote storage, which does not exist yet";

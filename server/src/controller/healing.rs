@@ -156,7 +156,7 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::configs::TopicSettings;
+    use crate::configs::{ExtraSettings, TopicSettings};
     use crate::controller::{Broker, Topic};
 
     const NOBODY: BTreeSet<i32> = BTreeSet::new();
@@ -177,6 +177,7 @@ mod tests {
                 .collect(),
             configs: Default::default(),
             settings: TopicSettings::defaults(),
+            extra: ExtraSettings::defaults(),
         });
         data
     }

@@ -13,7 +13,9 @@ use tokio::sync::watch;
 use uuid::Uuid;
 
 pub(crate) use super::partition::TopicPartition;
-use crate::configs::{BrokerConfigs, BrokerValues, FOLLOWER_RATE, TopicSettings, says_draining};
+use crate::configs::{
+    BrokerConfigs, BrokerValues, ExtraSettings, FOLLOWER_RATE, TopicSettings, says_draining,
+};
 use crate::consensus::ReplicaId;
 use crate::proto::metadata as proto;
 use crate::quotas::Table;
@@ -79,6 +81,8 @@ pub(crate) struct Topic {
     /// What the configs and their defaults come to on this node. Worked out when one of them changes,
     /// never when it is read.
     pub(crate) settings: TopicSettings,
+    /// Further settings, resolved together with `settings`.
+    pub(crate) extra: ExtraSettings,
 }
 
 impl Topic {
@@ -86,6 +90,8 @@ impl Topic {
         // Values were checked when they were set; should a newer version know fewer, defaults hold.
         self.settings =
             TopicSettings::new(&self.configs, broker).unwrap_or_else(|_| TopicSettings::defaults());
+        self.extra =
+            ExtraSettings::new(&self.configs, broker).unwrap_or_else(|_| ExtraSettings::defaults());
     }
 }
 

@@ -21,7 +21,7 @@ use prost::Message;
 use uuid::Uuid;
 
 use super::image::{Data, Holder, SharedImage, Topic, TopicPartition};
-use crate::configs::TopicSettings;
+use crate::configs::{ExtraSettings, TopicSettings};
 use crate::consensus::{Committed, StateMachine};
 use crate::proto::metadata::{self as proto, command::Command, outcome};
 
@@ -137,6 +137,7 @@ fn create_topic(data: &mut Data, command: proto::CreateTopic) -> Result<(), outc
         partitions,
         configs: command.configs,
         settings: TopicSettings::defaults(),
+        extra: ExtraSettings::defaults(),
     });
     Ok(())
 }

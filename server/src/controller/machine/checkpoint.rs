@@ -10,7 +10,7 @@ use prost::Message;
 use uuid::Uuid;
 
 use super::quotas;
-use crate::configs::TopicSettings;
+use crate::configs::{ExtraSettings, TopicSettings};
 use crate::consensus::ReplicaId;
 use crate::controller::image::{Broker, Data, Holder, Topic, TopicPartition};
 use crate::proto::metadata as proto;
@@ -102,6 +102,7 @@ fn insert_topic(data: &mut Data, topic: proto::Topic) -> Result<(), String> {
         partitions: topic.partitions.into_iter().map(TopicPartition::from_proto).collect(),
         configs: topic.configs,
         settings: TopicSettings::defaults(),
+        extra: ExtraSettings::defaults(),
     });
     for p in told {
         let (group, term) = (PartitionId(p.group), Term(p.leader_term));
