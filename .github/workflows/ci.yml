@@ -17,6 +17,7 @@ jobs:
       - uses: actions/cache@v4
         with:
           path: |
+            ~/.cache/jangbu
             ~/.cache/jangbu-ci
             ~/.cache/jangbu-clients
             ~/.cargo/registry
