@@ -7,15 +7,24 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use rocksdb::{IteratorMode, WriteBatch};
 
 use crate::db::{Db, failed};
 use crate::keys::{self, BucketId, Tag};
 use crate::rows::{self, BucketRow, BucketState};
-use crate::space::WORTH_CLOSING;
-use crate::{Error, Options, Result, RetentionClass};
+use crate::{Error, Options, Result, RetentionClass, clock};
+
+/// A bucket is small below this part of what it may hold. Age alone does not close a small bucket.
+const SMALL_PART: u64 = 64;
+/// An old bucket is closed once it holds this part of its class's closed buckets. A class then has about this many buckets,
+/// and keeps about this part of its data beyond retention.
+const CLASS_PART: u64 = 16;
+/// Any bucket is closed after this part of its class's retention, so that expired records leave the disk, ...
+const RETENTION_PART: u64 = 4;
+/// ... or after this long in the class without a limit.
+const UNLIMITED_AGE_MAX_MS: u64 = 30 * 86_400_000;
 
 /// The buckets that exist.
 #[derive(Debug)]
@@ -25,12 +34,16 @@ pub(crate) struct Buckets {
     next_seq: u64,
     bytes_max: u64,
     age_max: Duration,
+    /// Bytes appended since the active buckets' tables were counted, and how many are appended between two counts.
+    uncounted_bytes: u64,
+    count_every_bytes: u64,
+    /// Active buckets that have as many tables as they may.
+    crowded: Vec<BucketId>,
 }
 
 /// Milliseconds since the epoch.
 pub(crate) fn now_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+    u64::try_from(clock::now_ms()).unwrap_or(0)
 }
 
 impl Buckets {
@@ -71,8 +84,18 @@ impl Buckets {
             .filter(|(_, row)| row.state == BucketState::Active)
             .map(|(id, _)| (id.class, *id))
             .collect();
-        let (bytes_max, age_max) = (options.bucket_bytes_max, options.bucket_age_max);
-        Ok(Self { rows, active, next_seq, bytes_max, age_max })
+        let mut buckets = Self {
+            rows,
+            active,
+            next_seq,
+            bytes_max: options.bucket_bytes_max,
+            age_max: options.bucket_age_max,
+            uncounted_bytes: 0,
+            count_every_bytes: options.memtable_bytes as u64 / 16,
+            crowded: Vec::new(),
+        };
+        buckets.count_tables(db);
+        Ok(buckets)
     }
 
     /// Those that exist.
@@ -94,9 +117,12 @@ impl Buckets {
         db: &Db,
         batch: &mut WriteBatch,
     ) -> Result<(BucketId, Option<BucketId>)> {
-        let now = now_ms();
+        self.uncounted_bytes += bytes;
+        if self.uncounted_bytes >= self.count_every_bytes {
+            self.count_tables(db);
+        }
         let full = match self.active.get(&class) {
-            Some(id) if !self.is_full(*id, now) => {
+            Some(id) if !self.is_full(*id) => {
                 let id = *id;
                 self.add(id, bytes);
                 return Ok((id, None));
@@ -110,7 +136,8 @@ impl Buckets {
         self.next_seq += 1;
         db.create_bucket(id)?;
         fail::fail_point!("engine-roll-after-create", |_| Err(Error::Closed));
-        self.rows.insert(id, BucketRow { state: BucketState::Active, created_ms: now, bytes: 0 });
+        let row = BucketRow { state: BucketState::Active, created_ms: now_ms(), bytes: 0 };
+        self.rows.insert(id, row);
         self.active.insert(class, id);
         for id in [full, Some(id)].into_iter().flatten() {
             if let Some(row) = self.rows.get(&id) {
@@ -131,16 +158,31 @@ impl Buckets {
         self.rows.iter()
     }
 
-    /// What a bucket may hold before it is closed.
-    pub(crate) fn bytes_max(&self) -> u64 {
-        self.bytes_max
+    /// The size below which a bucket is small.
+    pub(crate) fn small_bytes(&self) -> u64 {
+        self.bytes_max / SMALL_PART
     }
 
-    /// Whether an active bucket takes no more: it is full or old, or holds enough that no log needs.
+    /// Finds the active buckets that have as many tables as they may.
+    pub(crate) fn count_tables(&mut self, db: &Db) {
+        let is_crowded = |id: &BucketId| db.bucket_tables(*id) >= db.budget.bucket_tables_max();
+        self.crowded = self.active().filter(is_crowded).collect();
+        self.uncounted_bytes = 0;
+    }
+
+    /// Whether an active bucket is to be closed; `unneeded` says that no log has entries in it.
     pub(crate) fn is_finished(&self, id: BucketId, unneeded: bool) -> bool {
-        let Some(row) = self.rows.get(&id) else { return false };
-        let wasted = unneeded && row.bytes > 0 && row.bytes >= self.bytes_max / WORTH_CLOSING;
-        self.active.get(&id.class) == Some(&id) && (wasted || self.is_full(id, now_ms()))
+        let Some(row) = self.rows.get(&id).filter(|row| row.bytes > 0) else { return false };
+        let age_ms = now_ms().saturating_sub(row.created_ms);
+        let is_old = Duration::from_millis(age_ms) >= self.age_max;
+        let is_overdue =
+            age_ms >= id.class.time_ms().map_or(UNLIMITED_AGE_MAX_MS, |ms| ms / RETENTION_PART);
+        let others = self.rows.iter().filter(|(other, _)| other.class == id.class && **other != id);
+        let share = others.map(|(_, row)| row.bytes).sum::<u64>() / CLASS_PART;
+        let is_large = row.bytes >= self.small_bytes();
+        self.is_full(id)
+            || (unneeded && is_large)
+            || (is_old && (unneeded || is_overdue || (is_large && row.bytes >= share)))
     }
 
     /// Changes a bucket's state and puts its row into `batch`; returns it when it was closed.
@@ -172,11 +214,9 @@ impl Buckets {
         }
     }
 
-    fn is_full(&self, id: BucketId, now: u64) -> bool {
-        self.rows.get(&id).is_none_or(|row| {
-            let age = Duration::from_millis(now.saturating_sub(row.created_ms));
-            row.bytes >= self.bytes_max || (row.bytes > 0 && age >= self.age_max)
-        })
+    fn is_full(&self, id: BucketId) -> bool {
+        self.crowded.contains(&id)
+            || self.rows.get(&id).is_none_or(|row| row.bytes >= self.bytes_max)
     }
 }
 

@@ -9,7 +9,7 @@ use crate::keys::BucketId;
 use crate::partition::Partition;
 use crate::record;
 use crate::relocate::Piece;
-use crate::rows::{BucketState, PurgedRow, SparseRow, Truncated};
+use crate::rows::{AppendTimeRow, BucketState, PurgedRow, SparseRow, Truncated};
 use crate::state::SparseCut;
 use crate::table::row::KeyRows;
 use crate::{Epoch, Index, Offset, Result, Term};
@@ -81,6 +81,8 @@ pub(crate) enum Op {
         epochs: Vec<Epoch>,
         sparse: Vec<SparseRow>,
         committed: Option<Bytes>,
+        /// Set if any of the batches has no timestamp.
+        append_time: Option<AppendTimeRow>,
     },
     /// Removal of the entries `from..=to_last`, the last ones; `log_start` when it moved back with them.
     Truncate {

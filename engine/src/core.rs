@@ -64,6 +64,8 @@ pub(crate) struct Core {
     cache_bytes: AtomicUsize,
     cache_bytes_max: usize,
     pub(crate) memtables_bytes_max: usize,
+    /// Tables below this size are worth merging.
+    pub(crate) small_table_bytes: u64,
     shares: Mutex<VecDeque<Share>>,
 }
 
@@ -102,6 +104,7 @@ impl Core {
             cache_bytes: AtomicUsize::new(0),
             cache_bytes_max: options.cache_bytes_max,
             memtables_bytes_max: options.memtables_bytes_max,
+            small_table_bytes: options.memtable_bytes as u64 / 8,
             shares: Mutex::new(VecDeque::new()),
         }
     }

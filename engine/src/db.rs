@@ -5,23 +5,31 @@
 //! writer back is its own wait for memtables (`writer.rs`). WAL files are recycled so that a sync
 //! writes no inode; recovery stops at the first torn record of the WAL's unsynced end.
 
+mod backlog;
+mod merge;
 mod options;
+mod tables;
 mod trash;
 
+use std::collections::HashSet;
 use std::fs::File;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use rocksdb::{
     BoundColumnFamily, DB, DBRawIterator, DBRecoveryMode, ErrorKind, FlushOptions, ReadOptions,
     WriteBatch, WriteBufferManager, WriteOptions,
 };
 
+use self::backlog::Backlog;
 use self::options::{Kinds, database_options};
 use self::trash::Trash;
 
+use crate::descriptors::{self, Budget};
 use crate::keys::{self, BucketId};
+use crate::queue::Room;
 use crate::table::starts::Starts;
 use crate::watermark::{self, Stated, Watermark};
 use crate::{Error, Index, Options, PartitionId, Result, format, rows};
@@ -48,6 +56,12 @@ pub(crate) struct Db {
     lost_changes: u64,
     /// Where logs with a key index begin, for compaction to drop rows below that.
     pub(crate) starts: Starts,
+    pub(crate) budget: Budget,
+    /// Tables that reads of buckets hold open.
+    reading: Room,
+    /// Buckets created since the start; RocksDB keeps a directory open for each.
+    created: Mutex<HashSet<BucketId>>,
+    pub(crate) backlog: Backlog,
 }
 
 /// A column family of an open RocksDB.
@@ -86,12 +100,38 @@ pub(crate) enum Refused {
 
 impl Db {
     /// Opens or creates RocksDB in the data directory `dir`; returns the buckets found too.
-    pub(crate) fn open(dir: &Path, options: &Options) -> Result<(Self, Vec<BucketId>)> {
+    pub(crate) fn open(
+        dir: &Path,
+        options: &Options,
+        budget: Budget,
+    ) -> Result<(Self, Vec<BucketId>)> {
+        let (db, buckets) = Self::open_as_it_is(dir, options, budget)?;
+        let is_wide = |id: &BucketId| db.bucket_tables(*id) > budget.readable_tables_max();
+        let wide: Vec<_> = buckets.iter().copied().filter(is_wide).collect();
+        if wide.is_empty() {
+            return Ok((db, buckets));
+        }
+        let lost_changes = db.lost_changes;
+        drop(db);
+        tracing::info!(buckets = wide.len(), "merging table files to fit the open files limit");
+        if let Err(error) = merge::wide_buckets(dir, options, budget, &wide) {
+            tracing::error!(%error, "merging table files failed; raise the open files limit");
+        }
+        let (mut db, buckets) = Self::open_as_it_is(dir, options, budget)?;
+        db.lost_changes += lost_changes;
+        Ok((db, buckets))
+    }
+
+    fn open_as_it_is(
+        dir: &Path,
+        options: &Options,
+        budget: Budget,
+    ) -> Result<(Self, Vec<BucketId>)> {
         let store = format::store(dir);
         let direct_io = options.direct_io && supports_direct_io(dir);
         let kinds = Kinds::new(options).map_err(failed("reading options"))?;
         let mut database_options =
-            database_options(direct_io, options).map_err(failed("reading options"))?;
+            database_options(direct_io, options, budget).map_err(failed("reading options"))?;
         let memtables =
             WriteBufferManager::new_write_buffer_manager(options.memtables_bytes_max, false);
         database_options.set_write_buffer_manager(&memtables);
@@ -107,23 +147,42 @@ impl Db {
         let families = names.map(|name| kinds.descriptor(name));
         let inner = DB::open_cf_descriptors(&database_options, &store, families)
             .map_err(|error| refused(dir, error))?;
+        tables::check_present(dir, &inner)?;
         fail::fail_point!("engine-open-after-store", |_| Err(Error::Closed));
         let (watermark, lost_changes) = keep_watermark(dir, &inner, options.accept_loss)?;
-        let trash = Trash::start().map_err(|error| Error::Directory {
+        let trash = Trash::start(budget.trash).map_err(|error| Error::Directory {
             dir: dir.to_owned(),
             reason: format!("starting a thread: {error}"),
         })?;
         let (watermark, trash) = (Some(watermark), Some(trash));
-        let Kinds { bucket: bucket_options, starts, .. } = kinds;
-        let db = Self { inner, bucket_options, memtables, watermark, trash, lost_changes, starts };
-        Ok((db, buckets))
+        let db = Self::new(inner, kinds, memtables, budget);
+        Ok((Self { watermark, trash, lost_changes, ..db }, buckets))
+    }
+
+    fn new(inner: DB, kinds: Kinds, memtables: WriteBufferManager, budget: Budget) -> Self {
+        Self {
+            inner,
+            bucket_options: kinds.bucket,
+            memtables,
+            watermark: None,
+            trash: None,
+            lost_changes: 0,
+            starts: kinds.starts,
+            budget,
+            reading: Room::new(budget.reading()),
+            created: Mutex::default(),
+            backlog: Backlog::default(),
+        }
     }
 
     /// Opens RocksDB in `dir` as far as it opens, so that its log is written to tables. Whether a node would be refused.
     pub(crate) fn flush_log(dir: &Path) -> Result<Refused> {
         let (store, options) = (format::store(dir), Options::default());
+        let budget = Budget::new(descriptors::default_share());
         let open = |paranoid| {
-            let mut database = database_options(false, &options)?;
+            let mut database = database_options(false, &options, budget)?;
+            // Opening every table shows whether one is damaged.
+            database.set_max_open_files(tables::open_all_if_possible(&store, budget));
             database.create_if_missing(false);
             database.set_paranoid_checks(paranoid);
             let names = DB::list_cf(&database, &store)?.into_iter();
@@ -144,7 +203,8 @@ impl Db {
 
     /// Has RocksDB make a new manifest of the tables that it can read; the others go to `lost`.
     pub(crate) fn repair(dir: &Path) -> Result<()> {
-        let database = database_options(false, &Options::default());
+        let budget = Budget::new(descriptors::default_share());
+        let database = database_options(false, &Options::default(), budget);
         let database = database.map_err(failed("reading options"))?;
         let repaired = DB::repair(&database, format::store(dir));
         repaired.map_err(|source| Error::Storage { operation: "repairing the store", source })
@@ -159,13 +219,14 @@ impl Db {
         let list = || DB::list_cf(&rocksdb::Options::default(), &store);
         let existing = list().map_err(|error| refused(dir, error))?;
         let buckets = existing.iter().filter_map(|name| BucketId::from_family(name)).collect();
+        let budget = Budget::new(descriptors::default_share());
         let open = |paranoid| {
             let mut database = rocksdb::Options::default();
             database.set_paranoid_checks(paranoid);
             database.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
             // The manifest has them, and RocksDB crashes when it recovers such a store without being told.
             database.set_track_and_verify_wals_in_manifest(true);
-            database.set_max_open_files(-1);
+            database.set_max_open_files(tables::open_all_if_possible(&store, budget));
             let names = existing.iter().cloned();
             let families = names.map(|name| kinds.descriptor(name));
             DB::open_cf_descriptors_read_only(&database, &store, families, false)
@@ -173,10 +234,7 @@ impl Db {
         // As a node would, which stops at the first bad record of the log; if not even that goes, whatever can be read.
         let opened = open(true).or_else(|_| open(false));
         let inner = opened.map_err(|error| refused(dir, error))?;
-        let (watermark, trash, lost_changes) = (None, None, 0);
-        let Kinds { bucket: bucket_options, starts, .. } = kinds;
-        let db = Self { inner, bucket_options, memtables, watermark, trash, lost_changes, starts };
-        Ok((db, buckets))
+        Ok((Self::new(inner, kinds, memtables, budget), buckets))
     }
 
     /// Changes that were acknowledged and are not there, as far as the watermark knew when the store was opened.
@@ -222,6 +280,7 @@ impl Db {
     /// Creates a bucket's family.
     pub(crate) fn create_bucket(&self, id: BucketId) -> Result<()> {
         fail::fail_point!("engine-roll-before-create", |_| Err(Error::Closed));
+        self.created.lock().insert(id);
         self.inner.create_cf(id.family(), &self.bucket_options).map_err(failed("creating a bucket"))
     }
 
@@ -235,6 +294,7 @@ impl Db {
                 trash.take(&self.inner.path().join(table.name.trim_start_matches('/')));
             }
         }
+        self.created.lock().remove(&id);
         self.inner.drop_cf(&family).map_err(failed("dropping a bucket"))
     }
 
@@ -244,6 +304,7 @@ impl Db {
         let Some(family) = self.bucket(id) else { return Ok(()) };
         let mut options = FlushOptions::default();
         options.set_wait(false);
+        self.backlog.partial_flush();
         self.inner.flush_cf_opt(&family, &options).map_err(failed("flushing a bucket"))
     }
 
@@ -269,22 +330,41 @@ impl Db {
 
     /// Starts writing every memtable that holds anything to disk, and waits for it with `wait`.
     pub(crate) fn flush_all(&self, buckets: &[BucketId], wait: bool) -> Result<()> {
+        self.backlog.clear();
         if wait {
             // So that several are written at the same time.
-            self.flush_all(buckets, false)?;
+            self.flush(buckets, false)?;
         }
+        self.flush(buckets, wait)
+    }
+
+    /// Starts flushing the families that are not buckets.
+    pub(crate) fn flush_others(&self) -> Result<()> {
+        self.backlog.partial_flush();
+        self.flush(&[], false)
+    }
+
+    fn flush(&self, buckets: &[BucketId], wait: bool) -> Result<()> {
         let mut options = FlushOptions::default();
         options.set_wait(wait);
         let buckets = buckets.iter().filter_map(|id| self.bucket(*id));
-        for family in buckets.chain(self.others()) {
-            let holds = |name| self.property(&family, name) > 0;
-            if holds("rocksdb.num-entries-active-mem-table")
-                || holds("rocksdb.num-immutable-mem-table")
-            {
-                self.inner.flush_cf_opt(&family, &options).map_err(failed("flushing"))?;
-            }
+        for family in buckets.chain(self.others()).filter(|family| self.is_unflushed(family)) {
+            self.inner.flush_cf_opt(&family, &options).map_err(failed("flushing"))?;
         }
         Ok(())
+    }
+
+    fn is_unflushed(&self, family: &Family<'_>) -> bool {
+        let holds = |name| self.property(family, name) > 0;
+        holds("rocksdb.num-entries-active-mem-table") || holds("rocksdb.num-immutable-mem-table")
+    }
+
+    /// Whether a flush of everything frees at least `bytes_min` of memory, or disk space: old log files, or what cleaning has
+    /// deleted.
+    pub(crate) fn is_worth_flushing(&self, bytes_min: u64) -> bool {
+        self.backlog.bytes() >= bytes_min
+            || self.backlog.partial_flushes() > 0
+            || self.is_unflushed(&self.compacted())
     }
 
     /// Bytes of a bucket on disk and in memory.
@@ -334,6 +414,7 @@ impl Db {
         if let Some(watermark) = &self.watermark {
             watermark.written(batch.size_in_bytes());
         }
+        self.backlog.written(batch.size_in_bytes());
         self.inner.write_opt(batch, &WriteOptions::default()).map_err(failed("writing"))?;
         fail::fail_point!("engine-write-after", |_| Err(injected("writing")));
         Ok(())

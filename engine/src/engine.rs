@@ -14,17 +14,19 @@ use std::time::Instant;
 
 use parking_lot::Mutex;
 
+use crate::append_times::AppendTimes;
 use crate::bucket::Buckets;
 use crate::command::{Command, Op};
 use crate::core::Core;
 use crate::db::{Db, failed};
+use crate::descriptors::{self, Budget};
 use crate::keys::{self, Tag};
 use crate::partition::Partition;
 use crate::state::State;
 use crate::stats::{self, EngineStats, StoreStats};
 use crate::{
     Error, Options, PartitionId, PartitionLog, Result, RetentionClass, format, log, recovery,
-    relaxed, rows, writer,
+    relaxed, rows, space, writer,
 };
 
 /// One syncs while the other writes.
@@ -71,8 +73,22 @@ impl Engine {
         options: Options,
         on_failure: Arc<dyn Fn(&Error) + Send + Sync>,
     ) -> Result<Self> {
+        Self::open_within(dir, options, descriptors::default_share(), on_failure)
+    }
+
+    /// As [`Engine::open`], with a budget of file descriptors instead of the default, which is three eighths of the process's
+    /// limit and at most 8,192. See [`Engine::descriptors`].
+    ///
+    /// # Errors
+    /// As [`Engine::open`].
+    pub fn open_within(
+        dir: &Path,
+        options: Options,
+        descriptors: usize,
+        on_failure: Arc<dyn Fn(&Error) + Send + Sync>,
+    ) -> Result<Self> {
         format::prepare(dir)?;
-        let (db, families) = Db::open(dir, &options)?;
+        let (db, families) = Db::open(dir, &options, Budget::new(descriptors))?;
         let buckets = Buckets::load(&db, dir, &families, &options)?;
         let logs = recovery::partitions(&db)?
             .into_iter()
@@ -127,12 +143,12 @@ impl Engine {
         self.handle.logs.lock().get(&id).map(|known| known.replica)
     }
 
-    /// All logs, opened.
+    /// All logs, opened, except those that are too damaged to open.
     pub(crate) fn open_logs(&self) -> Result<Vec<PartitionLog>> {
         let mut logs = Vec::new();
         for id in self.partitions() {
             let _opening = self.handle.opening.lock();
-            if let Some(partition) = self.handle.existing(id)? {
+            if let Some(partition) = space::live(self.handle.existing(id))?.flatten() {
                 logs.push(PartitionLog::new(Arc::clone(&self.handle), partition));
             }
         }
@@ -235,6 +251,27 @@ impl Engine {
         stats::store(&*core.read()?, &buckets)
     }
 
+    /// The file descriptors that the engine may use: its budget (at least 35), and the directory that RocksDB keeps open for
+    /// each bucket created since the start.
+    #[must_use]
+    pub fn descriptors(&self) -> usize {
+        self.handle.core.read().map_or(0, |db| db.descriptors())
+    }
+
+    /// As [`Engine::rest`], but keeps memtables that hold little: a flush in every idle period would leave a table file for
+    /// each.
+    ///
+    /// # Errors
+    /// [`Error::Storage`], [`Error::Closed`].
+    pub fn release_memory(&self) -> Result<()> {
+        let core = &self.handle.core;
+        if core.read()?.is_worth_flushing(core.small_table_bytes / 16) {
+            return self.rest();
+        }
+        core.evict_to(0);
+        Ok(())
+    }
+
     /// Gives back memory that a quiet engine has no use for: begins to flush what lies in memtables, and drops
     /// the tail cache. May block.
     ///
@@ -283,7 +320,10 @@ impl Handle {
             .inspect_err(|error| self.core.corrupt_reads.note(error))?;
         let segments = std::mem::take(&mut found.segments);
         let is_noted = found.truncated.is_some();
-        let state = State::recovered(found);
+        let mut state = State::recovered(found);
+        let (append_times, has_time_row) = AppendTimes::recover(&*self.core.read()?, id)
+            .inspect_err(|error| self.core.corrupt_reads.note(error))?;
+        state.append_times = append_times;
         if state.table.keyed {
             self.core.starts.set(id, state.bounds());
         }
@@ -292,6 +332,9 @@ impl Handle {
         if !is_noted {
             let row = (keys::one(Tag::Truncated, id), truncated);
             self.core.submit_row(&partition, row, None, |_, _| ())?;
+        }
+        if !has_time_row {
+            self.core.submit_row(&partition, append_times.unknown_row(id), None, |_, _| ())?;
         }
         self.remember(&partition);
         Ok(Some(partition))
@@ -320,7 +363,9 @@ impl Handle {
         replica: u32,
     ) -> Result<Arc<Partition>> {
         let partition = Arc::new(Partition::new(id, (class, replica), State::new(), Vec::new()));
-        self.core.submit_row(&partition, partition.row(), None, |_, _| ())?;
+        for row in [partition.row(), AppendTimes::default().unknown_row(id)] {
+            self.core.submit_row(&partition, row, None, |_, _| ())?;
+        }
         self.remember(&partition);
         Ok(partition)
     }

@@ -14,6 +14,8 @@ pub(crate) const DATA_KEY_BYTES: usize = 12;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Tag {
+    /// When a partition's batches without a timestamp were appended.
+    AppendTime = b'a',
     /// A bucket and its state.
     Bucket = b'b',
     /// A partition's committed position.
@@ -46,6 +48,7 @@ impl Tag {
     /// The tag with this byte.
     pub(crate) fn from_byte(byte: u8) -> Option<Self> {
         let tags = [
+            Self::AppendTime,
             Self::Bucket,
             Self::Committed,
             Self::Directory,
@@ -135,6 +138,11 @@ pub(crate) fn directory(id: PartitionId, first: Index) -> Vec<u8> {
 /// The key of a sparse index row.
 pub(crate) fn sparse(id: PartitionId, offset: Offset) -> Vec<u8> {
     many(Tag::Sparse, id, u64::try_from(offset.0).unwrap_or(0))
+}
+
+/// The key of an append time row.
+pub(crate) fn append_time(id: PartitionId, first: Offset) -> Vec<u8> {
+    many(Tag::AppendTime, id, u64::try_from(first.0).unwrap_or(0))
 }
 
 /// The keys between which all rows `tag` of `id` lie.

@@ -6,15 +6,19 @@
 //! Not here: what may be read (`server/src/partition.rs`), consensus (`server/src/consensus`),
 //! the network, the Kafka protocol beyond the fixed header of a record batch.
 
+mod append_times;
 pub mod batch;
 mod bucket;
+pub mod clock;
 mod command;
 mod core;
 mod corrupt;
 mod db;
+mod descriptors;
 mod engine;
 mod entry;
 mod error;
+mod expiry;
 mod format;
 mod histogram;
 mod ids;
@@ -43,6 +47,7 @@ mod tail;
 mod watermark;
 mod writer;
 
+pub use descriptors::open_files_limit;
 pub use engine::Engine;
 pub use entry::{Entry, EntryKind, NewEntry};
 pub use error::{Error, Result};

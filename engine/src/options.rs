@@ -44,7 +44,8 @@ pub struct Options {
     pub queue_bytes_max: usize,
     /// A bucket is closed when it holds this much. Default 4 GiB, at least 64 KiB.
     pub bucket_bytes_max: u64,
-    /// A bucket is closed at this age, if it holds anything. Default 1 h, at least 1 s.
+    /// From this age on, [`crate::Engine::drop_dead_buckets`] closes a bucket that holds enough or has outlasted a quarter of
+    /// its class's retention. Default 1 h, at least 1 s.
     pub bucket_age_max: Duration,
     /// Memory for one memtable of a bucket. Default 32 MiB, at least 1 MiB.
     pub memtable_bytes: usize,

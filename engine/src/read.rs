@@ -111,12 +111,14 @@ impl Walk<'_> {
         taken: &mut Vec<Entry>,
     ) -> Result<Next> {
         let db = self.core.read()?;
-        let mut place = self.core.read_gate.enter(self.bytes.min(READ_AT_ONCE_MAX));
         let mut at = start;
         for (segment, from, to) in self.partition.parts(start, end) {
             if from != at {
                 return Err(self.partition.corrupt(at, "directory (gap)"));
             }
+            // In this order: a read that holds tables may wait at the gate again.
+            let _tables = db.reserve_tables(segment.bucket)?;
+            let mut place = self.core.read_gate.enter(self.bytes.min(READ_AT_ONCE_MAX));
             if self.segment(&db, &segment, from..to, &mut place, want, taken)? == Next::Enough {
                 return Ok(Next::Enough);
             }

@@ -158,6 +158,7 @@ fn last_entry(
         let family = db
             .bucket(segment.bucket)
             .ok_or_else(|| corrupt(id, segment.first, "bucket (missing)"))?;
+        let _tables = db.reserve_tables(segment.bucket)?;
         let first = first_kept.max(segment.first);
         // Behind it the bucket may hold what was copied from elsewhere, or another segment.
         let end = match segments.get(at + 1) {

@@ -10,19 +10,23 @@
 //!
 //! Not here: which buckets (`space.rs`), the writer's part (`writer/relocate.rs`).
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 use crate::command::{Op, StoredRecord};
 use crate::keys::{self, BucketId};
-use crate::log::{self, PartitionLog};
+use crate::log::PartitionLog;
 use crate::record::{self, RECORD_HEADER_BYTES};
-use crate::rows::Segment;
+use crate::rows::{BucketState, Segment};
 use crate::space::live;
 use crate::state::Change;
 use crate::{Engine, EntryKind, Error, Index, Result, batch};
 
 /// Bytes copied in one batch.
 const PIECE_BYTES: usize = 1 << 20;
+/// What a piece counts against the caller's bound at least, for its read of the disk.
+const PIECE_COST_MIN: u64 = 16 << 10;
 
 /// Entries on their way from one bucket to another.
 #[derive(Debug)]
@@ -36,38 +40,67 @@ pub(crate) struct Piece {
 }
 
 impl Engine {
-    /// Copies entries out of buckets that hold little, at most about `bytes_max`; returns how many bytes.
+    /// Copies entries out of buckets that hold little or are fragmented, at most about `bytes_max`; returns how many bytes.
     /// A bucket without any entry left goes with [`Engine::drop_dead_buckets`].
     ///
     /// # Errors
     /// [`Error::Storage`], [`Error::Closed`].
     pub fn relocate(&self, bytes_max: u64, pressed: bool) -> Result<u64> {
         let usage = self.usage(pressed)?;
-        let mut copied = 0;
-        for (id, held) in &usage.buckets {
-            let closed = held.row.state == crate::rows::BucketState::Closed;
-            if !closed || !usage.is_freeable(*id) {
-                continue;
-            }
-            for (log, segments) in &usage.logs {
-                if !segments.iter().any(|held| held.segment.bucket == *id) {
-                    continue;
-                }
-                while copied < bytes_max {
-                    match live(log.relocate_piece(*id))?.flatten() {
-                        Some(bytes) => copied += bytes,
-                        None => break,
-                    }
+        let is_source = |id: &BucketId| {
+            let closed = usage.buckets.get(id).map(|held| held.row.state);
+            closed == Some(BucketState::Closed) && usage.is_freeable(*id)
+        };
+        let mut sources: BTreeMap<BucketId, Vec<&PartitionLog>> = BTreeMap::new();
+        for (log, segments) in &usage.logs {
+            for id in segments.iter().map(|held| held.segment.bucket).filter(is_source) {
+                let logs = sources.entry(id).or_default();
+                if logs.last().is_none_or(|last| last.id() != log.id()) {
+                    logs.push(log);
                 }
             }
+        }
+        let (mut copied, mut left) = (0, bytes_max);
+        for (source, mut logs) in sources {
+            while !logs.is_empty() && left > 0 {
+                copied += self.relocate_round(source, &mut logs, &mut left)?;
+            }
+        }
+        Ok(copied)
+    }
+
+    /// Copies one piece of each log, durable on return, and removes the logs that have nothing left in `source`. Small pieces
+    /// share a sync. Returns the bytes copied and subtracts their cost from `left`.
+    fn relocate_round(
+        &self,
+        source: BucketId,
+        logs: &mut Vec<&PartitionLog>,
+        left: &mut u64,
+    ) -> Result<u64> {
+        let (mut copied, mut synced) = (0, 0);
+        for log in std::mem::take(logs) {
+            if *left == 0 {
+                break;
+            }
+            let Some(bytes) = live(log.relocate_piece(source))?.flatten() else { continue };
+            logs.push(log);
+            *left = left.saturating_sub(bytes.max(PIECE_COST_MIN));
+            copied += bytes;
+            if copied - synced >= PIECE_BYTES as u64 {
+                self.through_writer(Op::Barrier, 0)?;
+                synced = copied;
+            }
+        }
+        if copied > synced {
+            self.through_writer(Op::Barrier, 0)?;
         }
         Ok(copied)
     }
 }
 
 impl PartitionLog {
-    /// Copies the first piece of what the log has in `source`, durable on return; `None` when it has
-    /// nothing there.
+    /// Queues the first piece of what the log has in `source` for the writer; `None` when it has nothing there. The next
+    /// call must wait until the piece is written.
     fn relocate_piece(&self, source: BucketId) -> Result<Option<u64>> {
         let state = self.partition.live()?;
         let (generation, first, next) = (state.generation, state.first, state.next_index());
@@ -79,14 +112,12 @@ impl PartitionLog {
         let position = if from == segment.first { segment.position } else { purged_position };
         let piece = self.read_piece(&segment, from..to, position)?;
         let bytes: usize = piece.records.iter().map(|record| record.value.len()).sum();
-        log::wait(|done| {
-            self.handle.core.submit(&self.partition, bytes, Some(done), |state| {
-                if state.generation != generation {
-                    return Ok(None);
-                }
-                let seq = state.next_seq();
-                Ok(Some(Change { op: Op::Relocate(piece), seq, cached: 0, freed: 0 }))
-            })
+        self.handle.core.submit(&self.partition, bytes, None, |state| {
+            if state.generation != generation {
+                return Ok(None);
+            }
+            let seq = state.next_seq();
+            Ok(Some(Change { op: Op::Relocate(piece), seq, cached: 0, freed: 0 }))
         })?;
         Ok(Some(u64::try_from(bytes).unwrap_or(u64::MAX)))
     }
@@ -100,6 +131,7 @@ impl PartitionLog {
         let id = self.id();
         let db = self.handle.core.read()?;
         let generation = self.partition.live()?.generation;
+        let _tables = db.reserve_tables(segment.bucket)?;
         let mut iterator = self.walk(generation, PIECE_BYTES).iterator(&db, segment, &range)?;
         let (mut records, mut bytes, mut rest) = (Vec::new(), 0, None);
         for index in range.start.0..range.end.0 {

@@ -51,6 +51,14 @@ pub(crate) struct SparseRow {
     pub(crate) position: u64,
 }
 
+/// The batches without a timestamp in `first..end` were appended no later than `ms`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct AppendTimeRow {
+    pub(crate) first: Offset,
+    pub(crate) end: Offset,
+    pub(crate) ms: i64,
+}
+
 /// Where the purged part of a log ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct PurgedRow {
@@ -338,6 +346,27 @@ pub(crate) fn decode_sparse(offset: u64, value: &[u8]) -> Option<SparseRow> {
         max_timestamp_before: timestamp.cast_signed(),
         position,
     })
+}
+
+/// The value of an append time row.
+pub(crate) fn append_time(row: &AppendTimeRow) -> Vec<u8> {
+    join([row.end.0.cast_unsigned(), row.ms.cast_unsigned()])
+}
+
+/// Decodes [`append_time`] of the offsets from `first` on.
+pub(crate) fn decode_append_time(first: u64, value: &[u8]) -> Option<AppendTimeRow> {
+    let [end, ms] = words(value)?.map(u64::cast_signed);
+    Some(AppendTimeRow { first: Offset(first.cast_signed()), end: Offset(end), ms })
+}
+
+/// A row that holds a time in ms.
+pub(crate) fn time(ms: i64) -> Vec<u8> {
+    join([ms.cast_unsigned()])
+}
+
+/// Decodes [`time`].
+pub(crate) fn decode_time(value: &[u8]) -> Option<i64> {
+    words(value).map(|[ms]| ms.cast_signed())
 }
 
 /// A bucket's row.

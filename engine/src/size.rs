@@ -1,4 +1,4 @@
-//! How large a log is, and where it would begin by retention: positions in the stream of its bytes.
+//! How large a log is, and where it would begin by `retention.bytes`: positions in the stream of its bytes.
 //!
 //! The position of a batch is the sum of the sizes of all batches before it, also of those that are
 //! gone. Rows of the sparse index, segments and purges state theirs, so that any position is one row and
@@ -6,9 +6,8 @@
 //!
 //! Invariant: a position is a function of the log before it; truncation and purging change none that stays.
 //!
-//! Not here: when retention applies (`server/src/retention.rs`), freeing the space (`space.rs`).
+//! Not here: when retention applies (`server/src/retention.rs`), retention by time (`expiry.rs`), freeing the space (`space.rs`).
 
-use crate::bucket::now_ms;
 use crate::command::Op;
 use crate::log::{self, PartitionLog, SCAN_BYTES};
 use crate::read::Want;
@@ -17,9 +16,6 @@ use crate::sparse::SparseIndex;
 use crate::state::{Change, Totals};
 use crate::table::settled::SettledStart;
 use crate::{EntryKind, Index, Offset, Result};
-
-/// Bytes of batches whose headers are looked at together.
-const HEADERS_BYTES_MAX: usize = 1 << 30;
 
 /// How many bytes of batches a log holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -85,65 +81,6 @@ impl PartitionLog {
         }
     }
 
-    /// The largest offset up to `until` before which everything is older than `expired_before_ms`, if that is
-    /// behind the log start: `until` itself, or one that begins about 128 KiB. Batches without a
-    /// timestamp do not expire.
-    ///
-    /// # Errors
-    /// As [`PartitionLog::size`].
-    pub fn start_by_time(&self, expired_before_ms: i64, until: Offset) -> Result<Option<Offset>> {
-        let expired = |timestamp: i64| (0..expired_before_ms).contains(&timestamp);
-        let settled = match self.settled_start(until, |head| expired(head.max_timestamp))? {
-            SettledStart::Within(start) => return Ok(start),
-            SettledStart::Behind(end) => end,
-        };
-        if expired(self.totals()?.max_timestamp) {
-            let log_start = self.partition.live()?.log_start;
-            return Ok((until > log_start).then_some(until));
-        }
-        let row = self.last_row(until, |row| row.max_timestamp_before < expired_before_ms)?;
-        let row = row.filter(|row| expired(row.max_timestamp_before));
-        if row.is_none() && self.is_dated_ahead()? {
-            return Ok(self.start_by_headers(until, expired)?.or(settled));
-        }
-        Ok(row.map(|row| row.offset).or(settled))
-    }
-
-    /// Whether a record of a time that is yet to come lies before the first row behind the log start, or did so once: rows tell the
-    /// largest timestamp of all that came before, and such a one would keep everything for ever.
-    fn is_dated_ahead(&self) -> Result<bool> {
-        let behind_start = Offset(self.partition.live()?.floor().0 + 1);
-        let db = self.handle.core.read()?;
-        let first = SparseIndex::new(&db, self.id()).ceiling(behind_start)?;
-        let now_ms = i64::try_from(now_ms()).unwrap_or(i64::MAX);
-        Ok(first.is_some_and(|row| row.max_timestamp_before > now_ms))
-    }
-
-    /// How far batches are `expired` from the log start on, by their headers; not all of them at once.
-    fn start_by_headers(
-        &self,
-        until: Offset,
-        expired: impl Fn(i64) -> bool,
-    ) -> Result<Option<Offset>> {
-        loop {
-            let start = self.partition.live()?.floor();
-            let (generation, first) = self.index_of(start)?;
-            let (mut end, mut bytes) = (start, 0);
-            let walked = self.walk(generation, SCAN_BYTES).run(first, Index(u64::MAX), |head| {
-                bytes += head.payload_bytes;
-                let stays = head.kind == EntryKind::Batch && !expired(head.max_timestamp);
-                if stays || head.next_offset() > until || bytes > HEADERS_BYTES_MAX {
-                    return Want::Stop;
-                }
-                end = head.next_offset();
-                Want::Skip
-            })?;
-            if walked.is_some() {
-                return Ok((end > start).then_some(end));
-            }
-        }
-    }
-
     /// The largest offset up to `until` from which at least `kept_bytes` are left, if that is behind the log
     /// start; it begins about 128 KiB.
     ///
@@ -173,7 +110,7 @@ impl PartitionLog {
     }
 
     /// The last row of the sparse index behind the log start, up to `until`, for which `holds`.
-    fn last_row(
+    pub(crate) fn last_row(
         &self,
         until: Offset,
         holds: impl Fn(&crate::rows::SparseRow) -> bool,

@@ -1,5 +1,5 @@
 //! Giving space back: which buckets nothing alive lies in, dropping them, and emptying those in which
-//! little does.
+//! little does or that are fragmented.
 //!
 //! A bucket goes in three steps, each finished at the next start when a crash comes between: its row says
 //! `Dropping` (durable, and with it that no directory row names it), its family is dropped, its row goes.
@@ -25,8 +25,12 @@ use crate::{Engine, Error, Index, Offset, PartitionId, Result};
 
 /// Entries of a bucket are copied away when they are at most one part in this many of it.
 const WORTH_COPYING: u64 = 4;
-/// An active bucket without anything alive is closed when it holds this part of what it may.
-pub(crate) const WORTH_CLOSING: u64 = 64;
+/// A class's small closed buckets are merged when it has more than this many. Steady retention leaves fewer.
+const SMALL_BUCKETS_MAX: usize = 8;
+/// A bucket is rewritten when it has this many tables more than its size justifies.
+const SURPLUS_TABLES_MAX: u64 = 16;
+/// All families are flushed after this many flushes of only some, each of which leaves a write-ahead log file.
+const PARTIAL_FLUSHES_MAX: u64 = 8;
 
 /// How much space all logs take.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -44,6 +48,8 @@ pub(crate) struct Use {
     pub(crate) live_bytes: u64,
     /// Whether everything in it lies below a log start.
     pub(crate) dead: bool,
+    /// Whether it is one of too many small buckets, or has too many small tables.
+    fragmented: bool,
 }
 
 /// One segment of a log with what it holds.
@@ -60,7 +66,7 @@ pub(crate) struct Held {
 pub(crate) struct Usage {
     pub(crate) logs: Vec<(PartitionLog, Vec<Held>)>,
     pub(crate) buckets: BTreeMap<BucketId, Use>,
-    bucket_bytes_max: u64,
+    small_bucket_bytes: u64,
     now_ms: u64,
     /// Whether space is so short that no bucket is waited for.
     pressed: bool,
@@ -72,9 +78,9 @@ impl Usage {
         let Some(held) = self.buckets.get(&id) else { return false };
         let bytes = held.row.bytes;
         if held.row.state == BucketState::Active {
-            return held.dead && bytes >= self.bucket_bytes_max / WORTH_CLOSING;
+            return held.dead && bytes >= self.small_bucket_bytes;
         }
-        held.dead || held.live_bytes == 0 || self.is_worth_copying(id, held)
+        held.dead || held.live_bytes == 0 || held.fragmented || self.is_worth_copying(id, held)
     }
 
     /// A bucket of a class is expected to empty itself within the class's time.
@@ -123,7 +129,7 @@ impl Engine {
         Ok(found)
     }
 
-    /// Closes active buckets that are old, and drops buckets that no log lies in. Returns how many were
+    /// Closes active buckets that are old or fragmented, and drops buckets that no log lies in. Returns how many were
     /// dropped.
     ///
     /// # Errors
@@ -133,18 +139,13 @@ impl Engine {
         self.through_writer(Op::Barrier, 0)?;
         if self.handle.core.freed.swap(false, Ordering::AcqRel) {
             // What was settled of deleted logs goes with compactions, which see their deletion once it is in a table.
-            self.handle.core.read()?.flush_all(&[], false)?;
+            self.handle.core.read()?.flush_others()?;
         }
         for log in self.open_logs()? {
             live(log.trim_settled())?;
+            live(log.trim_append_times())?;
         }
-        let named = named_buckets(&*self.handle.core.read()?)?;
-        let finished: Vec<_> = {
-            let buckets = self.handle.core.buckets.lock();
-            let is_finished = |id: &BucketId| buckets.is_finished(*id, !named.contains(id));
-            buckets.ids().into_iter().filter(is_finished).collect()
-        };
-        for id in finished {
+        for id in self.finished_buckets()? {
             self.change_bucket(id, Some(BucketState::Closed))?;
         }
         // The closing rows are on disk, and with them every directory row that names a closed bucket.
@@ -157,6 +158,59 @@ impl Engine {
             self.drop_bucket(*id)?;
         }
         Ok(dead.len())
+    }
+
+    /// Keeps the number of files in proportion to the data: merges small tables outside the buckets, and releases old
+    /// write-ahead log files. Buckets are merged by [`Engine::relocate`]. Blocks.
+    ///
+    /// # Errors
+    /// [`Error::Storage`], [`Error::Closed`].
+    pub fn merge_small_files(&self) -> Result<()> {
+        let core = &self.handle.core;
+        let buckets = core.buckets.lock().ids();
+        let db = core.read()?;
+        db.merge_small_tables(core.small_table_bytes)?;
+        if db.backlog.partial_flushes() >= PARTIAL_FLUSHES_MAX {
+            db.flush_all(&buckets, false)?;
+        }
+        Ok(())
+    }
+
+    /// The active buckets that are to be closed.
+    fn finished_buckets(&self) -> Result<Vec<BucketId>> {
+        let db = self.handle.core.read()?;
+        let named = named_buckets(&db)?;
+        let mut buckets = self.handle.core.buckets.lock();
+        buckets.count_tables(&db);
+        let active = buckets.iter().filter(|(_, row)| row.state == BucketState::Active);
+        let finished = active.filter(|(id, row)| {
+            buckets.is_finished(**id, !named.contains(id)) || self.has_small_tables(&db, **id, row)
+        });
+        Ok(finished.map(|(id, _)| *id).collect())
+    }
+
+    /// Whether a bucket has so many small tables that copying it is worthwhile: at most one small table's worth of bytes is
+    /// copied for each table that goes.
+    fn has_small_tables(&self, db: &Db, id: BucketId, row: &BucketRow) -> bool {
+        let justified = row.bytes / self.handle.core.small_table_bytes.max(1);
+        db.bucket_tables(id) as u64 > justified + SURPLUS_TABLES_MAX
+    }
+
+    /// Marks the buckets that are to be merged into the active one of their class.
+    fn mark_fragmented(&self, usage: &mut Usage) -> Result<()> {
+        let small_bytes = usage.small_bucket_bytes;
+        let is_small =
+            |held: &Use| held.row.state == BucketState::Closed && held.row.bytes < small_bytes;
+        let mut small_buckets = BTreeMap::new();
+        for (id, held) in &usage.buckets {
+            *small_buckets.entry(id.class).or_insert(0) += usize::from(is_small(held));
+        }
+        let db = self.handle.core.read()?;
+        for (id, held) in &mut usage.buckets {
+            held.fragmented = (is_small(held) && small_buckets[&id.class] > SMALL_BUCKETS_MAX)
+                || self.has_small_tables(&db, *id, &held.row);
+        }
+        Ok(())
     }
 
     fn drop_bucket(&self, id: BucketId) -> Result<()> {
@@ -184,9 +238,9 @@ impl Engine {
         let rows = self.handle.core.buckets.lock();
         let mut buckets: BTreeMap<BucketId, Use> = rows
             .iter()
-            .map(|(id, row)| (*id, Use { row: *row, live_bytes: 0, dead: true }))
+            .map(|(id, row)| (*id, Use { row: *row, live_bytes: 0, dead: true, fragmented: false }))
             .collect();
-        let bucket_bytes_max = rows.bytes_max();
+        let small_bucket_bytes = rows.small_bytes();
         drop(rows);
         for held in logs.iter().flat_map(|(_, held)| held) {
             if let Some(bucket) = buckets.get_mut(&held.segment.bucket) {
@@ -194,7 +248,12 @@ impl Engine {
                 bucket.dead &= held.dead;
             }
         }
-        Ok(Usage { logs, buckets, bucket_bytes_max, now_ms: now_ms(), pressed })
+        let mut usage = Usage { logs, buckets, small_bucket_bytes, now_ms: now_ms(), pressed };
+        // Merging needs space and frees none.
+        if !pressed {
+            self.mark_fragmented(&mut usage)?;
+        }
+        Ok(usage)
     }
 }
 

@@ -9,8 +9,10 @@ use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
 
+use crate::append_times::AppendTimes;
 use crate::batch::Header;
 use crate::command::{Home, Op, RowChange, StoredRecord};
+use crate::expiry::Oldest;
 use crate::keys::{self, Area, Tag};
 use crate::record::{self, Head, RECORD_HEADER_BYTES};
 use crate::rows::{self, PurgedRow, SparseRow, TableRow, Truncated};
@@ -20,7 +22,7 @@ use crate::table::lookup::readiness;
 use crate::table::row::KeyRows;
 use crate::table::starts::Bounds;
 use crate::tail::Tail;
-use crate::{EntryKind, Epoch, Index, LogId, LogState, NewEntry, Offset, PartitionId, Term};
+use crate::{EntryKind, Epoch, Index, LogId, LogState, NewEntry, Offset, PartitionId, Term, clock};
 
 /// Records that were truncated in format 3, which noted none, lay at most so far behind the end: they were not committed.
 const UNCOMMITTED_MAX: i64 = 1 << 20;
@@ -140,6 +142,8 @@ pub(crate) struct State {
     pub(crate) table: TableRow,
     /// What was truncated of the table. Its rows were deleted, and may still lie in RocksDB's tables.
     pub(crate) truncated: Truncated,
+    pub(crate) append_times: AppendTimes,
+    pub(crate) oldest: Option<Oldest>,
     /// Counts the changes that begin another table.
     pub(crate) table_epoch: u64,
     /// How far cleaning has come with the marks.
@@ -332,7 +336,12 @@ impl State {
         let seq = self.next_seq();
         let mut records = Vec::with_capacity(entries.len());
         let (mut epochs, mut sparse, mut cached) = (Vec::new(), Vec::new(), 0);
+        let mut untimed = None;
         for entry in entries {
+            if entry.new.kind == EntryKind::Batch && entry.max_timestamp < 0 {
+                let first = untimed.map_or(self.end, |(first, _)| first);
+                untimed = Some((first, Offset(self.end.0 + i64::from(entry.record_count))));
+            }
             self.begin_epoch(entry.new.term, entry.new.index, &mut epochs);
             sparse.extend(self.index_sparsely(&entry, totals));
             let position = totals.position;
@@ -344,7 +353,10 @@ impl State {
         }
         self.totals = Some(totals);
         let committed = std::mem::take(&mut self.committed_moved).then(|| self.committed.clone());
-        let op = Op::Append { records, epochs, sparse, committed: committed.flatten() };
+        let append_time =
+            untimed.map(|range| self.append_times.record(range, seq, clock::now_ms()));
+        let op =
+            Op::Append { records, epochs, sparse, committed: committed.flatten(), append_time };
         Ok(Change { op, seq, cached, freed: 0 })
     }
 
@@ -474,6 +486,7 @@ impl State {
         }
         self.totals = if last.is_some() { None } else { Some(Totals::after(self.purged)) };
         self.generation += 1;
+        self.append_times.rewind();
         let sparse = self.cut_sparse();
         let settled = self.row_behind_settled();
         let seq = self.next_seq();
@@ -549,10 +562,14 @@ impl State {
         boundary: LogId,
         next_offset: Offset,
     ) -> Change {
-        let table = self.reset_table(id, boundary, next_offset);
+        let mut table = self.reset_table(id, boundary, next_offset);
         // With settled batches the log begins wherever they do, until its start is set.
         let has_settled = self.table.settled == next_offset && self.table.bytes > 0;
         let log_start = if has_settled { Offset(0) } else { next_offset };
+        self.append_times.rewind();
+        self.append_times.unknown_ms = if has_settled { clock::now_ms() } else { 0 };
+        let (key, value) = self.append_times.unknown_row(id);
+        table.push(RowChange::Put { home: Home::Meta, key, value: value.into() });
         let position = self.table.position;
         let row = PurgedRow { purged: boundary, next_offset, position };
         let freed = self.tail.truncate_after(None);

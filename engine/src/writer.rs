@@ -27,10 +27,10 @@ use crate::histogram::nanos;
 use crate::keys::{self, BucketId, Tag};
 use crate::partition::Partition;
 use crate::queue::Turn;
-use crate::rows::{self, PurgedRow, Segment, SparseRow};
+use crate::rows::{self, AppendTimeRow, PurgedRow, Segment, SparseRow};
 use crate::state::SparseCut;
 use crate::sync;
-use crate::{Error, Index, Offset, PartitionId, Result, Term};
+use crate::{Epoch, Error, Index, Offset, PartitionId, Result, Term};
 
 const GROUP_BYTES_MAX: usize = 4 << 20;
 const GROUP_COMMANDS_MAX: usize = 512;
@@ -278,19 +278,13 @@ impl<'db> Writer<'db> {
             }
             (Op::Row { key, value }, _) => batch.put_cf(&self.meta, key, value),
             (Op::Rows(changes), _) => self.change_rows(changes, batch),
-            (Op::Append { records, epochs, sparse, committed }, Some(partition)) => {
+            (Op::Append { records, epochs, sparse, committed, append_time }, Some(partition)) => {
                 closed.extend(self.append(partition, records, batch)?);
                 if let Some(committed) = committed {
                     let key = keys::one(Tag::Committed, partition.id);
                     batch.put_cf(&self.meta, key, rows::opaque(committed));
                 }
-                for row in epochs {
-                    batch.put_cf(&self.meta, keys::epoch(partition.id, row.term), rows::epoch(row));
-                }
-                for row in sparse {
-                    let key = keys::sparse(partition.id, row.offset);
-                    batch.put_cf(&self.meta, key, rows::sparse(row));
-                }
+                self.put_indexes(partition.id, epochs, sparse, append_time.as_ref(), batch);
             }
             (
                 Op::Truncate {
@@ -336,6 +330,26 @@ impl<'db> Writer<'db> {
             (_, None) => return Err(Error::Closed),
         }
         Ok(())
+    }
+
+    /// Puts the rows by which appended entries are found.
+    fn put_indexes(
+        &self,
+        id: PartitionId,
+        epochs: &[Epoch],
+        sparse: &[SparseRow],
+        append_time: Option<&AppendTimeRow>,
+        batch: &mut WriteBatch,
+    ) {
+        for row in epochs {
+            batch.put_cf(&self.meta, keys::epoch(id, row.term), rows::epoch(row));
+        }
+        for row in sparse {
+            batch.put_cf(&self.meta, keys::sparse(id, row.offset), rows::sparse(row));
+        }
+        if let Some(row) = append_time {
+            batch.put_cf(&self.meta, keys::append_time(id, row.first), rows::append_time(row));
+        }
     }
 
     fn change_rows(&self, changes: &[RowChange], batch: &mut WriteBatch) {
@@ -501,7 +515,7 @@ impl<'db> Writer<'db> {
         }
     }
 
-    /// Removes all entries, directory rows and sparse rows. What was purged goes too where the next entries may be put:
+    /// Removes all entries, directory rows, sparse rows and append times. What was purged goes too where the next entries may be put:
     /// their indexes may be lower, and an entry behind them would be taken for theirs.
     fn clear(&mut self, partition: &Partition, batch: &mut WriteBatch) -> Result<()> {
         let segments = std::mem::take(&mut *partition.segments.lock());
@@ -516,8 +530,10 @@ impl<'db> Writer<'db> {
             let family = self.family(partition, bucket, Index(0))?;
             delete_range(batch, &family, &start, &end);
         }
-        let (start, end) = keys::all(Tag::Sparse, partition.id);
-        delete_range(batch, &self.meta, &start, &end);
+        for tag in [Tag::Sparse, Tag::AppendTime] {
+            let (start, end) = keys::all(tag, partition.id);
+            delete_range(batch, &self.meta, &start, &end);
+        }
         Ok(())
     }
 

@@ -6,6 +6,7 @@ use rocksdb::{BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBRecoveryMode};
 
 use super::{BLOCK_BYTES, COMPACTED, KEYS};
 use crate::Options;
+use crate::descriptors::Budget;
 use crate::keys::BucketId;
 use crate::table::starts::Starts;
 
@@ -19,6 +20,7 @@ const META_MEMTABLE_BYTES: usize = 32 << 20;
 pub(super) fn database_options(
     direct_io: bool,
     options: &Options,
+    budget: Budget,
 ) -> std::result::Result<rocksdb::Options, rocksdb::Error> {
     // Flush and compaction threads are set apart: the sum setting would give flushes one of four.
     // The rate of delayed writes is out of reach: only full memtables may hold the writer back.
@@ -30,7 +32,10 @@ pub(super) fn database_options(
     )?;
     out.create_if_missing(true);
     out.create_missing_column_families(true);
-    out.set_max_open_files(-1);
+    out.set_max_open_files(max_open_files(budget));
+    // Each shard rounds its capacity up and evicts by itself.
+    out.set_table_cache_num_shard_bits(if budget.tables < 1024 { 0 } else { 3 });
+    out.set_max_file_opening_threads(2);
     out.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
     out.set_track_and_verify_wals_in_manifest(true);
     out.set_manual_wal_flush(false);
@@ -45,7 +50,9 @@ pub(super) fn database_options(
     out.set_bytes_per_sync(1 << 20);
     out.set_use_direct_io_for_flush_and_compaction(direct_io);
     out.set_use_direct_reads(direct_io);
-    out.set_max_manifest_file_size(16 << 20);
+    // A start replays the manifest. RocksDB raises this bound to a multiple of the manifest's compacted size.
+    out.set_max_manifest_file_size(256 << 10);
+    out.set_max_log_file_size(1 << 20);
     out.set_keep_log_file_num(10);
     #[cfg(feature = "failpoints")]
     if fail::eval("engine-flush-slowly", |_| ()).is_some() {
@@ -79,8 +86,29 @@ fn bucket_options(options: &Options) -> std::result::Result<rocksdb::Options, ro
     out.set_max_write_buffer_number(NEVER);
     out.set_min_write_buffer_number_to_merge(1);
     out.set_prefix_extractor(rocksdb::SliceTransform::create_fixed_prefix(4));
-    out.set_memtable_prefix_bloom_ratio(0.02);
+    // No memtable filter: RocksDB allocates it for empty memtables too, and every closed bucket has one.
     Ok(out)
+}
+
+/// RocksDB's `max_open_files` for a budget: it subtracts ten for files that are not tables.
+pub(super) fn max_open_files(budget: Budget) -> i32 {
+    i32::try_from(budget.tables + 10).unwrap_or(i32::MAX)
+}
+
+/// Options under which RocksDB merges a bucket's tables until it has few enough. Only universal compaction bounds the
+/// number of its inputs, and only if size amplification never triggers a full one.
+pub(super) fn merging_options(
+    bucket: &rocksdb::Options,
+    budget: Budget,
+) -> std::result::Result<rocksdb::Options, rocksdb::Error> {
+    bucket.clone().get_options_from_string(format!(
+        "compaction_style=kCompactionStyleUniversal;num_levels=1;disable_auto_compactions=false;\
+         level0_file_num_compaction_trigger={};ttl=0;periodic_compaction_seconds=0;\
+         compaction_options_universal={{size_ratio=100;max_merge_width={};\
+         max_size_amplification_percent=4000000000}}",
+        budget.bucket_tables_max(),
+        budget.readable_tables_max(),
+    ))
 }
 
 /// How each kind of column family is opened.

@@ -17,8 +17,6 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Files that are held at most.
-const FILES_MAX: usize = 256;
 /// What is freed at a time.
 const PIECE_BYTES: u64 = 2 << 20;
 /// The shortest rest: with a journal the disk is told later, and cutting itself takes no time.
@@ -36,9 +34,9 @@ pub(super) struct Trash {
 }
 
 impl Trash {
-    /// Starts its thread, which ends when it is dropped.
-    pub(super) fn start() -> io::Result<Self> {
-        let (files, taken) = sync_channel::<(File, Instant)>(FILES_MAX);
+    /// Starts its thread, which ends when it is dropped. At most `files_max` files wait for it.
+    pub(super) fn start(files_max: usize) -> io::Result<Self> {
+        let (files, taken) = sync_channel::<(File, Instant)>(files_max);
         let is_closed = Arc::new(AtomicBool::new(false));
         let closed = Arc::clone(&is_closed);
         thread::Builder::new().name("engine-trash".to_owned()).spawn(move || {

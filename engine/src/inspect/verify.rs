@@ -173,6 +173,10 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
         let rows = self.rows.entry(keys::partition(key)?).or_default();
         match tag {
             Tag::Bucket => {}
+            Tag::AppendTime => match keys::position(key) {
+                Some(first) => drop(rows::decode_append_time(first, value)?),
+                None => drop(rows::decode_time(value)?),
+            },
             Tag::Node => return None,
             Tag::Partition => {
                 rows::decode_partition(value)?;

@@ -1,0 +1,206 @@
+//! When batches without a timestamp were appended, so that retention can expire them by that time as Kafka does.
+//!
+//! A row covers the offsets of such batches that one log appended within a second. Logs whose batches all have timestamps
+//! have no such rows. Each replica records its own append times, which are never earlier than the leader's.
+//!
+//! Invariants:
+//! - A row is written in the same write batch as the entries that it covers.
+//! - A batch without a timestamp and without a row was appended no later than [`AppendTimes::unknown_ms`].
+//! - A row can only delay expiry, so a truncation leaves the rows in place.
+
+use rocksdb::{Direction, IteratorMode, ReadOptions};
+
+use crate::command::{Home, Op, RowChange};
+use crate::db::{Db, failed};
+use crate::keys::{self, Tag};
+use crate::log::PartitionLog;
+use crate::rows::{self, AppendTimeRow};
+use crate::state::Change;
+use crate::{Error, Index, Offset, PartitionId, Result, clock};
+
+/// Appends within this time share a row.
+const WINDOW_MS: i64 = 1000;
+/// A row this old is no longer extended, so deleting it cannot race with an append.
+const CLOSED_MS: i64 = 60 * WINDOW_MS;
+/// Rows that one call deletes.
+const TRIM_ROWS_MAX: usize = 1 << 16;
+
+/// What a log keeps in memory about its append times.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct AppendTimes {
+    /// An upper bound for batches that have no row: those of a store that recorded none, and those that another replica sent
+    /// in compacted form. 0 if there are none.
+    pub(crate) unknown_ms: i64,
+    has_rows: bool,
+    /// The first offset of the row that appends extend, and when it was started.
+    window: Option<(Offset, i64)>,
+    /// The last command that wrote a row.
+    seq: u64,
+}
+
+impl AppendTimes {
+    /// Reads the state of a log, and whether its `unknown_ms` was stored. If not, the current time is the bound.
+    pub(crate) fn recover(db: &Db, id: PartitionId) -> Result<(Self, bool)> {
+        let stored = db.row(&keys::one(Tag::AppendTime, id))?;
+        let stored = stored.map(|value| rows::decode_time(&value).ok_or_else(|| corrupt(id)));
+        let stored = stored.transpose()?;
+        let has_rows = scan(db, id).next().is_some();
+        let unknown_ms = stored.unwrap_or_else(clock::now_ms);
+        Ok((Self { unknown_ms, has_rows, ..Self::default() }, stored.is_some()))
+    }
+
+    /// The row that stores [`AppendTimes::unknown_ms`].
+    pub(crate) fn unknown_row(&self, id: PartitionId) -> (Vec<u8>, Vec<u8>) {
+        (keys::one(Tag::AppendTime, id), rows::time(self.unknown_ms))
+    }
+
+    /// Records that command `seq` appends `first..end` at `now_ms`; returns the row to write.
+    pub(crate) fn record(
+        &mut self,
+        (first, end): (Offset, Offset),
+        seq: u64,
+        now_ms: i64,
+    ) -> AppendTimeRow {
+        let open = self.window.filter(|(_, since)| (*since..since + WINDOW_MS).contains(&now_ms));
+        let (first, since) = open.unwrap_or((first, now_ms));
+        *self = Self { has_rows: true, window: Some((first, since)), seq, ..*self };
+        AppendTimeRow { first, end, ms: now_ms }
+    }
+
+    /// Starts a new row with the next append, whose offsets may be lower than those recorded.
+    pub(crate) fn rewind(&mut self) {
+        self.window = None;
+    }
+}
+
+impl PartitionLog {
+    /// Lowers `until` to the first batch without a timestamp that was appended at or after `since_ms`.
+    pub(crate) fn first_appended_since(&self, since_ms: i64, until: Offset) -> Result<Offset> {
+        let state = self.partition.live()?;
+        let (times, written_seq, log_start) =
+            (state.append_times, state.written_seq, state.log_start);
+        drop(state);
+        if !times.has_rows {
+            return Ok(until);
+        }
+        // The other replicas can commit an entry before this one has written it.
+        if written_seq < times.seq {
+            self.barrier()?;
+        }
+        let db = self.handle.core.read()?;
+        for row in scan(&db, self.id()) {
+            let row = row?;
+            if row.first >= until || (row.end > log_start && row.ms >= since_ms) {
+                return Ok(row.first.min(until));
+            }
+        }
+        Ok(until)
+    }
+
+    /// Deletes the rows below the log start.
+    pub(crate) fn trim_append_times(&self) -> Result<()> {
+        let state = self.partition.live()?;
+        let (times, log_start, generation) =
+            (state.append_times, state.log_start, state.generation);
+        drop(state);
+        if !times.has_rows {
+            return Ok(());
+        }
+        let closed_ms = clock::now_ms() - CLOSED_MS;
+        let mut deletes = Vec::new();
+        for row in scan(&*self.handle.core.read()?, self.id()).take(TRIM_ROWS_MAX) {
+            let row = row?;
+            if row.end > log_start || row.ms > closed_ms {
+                break;
+            }
+            let key = keys::append_time(self.id(), row.first);
+            deletes.push(RowChange::Delete { home: Home::Meta, key });
+        }
+        if deletes.is_empty() {
+            return Ok(());
+        }
+        let bytes = deletes.iter().map(RowChange::bytes).sum();
+        self.handle.core.submit(&self.partition, bytes, None, |state| {
+            if state.generation != generation {
+                return Ok(None);
+            }
+            let seq = state.next_seq();
+            Ok(Some(Change { op: Op::Rows(deletes), seq, cached: 0, freed: 0 }))
+        })
+    }
+}
+
+/// The rows of a log in offset order.
+fn scan(db: &Db, id: PartitionId) -> impl Iterator<Item = Result<AppendTimeRow>> {
+    let mut options = ReadOptions::default();
+    options.set_iterate_upper_bound(keys::all(Tag::AppendTime, id).1);
+    let start = keys::append_time(id, Offset(0));
+    let mode = IteratorMode::From(&start, Direction::Forward);
+    db.raw().iterator_cf_opt(&db.meta(), options, mode).map(move |item| {
+        let (key, value) = item.map_err(failed("reading append times"))?;
+        let row = keys::position(&key).and_then(|first| rows::decode_append_time(first, &value));
+        row.ok_or_else(|| corrupt(id))
+    })
+}
+
+fn corrupt(partition: PartitionId) -> Error {
+    Error::Corrupt { partition, index: Index(0), what: "append time row".into() }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use rocksdb::WriteBatch;
+
+    use super::*;
+    use crate::{Engine, EntryKind, NewEntry, Options, RetentionClass, Term, batch, log};
+
+    #[test]
+    fn batches_of_a_store_without_append_times_expire_by_the_time_it_is_first_opened() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let open = || {
+            let engine = Engine::open(dir.path(), Options::default(), Arc::new(|_| ()));
+            let class = RetentionClass::from_retention_ms(1);
+            engine.expect("it opens").log(PartitionId(1), class).expect("it opens")
+        };
+        let written = open();
+        for (index, timestamp) in (0..).zip([100, -1, 200, 300]) {
+            let mut payload = batch::tests::batch(1, 200_000);
+            batch::rewrite(&mut payload, 0, timestamp);
+            let (index, kind, payload) = (Index(index), EntryKind::Batch, payload.into());
+            let entry = NewEntry { index, term: Term(1), kind, payload };
+            log::wait(|done| written.append(vec![entry], done)).expect("the disk takes it");
+        }
+        let db = written.handle.core.read().expect("it is open");
+        let (mut rows, (start, end)) =
+            (WriteBatch::default(), keys::all(Tag::AppendTime, written.id()));
+        rows.delete_range_cf(&db.meta(), start, end);
+        db.write(rows).expect("the disk takes it");
+        drop(db);
+        drop(written);
+
+        let before = clock::now_ms();
+        let upgraded = open();
+        let start = |log: &PartitionLog, ms| log.start_by_time(ms, Offset(4)).expect("it is read");
+        assert_eq!(start(&upgraded, before), Some(Offset(1)));
+        let after = clock::now_ms() + 1;
+        drop(upgraded);
+        assert_eq!(start(&open(), after), Some(Offset(4)), "a restart does not move that time");
+    }
+
+    #[test]
+    fn appends_share_a_row_for_a_second_unless_the_clock_or_the_log_goes_back() {
+        let mut times = AppendTimes::default();
+        let record = |times: &mut AppendTimes, first, ms| {
+            let row = times.record((Offset(first), Offset(first + 1)), 1, ms);
+            (row.first.0, row.end.0, row.ms)
+        };
+        assert_eq!(record(&mut times, 0, 5000), (0, 1, 5000));
+        assert_eq!(record(&mut times, 4, 5999), (0, 5, 5999));
+        assert_eq!(record(&mut times, 5, 6000), (5, 6, 6000));
+        assert_eq!(record(&mut times, 6, 5999), (6, 7, 5999));
+        times.rewind();
+        assert_eq!(record(&mut times, 3, 5999), (3, 4, 5999));
+    }
+}

@@ -1,0 +1,96 @@
+//! Where a log starts under time-based retention, exact to the batch.
+//!
+//! The sparse index skips what has certainly expired, and entry headers decide about the rest.
+//!
+//! Not here: when retention applies (`server/src/retention.rs`), retention by size (`size.rs`), the append times of
+//! batches without a timestamp (`append_times.rs`).
+
+use crate::log::{PartitionLog, SCAN_BYTES};
+use crate::read::Want;
+use crate::table::settled::SettledStart;
+use crate::{EntryKind, Index, Offset, Result};
+
+/// Bytes of batches whose headers one call reads.
+const HEADERS_BYTES_MAX: usize = 1 << 30;
+
+/// The batch at which the last scan stopped. While it is first and has not expired, nothing needs to be read.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Oldest {
+    generation: u64,
+    offset: Offset,
+    max_timestamp: i64,
+}
+
+impl PartitionLog {
+    /// The largest offset up to `until` before which every batch is older than `expired_before_ms`, if that is above the
+    /// log start. A batch's age is that of its largest timestamp, or of its append if it has none.
+    ///
+    /// # Errors
+    /// As [`PartitionLog::size`].
+    pub fn start_by_time(&self, expired_before_ms: i64, until: Offset) -> Result<Option<Offset>> {
+        let until = self.first_appended_since(expired_before_ms, until)?;
+        let state = self.partition.live()?;
+        let (log_start, unknown_ms) = (state.log_start, state.append_times.unknown_ms);
+        drop(state);
+        if until <= log_start {
+            return Ok(None);
+        }
+        let untimed_expired = unknown_ms < expired_before_ms;
+        let expired = |timestamp: i64| match timestamp {
+            ..0 => untimed_expired,
+            _ => timestamp < expired_before_ms,
+        };
+        let settled = match self.settled_start(until, |head| expired(head.max_timestamp))? {
+            SettledStart::Within(start) => return Ok(start),
+            SettledStart::Behind(end) => end,
+        };
+        // Totals and the sparse index do not show batches without a timestamp.
+        let mut row = None;
+        if untimed_expired {
+            if self.totals()?.max_timestamp < expired_before_ms {
+                return Ok(Some(until));
+            }
+            row = self.last_row(until, |row| row.max_timestamp_before < expired_before_ms)?;
+        }
+        let indexed = row.map(|row| row.offset).or(settled);
+        Ok(self.start_by_headers(indexed, until, expired)?.or(indexed))
+    }
+
+    /// The end of the `expired` batches that follow `from`, or the log start, if there are any.
+    fn start_by_headers(
+        &self,
+        from: Option<Offset>,
+        until: Offset,
+        expired: impl Fn(i64) -> bool,
+    ) -> Result<Option<Offset>> {
+        loop {
+            let state = self.partition.live()?;
+            let start = state.floor().max(from.unwrap_or_default());
+            let known = state
+                .oldest
+                .filter(|oldest| (oldest.generation, oldest.offset) == (state.generation, start));
+            drop(state);
+            if start >= until || known.is_some_and(|oldest| !expired(oldest.max_timestamp)) {
+                return Ok(None);
+            }
+            let (generation, first) = self.index_of(start)?;
+            let (mut end, mut bytes, mut oldest) = (start, 0, None);
+            let walked = self.walk(generation, SCAN_BYTES).run(first, Index(u64::MAX), |head| {
+                bytes += head.payload_bytes;
+                if head.kind == EntryKind::Batch && !expired(head.max_timestamp) {
+                    let max_timestamp = head.max_timestamp;
+                    oldest = Some(Oldest { generation, offset: end, max_timestamp });
+                }
+                if oldest.is_some() || head.next_offset() > until || bytes > HEADERS_BYTES_MAX {
+                    return Want::Stop;
+                }
+                end = head.next_offset();
+                Want::Skip
+            })?;
+            if walked.is_some() {
+                self.partition.live()?.oldest = oldest;
+                return Ok((end > start).then_some(end));
+            }
+        }
+    }
+}
