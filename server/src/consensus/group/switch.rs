@@ -8,9 +8,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use jangbu_engine::Term;
+use jangbu_engine::{Index, Term};
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::{Raft, ServerState};
+use openraft::{Raft, RaftState, ServerState};
 
 use super::super::config;
 use super::super::instance::Instance;
@@ -22,6 +22,7 @@ use super::super::replica::{Replica, Seat};
 use super::super::state_machine::Applier;
 use super::super::transfer::Settled;
 use super::super::turns::Turns;
+use super::super::types::Types;
 use super::super::{Clock, Error, Members, ReplicaId, StateMachine};
 use super::memory::untouched;
 
@@ -106,6 +107,12 @@ impl<M: StateMachine> Switch<M> {
         let leadership = self.replica.leadership();
         let known = members(&raft.server_metrics().borrow_watched().membership_config);
         if !leadership.local || !self.replica.is_level() || !self.is_all_of(&known) {
+            return false;
+        }
+        // A proposal may still be in the instance's queue, and would be lost. This request is queued behind it.
+        let last = |state: &RaftState<Types>| state.log_ids.last().map(|id| Index(id.index));
+        let last = raft.call(move |core| async move { core.with_raft_state(last).await }).await;
+        if last.is_ok_and(|last| last != self.replica.applier.applied_index()) {
             return false;
         }
         *self.replica.seat.write() = Seat::Asleep(leadership);
