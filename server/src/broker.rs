@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
+pub(crate) use jangbu_engine::clock::now_ms;
 use jangbu_engine::{Engine, PartitionId, Term};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -285,10 +286,4 @@ pub(crate) enum Lookup {
     Elsewhere,
     /// The topic has no such partition.
     Unknown,
-}
-
-/// Wall-clock time in ms since the epoch.
-pub(crate) fn now_ms() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }

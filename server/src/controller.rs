@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use jangbu_engine::{PartitionLog, Term};
+use jangbu_engine::{Index, PartitionLog, Term};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use uuid::Uuid;
@@ -41,6 +41,8 @@ use machine::MetadataMachine;
 
 /// Producer ids taken from the group at a time, as Kafka's controller does (KIP-730).
 const PRODUCER_ID_BLOCK: u32 = 1000;
+/// Applied entries of the metadata log that stay after a purge. A broker that is further behind receives a snapshot.
+const ENTRIES_KEPT: u64 = 256;
 
 /// Why a change was not made.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -370,6 +372,18 @@ impl Controller {
         let Some(to) = able.max_by_key(|v| replication.get(v).copied().flatten()) else { return };
         if let Err(error) = self.group.transfer(to, timeout).await {
             tracing::debug!(%error, to = to.broker(), "the metadata group was not handed over");
+        }
+    }
+
+    /// Replaces old entries of this broker's metadata log by a snapshot, in steps of [`ENTRIES_KEPT`].
+    ///
+    /// # Errors
+    /// [`consensus::Error::Stopped`].
+    pub(crate) async fn trim_log(&self) -> Result<(), consensus::Error> {
+        let steps = self.group.applied_index().map_or(0, |applied| applied.0 / ENTRIES_KEPT);
+        match steps {
+            0 | 1 => Ok(()),
+            _ => self.group.purge(Index((steps - 1) * ENTRIES_KEPT), false).await,
         }
     }
 

@@ -1,7 +1,7 @@
 //! What a node does from time to time: move log starts as retention says, and give space back.
 //!
 //! One pass after the other, each: retention → purges that let buckets go → dropping buckets → copying
-//! what little is alive in old ones. A pass that fails is tried again at the next.
+//! what is alive in old or fragmented ones → merging small files. A pass that fails is tried again at the next.
 //!
 //! Not here: how much is kept (`retention.rs`), which buckets can go (the engine's `space.rs`).
 
@@ -40,6 +40,9 @@ pub(crate) async fn run(broker: Arc<Broker>) {
 
 async fn pass(broker: &Broker) {
     expire(broker).await;
+    if let Err(error) = broker.controller.trim_log().await {
+        tracing::debug!(%error, "metadata log purge failed; retrying at the next pass");
+    }
     if let Err(error) = reclaim(broker).await {
         tracing::warn!(%error, "space could not be given back; the next pass tries again");
     }
@@ -52,6 +55,7 @@ async fn expire(broker: &Broker) {
     let mut tasks = JoinSet::new();
     for topic in topics {
         let limits = retention::limits(&topic.settings, now_ms());
+        let slack_ms = retention::slack_ms(&topic.settings, &topic.extra);
         for partition in &topic.partitions {
             let Some(partition) = broker.replicas.get(partition.group) else { continue };
             partition.set_class(retention::class(&topic.settings));
@@ -59,15 +63,15 @@ async fn expire(broker: &Broker) {
             if tasks.len() >= PARALLEL_MAX {
                 tasks.join_next().await;
             }
-            tasks.spawn(async move { expire_partition(&partition, limits).await });
+            tasks.spawn(async move { expire_partition(&partition, limits, slack_ms).await });
         }
     }
     tasks.join_all().await;
 }
 
-async fn expire_partition(partition: &Partition, limits: Limits) {
+async fn expire_partition(partition: &Partition, limits: Limits, slack_ms: i64) {
     let moved: Result<Option<Offset>, _> = async {
-        match partition.expired(limits).await? {
+        match partition.expired(limits, slack_ms).await? {
             Some(start) => partition.set_log_start(start).await.map(Some),
             None => Ok(None),
         }
@@ -107,7 +111,7 @@ async fn reclaim(broker: &Broker) -> Result<(), jangbu_engine::Error> {
         tracing::debug!(bytes = copied, "copied entries out of old buckets");
         blocking(broker, Engine::drop_dead_buckets).await?;
     }
-    Ok(())
+    blocking(broker, Engine::merge_small_files).await
 }
 
 async fn blocking<T: Send + 'static>(

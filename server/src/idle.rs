@@ -7,6 +7,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use jangbu_engine::clock;
+
 use crate::broker::{Broker, now_ms};
 
 /// How often is looked, as a part of the time that makes idle.
@@ -32,7 +34,7 @@ pub(crate) async fn run(broker: Arc<Broker>) {
     let idle = Duration::from_millis(broker.config.idle_ms);
     let pause = (idle / LOOKS).clamp(PAUSE_MIN, PAUSE_MAX);
     let since = Instant::now();
-    let mut looked = since;
+    let mut looked = clock::monotonic();
     let mut seen = Seen { appended_bytes: 0, changes: 0, since, rested: true };
     loop {
         tokio::select! {
@@ -44,8 +46,8 @@ pub(crate) async fn run(broker: Arc<Broker>) {
             partition.rest(idle).await;
         }
         rest(&broker, &mut seen, idle).await;
-        if looked.elapsed() >= PRODUCERS_EVERY {
-            looked = Instant::now();
+        if clock::monotonic() >= looked + PRODUCERS_EVERY {
+            looked = clock::monotonic();
             forget_silent_producers(&broker);
         }
     }
@@ -83,7 +85,7 @@ async fn rest(broker: &Arc<Broker>, seen: &mut Seen, idle: Duration) {
         return;
     }
     let engine = broker.engine.clone();
-    match tokio::task::spawn_blocking(move || engine.rest()).await {
+    match tokio::task::spawn_blocking(move || engine.release_memory()).await {
         Ok(Ok(())) => tracing::debug!("the engine has given its memory back"),
         Ok(Err(error)) => tracing::debug!(%error, "the engine keeps its memory"),
         Err(error) => tracing::warn!(%error, "the engine could not give its memory back"),

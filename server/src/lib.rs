@@ -14,6 +14,7 @@ pub mod configs;
 mod connection;
 mod consensus;
 mod controller;
+mod descriptors;
 mod disk;
 mod dispatch;
 mod error;

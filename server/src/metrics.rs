@@ -65,6 +65,10 @@ const LOOKUP_DURATIONS: &[u64] = &[
 pub(crate) struct Counter(AtomicU64);
 
 impl Counter {
+    pub(crate) fn set(&self, value: u64) {
+        self.0.store(value, Ordering::Relaxed);
+    }
+
     pub(crate) fn add(&self, value: u64) {
         self.0.fetch_add(value, Ordering::Relaxed);
     }
@@ -119,6 +123,7 @@ pub(crate) struct Metrics {
     /// Reads of a partition that had to go to RocksDB.
     pub(crate) disk_reads: Counter,
     pub(crate) connections_open: Counter,
+    pub(crate) connections_limit: Counter,
     pub(crate) connections_accepted: Counter,
     pub(crate) connections_refused: Counter,
     /// Elections that this node stood for.
@@ -161,6 +166,7 @@ impl Default for Metrics {
             cached_reads: Counter::default(),
             disk_reads: Counter::default(),
             connections_open: Counter::default(),
+            connections_limit: Counter::default(),
             connections_accepted: Counter::default(),
             connections_refused: Counter::default(),
             elections: Counter::default(),

@@ -137,7 +137,8 @@ impl Node {
 
     fn spawn(&self, kafka: TcpListener, opened: &Opened) {
         let broker = &self.broker;
-        self.tasks.spawn(listener::run(Arc::clone(broker), kafka, self.tasks.clone()));
+        let tasks = self.tasks.clone();
+        self.tasks.spawn(listener::run(Arc::clone(broker), kafka, tasks, opened.has_peers));
         self.tasks.spawn(idle::run(Arc::clone(broker)));
         self.tasks.spawn(housekeeping::run(Arc::clone(broker)));
         self.tasks.spawn(compaction::background::run(Arc::clone(broker)));

@@ -1,14 +1,19 @@
 //! What retention takes away: a topic's settings and a clock in, limits out.
 //!
-//! Kafka deletes whole segments, the active one included once all of it has expired. Here a log begins at a row
-//! of the sparse index, about every 128 KiB, or at its end: never earlier than Kafka would let it.
+//! Kafka deletes whole segments. Here time-based retention is exact to the batch, and size-based retention to a row of the
+//! sparse index, about every 128 KiB.
 //!
-//! Not here: finding the offset (the engine's `size.rs`), moving the log start (`partition.rs`), and doing
+//! Not here: finding the offset (the engine's `expiry.rs` and `size.rs`), moving the log start (`partition.rs`), and doing
 //! it from time to time (`housekeeping.rs`).
 
 use jangbu_engine::RetentionClass;
 
-use crate::configs::TopicSettings;
+use crate::configs::{ExtraSettings, TopicSettings};
+
+/// Expired batches stay for at most this part of `retention.ms`, ...
+const SLACK_PART: i64 = 64;
+/// ... and at most this long.
+const SLACK_MAX_MS: i64 = 600_000;
 
 /// How much a partition may keep.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,6 +34,12 @@ pub(crate) fn limits(settings: &TopicSettings, now_ms: i64) -> Option<Limits> {
     let kept_bytes = u64::try_from(settings.retention_bytes).ok();
     let limits = Limits { expired_before_ms, kept_bytes };
     (expired_before_ms.is_some() || kept_bytes.is_some()).then_some(limits)
+}
+
+/// How long a batch may stay after it has expired. Moving a log start costs a read and a Raft entry, which a node with
+/// thousands of partitions cannot spend on each of them at every pass. Half of `segment.ms` is left for the check interval.
+pub(crate) fn slack_ms(settings: &TopicSettings, extra: &ExtraSettings) -> i64 {
+    (settings.retention_ms / SLACK_PART).min(extra.segment_ms / 2).clamp(0, SLACK_MAX_MS)
 }
 
 /// How long what is written to a compacted topic stays in a bucket, about: until it is cleaned.
@@ -77,6 +88,18 @@ mod tests {
         assert_ne!(class(&compacted), class(&settings(false, 1, 1)));
         let both = TopicSettings { compact: true, ..settings(true, 1_000, -1) };
         assert!(limits(&both, 5_000).is_some(), "with delete as well it moves");
+    }
+
+    #[test]
+    fn expired_batches_stay_for_less_than_segment_ms_and_ten_minutes() {
+        let slack = |retention_ms, segment_ms| {
+            let extra = ExtraSettings { segment_ms, ..ExtraSettings::defaults() };
+            slack_ms(&settings(true, retention_ms, -1), &extra)
+        };
+        assert_eq!(slack(604_800_000, 604_800_000), 600_000);
+        assert_eq!(slack(604_800_000, 1_000), 500);
+        assert_eq!(slack(6_400, 604_800_000), 100);
+        assert_eq!(slack(-1, 1_000), 0);
     }
 
     #[test]

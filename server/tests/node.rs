@@ -7,6 +7,8 @@
 
 #[path = "node/administration.rs"]
 mod administration;
+#[path = "node/ageing.rs"]
+mod ageing;
 #[path = "node/compaction.rs"]
 mod compaction;
 #[path = "node/compression.rs"]
@@ -45,6 +47,8 @@ mod metrics;
 mod migration;
 #[path = "node/overload.rs"]
 mod overload;
+#[path = "node/own_process.rs"]
+mod own_process;
 #[path = "node/ports.rs"]
 mod ports;
 #[path = "node/produce.rs"]

@@ -2,6 +2,8 @@
 
 #![expect(clippy::unwrap_used, reason = "a test ends at the first surprise")]
 
+#[path = "node/released.rs"]
+mod released;
 mod rows;
 
 use std::io::{BufRead, BufReader, Read, Write};
@@ -28,7 +30,12 @@ impl Node {
 
     /// The same with more arguments.
     fn start_with(data: &Path, listen: &str, more: &[&str]) -> Self {
-        let mut child = Command::new(env!("CARGO_BIN_EXE_jangbu"))
+        Self::start_as(Command::new(env!("CARGO_BIN_EXE_jangbu")), data, listen, more)
+    }
+
+    /// The same, where `program` is the binary or a command that executes it.
+    fn start_as(mut program: Command, data: &Path, listen: &str, more: &[&str]) -> Self {
+        let mut child = program
             .args(["serve", "--json", "--http", "127.0.0.1:0", "--listen", listen, "--data"])
             .arg(data)
             .args(more)
@@ -50,6 +57,13 @@ impl Node {
         let mut page = String::new();
         stream.read_to_string(&mut page).unwrap();
         page
+    }
+
+    /// The value of a metric without labels.
+    fn metric(&self, name: &str) -> u64 {
+        let page = self.metrics();
+        let value = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+        value.unwrap().parse().unwrap()
     }
 
     /// Waits until all of its partitions sleep.
@@ -252,4 +266,36 @@ fn a_node_killed_while_its_partitions_sleep_loses_nothing() {
     found.sort_unstable();
     expected.sort_unstable();
     assert_eq!(found, expected);
+}
+
+#[test]
+fn surplus_clients_are_refused_and_storage_keeps_its_descriptors() {
+    let data = TempDir::new().unwrap();
+    let mut limited = Command::new("sh");
+    limited.args(["-c", r#"ulimit -n 160 && exec "$0" "$@""#, env!("CARGO_BIN_EXE_jangbu")]);
+    let mut node = Node::start_as(limited, data.path(), "127.0.0.1:0", &["--memory", "32MiB"]);
+    let wait_for = |node: &Node, name: &str, least: u64| {
+        let begun = Instant::now();
+        while node.metric(name) < least {
+            assert!(begun.elapsed() < Duration::from_secs(60), "{name} stays below {least}");
+        }
+    };
+    let mut producer = node.spawn(&["produce", "t"]);
+    let mut input = producer.stdin.take().unwrap();
+    let megabyte = format!("{}\n", "x".repeat(9_999)).repeat(100);
+    input.write_all(megabyte.as_bytes()).unwrap();
+    wait_for(&node, "jangbu_engine_appended_bytes_total", 2_000);
+
+    let flood: Vec<_> = (0..200).map(|_| std::net::TcpStream::connect(&node.kafka)).collect();
+    wait_for(&node, "jangbu_connections_refused_total", 100);
+    // Each flush of a memtable opens a log file and a table.
+    (0..40).for_each(|_| input.write_all(megabyte.as_bytes()).unwrap());
+    drop(input);
+    let produced = producer.wait_with_output().unwrap();
+    assert!(produced.status.success(), "{}", String::from_utf8_lossy(&produced.stderr));
+    assert_eq!(node.child.try_wait().unwrap(), None);
+    assert_eq!(node.metric("process_max_fds"), 160);
+    assert!(node.metric("jangbu_connections_limit") < 100);
+    drop(flood);
+    assert_eq!(node.ok(&["consume", "t", "--from-beginning"], "").lines().count(), 4_100);
 }

@@ -6,10 +6,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use jangbu_engine::PartitionId;
+use jangbu_engine::{PartitionId, clock};
 use kafka_protocol::ResponseError;
 use parking_lot::{Mutex, RwLock};
-use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::catalogs::Catalogs;
@@ -90,15 +89,16 @@ struct Seen {
 pub(crate) async fn run(broker: Arc<Broker>) {
     let mut started = broker.replicas.changes();
     let mut seen = Seen::default();
-    let mut cleaned = Instant::now();
+    let mut cleaned = clock::monotonic();
     loop {
         level(&broker);
         *broker.groups.limits.lock() = Limits::of(broker.controller.image().own_configs());
         for shard in broker.groups.shards() {
             shard.look_at_leadership();
         }
-        if lost_topics(&broker, &mut seen) || cleaned.elapsed() >= check_interval(&broker) {
-            cleaned = Instant::now();
+        let is_due = clock::monotonic() >= cleaned.saturating_add(check_interval(&broker));
+        if lost_topics(&broker, &mut seen) || is_due {
+            cleaned = clock::monotonic();
             clean(&broker).await;
         }
         tokio::select! {

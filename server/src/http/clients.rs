@@ -14,9 +14,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, Sleep};
 
 use crate::connection::{holds_up, progress_time};
+use crate::descriptors::Descriptors;
 use crate::status::Status;
 
-const CLIENTS_MAX: usize = 512;
 /// A connection over which nothing comes or goes for so long is closed.
 const IDLE_TIME: Duration = Duration::from_secs(60);
 
@@ -24,12 +24,14 @@ const IDLE_TIME: Duration = Duration::from_secs(60);
 pub(super) struct Clients {
     listener: TcpListener,
     slots: Arc<Semaphore>,
+    slots_max: usize,
     status: Arc<Status>,
 }
 
 impl Clients {
     pub(super) fn new(listener: TcpListener, status: Arc<Status>) -> Self {
-        Self { listener, slots: Arc::new(Semaphore::new(CLIENTS_MAX)), status }
+        let slots_max = Descriptors::of_process().http();
+        Self { listener, slots: Arc::new(Semaphore::new(slots_max)), slots_max, status }
     }
 }
 
@@ -41,7 +43,7 @@ impl Listener for Clients {
         loop {
             let (stream, peer) = Listener::accept(&mut self.listener).await;
             let Ok(slot) = Arc::clone(&self.slots).try_acquire_owned() else {
-                tracing::warn!(%peer, "refused: {CLIENTS_MAX} HTTP connections are open");
+                tracing::warn!(%peer, "refused: {} HTTP connections are open", self.slots_max);
                 continue;
             };
             // Answers are written whole; waiting to fill a segment would only delay them.

@@ -98,12 +98,17 @@ pub(super) static FAMILIES: &[Family] = &[
     gauge("jangbu_connections_open", "Client connections that are open.", |from, page| {
         page.value(from.metrics.connections_open.get());
     }),
+    gauge(
+        "jangbu_connections_limit",
+        "Client connections allowed: connections_max, or what the open files limit leaves after storage and peers.",
+        |from, page| page.value(from.metrics.connections_limit.get()),
+    ),
     counter("jangbu_connections_accepted_total", "Client connections accepted.", |from, page| {
         page.value(from.metrics.connections_accepted.get());
     }),
     counter(
         "jangbu_connections_refused_total",
-        "Client connections closed at once, because connections_max was reached.",
+        "Client connections closed at once, because jangbu_connections_limit was reached.",
         |from, page| page.value(from.metrics.connections_refused.get()),
     ),
     counter(
@@ -498,6 +503,9 @@ pub(super) static FAMILIES: &[Family] = &[
     }),
     gauge("process_open_fds", "Open files and connections.", |from, page| {
         page.value(from.process.open_fds);
+    }),
+    gauge("process_max_fds", "Limit of open files and connections.", |_, page| {
+        page.value(jangbu_engine::open_files_limit() as u64);
     }),
     gauge("process_start_time_seconds", "Start, since the epoch.", |from, page| {
         page.seconds(from.process.start_nanos);

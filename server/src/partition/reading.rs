@@ -31,17 +31,25 @@ impl Partition {
         self.on_disk(move |log| log.set_keyed(keyed)).await
     }
 
-    /// Where the log would begin by these limits, if that is behind where it begins. May read the disk.
+    /// Where the log would begin by these limits, if that is behind where it begins. Expired batches are left until the
+    /// first of them is overdue by `slack_ms`. May read the disk.
     ///
     /// # Errors
     /// [`Error::Log`].
-    pub(crate) async fn expired(&self, limits: Limits) -> Result<Option<Offset>, Error> {
+    pub(crate) async fn expired(
+        &self,
+        limits: Limits,
+        slack_ms: i64,
+    ) -> Result<Option<Offset>, Error> {
         let Bounds { log_start, high_watermark: until } = self.bounds();
         if log_start == until {
             return Ok(None);
         }
         self.on_disk(move |log| {
-            let by_time = limits.expired_before_ms.map(|before| log.start_by_time(before, until));
+            let by_time = limits.expired_before_ms.map(|before| {
+                let overdue = log.start_by_time(before.saturating_sub(slack_ms), until)?;
+                overdue.map_or(Ok(None), |_| log.start_by_time(before, until))
+            });
             let by_size = limits.kept_bytes.map(|kept| log.start_by_size(kept, until));
             Ok(by_time.transpose()?.flatten().max(by_size.transpose()?.flatten()))
         })

@@ -24,6 +24,7 @@ use super::book::Core;
 use super::frame::{self, Reader};
 use super::handshake::{self, Other, Terms};
 use super::{Incoming, Peers, Request, Response, Service, writer};
+use crate::descriptors::Descriptors;
 use crate::proto::peer::{Hello, Pong};
 
 /// After a failed accept (out of file descriptors, say), wait this long before the next.
@@ -78,7 +79,8 @@ pub(crate) async fn serve(
 ) {
     let core = Arc::clone(peers.core());
     core.serve(&service);
-    let slots = Arc::new(Semaphore::new(core.settings.connections_max));
+    let count = core.settings.connections_max.min(Descriptors::of_process().peers());
+    let slots = Arc::new(Semaphore::new(count));
     let (places, refusals) = (Mutex::default(), Mutex::default());
     let host = Arc::new(Host { core, service, draining, places, refusals });
     let tasks = TaskTracker::new();
@@ -92,7 +94,6 @@ pub(crate) async fn serve(
             }
         };
         let Ok(slot) = Arc::clone(&slots).try_acquire_owned() else {
-            let count = host.core.settings.connections_max;
             host.log_once(address, &format!("{count} connections of other nodes are open"));
             continue;
         };

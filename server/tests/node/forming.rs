@@ -3,15 +3,19 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
+use jangbu_engine::{Engine, Options, PartitionId, RetentionClass};
 use jangbu_server::{Config, Node};
 use kafka_protocol::messages::MetadataRequest;
 use tempfile::{TempDir, tempdir};
 use tokio::task::JoinHandle;
 
+use super::configs::{TOPIC, described, set};
 use super::harness::{Client, config, http_get_at};
 use super::ports::free_addresses;
+use super::replication::until;
 use super::restart::ready;
 
 /// Longer than anything here takes on a busy machine.
@@ -260,5 +264,55 @@ async fn a_node_is_stopped_while_it_waits() {
     stop.send(()).unwrap();
     assert!(starting.await.unwrap().unwrap().is_none());
     let nodes = plan.start_all([1, 2, 3]).await;
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_metadata_log_is_purged_and_nodes_behind_it_catch_up_from_a_snapshot() {
+    const CHANGES: u64 = 800;
+    let plan = Plan::new();
+    let eager = |node| start(Config { retention_check_ms: 20, ..plan.config(node) });
+    let [one, two, three] = [1, 2, 3].map(eager);
+    let mut nodes = vec![started(one).await, started(two).await];
+    let absent = started(three).await;
+    tells(&nodes[0], &[1, 2, 3]).await;
+    let mut client = Client::connect(&nodes[0]).await;
+    client.create_topic("t", 1).await;
+    absent.shutdown().await;
+    for change in 1..=CHANGES {
+        set(&mut client, TOPIC, "t", "retention.bytes", &change.to_string()).await;
+    }
+    let dir = tempdir().unwrap();
+    let joins = Config {
+        join: Some(plan.list[2..].split_once(',').unwrap().0.to_owned()),
+        peer_listen: "127.0.0.1:0".parse().ok(),
+        memory: Some(64 << 20),
+        ..config(dir.path())
+    };
+    nodes.extend([started(eager(3)).await, started(start(joins)).await]);
+    let has_last_change = async |node: &Node| {
+        let mut client = Client::connect(node).await;
+        until("the last change", async || {
+            let shown = described(&mut client, TOPIC, "t", "retention.bytes").await;
+            (shown == format!("{CHANGES}/1")).then_some(())
+        })
+        .await;
+    };
+    for node in &nodes {
+        tells(node, &[1, 2, 3, 4]).await;
+        has_last_change(node).await;
+    }
+    stop_all(nodes).await;
+
+    // The node that joined never purges by itself, so its log begins at the snapshot that it received.
+    for data in [plan.dir(1), plan.dir(2), plan.dir(3), dir.path()] {
+        let engine = Engine::open(data, Options::default(), Arc::new(|_| ())).unwrap();
+        let log = engine.log(PartitionId(0), RetentionClass::from_retention_ms(-1)).unwrap();
+        assert!(log.state().purged.is_some(), "{}", data.display());
+    }
+    let nodes = plan.start_all([3, 1, 2]).await;
+    for node in &nodes {
+        has_last_change(node).await;
+    }
     stop_all(nodes).await;
 }

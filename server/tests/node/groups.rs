@@ -71,7 +71,13 @@ fn committing(name: &str, member: &str, generation: i32, offset: i64) -> OffsetC
         .with_topics(vec![topic])
 }
 
-async fn commit(node: &Node, name: &str, member: &str, generation: i32, offset: i64) -> i16 {
+pub(super) async fn commit(
+    node: &Node,
+    name: &str,
+    member: &str,
+    generation: i32,
+    offset: i64,
+) -> i16 {
     until("a commit is answered", async || {
         let mut client = Client::connect(node).await;
         let request = committing(name, member, generation, offset);
@@ -88,7 +94,7 @@ fn fetching(name: &str) -> OffsetFetchRequest {
     OffsetFetchRequest::default().with_group_id(group(name)).with_topics(Some(vec![topic]))
 }
 
-async fn committed(node: &Node, name: &str) -> (i64, String) {
+pub(super) async fn committed(node: &Node, name: &str) -> (i64, String) {
     until("a committed offset", async || {
         let mut client = Client::connect(node).await;
         let answer = client.ask(&fetching(name), 7).await;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use jangbu_engine::clock;
 use jangbu_server::{Config, Node};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -15,10 +16,13 @@ use kafka_protocol::messages::{
     ListOffsetsRequest,
 };
 use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::records::Compression;
 use tempfile::tempdir;
 
 use super::configs::{TOPIC, set};
-use super::harness::{Client, NO_SEQUENCE, batch, config, records, start, topic_name};
+use super::harness::{Client, NO_SEQUENCE, batch, config, records, start, timed_batch, topic_name};
+use super::own_process::in_own_process;
+use super::replication::until;
 use super::restart::ready;
 
 /// Deletes what lies before `offset` of partition 0: the error code and the low watermark.
@@ -32,7 +36,7 @@ pub(super) async fn delete_records(client: &mut Client, topic: &str, offset: i64
     (result.error_code, result.low_watermark)
 }
 
-async fn earliest(client: &mut Client, topic: &str) -> i64 {
+pub(super) async fn earliest(client: &mut Client, topic: &str) -> i64 {
     let partition = ListOffsetsPartition::default().with_partition_index(0).with_timestamp(-2);
     let named =
         ListOffsetsTopic::default().with_name(topic_name(topic)).with_partitions(vec![partition]);
@@ -42,7 +46,7 @@ async fn earliest(client: &mut Client, topic: &str) -> i64 {
 }
 
 /// Creates a topic with one partition and these configs.
-async fn create_with(client: &mut Client, name: &str, configs: &[(&'static str, &str)]) {
+pub(super) async fn create_with(client: &mut Client, name: &str, configs: &[(&'static str, &str)]) {
     let config = |(name, value): &(&'static str, &str)| {
         CreatableTopicConfig::default()
             .with_name(StrBytes::from_static_str(name))
@@ -175,6 +179,37 @@ async fn old_records_expire_and_a_topic_without_deletion_keeps_them() {
     assert_eq!(earliest(&mut client, "young").await, 0);
     assert_eq!(client.produce("old", 0, batch(&["d"], NO_SEQUENCE)).await.base_offset, 3);
     node.shutdown().await;
+}
+
+#[test]
+fn a_trickle_expires_batch_by_batch_with_or_without_timestamps() {
+    const DAY: Duration = Duration::from_secs(86_400);
+    in_own_process(async || {
+        let dir = tempdir().unwrap();
+        let node = Node::start(eager(dir.path())).await.unwrap();
+        let mut client = Client::connect(&node).await;
+        for topic in ["timed", "untimed", "mixed"] {
+            client.create_topic(topic, 1).await;
+        }
+        for day in 0..12_i64 {
+            let now = clock::now_ms();
+            let mixed = if day % 2 == 0 { now } else { -1 };
+            for (topic, timestamp) in [("timed", now), ("untimed", -1), ("mixed", mixed)] {
+                let batch = timed_batch(&[(timestamp, "v")], NO_SEQUENCE, Compression::None);
+                assert_eq!(client.produce(topic, 0, batch).await.error_code, 0);
+            }
+            // Half a day later, the records of seven days before are past the default retention, and no others.
+            clock::advance(DAY / 2);
+            let expected = (day - 6).max(0);
+            for topic in ["timed", "untimed", "mixed"] {
+                let moved =
+                    async || Some(earliest(&mut client, topic).await).filter(|at| *at >= expected);
+                assert_eq!(until("retention", moved).await, expected, "{topic} on day {day}");
+            }
+            clock::advance(DAY / 2);
+        }
+        node.shutdown().await;
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]
