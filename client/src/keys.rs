@@ -1,7 +1,9 @@
 //! What is the value of a key? jangbu answers that from its key index; other brokers do not know the question.
 //!
-//! Not here: where a key is (`partitioner.rs`), the bytes on the wire (`keys/wire.rs`).
+//! Not here: where a key is (`partitioner.rs`), searching all partitions (`keys/search.rs`), the bytes on the
+//! wire (`keys/wire.rs`).
 
+mod search;
 mod wire;
 
 use std::sync::Arc;
@@ -11,8 +13,10 @@ use prost::Message;
 
 use crate::cluster::{Partition, Scope};
 use crate::error::About;
-use crate::partitioner::partition_for_key;
+use crate::partitioner::Partitioner;
 use crate::{Client, Error, ErrorCode, Header, Received, Record, Result};
+pub use search::KeySearch;
+use search::OnUnavailable;
 use wire::{GetRequest, KeyRecord, Wanted};
 
 /// The API's number and name. Only jangbu lists it.
@@ -25,6 +29,8 @@ pub struct KeyQuery {
     bytes: Bytes,
     is_prefix: bool,
     partition: Option<i32>,
+    partitioner: Option<Partitioner>,
+    tombstones: bool,
     at_offset: Option<i64>,
     at_time_ms: Option<i64>,
     limit: u32,
@@ -35,7 +41,7 @@ pub struct KeyQuery {
 /// What a partition answered.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyAnswer {
-    /// The partition that was asked.
+    /// The partition that was asked. After a search of all partitions, that of the first record.
     pub partition: i32,
     /// The offset behind the last record that could have been found.
     pub high_watermark: i64,
@@ -44,6 +50,12 @@ pub struct KeyAnswer {
     pub records: Vec<Received>,
     /// Of a prefix: there may be more keys behind this one ([`KeyQuery::after`]).
     pub next: Option<Bytes>,
+}
+
+/// The answer of one partition, and the topic's partition count at its broker (0 from an older broker).
+struct Reply {
+    answer: KeyAnswer,
+    partition_count: usize,
 }
 
 impl KeyQuery {
@@ -62,6 +74,8 @@ impl KeyQuery {
             bytes,
             is_prefix,
             partition: None,
+            partitioner: None,
+            tombstones: false,
             at_offset: None,
             at_time_ms: None,
             limit: 0,
@@ -70,10 +84,26 @@ impl KeyQuery {
         }
     }
 
-    /// Asks this partition. Without it a key is looked for where Kafka's Java producer puts it, which is by murmur2.
+    /// Asks only this partition. Without it or [`KeyQuery::partitioner`], every partition is asked for the key.
     #[must_use]
     pub fn partition(mut self, partition: i32) -> Self {
         self.partition = Some(partition);
+        self
+    }
+
+    /// Asks only the partition that `partitioner` gives the key at the current partition count: one request
+    /// instead of one per partition. Records written by another partitioner, or before partitions were added,
+    /// are not seen. [`KeyQuery::partition`] takes precedence.
+    #[must_use]
+    pub fn partitioner(mut self, partitioner: Partitioner) -> Self {
+        self.partitioner = Some(partitioner);
+        self
+    }
+
+    /// With a prefix, also returns the tombstones of deleted keys. They do not count against the limit.
+    #[must_use]
+    pub fn tombstones(mut self) -> Self {
+        self.tombstones = true;
         self
     }
 
@@ -123,6 +153,7 @@ impl KeyQuery {
             at_time_ms: self.at_time_ms,
             limit: self.limit,
             after: self.after.clone(),
+            tombstones: self.tombstones,
         }
     }
 }
@@ -131,7 +162,8 @@ impl Client {
     /// The newest record of a key, unless it has none or was deleted. The topic must be compacted, or have
     /// `jangbu.key.index=true`.
     ///
-    /// Whatever was acknowledged before the call is seen.
+    /// Whatever was acknowledged before the call is seen. Every partition is asked, so it does not matter which
+    /// partitioner wrote the key; see [`Client::look_up`] for a key that is in several.
     ///
     /// ```no_run
     /// # async fn example() -> jangbu_client::Result<()> {
@@ -157,26 +189,66 @@ impl Client {
         Ok(answer.records.into_iter().next().filter(|found| found.record.value.is_some()))
     }
 
-    /// Asks a partition about a key, or about keys with the same beginning.
+    /// Looks up a key, or the keys with a prefix in one partition.
+    ///
+    /// Unless the query names a partition or a partitioner, every partition must answer. If several hold the key,
+    /// the record with the latest timestamp comes first and a warning is logged through `tracing`.
+    /// [`Client::search`] returns that warning instead.
     ///
     /// # Errors
     /// [`Error::Unsupported`] of a broker that is not jangbu; [`Error::UnknownTopic`], [`Error::UnknownPartition`];
     /// [`Error::Broker`] with `InvalidConfig` for a topic without a key index, and with `CoordinatorLoadInProgress` when the index
     /// was still being built after the request timeout; [`Error::Invalid`] for a prefix without a partition.
     pub async fn look_up(&self, topic: &str, query: &KeyQuery) -> Result<KeyAnswer> {
+        let found = self.find(topic, query, OnUnavailable::Fail).await?;
+        if let Some(warning) = found.warning() {
+            tracing::warn!(topic, "{warning}");
+        }
+        Ok(found.answer)
+    }
+
+    /// Like [`Client::look_up`], and also reports which other partitions hold the key. If a value was found while
+    /// some partitions are unavailable, it is returned after about 3 seconds, with those partitions named.
+    ///
+    /// # Errors
+    /// As [`Client::look_up`]. An unavailable partition is an error when the key would otherwise be reported
+    /// missing or deleted.
+    pub async fn search(&self, topic: &str, query: &KeyQuery) -> Result<KeySearch> {
+        self.find(topic, query, OnUnavailable::Report).await
+    }
+
+    async fn find(
+        &self,
+        topic: &str,
+        query: &KeyQuery,
+        on_unavailable: OnUnavailable,
+    ) -> Result<KeySearch> {
         if query.is_prefix && query.partition.is_none() {
             let text = "keys with the same beginning are asked for partition by partition";
             return Err(Error::Invalid(text.into()));
         }
-        let about = || About::of("keys of", topic, query.partition);
-        self.retry(about, async || self.look_up_once(topic, query).await).await
+        if query.partition.is_none() && query.partitioner.is_none() {
+            return self.search_all(topic, query, on_unavailable).await;
+        }
+        let answer =
+            self.retry(|| about(topic, query.partition), || self.look_up_once(topic, query));
+        answer.await.map(KeySearch::of_one_partition)
     }
 
+    /// Asks the one partition that the query names, directly or by its partitioner.
     async fn look_up_once(&self, topic: &str, query: &KeyQuery) -> Result<KeyAnswer> {
-        let known = self.cluster().topic(Scope::Existing(topic)).await?;
+        let mut known = self.cluster().topic(Scope::Existing(topic)).await?;
+        if query
+            .partition
+            .is_some_and(|named| known.partitions.last().is_some_and(|last| last.number < named))
+        {
+            // The partition may have been added since the metadata was cached.
+            known = self.topic(topic).await?;
+        }
         let count = known.partitions.len();
         let partition = query.partition.unwrap_or_else(|| {
-            partition_for_key(&query.bytes, u32::try_from(count).unwrap_or(u32::MAX))
+            let partitioner = query.partitioner.unwrap_or(Partitioner::Murmur2);
+            partitioner.partition(&query.bytes, u32::try_from(count).unwrap_or(u32::MAX))
         });
         let placed = usize::try_from(partition).ok().and_then(|at| known.partitions.get(at));
         let placed = placed.ok_or_else(|| Error::UnknownPartition {
@@ -184,19 +256,37 @@ impl Client {
             partition,
             count,
         })?;
+        let Reply { answer, partition_count } = self.ask_partition(topic, placed, query).await?;
+        if query.partition.is_none() && ![0, count].contains(&partition_count) {
+            // The key was hashed with an outdated count. A retry refreshes the metadata first.
+            return Err(Error::refused(about(topic, None), ErrorCode::LeaderNotAvailable));
+        }
+        Ok(answer)
+    }
+
+    async fn ask_partition(
+        &self,
+        topic: &str,
+        placed: &Partition,
+        query: &KeyQuery,
+    ) -> Result<Reply> {
+        let partition = placed.number;
         let request = query.request(topic, partition).encode_to_vec();
-        let what = || About::of("keys of", topic, Some(partition));
+        let what = || about(topic, Some(partition));
         let answer = self.ask(placed, query.stale_ok, &request, what).await;
         let answer = answer.and_then(wire::decode).map_err(|error| error.asking(what))?;
         let code = i16::try_from(answer.error).unwrap_or(-1);
         Error::check(code, Some(&answer.message), what)?;
         let topic: Arc<str> = Arc::from(topic);
         let received = |found| received(Arc::clone(&topic), partition, found);
-        Ok(KeyAnswer {
-            partition,
-            high_watermark: answer.high_watermark,
-            records: answer.records.into_iter().map(received).collect(),
-            next: answer.next,
+        Ok(Reply {
+            partition_count: answer.partition_count as usize,
+            answer: KeyAnswer {
+                partition,
+                high_watermark: answer.high_watermark,
+                records: answer.records.into_iter().map(received).collect(),
+                next: answer.next,
+            },
         })
     }
 
@@ -225,6 +315,10 @@ impl Client {
         }
         Err(last)
     }
+}
+
+fn about(topic: &str, partition: Option<i32>) -> About {
+    About::of("keys of", topic, partition)
 }
 
 fn received(topic: Arc<str>, partition: i32, found: KeyRecord) -> Received {

@@ -53,6 +53,7 @@
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 #[doc = include_str!("../../docs/compaction.md")]
+#[doc = include_str!("../../docs/key-lookups.md")]
 struct Pages;
 
 mod admin;
@@ -88,9 +89,9 @@ pub use consumer::{
     ListenerFuture, OffsetReset, RebalanceListener, RecordBatch, TopicPartition,
 };
 pub use error::{About, Error, ErrorCode, Result};
-pub use keys::{KeyAnswer, KeyQuery};
+pub use keys::{KeyAnswer, KeyQuery, KeySearch};
 pub use metrics::{Count, Metrics};
-pub use partitioner::{murmur2, partition_for_key};
+pub use partitioner::{Partitioner, murmur2, partition_for_key};
 pub use producer::{
     Acks, BatchDelivery, Delivered, Delivery, Producer, ProducerConfig, Stats, Written,
 };

@@ -1,5 +1,75 @@
 //! Which partition a record goes to: the same as Kafka's own clients choose, so that they mix.
 
+use std::fmt;
+use std::str::FromStr;
+
+use crate::Error;
+
+/// How a producer maps a key to a partition. See [`KeyQuery::partitioner`](crate::KeyQuery::partitioner).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Partitioner {
+    /// `murmur2`: the default of the Java client, kafka-python, KafkaJS, franz-go and this crate.
+    Murmur2,
+    /// `crc32`: the default of librdkafka, which calls it `consistent_random`.
+    Crc32,
+    /// `fnv1a`: the default of sarama, kafka-go's `Hash`, and librdkafka's `fnv1a`.
+    Fnv1a,
+    /// `fnv1a-reference`: sarama's `NewReferenceHashPartitioner` and kafka-go's `ReferenceHash`, which clear
+    /// the sign bit of the hash instead of taking its absolute value.
+    Fnv1aReference,
+}
+
+impl Partitioner {
+    /// The partition of `key` among `count` partitions.
+    pub fn partition(self, key: &[u8], count: u32) -> i32 {
+        let hash = match self {
+            Self::Murmur2 => return partition_for_key(key, count),
+            Self::Crc32 => {
+                let mut crc = flate2::Crc::new();
+                crc.update(key);
+                crc.sum()
+            }
+            Self::Fnv1a => fnv1a(key).cast_signed().unsigned_abs(),
+            Self::Fnv1aReference => fnv1a(key) & 0x7fff_ffff,
+        };
+        i32::try_from(hash % count.max(1)).unwrap_or(i32::MAX)
+    }
+}
+
+impl fmt::Display for Partitioner {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Murmur2 => "murmur2",
+            Self::Crc32 => "crc32",
+            Self::Fnv1a => "fnv1a",
+            Self::Fnv1aReference => "fnv1a-reference",
+        })
+    }
+}
+
+impl FromStr for Partitioner {
+    type Err = Error;
+
+    /// Accepts the names above and the values of librdkafka's `partitioner` setting.
+    fn from_str(name: &str) -> Result<Self, Error> {
+        match name {
+            "murmur2" | "murmur2_random" => Ok(Self::Murmur2),
+            "crc32" | "consistent" | "consistent_random" => Ok(Self::Crc32),
+            "fnv1a" | "fnv1a_random" => Ok(Self::Fnv1a),
+            "fnv1a-reference" => Ok(Self::Fnv1aReference),
+            _ => Err(Error::Invalid(
+                "the partitioner must be murmur2, crc32, fnv1a or fnv1a-reference".to_owned(),
+            )),
+        }
+    }
+}
+
+/// 32-bit FNV-1a.
+fn fnv1a(data: &[u8]) -> u32 {
+    data.iter().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193))
+}
+
 /// Kafka's 32-bit murmur2, as its Java client applies it to keys (seed 0x9747b28c).
 pub fn murmur2(data: &[u8]) -> u32 {
     const M: u32 = 0x5bd1_e995;
@@ -30,7 +100,25 @@ pub fn partition_for_key(key: &[u8], count: u32) -> i32 {
 
 #[cfg(test)]
 mod tests {
-    use super::{murmur2, partition_for_key};
+    use super::{Partitioner, murmur2, partition_for_key};
+
+    /// The FNV-1a values are those of librdkafka's `unittest_fnv1a`; 0xcbf43926 is CRC-32's check value.
+    #[test]
+    fn crc32_and_fnv1a_agree_with_librdkafka_and_sarama() {
+        let cases = [
+            ("crc32", "123456789", 0xcbf4_3926_u32),
+            ("fnv1a", "kafka", 0x0d33_c4e1),
+            ("fnv1a", "giberish123456789", 0x77a5_8295),
+            ("fnv1a", "", 0x7ee3_623b),
+            ("fnv1a-reference", "", 0x011c_9dc5),
+        ];
+        for (name, key, hash) in cases {
+            let partitioner: Partitioner = name.parse().unwrap();
+            assert_eq!(partitioner.to_string(), name);
+            let partition = partitioner.partition(key.as_bytes(), 9_973);
+            assert_eq!(partition, (hash % 9_973).cast_signed(), "{name} of {key:?}");
+        }
+    }
 
     /// The values of `UtilsTest.testMurmur2` in Apache Kafka, which every client reproduces.
     #[test]

@@ -41,6 +41,8 @@ use crate::status::Status;
 const REQUESTS_MAX: usize = 1024;
 /// Requests for keys that are carried out for clients of other nodes at the same time. Each may hold a mebibyte.
 const LOOKUPS_MAX: usize = 64;
+/// Those that are admitted, running or waiting for their turn. Each other node sends at most 32 at a time.
+const LOOKUPS_ADMITTED_MAX: usize = 1024;
 
 /// Where this node can be reached.
 #[derive(Debug, Clone)]
@@ -75,6 +77,7 @@ pub(crate) struct Cluster {
     broker: OnceLock<Weak<Broker>>,
     requests: Arc<Semaphore>,
     lookups: Arc<Semaphore>,
+    lookup_turns: Semaphore,
 }
 
 impl Cluster {
@@ -110,7 +113,8 @@ impl Cluster {
             controller: OnceLock::new(),
             broker: OnceLock::new(),
             requests: Arc::new(Semaphore::new(REQUESTS_MAX)),
-            lookups: Arc::new(Semaphore::new(LOOKUPS_MAX)),
+            lookups: Arc::new(Semaphore::new(LOOKUPS_ADMITTED_MAX)),
+            lookup_turns: Semaphore::new(LOOKUPS_MAX),
         };
         Ok((cluster, standing))
     }
@@ -178,6 +182,7 @@ impl Cluster {
 
     async fn answer_get(&self, get: Get) -> Result<Got, String> {
         let broker = self.broker.get().and_then(Weak::upgrade).ok_or("the node is starting")?;
+        let _turn = self.lookup_turns.acquire().await;
         lookup::serve(&broker, get).await
     }
 

@@ -6,9 +6,10 @@
 //! - An answer has a bound: so many records and bytes, and one record at least.
 //!
 //! Not here: the key index (the engine's `table.rs`), what a partition makes of it (`partition/keys.rs`), the wire
-//! (`handlers/get_keys.rs`, `http/keys.rs`).
+//! (`handlers/get_keys.rs`, `http/keys.rs`), searching all partitions (`lookup/search.rs`).
 
 mod partitioner;
+mod search;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -27,7 +28,8 @@ use crate::peer::{self, Lane, Request, Response};
 use crate::proto::get::get_request::Wanted as Asked;
 use crate::proto::get::{GetRequest, GetResponse, Header, KeyRecord as Record};
 use crate::proto::peer::{Get, Got};
-pub(crate) use partitioner::partition_for_key;
+pub(crate) use partitioner::Partitioner;
+pub(crate) use search::{Searched, search_all, search_one};
 
 /// Records of one answer.
 pub(crate) const RECORDS_MAX: usize = 1_000;
@@ -50,6 +52,7 @@ struct Refusal {
 #[derive(Default)]
 struct Found {
     high_watermark: i64,
+    partition_count: u32,
     records: Vec<KeyRecord>,
     next: Option<Bytes>,
 }
@@ -76,11 +79,19 @@ fn building() -> Refusal {
 /// Answers a request for a partition that this broker leads, or has a replica of.
 pub(crate) async fn answer(broker: &Broker, request: GetRequest) -> GetResponse {
     let begun = Instant::now();
+    counted(broker, begun, look_up_in_time(broker, request).await)
+}
+
+async fn look_up_in_time(broker: &Broker, request: GetRequest) -> Result<Found, Refusal> {
     let found = tokio::time::timeout(TIME_MAX, look_up(broker, request)).await;
-    let found = found.unwrap_or_else(|_| {
+    found.unwrap_or_else(|_| {
         let text = "the key has too many records to look for that time; ask for an offset instead";
         Err(refuse(ResponseError::RequestTimedOut, text))
-    });
+    })
+}
+
+/// Counts a lookup in the metrics and makes its response.
+fn counted(broker: &Broker, begun: Instant, found: Result<Found, Refusal>) -> GetResponse {
     let result = match &found {
         Err(_) => LookupResult::Failed,
         Ok(found) if found.records.iter().any(|record| record.value.is_some()) => {
@@ -101,13 +112,16 @@ pub(crate) async fn answer(broker: &Broker, request: GetRequest) -> GetResponse 
 pub(crate) async fn answer_or_ask(broker: &Broker, request: GetRequest) -> GetResponse {
     let encoded = request.encode_to_vec();
     let place = (request.topic.clone(), request.partition);
-    let here = answer(broker, request).await;
-    if here.error != i32::from(ResponseError::NotLeaderOrFollower.code()) {
-        return here;
+    let begun = Instant::now();
+    let code = ResponseError::NotLeaderOrFollower;
+    match look_up_in_time(broker, request).await {
+        Err(refusal) if refusal.code == code => {}
+        here => return counted(broker, begun, here),
     }
+    // A forwarded lookup is counted by the leader, and here only if the leader does not answer.
+    let failed = |message: String| counted(broker, begun, Err(refuse(code, message)));
     let Some(leader) = leader_of(broker, &place.0, place.1).filter(|id| *id != broker.id()) else {
-        let message = format!("nobody leads {}-{} at the moment; try again", place.0, place.1);
-        return GetResponse { message, ..here };
+        return failed(format!("partition {}-{} has no leader; retry", place.0, place.1));
     };
     let request = Request::Get(Get { request: encoded.into() });
     let asked = broker.peers.call(leader, Lane::Control, request, Vec::new(), TIME_MAX);
@@ -118,10 +132,15 @@ pub(crate) async fn answer_or_ask(broker: &Broker, request: GetRequest) -> GetRe
         Ok(_) => Err("its answer does not decode".to_owned()),
         Err(error) => Err(error.to_string()),
     };
+    // The partition exists in this node's metadata, so one of the two nodes lags.
+    let unknown = i32::from(ResponseError::UnknownTopicOrPartition.code());
+    let told = told.and_then(|told| match told.error == unknown {
+        true => Err("it does not know the partition".to_owned()),
+        false => Ok(told),
+    });
     told.unwrap_or_else(|why| {
         let (topic, index) = place;
-        let message = format!("broker {leader} leads {topic}-{index}, but {why}; try again");
-        GetResponse { message, ..here }
+        failed(format!("broker {leader} leads {topic}-{index}, but {why}; try again"))
     })
 }
 
@@ -153,7 +172,8 @@ async fn look_up(broker: &Broker, request: GetRequest) -> Result<Found, Refusal>
         confirmed.unwrap_or(Err(Error::Timeout))?;
     }
     let high_watermark = partition.bounds().high_watermark.0;
-    let found = Found { high_watermark, ..Found::default() };
+    let partition_count = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
+    let found = Found { high_watermark, partition_count, ..Found::default() };
     match (asked, request.at_time_ms) {
         (Asked::Key(key), None) => {
             Ok(Found { records: partition.history(key, wanted).await?, ..found })
@@ -163,7 +183,8 @@ async fn look_up(broker: &Broker, request: GetRequest) -> Result<Found, Refusal>
             Ok(Found { records, ..found })
         }
         (Asked::Prefix(prefix), _) => {
-            let page = partition.keys_with_prefix(&prefix, request.after, wanted).await?;
+            let GetRequest { after, tombstones, .. } = request;
+            let page = partition.keys_with_prefix(&prefix, after, wanted, tombstones).await?;
             Ok(Found { records: page.records, next: page.next, ..found })
         }
     }
@@ -232,7 +253,7 @@ fn check(request: &GetRequest) -> Result<(Asked, Wanted), Refusal> {
 }
 
 fn response(found: Found) -> GetResponse {
-    let Found { high_watermark, records, next } = found;
+    let Found { high_watermark, partition_count, records, next } = found;
     let header = |(name, value)| Header { name, value };
     let record = |found: KeyRecord| Record {
         key: found.key,
@@ -242,7 +263,7 @@ fn response(found: Found) -> GetResponse {
         headers: found.headers.into_iter().map(header).collect(),
     };
     let records = records.into_iter().map(record).collect();
-    GetResponse { high_watermark, records, next, ..GetResponse::default() }
+    GetResponse { high_watermark, partition_count, records, next, ..GetResponse::default() }
 }
 
 #[cfg(test)]

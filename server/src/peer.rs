@@ -190,7 +190,8 @@ impl Peers {
         self.book.set_addresses(addresses);
     }
 
-    /// Sends a request and waits for its answer. `payloads` are those of an Append's entries.
+    /// Sends a request and waits for its answer. `payloads` are those of an Append's entries. The timeout
+    /// grows with the time that large requests need on the wire.
     ///
     /// # Errors
     /// [`Error`]. A lane that is not connected fails at once.
@@ -205,6 +206,13 @@ impl Peers {
         let Some(peer) = self.book.peer(to) else {
             let reason = "its address is not known".to_owned();
             return Err(Error::Unreachable { node: to, reason });
+        };
+        let _turn = match request {
+            Request::Get(_) => {
+                let turn = tokio::time::timeout(timeout, peer.lookups.acquire()).await;
+                Some(turn.map_err(|_| Error::Timeout { node: to })?)
+            }
+            _ => None,
         };
         peer.link(lane).call(request, payloads, timeout).await
     }

@@ -1,12 +1,16 @@
 //! `jangbu get`: prints the value of a key, its history, or all keys with the same beginning.
 
+mod spread;
+
 use std::io::{self, BufWriter, IsTerminal, Write};
 
-use jangbu_client::{Client, KeyAnswer, KeyQuery, Received};
+use jangbu_client::{Client, KeyAnswer, KeyQuery, KeySearch, Received};
 
 use crate::cli::GetArgs;
 use crate::consume::print::to_json;
+use crate::output;
 use crate::topic::connect;
+use spread::Spread;
 
 /// Keys that are asked for at once.
 const PAGE: u32 = 500;
@@ -16,6 +20,8 @@ const PAGE: u32 = 500;
 pub(crate) enum Missing {
     #[error("the key {key} is not in {topic}-{partition}, up to offset {high_watermark}")]
     Key { key: String, topic: String, partition: i32, high_watermark: i64 },
+    #[error("the key {key} is not in any of the {count} partitions of {topic}")]
+    Everywhere { key: String, topic: String, count: usize },
     #[error("the key {key} was deleted by the tombstone at offset {offset} of {topic}-{partition}")]
     Deleted { key: String, topic: String, partition: i32, offset: i64 },
     #[error("no key of {topic} begins with {prefix}")]
@@ -32,13 +38,18 @@ pub(crate) async fn run(args: &GetArgs, json: bool) -> anyhow::Result<()> {
     if let Some(partition) = args.partition {
         query = query.partition(partition);
     }
+    if let Some(partitioner) = args.partitioner {
+        query = query.partitioner(partitioner);
+    }
     if let Some(count) = args.history {
         query = query.limit(count);
     }
-    let answer = client.look_up(&args.topic, &query).await?;
+    let search = client.search(&args.topic, &query).await?;
+    let answer = &search.answer;
     if answer.records.is_empty() {
-        return Err(missing(args, &answer).into());
+        return Err(missing(args, &search).into());
     }
+    warn(search.warning(), json);
     let mut out = BufWriter::new(io::stdout().lock());
     if args.history.is_some() {
         for found in &answer.records {
@@ -61,16 +72,29 @@ fn described(args: &GetArgs, mut query: KeyQuery) -> KeyQuery {
     if args.stale_ok { query.stale_ok() } else { query }
 }
 
-fn missing(args: &GetArgs, answer: &KeyAnswer) -> Missing {
-    let KeyAnswer { partition, high_watermark, .. } = *answer;
-    Missing::Key { key: args.key.clone(), topic: args.topic.clone(), partition, high_watermark }
+fn missing(args: &GetArgs, search: &KeySearch) -> Missing {
+    let (key, topic) = (output::visible(&args.key), args.topic.clone());
+    let KeyAnswer { partition, high_watermark, .. } = search.answer;
+    match search.searched {
+        1 => Missing::Key { key, topic, partition, high_watermark },
+        count => Missing::Everywhere { key, topic, count },
+    }
+}
+
+/// Prints a warning on standard error, so that standard output holds only what was asked for.
+fn warn(warning: Option<String>, json: bool) {
+    match warning {
+        Some(text) if json => output::note(&serde_json::json!({ "warning": text }).to_string()),
+        Some(text) => output::note(&format!("warning: {text}")),
+        None => {}
+    }
 }
 
 /// Prints the value as it is, or the whole record in JSON.
 fn value(out: &mut impl Write, args: &GetArgs, found: &Received, json: bool) -> anyhow::Result<()> {
     let Some(value) = &found.record.value else {
         let Received { partition, offset, .. } = *found;
-        let (key, topic) = (args.key.clone(), args.topic.clone());
+        let (key, topic) = (output::visible(&args.key), args.topic.clone());
         return Err(Missing::Deleted { key, topic, partition, offset }.into());
     };
     if json {
@@ -104,21 +128,27 @@ async fn list(client: &Client, args: &GetArgs, json: bool) -> anyhow::Result<()>
     };
     let mut out = BufWriter::new(io::stdout().lock());
     let (mut left, mut printed) = (args.count.unwrap_or(u64::MAX), 0_u64);
+    let mut spread = (partitions.len() > 1).then(Spread::default);
     for partition in partitions {
         let mut after = None;
         while left > 0 {
             let count = u32::try_from(left).unwrap_or(PAGE).min(PAGE);
             let query = KeyQuery::prefix(args.key.clone()).partition(partition).limit(count);
-            let mut query = described(args, query);
+            let mut query =
+                described(args, if spread.is_some() { query.tombstones() } else { query });
             if let Some(key) = after.take() {
                 query = query.after(key);
             }
             let page = client.look_up(&args.topic, &query).await?;
             for found in &page.records {
-                key_line(&mut out, found, json)?;
+                if let Some(spread) = &mut spread {
+                    spread.note(found);
+                }
+                if found.record.value.is_some() {
+                    key_line(&mut out, found, json)?;
+                    (left, printed) = (left.saturating_sub(1), printed.saturating_add(1));
+                }
             }
-            let count = u64::try_from(page.records.len()).unwrap_or(u64::MAX);
-            (left, printed) = (left.saturating_sub(count), printed.saturating_add(count));
             after = page.next;
             if after.is_none() {
                 break;
@@ -126,8 +156,9 @@ async fn list(client: &Client, args: &GetArgs, json: bool) -> anyhow::Result<()>
         }
     }
     out.flush()?;
+    warn(spread.and_then(|spread| spread.warning()), json);
     if printed == 0 {
-        let (prefix, topic) = (args.key.clone(), args.topic.clone());
+        let (prefix, topic) = (output::visible(&args.key), args.topic.clone());
         return Err(Missing::Prefix { prefix, topic }.into());
     }
     Ok(())

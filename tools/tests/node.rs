@@ -188,6 +188,45 @@ fn get_prints_a_value_as_it_is_its_past_and_all_keys_that_begin_so() {
 }
 
 #[test]
+fn get_searches_every_partition_and_warns_of_a_key_that_is_in_several() {
+    let (_data, node) = node();
+    node.ok(
+        &["topic", "create", "t", "--partitions", "5", "--config", "cleanup.policy=compact"],
+        "",
+    );
+    let put = |partition: &str, line: &str| {
+        let flags = ["--key-separator", ":", "--tombstones", "--partition", partition];
+        node.ok(&[&["produce", "t"][..], &flags].concat(), line);
+    };
+    let get = |args: &[&str]| {
+        let output = node.run(&[&["get", "t"][..], args].concat(), "");
+        let text = |bytes| String::from_utf8(bytes).unwrap();
+        (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
+    };
+    // Of five partitions, CRC-32 puts this key in partition 2.
+    let key = "123456789";
+    put("2", "123456789:old\n");
+    for args in [&[key][..], &[key, "--partitioner", "crc32"]] {
+        assert_eq!(get(args), (0, "old".into(), String::new()));
+    }
+    assert_eq!(get(&[key, "--partitioner", "md5"]).0, 2);
+    let (code, _, error) = get(&["none"]);
+    assert!(code == 5 && error.contains("not in any of the 5 partitions of t"), "{error}");
+
+    put("3", "123456789:new\n");
+    let (code, value, warning) = get(&[key]);
+    assert_eq!((code, &*value), (0, "new"));
+    assert!(warning.starts_with("warning: the key is also in partition 2"), "{warning}");
+    let warning: Value = serde_json::from_str(&get(&[key, "--json"]).2).unwrap();
+    assert!(warning["warning"].is_string());
+
+    put("3", "123456789:\n");
+    let (code, listed, warning) = get(&["1", "--prefix"]);
+    assert_eq!((code, &*listed), (0, "123456789\told\n"));
+    assert!(warning.contains("is in partitions 2 and 3"), "{warning}");
+}
+
+#[test]
 fn get_ends_with_5_and_says_why_when_there_is_no_value() {
     let (_data, node) = node();
     node.ok(&["topic", "create", "t", "--config", "cleanup.policy=compact"], "");

@@ -34,6 +34,8 @@ pub(super) struct GetRequest {
     pub(super) limit: u32,
     #[prost(bytes = "bytes", optional, tag = "9")]
     pub(super) after: Option<Bytes>,
+    #[prost(bool, tag = "10")]
+    pub(super) tombstones: bool,
 }
 
 #[derive(Clone, PartialEq, Oneof)]
@@ -56,6 +58,8 @@ pub(super) struct GetResponse {
     pub(super) records: Vec<KeyRecord>,
     #[prost(bytes = "bytes", optional, tag = "5")]
     pub(super) next: Option<Bytes>,
+    #[prost(uint32, tag = "6")]
+    pub(super) partition_count: u32,
 }
 
 #[derive(Clone, PartialEq, Message)]

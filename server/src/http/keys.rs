@@ -23,7 +23,7 @@ use super::Shared;
 use crate::answers::Reserved;
 use crate::broker::Broker;
 use crate::controller::Topic;
-use crate::lookup;
+use crate::lookup::{self, Partitioner, Searched};
 use crate::proto::get::get_request::Wanted;
 use crate::proto::get::{GetRequest, GetResponse, KeyRecord};
 use query::{Format, Params, encode, parse_path};
@@ -39,6 +39,7 @@ const TIMESTAMP: &str = "x-jangbu-timestamp";
 const TEXT: &str = "text/plain; charset=utf-8";
 const HIGH_WATERMARK: &str = "x-jangbu-high-watermark";
 const TOMBSTONE: &str = "x-jangbu-tombstone";
+const WARNING: &str = "x-jangbu-warning";
 
 /// Why there is no value: a status and a sentence.
 struct Problem {
@@ -139,23 +140,13 @@ async fn one(shared: &Shared, uri: &Uri, headers: &HeaderMap) -> Outcome {
     let params = Params::parse(uri.query().unwrap_or_default(), query::OF_KEY);
     let params = params.map_err(Problem::bad)?;
     let topic = find_topic(&broker, &name)?;
-    let partition =
-        params.partition.unwrap_or_else(|| lookup::partition_for_key(&key, topic.partitions.len()));
-    let request = GetRequest {
-        topic: name,
-        partition,
-        wanted: Some(Wanted::Key(key.clone())),
-        limit: params.history.unwrap_or(1),
-        ..params.request()
-    };
+    let found =
+        search(&broker, &topic, key, &params).await.map_err(|refusal| Problem::of(&refusal))?;
     let format = params.format.unwrap_or_else(|| accepted(headers));
-    let place = Place { topic: request.topic.clone(), id: topic.id, partition, format };
-    let found = lookup::answer_or_ask(&broker, request).await;
-    if found.error != 0 {
-        return Err(Problem::of(&found));
-    }
-    let Some(newest) = found.records.first() else {
-        return Ok(place.missing(found.high_watermark));
+    let (partition, warning) = (found.partition, found.warning());
+    let place = Place { topic: name, id: topic.id, partition, format, warning };
+    let Some((_, newest)) = found.records.first() else {
+        return Ok(place.missing(&found));
     };
     if params.history.is_some() {
         let body = json::history(&place, &found, format == Format::Base64);
@@ -176,6 +167,28 @@ async fn one(shared: &Shared, uri: &Uri, headers: &HeaderMap) -> Outcome {
         Format::Json => (json::one(&place, newest, found.high_watermark), json::TYPE),
     };
     Ok(place.found(Some(newest), found.high_watermark, body, content_type))
+}
+
+/// Asks the partition that `params` name, directly or by a partitioner, or else every partition.
+async fn search(
+    broker: &Broker,
+    topic: &Topic,
+    key: Bytes,
+    params: &Params,
+) -> Result<Searched, GetResponse> {
+    let (count, partitioner) = (topic.partitions.len(), params.partitioner);
+    let hashed = || partitioner.unwrap_or(Partitioner::Murmur2).partition(&key, count);
+    let request = GetRequest {
+        topic: topic.name.to_string(),
+        partition: params.partition.unwrap_or_else(hashed),
+        wanted: Some(Wanted::Key(key)),
+        limit: params.history.unwrap_or(1),
+        ..params.request()
+    };
+    if count == 1 || params.partition.is_some() || partitioner.is_some() {
+        return lookup::search_one(broker, request).await;
+    }
+    lookup::search_all(broker, request, i32::try_from(count).unwrap_or(i32::MAX)).await
 }
 
 /// Partition after partition, until there are enough.
@@ -207,6 +220,7 @@ async fn all(shared: &Shared, uri: &Uri) -> Outcome {
             wanted: Some(Wanted::Prefix(prefix.clone())),
             limit: u32::try_from(left).unwrap_or(u32::MAX),
             after: after.take(),
+            tombstones: count > 1 && params.partition.is_none(),
             ..params.request()
         };
         let found = lookup::answer_or_ask(&broker, request).await;
@@ -235,7 +249,17 @@ async fn all(shared: &Shared, uri: &Uri) -> Outcome {
             format.unwrap_or_default(),
         )
     });
-    Ok(with_body(StatusCode::OK, listed.finish(&name, next), json::TYPE))
+    let warning = listed.warning();
+    let mut response = with_body(StatusCode::OK, listed.finish(&name, next), json::TYPE);
+    warn(&mut response, warning);
+    Ok(response)
+}
+
+/// Warnings hold only fixed text and partition numbers, so they are valid header values.
+fn warn(response: &mut Response, warning: Option<&str>) {
+    if let Some(value) = warning.and_then(|text| HeaderValue::from_str(text).ok()) {
+        response.headers_mut().insert(WARNING, value);
+    }
 }
 
 /// What the client would rather have; JSON has to be asked for.
@@ -263,6 +287,8 @@ struct Place {
     partition: i32,
     /// How it is told.
     format: Format,
+    /// Why the record may not be the newest of its key.
+    warning: Option<String>,
 }
 
 impl Place {
@@ -273,6 +299,7 @@ impl Place {
     }
 
     fn describe(&self, response: &mut Response, record: Option<&KeyRecord>, high_watermark: i64) {
+        warn(response, self.warning.as_deref());
         let headers = response.headers_mut();
         headers.insert(PARTITION, HeaderValue::from(self.partition));
         headers.insert(HIGH_WATERMARK, HeaderValue::from(high_watermark));
@@ -286,10 +313,14 @@ impl Place {
         }
     }
 
-    fn missing(&self, high_watermark: i64) -> Response {
-        let Self { topic, partition, .. } = self;
-        let text =
-            format!("there is no such key in {topic}-{partition}, up to offset {high_watermark}\n");
+    fn missing(&self, found: &Searched) -> Response {
+        let (Self { topic, partition, .. }, high_watermark) = (self, found.high_watermark);
+        let text = match found.answered {
+            1 => format!(
+                "there is no such key in {topic}-{partition}, up to offset {high_watermark}\n"
+            ),
+            count => format!("there is no such key in any of the {count} partitions of {topic}\n"),
+        };
         let mut response = with_body(StatusCode::NOT_FOUND, text.into(), TEXT);
         self.describe(&mut response, None, high_watermark);
         response
@@ -298,8 +329,10 @@ impl Place {
     fn deleted(&self, tombstone: &KeyRecord, high_watermark: i64) -> Response {
         let Self { topic, partition, .. } = self;
         let offset = tombstone.offset;
+        let warning = self.warning.as_ref().map(|text| format!("warning: {text}\n"));
         let text = format!(
-            "the key was deleted by the tombstone at offset {offset} of {topic}-{partition}\n"
+            "the key was deleted by the tombstone at offset {offset} of {topic}-{partition}\n{}",
+            warning.unwrap_or_default()
         );
         let mut response = with_body(StatusCode::NOT_FOUND, text.into(), TEXT);
         self.describe(&mut response, Some(tombstone), high_watermark);

@@ -115,8 +115,8 @@ impl Partition {
         }
     }
 
-    /// The newest record of each key that begins with `prefix` and comes behind `after`, by the order of bytes, without
-    /// tombstones.
+    /// The newest record of each key that begins with `prefix` and comes behind `after`, by the order of bytes.
+    /// Tombstones are left out unless `tombstones` is set, and never count against `wanted.count_max`.
     ///
     /// # Errors
     /// [`Error::Log`], [`Error::Stopped`].
@@ -125,13 +125,15 @@ impl Partition {
         prefix: &Bytes,
         after: Option<Bytes>,
         wanted: Wanted,
+        tombstones: bool,
     ) -> Result<KeyPage, Error> {
         let Bounds { log_start, high_watermark } = self.bounds();
         let below = Below::of(wanted.below, high_watermark);
         let (mut page, mut bytes) = (KeyPage { next: after, ..KeyPage::default() }, 0);
+        let mut values = 0;
         for _ in 0..PIECES_MAX {
             let (prefix, after) = (prefix.clone(), page.next.clone());
-            let count_max = wanted.count_max - page.records.len();
+            let count_max = wanted.count_max - values;
             let bytes_max = wanted.bytes_max - bytes;
             let read = move |log: PartitionLog| {
                 below.read(&log, |below| {
@@ -141,12 +143,13 @@ impl Partition {
             let piece = self.on_disk(read).await?;
             page.next = piece.next;
             for record in piece.records {
-                if record.value.is_some() && record.offset >= log_start {
+                if (tombstones || record.value.is_some()) && record.offset >= log_start {
+                    values += usize::from(record.value.is_some());
                     bytes += record_bytes(&record);
                     page.records.push(record);
                 }
             }
-            let is_full = page.records.len() >= wanted.count_max || bytes >= wanted.bytes_max;
+            let is_full = values >= wanted.count_max || bytes >= wanted.bytes_max;
             if is_full || page.next.is_none() {
                 break;
             }

@@ -17,6 +17,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -31,6 +32,8 @@ use crate::proto::peer::{Ping, Welcome};
 const STABLE: Duration = Duration::from_secs(1);
 /// Different causes remembered, so that each is logged once.
 const CAUSES_MAX: usize = 8;
+/// Key lookups in flight to one node. The others wait here, so they never fill the lane that votes use.
+const LOOKUPS_MAX: usize = 32;
 
 /// Another node: its three lanes.
 #[derive(Debug)]
@@ -38,6 +41,8 @@ pub(super) struct Peer {
     pub(super) node: i32,
     pub(super) address: String,
     pub(super) links: [Link; 3],
+    /// Bounds the key lookups in flight. Those that wait are bounded by the HTTP connections.
+    pub(super) lookups: Semaphore,
     /// Ends the tasks of the lanes.
     pub(super) stop: CancellationToken,
     /// When it was last heard of; at first, since when it is looked for.
@@ -61,6 +66,7 @@ impl Peer {
             node,
             address,
             links: [(); 3].map(|()| Link::new(node, bounds)),
+            lookups: Semaphore::new(LOOKUPS_MAX),
             stop: CancellationToken::new(),
             heard: Mutex::new(Instant::now()),
             causes: Mutex::default(),

@@ -1,6 +1,9 @@
 //! Who asks for keys and who answers: the client, every node of a cluster, and requests that are none; and what a
 //! compacted topic does not take in.
 
+#[path = "key_partitions.rs"]
+mod key_partitions;
+
 use jangbu_client::{Error, ErrorCode, KeyQuery};
 use jangbu_server::Node;
 use kafka_protocol::records::Compression;

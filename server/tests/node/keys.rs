@@ -62,7 +62,7 @@ impl Answer {
         self.headers.get(name).map_or("none", String::as_str)
     }
 
-    fn json(&self) -> serde_json::Value {
+    pub(crate) fn json(&self) -> serde_json::Value {
         serde_json::from_str(&self.body).unwrap_or_else(|e| panic!("{e}: {self:?}"))
     }
 }

@@ -1,13 +1,15 @@
 //! The arguments of `jangbu get`.
 
 use clap::Args;
+use jangbu_client::Partitioner;
 
 use super::Brokers;
 use crate::timestamp::Timestamp;
 
 const GET_EXAMPLES: &str = "\
-The topic must be compacted (cleanup.policy=compact), or have jangbu.key.index=true. The key is looked for in the partition in
-which `jangbu produce` and Kafka's Java producer put it; if another partitioner did, say --partition.
+The topic must be compacted (cleanup.policy=compact), or have jangbu.key.index=true. Every partition is searched, so it does not
+matter which partitioner wrote the key. If the key is in several partitions, the record with the latest timestamp is printed, with
+a warning on standard error. --partitioner or --partition asks one partition only, which is faster.
 
 The value is printed as it is; on a terminal a line end follows. When the key is not there, or was deleted, the exit code is 5.
 With --history a line for each record: offset, time (ms), value. With --prefix a line for each key: key, value.
@@ -15,6 +17,7 @@ With --history a line for each record: offset, time (ms), value. With --prefix a
 Examples:
   jangbu get state N14228
   jangbu get state N14228 --json
+  jangbu get state N14228 --partitioner crc32
   jangbu get state N14228 --at-time 2026-01-31T12:00:00Z
   jangbu get state N14228 --history 5
   jangbu get state N1 --prefix --count 20";
@@ -43,9 +46,12 @@ pub(crate) struct GetArgs {
     /// With --prefix, stop after so many keys
     #[arg(long, value_name = "N", requires = "prefix", value_parser = clap::value_parser!(u64).range(1..))]
     pub count: Option<u64>,
-    /// Look in this partition [default: by key; with --prefix all]
+    /// Look only in this partition [default: all]
     #[arg(long, value_parser = clap::value_parser!(i32).range(0..))]
     pub partition: Option<i32>,
+    /// Look only where this partitioner puts the key: murmur2 (Java), crc32 (librdkafka), fnv1a (sarama) or fnv1a-reference
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["partition", "prefix"])]
+    pub partitioner: Option<Partitioner>,
     /// Let any replica answer, which may lack the latest records
     #[arg(long)]
     pub stale_ok: bool,

@@ -4,6 +4,7 @@
 
 use bytes::Bytes;
 
+use crate::lookup::Partitioner;
 use crate::proto::get::GetRequest;
 
 /// How a value is answered.
@@ -35,6 +36,7 @@ impl Format {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Params {
     pub(super) partition: Option<i32>,
+    pub(super) partitioner: Option<Partitioner>,
     pub(super) at_offset: Option<i64>,
     pub(super) at_time_ms: Option<i64>,
     pub(super) history: Option<u32>,
@@ -49,7 +51,7 @@ pub(super) struct Params {
 
 /// What can be said about one key, and about a list.
 pub(super) const OF_KEY: &[&str] =
-    &["partition", "at-offset", "at-time", "history", "stale-ok", "format"];
+    &["partition", "at-offset", "at-time", "history", "stale-ok", "format", "partitioner"];
 pub(super) const OF_KEYS: &[&str] =
     &["prefix", "limit", "after", "from", "partition", "at-offset", "stale-ok", "format"];
 
@@ -71,6 +73,9 @@ impl Params {
             // In a query, unlike in a path, a plus stands for a blank.
             params.set(name, &decode(&value.replace('+', "%20"))?)?;
         }
+        if params.partition.is_some() && params.partitioner.is_some() {
+            return Err("give either partition or partitioner, not both".to_owned());
+        }
         Ok(params)
     }
 
@@ -79,6 +84,10 @@ impl Params {
             "prefix" => self.prefix = Some(value.clone()),
             "after" => self.after = Some(value.clone()),
             "partition" => self.partition = Some(number(name, value)?),
+            "partitioner" => {
+                let unknown = "partitioner must be murmur2, crc32, fnv1a or fnv1a-reference";
+                self.partitioner = Some(Partitioner::find(value).ok_or(unknown)?);
+            }
             "from" => self.from = number(name, value)?,
             "at-offset" => self.at_offset = Some(number(name, value)?),
             "at-time" => self.at_time_ms = Some(number(name, value)?),
