@@ -5,9 +5,14 @@
 //! what a batch may decompress to is bounded.
 
 pub mod codec;
+mod inflate;
+mod scan;
+
+use std::ops::ControlFlow;
 
 use crate::Offset;
 use crate::batch::{HEADER_BYTES, Header};
+pub use scan::{Outline, SCANNED_BYTES_MAX, ScanError, renumber, scan};
 
 /// Offset and timestamp of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,20 +33,19 @@ pub fn first_at(batch: &[u8], timestamp: i64, from: Offset) -> Option<RecordAt> 
         let offset = header.base_offset.max(from);
         return (at >= timestamp).then_some(RecordAt { offset, timestamp: at });
     }
-    let body = codec::decompress(header.codec(), batch.get(HEADER_BYTES..)?).ok()?;
-    let mut rest: &[u8] = &body;
-    for _ in 0..header.record_count {
-        let (length, after) = varint(rest)?;
-        let (record, next) = after.split_at_checked(usize::try_from(length).ok()?)?;
-        rest = next;
-        let (Head { timestamp_delta, offset_delta }, _) = head(record)?;
-        let at = header.base_timestamp.checked_add(timestamp_delta)?;
-        let offset = Offset(header.base_offset.0.checked_add(offset_delta)?);
-        if at >= timestamp && offset >= from {
-            return Some(RecordAt { offset, timestamp: at });
+    let mut found = None;
+    let visit = |_, Outline { head, .. }| {
+        let at = header.base_timestamp.saturating_add(head.timestamp_delta);
+        let offset = Offset(header.base_offset.0.saturating_add(head.offset_delta));
+        if at < timestamp || offset < from {
+            return ControlFlow::Continue(());
         }
-    }
-    None
+        found = Some(RecordAt { offset, timestamp: at });
+        ControlFlow::Break(())
+    };
+    let body = batch.get(HEADER_BYTES..)?;
+    scan(header.codec(), body, header.record_count, SCANNED_BYTES_MAX, visit).ok()?;
+    found
 }
 
 /// What a record begins with.
@@ -109,6 +113,7 @@ impl<'a> Record<'a> {
 }
 
 /// Bytes behind their length, which is -1 for none.
+#[inline]
 fn nullable(bytes: &[u8]) -> Option<(Option<&[u8]>, &[u8])> {
     let (length, rest) = zigzag_varint(bytes, 5)?;
     if length == -1 {
@@ -200,6 +205,7 @@ fn is_filled(rest: &[u8]) -> bool {
 }
 
 /// A varint of at most `bytes_max` bytes, 10 or less, and what follows it.
+#[inline]
 pub fn unsigned_varint(bytes: &[u8], bytes_max: usize) -> Option<(u64, &[u8])> {
     // Most are one byte long.
     if let Some((first, rest)) = bytes.split_first()
@@ -218,6 +224,7 @@ pub fn unsigned_varint(bytes: &[u8], bytes_max: usize) -> Option<(u64, &[u8])> {
 }
 
 /// The same, zigzag encoded: how records write lengths (5 bytes) and deltas (10).
+#[inline]
 pub fn zigzag_varint(bytes: &[u8], bytes_max: usize) -> Option<(i64, &[u8])> {
     let (value, rest) = unsigned_varint(bytes, bytes_max)?;
     let sign = (value & 1).wrapping_neg();

@@ -33,7 +33,7 @@ use tokio::sync::watch;
 
 pub(crate) use self::answers::Reply;
 pub(crate) use self::elements::bounded_keys;
-pub(crate) use self::frame::PAYLOAD_BYTES_MAX;
+pub(crate) use self::frame::{BATCH_BYTES_MAX, PAYLOAD_BYTES_MAX};
 pub(crate) use self::listener::serve;
 
 pub(crate) use crate::proto::peer::{request::Body as Request, response::Body as Response};

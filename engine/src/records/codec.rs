@@ -34,8 +34,8 @@ pub enum Compression {
     },
 }
 
-/// What a batch may decompress to.
-pub const DECOMPRESSED_BYTES_MAX: u64 = 64 << 20;
+/// What a batch may decompress to in one buffer: more than the default `socket.request.max.bytes`.
+pub const DECOMPRESSED_BYTES_MAX: u64 = 128 << 20;
 /// snappy-java's stream: a magic and two version numbers, then blocks with 4-byte lengths.
 pub const XERIAL_MAGIC: &[u8] = &[0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
 /// Bytes before the first block of such a stream.
@@ -202,13 +202,10 @@ mod tests {
     #[test]
     fn a_bomb_is_not_blown_up() {
         let plain = vec![0; usize::try_from(DECOMPRESSED_BYTES_MAX).unwrap() + 1];
-        for to in targets() {
-            let codec = number(to).unwrap();
-            if matches!(codec, 1 | 3 | 4) {
-                let bomb = packed(to, &plain);
-                let refused = decompress(codec, &bomb).unwrap_err();
-                assert!(refused.contains("more than"), "{to:?}: {refused}");
-            }
+        let (gzip, lz4) = (Compression::Gzip { level: 1 }, Compression::Lz4 { level: 1 });
+        for to in [gzip, lz4, Compression::Zstd { level: 3 }] {
+            let refused = decompress(number(to).unwrap(), &packed(to, &plain)).unwrap_err();
+            assert!(refused.contains("more than"), "{to:?}: {refused}");
         }
         let lie = [0xff, 0xff, 0xff, 0xff, 0x0f, 0];
         assert!(decompress(2, &lie).unwrap_err().contains("more than"));

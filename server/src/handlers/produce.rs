@@ -10,7 +10,7 @@
 mod admit;
 mod check;
 mod compression;
-mod keys;
+mod validate;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -173,8 +173,7 @@ async fn begin_partition(
     if acks == -1 && partition.leads() {
         check_in_sync(broker, topic, index)?;
     }
-    let settings = &topic.settings;
-    let rules = Rules { version, settings, now_ms: now_ms(), topic: &topic.name, index };
+    let rules = Rules::new(version, topic, index, now_ms());
     let admitted = admit::admit(records, rules, &broker.recoding).await?;
     let Admitted { batch, header, append_time } = admitted;
     let full = |text| Rejection::new(ResponseError::KafkaStorageError, text);

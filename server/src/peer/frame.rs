@@ -24,10 +24,13 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 use super::elements::{self, ELEMENTS_MAX};
 use crate::proto::peer::{Append, Request, Response, Stage, request, response};
 
-/// A whole frame.
-pub(super) const FRAME_BYTES_MAX: usize = 64 << 20;
-/// A payload that fits into one, with what is said of it.
-pub(crate) const PAYLOAD_BYTES_MAX: usize = FRAME_BYTES_MAX - (1 << 20);
+/// The largest record batch that is replicated: the upper bound of `request_bytes_max`, which may differ
+/// between nodes.
+pub(crate) const BATCH_BYTES_MAX: usize = 1 << 30;
+/// A whole frame: the largest batch, the smaller ones read along with it, and the message.
+pub(super) const FRAME_BYTES_MAX: usize = BATCH_BYTES_MAX + (16 << 20);
+/// The largest metadata command.
+pub(crate) const PAYLOAD_BYTES_MAX: usize = 63 << 20;
 /// A whole frame of a handshake.
 pub(super) const HANDSHAKE_BYTES_MAX: usize = 4 << 10;
 

@@ -18,6 +18,10 @@ use super::frame::{self, Answer, Frame};
 use super::writer::Source;
 use super::{Error, Request, Response};
 
+/// The slowest transfer that timeouts allow for. With a fixed timeout, a batch that needs longer on the wire
+/// would be resent for ever. A dead node is detected by pings, not by these timeouts.
+const BYTES_PER_SECOND_MIN: usize = 2 << 20;
+
 /// How much of one lane may be under way.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Bounds {
@@ -102,7 +106,7 @@ impl Link {
         Self { node, bounds, inner: Mutex::new(inner), changed, retry, abort }
     }
 
-    /// Sends a request and waits for its answer.
+    /// Sends a request and waits for its answer: `timeout`, plus the time to transfer it and those in flight.
     ///
     /// # Errors
     /// [`Error`]
@@ -115,6 +119,8 @@ impl Link {
         let sequence = self.begin()?;
         let frame = frame::encode_request(sequence, request, payloads)
             .map_err(|reason| Error::Refused { node: self.node, reason })?;
+        let bytes = frame.bytes() + self.inner.lock().bytes;
+        let timeout = timeout + Duration::from_secs((bytes / BYTES_PER_SECOND_MIN) as u64);
         let answer = self.queue(sequence, frame)?;
         let _forget = Forget { link: self, sequence };
         match tokio::time::timeout(timeout, answer).await {
@@ -236,5 +242,26 @@ impl Source for Link {
 
     fn changed(&self) -> &Notify {
         &self.changed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+    use crate::proto::peer::Stage;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_large_request_gets_time_for_its_transfer() {
+        let link = Link::new(2, Bounds { requests: 1, bytes: 1, waiting: 1 });
+        let payload_bytes = 20 << 20;
+        let request = Request::Stage(Stage { payload_bytes, ..Stage::default() });
+        let payloads = vec![Bytes::from(vec![0; payload_bytes as usize])];
+        let mut call = Box::pin(link.call(request, payloads, Duration::from_secs(5)));
+        assert_eq!((&mut call).now_or_never(), None);
+        tokio::time::advance(Duration::from_secs(14)).await;
+        assert_eq!((&mut call).now_or_never(), None);
+        assert_eq!(call.await, Err(Error::Timeout { node: 2 }));
     }
 }

@@ -1,5 +1,10 @@
 //! `compression.type`: batches are stored in the topic's codec, and hold the same records as before.
 
+#[path = "large_records.rs"]
+mod large_records;
+#[path = "validation.rs"]
+mod validation;
+
 use std::time::Duration;
 
 use bytes::Bytes;
