@@ -11,6 +11,7 @@
 mod broker;
 mod change;
 mod describe;
+mod effective;
 mod group;
 mod settings;
 mod table;
@@ -26,6 +27,7 @@ pub use change::{Change, Edit, Operation, Rejected, Scope};
 pub use describe::{
     Ask, Row, Source, Synonym, describe_broker, describe_every_broker, describe_topic,
 };
+pub(crate) use effective::OFFSETS_PARTITIONS_MAX;
 pub(crate) use group::{ASSIGNMENT_INTERVAL, HEARTBEAT_INTERVAL, SESSION_TIMEOUT, describe_group};
 pub use jangbu_engine::records::codec::Compression;
 pub(crate) use settings::ExtraSettings;

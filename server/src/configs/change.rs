@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::broker::{broker_config, is_dynamic};
+use super::effective::check_broker_change;
 use super::group::{group_config, validate_group_config};
 use super::topic::{topic_config, validate_broker_config, validate_topic_configs};
 use super::value::{ConfigDef, Invalid, Kind, elements};
@@ -123,7 +124,8 @@ impl Change<'_> {
                 configs.iter().map(|(name, value)| (name.as_str(), Some(value.as_str()))),
             )?,
             Scope::Broker => {
-                configs.iter().try_for_each(|(name, value)| validate_broker_config(name, value))?
+                configs.iter().try_for_each(|(name, value)| validate_broker_config(name, value))?;
+                check_broker_change(current, &configs)?;
             }
             Scope::Group => {
                 configs.iter().try_for_each(|(name, value)| validate_group_config(name, value))?

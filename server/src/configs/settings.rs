@@ -12,6 +12,9 @@ use super::describe::Source;
 use super::topic::topic_config;
 use super::value::{ConfigDef, Invalid, boolean, elements};
 
+/// How long after a write its sync begins at the latest with [`Durability::Relaxed`].
+const RELAXED_SYNC_MS: i64 = 50;
+
 /// Whose clock a record's timestamp comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TimestampType {
@@ -86,6 +89,8 @@ impl TopicSettings {
         let of = |name| number::<i64>(name, text(name)?);
         let policy = text("cleanup.policy")?;
         let has = |word| elements(policy).any(|element| element == word);
+        // Syncing before each acknowledgement meets every flush limit; relaxed durability does not.
+        let needs_sync = of("flush.messages")? < i64::MAX || of("flush.ms")? < RELAXED_SYNC_MS;
         Ok(Self {
             deletes_old_records: has("delete"),
             compact: has("compact"),
@@ -108,7 +113,7 @@ impl TopicSettings {
             timestamp_before_max_ms: of("message.timestamp.before.max.ms")?,
             timestamp_after_max_ms: of("message.timestamp.after.max.ms")?,
             durability: match text("jangbu.durability")? {
-                "relaxed" => Durability::Relaxed,
+                "relaxed" if !needs_sync => Durability::Relaxed,
                 _ => Durability::Strict,
             },
             compression: match text("compression.type")? {

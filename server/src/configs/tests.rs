@@ -506,6 +506,18 @@ fn only_a_topic_itself_opts_out_of_the_sync() {
 }
 
 #[test]
+fn a_flush_limit_that_relaxed_durability_cannot_meet_makes_a_topic_strict() {
+    let of = |topic: &[(&str, &str)], defaults: &[(&str, &str)]| {
+        let topic = map(&[&[("jangbu.durability", "relaxed")], topic].concat());
+        TopicSettings::new(&topic, &broker(defaults)).unwrap().durability
+    };
+    assert_eq!(of(&[("flush.messages", "1")], &[]), Durability::Strict);
+    assert_eq!(of(&[("flush.ms", "49")], &[]), Durability::Strict);
+    assert_eq!(of(&[], &[("log.flush.interval.ms", "0")]), Durability::Strict);
+    assert_eq!(of(&[("flush.ms", "50")], &[]), Durability::Relaxed);
+}
+
+#[test]
 fn extra_settings_follow_the_topic_else_the_broker_else_the_default() {
     let kafkas = ExtraSettings {
         segment_ms: 604_800_000,

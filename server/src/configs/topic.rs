@@ -98,8 +98,8 @@ static POLICIES: &[Policy] = policies! {
     "compression.zstd.level" Acts Accept::Any, "used where the broker itself compresses";
     "delete.retention.ms" Acts Accept::Any, "tombstones stay so long in a compacted topic";
     "file.delete.delay.ms" NoMeaning Accept::Any, "there are no segment files";
-    "flush.messages" NoMeaning Accept::Any, "a record is synced before it is acknowledged";
-    "flush.ms" NoMeaning Accept::Any, "a record is synced before it is acknowledged";
+    "flush.messages" Acts Accept::Any, "a limit overrides jangbu.durability=relaxed";
+    "flush.ms" Acts Accept::Any, "a limit below 50 ms overrides jangbu.durability=relaxed";
     "follower.replication.throttled.replicas" Acts Accept::Any, "which replicas that are being added the rate holds back; without a list, all of them";
     "index.interval.bytes" NoMeaning Accept::Any, "the index is the storage engine's";
     "jangbu.durability" Acts Accept::Any, "records are acknowledged before they are synced";
@@ -109,23 +109,23 @@ static POLICIES: &[Policy] = policies! {
     "local.retention.bytes" Stored Accept::Any, "used only with remote storage, which does not exist yet";
     "local.retention.ms" Stored Accept::Any, "used only with remote storage, which does not exist yet";
     "max.compaction.lag.ms" Acts Accept::Any, "records are compacted at that age, however few they are";
-    "max.message.bytes" Acts Accept::Any, "larger batches are refused";
+    "max.message.bytes" Acts Accept::Any, "larger batches are refused; socket.request.max.bytes applies too";
     "message.timestamp.after.max.ms" Acts Accept::Any, "later timestamps are refused";
     "message.timestamp.before.max.ms" Acts Accept::Any, "earlier timestamps are refused";
     "message.timestamp.type" Acts Accept::Any, "the producer's time is kept, or the broker's is stamped";
     "min.cleanable.dirty.ratio" Acts Accept::Any, "compaction starts at that share of data that is not compacted";
     "min.compaction.lag.ms" Acts Accept::Any, "younger records are not compacted";
-    "min.insync.replicas" Acts Accept::Any, "a majority is always needed; a larger number must be in sync when the request comes";
+    "min.insync.replicas" Acts Accept::Any, "a majority is always needed; a larger number, capped at the replica count, must be in sync when the request comes";
     "preallocate" NoMeaning Accept::Any, "there are no segment files";
     "remote.log.copy.disable" Stored Accept::Only(&["false"]), "remote storage does not exist yet";
     "remote.log.delete.on.disable" Stored Accept::Only(&["false"]), "remote storage does not exist yet";
     "remote.storage.enable" Stored Accept::Only(&["false"]), "remote storage does not exist yet";
     "retention.bytes" Acts Accept::Any, "the oldest records of a partition go while at least so many bytes stay";
     "retention.ms" Acts Accept::Any, "records go when they are older, and all before them are";
-    "segment.bytes" NoMeaning Accept::Any, "there are no segments: all partitions share the storage engine's buckets";
+    "segment.bytes" Acts Accept::Any, "limits the size of the recent end of a log that is not compacted";
     "segment.index.bytes" NoMeaning Accept::Any, "there are no segments: all partitions share the storage engine's buckets";
     "segment.jitter.ms" NoMeaning Accept::Any, "there are no segments: all partitions share the storage engine's buckets";
-    "segment.ms" NoMeaning Accept::Any, "there are no segments: all partitions share the storage engine's buckets";
+    "segment.ms" Acts Accept::Any, "limits the age of the recent end of a log that is not compacted";
     "unclean.leader.election.enable" NoMeaning Accept::Any, "a replica that misses acknowledged records is never elected";
 };
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 
 use crate::broker::Broker;
+use crate::configs::OFFSETS_PARTITIONS_MAX;
 use crate::controller::{Topic, candidates};
 use crate::handlers::topics;
 
@@ -68,7 +69,8 @@ fn shape(broker: &Broker) -> Option<(usize, usize)> {
     let image = broker.controller.image();
     let number =
         |name: &str| image.own_configs().number::<i64>(name).and_then(|n| usize::try_from(n).ok());
-    let partitions = number("offsets.topic.num.partitions").unwrap_or(50).clamp(1, 10_000);
+    let partitions =
+        number("offsets.topic.num.partitions").unwrap_or(50).clamp(1, OFFSETS_PARTITIONS_MAX);
     let wanted = number("offsets.topic.replication.factor").unwrap_or(3).max(1);
     let brokers = candidates(&image).len();
     (brokers >= wanted.min(voters)).then(|| (partitions, wanted.min(brokers)))
