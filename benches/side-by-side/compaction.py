@@ -3,8 +3,8 @@
 
 Usage: compaction.py --jangbu BINARY [--rounds 5] [--loads PATTERN] [--scale 1.0] [--out raw.jsonl] [--data DIR] [--sides ...]
 
-Both brokers have their defaults, and their topics the same configs. Those that are to become clean have segments of 100 MB, as Kafka never
-cleans the segment that is written to. The client is load.c, with 100,000 keys. See README.md.
+Both brokers have their defaults, and their topics the same configs. Those that are to become clean have segments of 100 MB, as neither
+cleans the active segment. The client is load.c, with 100,000 keys. See README.md.
 """
 
 import os
@@ -57,7 +57,7 @@ class KeyedJangbu(Jangbu):
         return time.time() - since
 
     def held(self):
-        """Bytes of all compacted topics."""
+        """Bytes of all compacted topics, without their active segments."""
         return self.metric("jangbu_compaction_dirty_bytes") + self.metric("jangbu_compaction_settled_bytes")
 
     def is_clean(self, live_bytes, before):
@@ -139,7 +139,7 @@ class Compaction(Bench):
     def table(self, side):
         """A topic of as many keys as records, made once."""
         if not hasattr(side, "keys"):
-            topic, keys = self.topic(side, "table", COMPACT), int(10_000_000 * self.options.scale)
+            topic, keys = self.topic(side, "table", [*COMPACT, SEGMENTS]), int(10_000_000 * self.options.scale)
             self.call("produce", side, topic, 1, SMALL, keys, DEFAULT_BATCH, f"keys={keys}")
             side.keys = keys
         return "table"

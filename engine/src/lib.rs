@@ -58,4 +58,5 @@ pub use options::{Options, RetentionClass};
 pub use size::LogSize;
 pub use space::EngineSpace;
 pub use stats::{EngineStats, LevelStats, StoreStats};
+pub use table::ActiveSegment;
 pub use table::{CleanRules, CleanStep, Cleanliness, KeyIndex, KeyPage, KeyRecord, Settled};

@@ -13,6 +13,7 @@
 //!
 //! Not here: when to clean and how far (`server/src/compaction.rs`).
 
+mod active_segment;
 mod build;
 pub(crate) mod clean;
 pub(crate) mod lookup;
@@ -27,6 +28,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+pub use self::active_segment::ActiveSegment;
 use crate::{LogId, Offset};
 
 /// Whether a log can be asked for keys.

@@ -11,13 +11,14 @@ mod keyed;
 use std::collections::BTreeMap;
 
 use fixture::{append, append_lazily, blank_entry, log, open, small};
+use jangbu_engine::batch::Header;
 use jangbu_engine::inspect::Store;
 use jangbu_engine::{
-    CleanRules, CleanStep, Engine, KeyIndex, KeyPage, Offset, Options, PartitionLog,
+    ActiveSegment, CleanRules, CleanStep, Engine, KeyIndex, KeyPage, Offset, Options, PartitionLog,
     RetentionClass, Settled,
 };
 use kafka_protocol::records::Compression;
-use keyed::{Keyed, Read, batch, entry, read_all, records_of};
+use keyed::{Keyed, Read, batch, consume, entry, read_all, records_of};
 use proptest::prelude::*;
 
 const RETENTION_MS: i64 = 1000;
@@ -343,6 +344,7 @@ impl Case {
         let entries = read_all(&log, model.log_start, 5000);
         let read: Vec<_> =
             records_of(&entries).into_iter().filter(|r| r.offset >= model.log_start).collect();
+        self.check_served(&log, &entries);
         let mut history = model.live();
         for record in &read {
             assert_eq!(
@@ -370,6 +372,19 @@ impl Case {
             self.check_index(&log, &read);
         } else {
             assert!(log.get(b"k", Offset(model.end())).is_err());
+        }
+    }
+
+    /// Consumers get the batches that have records, and an empty one only where nothing else takes them to the end.
+    fn check_served(&self, log: &PartitionLog, stored: &[jangbu_engine::Entry]) {
+        let is_served = |(at, batch): &(usize, &jangbu_engine::Entry)| {
+            at + 1 == stored.len() || !records_of(std::slice::from_ref(batch)).is_empty()
+        };
+        let served = stored.iter().enumerate().filter(is_served);
+        let expected: Vec<_> = served.map(|(_, batch)| batch.base_offset).collect();
+        for bytes in [1, 5000] {
+            let found = consume(log, self.model.log_start, bytes);
+            assert_eq!(found.iter().map(|batch| batch.base_offset).collect::<Vec<_>>(), expected);
         }
     }
 
@@ -836,4 +851,129 @@ fn cleaning_goes_on_behind_what_was_purged_and_an_entry_without_records() {
     while !case.clean(25, 1, false) {}
     assert_eq!(case.log().settled().unwrap().next_offset, Offset(25));
     case.check();
+}
+
+fn put(key: u8) -> Vec<Keyed> {
+    vec![(vec![key], Some(vec![1]))]
+}
+
+/// The base offset and record count of each batch that a consumer gets from `from` on.
+fn served(case: &Case, from: i64, bytes: usize) -> Vec<(i64, i32)> {
+    let count = |batch: &jangbu_engine::Entry| {
+        (batch.base_offset.0, Header::parse_stored(&batch.payload).unwrap().record_count)
+    };
+    consume(&case.log(), from, bytes).iter().map(count).collect()
+}
+
+/// Cleans everything as the server does, keeping every batch as if each had its own producer.
+fn clean_keeping_all(case: &mut Case, keeps_last_record: bool) {
+    case.model.now_ms += 2 * RETENTION_MS;
+    let (log, end) = (case.log(), case.log().state().end_offset.0);
+    let rules = CleanRules { kept: (0..end).map(Offset).collect(), ..case.rules(end, false) };
+    let step = || match keeps_last_record {
+        true => log.clean_keeping_last_record(&rules),
+        false => log.clean(&rules),
+    };
+    while !step().unwrap().is_finished {}
+}
+
+#[test]
+fn empty_batches_are_not_served_unless_one_is_needed_to_reach_the_end() {
+    let mut case = Case::new(small());
+    case.ready();
+    let mut batches = vec![put(1); 300];
+    batches[100] = put(2);
+    batches.push(vec![(vec![1], None)]);
+    case.append(&batches, 0, false);
+    // Earlier releases removed a tombstone at the end.
+    clean_keeping_all(&mut case, false);
+    clean_keeping_all(&mut case, false);
+    assert_eq!(read_all(&case.log(), 0, usize::MAX).len(), 301);
+    for bytes in [1, 200, usize::MAX] {
+        assert_eq!(served(&case, 0, bytes), [(100, 1), (300, 0)]);
+        assert_eq!(served(&case, 299, bytes), [(300, 0)]);
+    }
+    let below = case.log().read_records(Offset(0), Offset(50), 1).unwrap();
+    assert_eq!(below.iter().map(|batch| batch.base_offset.0).collect::<Vec<_>>(), [49]);
+    case.append(&[put(3)], 0, false);
+    for bytes in [1, 200, usize::MAX] {
+        assert_eq!(served(&case, 0, bytes), [(100, 1), (301, 1)]);
+    }
+}
+
+#[test]
+fn a_tombstone_stays_while_it_is_the_last_record_and_others_expire() {
+    let mut case = Case::new(small());
+    case.ready();
+    case.append(&[put(1), put(2), vec![(vec![1], None), (vec![2], None)]], 1, false);
+    let offsets = |case: &Case| -> Vec<i64> {
+        records_of(&read_all(&case.log(), 0, usize::MAX)).iter().map(|r| r.offset).collect()
+    };
+    // Settled and dated by an earlier release.
+    clean_keeping_all(&mut case, false);
+    assert_eq!(offsets(&case), [2, 3]);
+    clean_keeping_all(&mut case, true);
+    case.reopen();
+    clean_keeping_all(&mut case, true);
+    assert_eq!(offsets(&case), [3]);
+    case.append(&[put(3)], 0, false);
+    let horizon_ms = case.log().cleanliness(Offset(4)).unwrap().next_horizon_ms;
+    assert!(horizon_ms < case.model.now_ms, "a pass is due");
+    clean_keeping_all(&mut case, true);
+    assert_eq!(offsets(&case), [4]);
+    case.reopen();
+}
+
+#[test]
+fn a_record_without_a_key_stays_while_it_is_the_last() {
+    let mut case = Case::new(small());
+    case.ready();
+    append(&case.log(), vec![entry(0, 1, keyed::keyless(2))]);
+    clean_keeping_all(&mut case, true);
+    clean_keeping_all(&mut case, true);
+    case.reopen();
+    assert_eq!(served(&case, 0, 1), [(0, 1)]);
+    append(&case.log(), vec![entry(1, 1, batch(&put(1), 5, Compression::None))]);
+    clean_keeping_all(&mut case, true);
+    case.reopen();
+    assert_eq!(served(&case, 0, 1), [(2, 1)]);
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: cases(), max_shrink_iters: 40, failure_persistence: None, ..ProptestConfig::default() })]
+
+    /// Each batch is (value bytes, timestamp step, action): after action 1 the cleaner looks, after 0 it also cleans.
+    #[test]
+    fn the_active_segment_begins_where_kafka_would_have_rolled(
+        batches in proptest::collection::vec((1..60_000_usize, -40..100_i64, 0..12_u8), 1..80),
+        span_ms in prop_oneof![Just(i64::MAX), 1..2_000_i64],
+        bytes_max in prop_oneof![Just(u64::MAX), 1..1_000_000_u64],
+        first_ms in prop_oneof![Just(-1_i64), Just(1_000_000)],
+    ) {
+        let mut case = Case::new(Options { cache_bytes_max: 100_000, ..small() });
+        case.ready();
+        let log = case.log();
+        let (mut segment, mut timestamp) = (ActiveSegment::default(), first_ms);
+        // Base offset, first timestamp and size of Kafka's active segment.
+        let mut kafka = (0, first_ms, 0);
+        let count = i64::try_from(batches.len()).unwrap();
+        for (offset, (value_bytes, step_ms, action)) in (0_i64..).zip(batches) {
+            let payload = batch(&[(vec![action], Some(vec![0; value_bytes]))], timestamp, Compression::None);
+            let bytes = payload.len() as u64;
+            if kafka.2 > 0 && (kafka.2 + bytes > bytes_max || timestamp - kafka.1 > span_ms) {
+                kafka = (offset, timestamp, 0);
+            }
+            kafka.2 += bytes;
+            let index = offset.cast_unsigned() * 2;
+            append_lazily(&log, vec![entry(index, 1, payload), blank_entry(index + 1, 1)]);
+            timestamp += if first_ms < 0 { 0 } else { step_ms };
+            if action < 2 || offset + 1 == count {
+                while !log.roll_segments(&mut segment, Offset(offset + 1), span_ms, bytes_max).unwrap() {}
+                assert_eq!(segment.start(), Offset(kafka.0));
+            }
+            if action == 0 {
+                while !case.clean(kafka.0, 1, false) {}
+            }
+        }
+    }
 }

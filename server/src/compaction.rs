@@ -8,7 +8,8 @@
 //! ```
 //!
 //! Invariants:
-//! - Only records below the high watermark are cleaned, and none younger than the topic says.
+//! - Only committed records before the active segment are cleaned (`uncleaned.rs`), and none younger than the topic says.
+//! - The last record below the high watermark stays, even if it is a tombstone.
 //! - The last batch of each producer stays, if need be without records.
 //! - With `compact` alone nothing but `DeleteRecords` moves a log start; with `compact,delete` retention does as well.
 //! - A partition that cannot be cleaned holds up no other: it is tried again later, and `/readyz` and `/metrics` say so.
@@ -19,17 +20,19 @@ pub(crate) mod background;
 mod choice;
 mod pace;
 mod report;
+mod uncleaned;
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use jangbu_engine::{CleanRules, Error as EngineError, KeyIndex, Offset, PartitionId};
 use tokio::time::Instant;
 
-use self::choice::{Dirt, due};
+use self::choice::{Dirt, Pass, due};
 use self::pace::Work;
 pub(crate) use self::report::Report;
+use self::uncleaned::{Roll, UncleanedEnd};
 use crate::broker::{Broker, now_ms};
 use crate::configs::TopicSettings;
 use crate::partition::{Error, Partition};
@@ -42,6 +45,8 @@ const SMALL_STEP_BYTES: u64 = 4 << 20;
 const BUILD_PARTS: u64 = 4;
 /// How often is looked whether there is a reason for a round, and how dirty all partitions are while one goes on.
 const LOOK: Duration = Duration::from_millis(500);
+/// The shortest pause between rounds, whatever `log.cleaner.backoff.ms` says.
+const BACKOFF_MIN: Duration = Duration::from_millis(10);
 /// How often all are looked at for the metrics alone, while one partition is cleaned for long.
 const REPORT: Duration = Duration::from_secs(2);
 /// A round begins early once so much was appended since the last, over all partitions, and then nothing for a while. Never while appends
@@ -57,20 +62,33 @@ struct Candidate {
     name: String,
     partition: Arc<Partition>,
     settings: TopicSettings,
+    roll: Roll,
 }
+
+/// What the cleaner remembers of one replica between rounds.
+#[derive(Default)]
+struct Tracked {
+    uncleaned: UncleanedEnd,
+    /// Its last complete pass.
+    pass: Option<Pass>,
+}
+
+/// One entry for each compacted replica on this node.
+type Tracking = HashMap<PartitionId, Tracked>;
 
 /// Runs until the node drains.
 async fn run(broker: Arc<Broker>) {
     let mut last = None;
     let (mut appended, mut looked) = (0, 0);
+    let mut tracking = Tracking::new();
     loop {
-        tokio::select! {
-            () = broker.draining.cancelled() => return,
-            () = tokio::time::sleep(LOOK) => {}
-        }
-        let now = broker.engine.stats().appended_bytes;
         let backoff =
             Duration::from_millis(broker.controller.image().own_configs().cleaner_backoff_ms());
+        tokio::select! {
+            () = broker.draining.cancelled() => return,
+            () = tokio::time::sleep(backoff.clamp(BACKOFF_MIN, LOOK)) => {}
+        }
+        let now = broker.engine.stats().appended_bytes;
         let early = now == looked && now.saturating_sub(appended) >= IDLE_BYTES;
         looked = now;
         if !early && last.is_some_and(|last: Instant| last.elapsed() < backoff) {
@@ -79,18 +97,18 @@ async fn run(broker: Arc<Broker>) {
         appended = now;
         tokio::select! {
             () = broker.draining.cancelled() => return,
-            () = round(&broker) => {}
+            () = round(&broker, &mut tracking) => {}
         }
         last = Some(Instant::now());
     }
 }
 
 /// Works until nothing is due any more.
-async fn round(broker: &Broker) {
+async fn round(broker: &Broker, tracking: &mut Tracking) {
     let mut done = HashSet::new();
     loop {
         build(broker).await;
-        let dirt = look(broker).await;
+        let dirt = look(broker, tracking).await;
         broker.compaction.saw(&dirt);
         let due = due(dirt, |id| done.contains(&id) || broker.compaction.waits(id));
         if due.is_empty() {
@@ -101,7 +119,7 @@ async fn round(broker: &Broker) {
             let id = next.partition.id();
             // Each partition once: what was appended meanwhile is the next round's.
             done.insert(id);
-            match clean(broker, &next).await {
+            match clean(broker, &next, tracking).await {
                 Ok(()) => broker.compaction.cleaned(id, now_ms()),
                 Err(error) => failed(broker, &next.name, id, &error),
             }
@@ -139,10 +157,11 @@ fn candidates(broker: &Broker) -> Vec<Candidate> {
     let topics: Vec<_> = broker.controller.image().topics().cloned().collect();
     let mut found = Vec::new();
     for topic in topics.into_iter().filter(|topic| topic.settings.keyed()) {
+        let roll = Roll::of(&topic);
         for (number, placed) in topic.partitions.iter().enumerate() {
             let Some(partition) = broker.replicas.get(placed.group) else { continue };
             let name = format!("{}-{number}", topic.name);
-            found.push(Candidate { name, partition, settings: topic.settings });
+            found.push(Candidate { name, partition, settings: topic.settings, roll });
         }
     }
     found
@@ -163,7 +182,7 @@ async fn build(broker: &Broker) {
             let work = Work::begin(&broker.engine);
             match one.partition.build_key_index(step_bytes).await {
                 Ok(false) => {
-                    let is_alone = work.rest(step_bytes, Duration::ZERO, rate(broker)).await;
+                    let is_alone = work.rest(step_bytes, Duration::ZERO, || rate(broker)).await;
                     step_bytes = next_bytes(is_alone) / BUILD_PARTS;
                 }
                 Ok(true) => break,
@@ -179,39 +198,50 @@ async fn build(broker: &Broker) {
 }
 
 /// How dirty the compacted replicas are.
-async fn look(broker: &Broker) -> Vec<Dirt> {
+async fn look(broker: &Broker, tracking: &mut Tracking) -> Vec<Dirt> {
     let mut compacted = candidates(broker);
     let here: HashSet<_> = compacted.iter().map(|one| one.partition.id()).collect();
     compacted.retain(|one| one.settings.compact);
     broker.compaction.retain(|id| here.contains(&id));
+    tracking.retain(|id, _| here.contains(id));
     let mut found = Vec::new();
     for one in compacted {
-        let Candidate { name, partition, settings } = one;
-        if partition.key_index() != KeyIndex::Ready {
+        let id = one.partition.id();
+        if one.partition.key_index() != KeyIndex::Ready {
+            // Building the index marks tombstones that no pass has seen.
+            tracking.remove(&id);
             continue;
         }
-        let now_ms = now_ms();
-        let last_ms = broker.compaction.last_ms(partition.id());
-        match partition.dirt(settings.min_compaction_lag_ms, now_ms).await {
-            Ok((until, cleanliness)) => {
-                found.push(Dirt { name, partition, settings, until, cleanliness, now_ms, last_ms });
-            }
-            Err(_) if broker.compaction.waits(partition.id()) => {}
-            Err(error) => failed(broker, &name, partition.id(), &error),
+        match dirt(&one, tracking.entry(id).or_default(), broker.compaction.last_ms(id)).await {
+            Ok(dirt) => found.push(dirt),
+            Err(_) if broker.compaction.waits(id) => {}
+            Err(error) => failed(broker, &one.name, id, &error),
         }
     }
     found
 }
 
+/// How dirty one replica is before its uncleaned end.
+async fn dirt(one: &Candidate, tracked: &mut Tracked, last_ms: Option<i64>) -> Result<Dirt, Error> {
+    let (partition, settings) = (Arc::clone(&one.partition), one.settings);
+    let seen = Pass { high_watermark: partition.bounds().high_watermark, now_ms: now_ms() };
+    let Pass { high_watermark, now_ms } = seen;
+    let end = tracked.uncleaned.start(&partition, one.roll, high_watermark, now_ms).await?;
+    let (until, cleanliness) = partition.dirt(end, settings.min_compaction_lag_ms, now_ms).await?;
+    let cleanliness = choice::without_held_tombstone(cleanliness, tracked.pass, high_watermark);
+    Ok(Dirt { name: one.name.clone(), partition, settings, until, cleanliness, seen, last_ms })
+}
+
 /// Cleans one partition from end to end, up to where it was dirty when that began.
-async fn clean(broker: &Broker, dirt: &Dirt) -> Result<(), Error> {
+async fn clean(broker: &Broker, dirt: &Dirt, tracking: &mut Tracking) -> Result<(), Error> {
     let id = dirt.partition.id();
-    // Behind `until`, so that it names the last batch of every producer that has none behind `until`.
-    let kept: Vec<Offset> = dirt.partition.kept(dirt.until);
+    // Read after `until`, so that it names the last batch of every producer that has none after `until`. It ends with the last
+    // committed record.
+    let kept: Vec<Offset> = dirt.partition.kept(dirt.seen.high_watermark);
     let (mut step_bytes, mut reported) = (SMALL_STEP_BYTES, Instant::now());
     loop {
         if reported.elapsed() > REPORT {
-            broker.compaction.saw(&look(broker).await);
+            broker.compaction.saw(&look(broker, tracking).await);
             reported = Instant::now();
         }
         let settings = broker.controller.image().partition(id).map(|(topic, _)| topic.settings);
@@ -229,11 +259,13 @@ async fn clean(broker: &Broker, dirt: &Dirt) -> Result<(), Error> {
         let Some(step) = dirt.partition.clean_step(rules).await? else { return Ok(()) };
         broker.compaction.stepped(&step);
         tracing::debug!(partition = dirt.name, ?step, took = ?work.took(), "cleaned");
+        let bytes = step.read_bytes + step.index_bytes + step.written_bytes;
         if step.is_finished {
+            tracking.entry(id).or_default().pass = Some(dirt.seen);
+            work.throttle(bytes, || rate(broker)).await;
             return Ok(());
         }
-        let bytes = step.read_bytes + step.index_bytes + step.written_bytes;
-        step_bytes = next_bytes(work.rest(bytes, step.waited, rate(broker)).await);
+        step_bytes = next_bytes(work.rest(bytes, step.waited, || rate(broker)).await);
     }
 }
 

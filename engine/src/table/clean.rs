@@ -74,6 +74,8 @@ struct View {
     purged: u64,
     /// What has a newer record of its key below it goes. Nothing behind it is settled.
     until: Offset,
+    /// The offset of a record that stays whatever it is.
+    last_record: Option<Offset>,
 }
 
 impl View {
@@ -98,7 +100,11 @@ impl PartitionLog {
         let state = self.partition.live()?;
         let (table, floor, end) = (state.table, state.floor(), state.end);
         drop(state);
-        let position = if until >= end { extent.end } else { self.position(until)?.1 };
+        let position = match until {
+            until if until >= end => extent.end,
+            until if until <= floor => extent.start,
+            until => self.position(until)?.1,
+        };
         let oldest = if floor < until { self.oldest_dirty(floor, until)? } else { None };
         Ok(Cleanliness {
             settled_bytes: table.bytes,
@@ -128,6 +134,20 @@ impl PartitionLog {
     /// # Errors
     /// [`crate::Error::NotKeyed`] unless [`KeyIndex::Ready`]; as [`PartitionLog::read`].
     pub fn clean(&self, rules: &CleanRules) -> Result<CleanStep> {
+        self.clean_step(rules, None)
+    }
+
+    /// As [`PartitionLog::clean`], but the last offset in [`CleanRules::kept`] is that of the last committed record, which stays even
+    /// if it is an expired tombstone or has no key: clients that restore a table wait for it. A later pass removes it once it is no
+    /// longer the last. [`Cleanliness::next_horizon_ms`] remains in the past while it is the only tombstone left.
+    ///
+    /// # Errors
+    /// As [`PartitionLog::clean`].
+    pub fn clean_keeping_last_record(&self, rules: &CleanRules) -> Result<CleanStep> {
+        self.clean_step(rules, rules.kept.last().copied())
+    }
+
+    fn clean_step(&self, rules: &CleanRules, last_record: Option<Offset>) -> Result<CleanStep> {
         self.check_open()?;
         let _maintaining = self.partition.maintaining.lock();
         let state = self.partition.live()?;
@@ -142,6 +162,7 @@ impl PartitionLog {
             first: state.first,
             purged: state.purged.map_or(0, |row| row.position),
             until: rules.until.min(state.end),
+            last_record,
         };
         let unwritten = state.tail.first_offset_behind(state.written_seq);
         drop(state);

@@ -15,6 +15,15 @@ pub(crate) type Keyed = (Vec<u8>, Option<Vec<u8>>);
 
 /// A batch of `records`, from `timestamp` on.
 pub(crate) fn batch(records: &[Keyed], timestamp: i64, compression: Compression) -> Bytes {
+    encode(records, true, timestamp, compression)
+}
+
+/// A batch of `count` records without keys.
+pub(crate) fn keyless(count: usize) -> Bytes {
+    encode(&vec![(Vec::new(), Some(vec![1])); count], false, 1, Compression::None)
+}
+
+fn encode(records: &[Keyed], has_keys: bool, timestamp: i64, compression: Compression) -> Bytes {
     let record = |(at, (key, value)): (usize, &Keyed)| {
         let at = i32::try_from(at).unwrap();
         Record {
@@ -28,7 +37,7 @@ pub(crate) fn batch(records: &[Keyed], timestamp: i64, compression: Compression)
             offset: i64::from(at),
             sequence: at,
             timestamp: timestamp + i64::from(at),
-            key: Some(Bytes::from(key.clone())),
+            key: has_keys.then(|| Bytes::from(key.clone())),
             value: value.clone().map(Bytes::from),
             headers: IndexMap::new(),
         }
@@ -87,12 +96,25 @@ pub(crate) fn records_of(entries: &[Entry]) -> Vec<Read> {
     found
 }
 
-/// Everything a consumer reads from `from` on, in pieces of `bytes`.
+/// Every stored batch from `from` on, read in pieces of `bytes`.
 pub(crate) fn read_all(log: &PartitionLog, from: i64, bytes: usize) -> Vec<Entry> {
+    read_with(log, from, |at, end| log.read(at, end, bytes).unwrap())
+}
+
+/// Everything a consumer is served from `from` on, in pieces of `bytes`.
+pub(crate) fn consume(log: &PartitionLog, from: i64, bytes: usize) -> Vec<Entry> {
+    read_with(log, from, |at, end| log.read_records(at, end, bytes).unwrap())
+}
+
+fn read_with(
+    log: &PartitionLog,
+    from: i64,
+    read: impl Fn(Offset, Offset) -> Vec<Entry>,
+) -> Vec<Entry> {
     let (mut at, end) = (Offset(from), log.state().end_offset);
     let mut entries: Vec<Entry> = Vec::new();
     while at < end {
-        let read = log.read(at, end, bytes).unwrap();
+        let read = read(at, end);
         let Some(last) = read.last() else { break };
         assert!(last.next_offset() > at, "the reader gets on");
         assert!(read[0].next_offset() > at);

@@ -25,10 +25,30 @@ pub(crate) struct Dirt {
     /// Up to where it may be cleaned.
     pub(crate) until: Offset,
     pub(crate) cleanliness: Cleanliness,
-    /// When that was.
-    pub(crate) now_ms: i64,
+    /// When that was, and where the log ended.
+    pub(crate) seen: Pass,
     /// When it was cleaned last, if it was since the node's start.
     pub(crate) last_ms: Option<i64>,
+}
+
+/// The start of a cleaning pass.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Pass {
+    pub(crate) now_ms: i64,
+    pub(crate) high_watermark: Offset,
+}
+
+/// Ignores an expired tombstone that survived the last pass: it is the log's last record, and another pass cannot remove it until
+/// more is committed.
+pub(super) fn without_held_tombstone(
+    cleanliness: Cleanliness,
+    last: Option<Pass>,
+    high_watermark: Offset,
+) -> Cleanliness {
+    let is_held = last.is_some_and(|last| {
+        last.high_watermark == high_watermark && cleanliness.next_horizon_ms < last.now_ms
+    });
+    if is_held { Cleanliness { next_horizon_ms: i64::MAX, ..cleanliness } } else { cleanliness }
 }
 
 /// The share of bytes that are not settled, 0 to 1.
@@ -59,7 +79,7 @@ fn is_due(
 pub(crate) fn due(mut all: Vec<Dirt>, is_left_out: impl Fn(PartitionId) -> bool) -> Vec<Dirt> {
     all.retain(|dirt| {
         !is_left_out(dirt.partition.id())
-            && is_due(&dirt.cleanliness, &dirt.settings, dirt.now_ms, dirt.last_ms)
+            && is_due(&dirt.cleanliness, &dirt.settings, dirt.seen.now_ms, dirt.last_ms)
     });
     all.sort_by(|a, b| ratio(&b.cleanliness).total_cmp(&ratio(&a.cleanliness)));
     all
@@ -102,6 +122,18 @@ mod tests {
         assert!(!is_due(&dirty(100, 0), &at_most, 5_001, None));
         let no_time = Cleanliness { oldest_dirty_ms: -1, ..dirty(100, 1) };
         assert!(!is_due(&no_time, &at_most, 5_001, None), "a record without a time is not old");
+    }
+
+    #[test]
+    fn a_tombstone_at_the_end_causes_no_passes_until_more_is_committed() {
+        let horizon = |passed_ms, end| {
+            let last = Pass { now_ms: passed_ms, high_watermark: Offset(3) };
+            let cleanliness = Cleanliness { next_horizon_ms: 5_000, ..dirty(100, 0) };
+            without_held_tombstone(cleanliness, Some(last), Offset(end)).next_horizon_ms
+        };
+        assert_eq!(horizon(5_001, 3), i64::MAX);
+        assert_eq!(horizon(5_001, 4), 5_000);
+        assert_eq!(horizon(4_999, 3), 5_000, "it had not expired during the last pass");
     }
 
     #[test]

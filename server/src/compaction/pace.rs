@@ -18,8 +18,10 @@ const GLANCE: Duration = Duration::from_millis(10);
 const GLANCES: u32 = 100;
 /// While nothing is appended it rests for one part in this many of the time that it works.
 const ALONE_PARTS: u32 = 16;
-/// The longest rest: the rate may be another by then, and the node may be about to stop.
+/// The longest rest, unless the configured rate requires more.
 const REST_MAX: Duration = Duration::from_secs(10);
+/// How often the rate is read again during a wait: it may have been raised.
+const RATE_CHECK: Duration = Duration::from_secs(1);
 
 /// Lets appends pass that wait for the disk.
 pub(super) async fn wait_for_appends(engine: &Engine) {
@@ -53,35 +55,51 @@ impl<'a> Work<'a> {
 
     /// Rests after the step, which read and wrote so many bytes, at `rate` bytes a second, and of whose time it `waited` for a part.
     /// Whether nothing was appended meanwhile.
-    pub(super) async fn rest(self, bytes: u64, waited: Duration, rate: f64) -> bool {
+    pub(super) async fn rest(self, bytes: u64, waited: Duration, rate: impl Fn() -> f64) -> bool {
         let is_alone = self.engine.stats().appended_bytes == self.appended_bytes;
-        let took = self.begun.elapsed();
-        let worked = took.saturating_sub(waited);
+        let worked = self.begun.elapsed().saturating_sub(waited);
         let least = if is_alone { worked / ALONE_PARTS } else { worked };
-        tokio::time::sleep(rest_of(took, least, bytes, rate)).await;
+        tokio::time::sleep(least.min(REST_MAX)).await;
+        self.throttle(bytes, rate).await;
         is_alone
+    }
+
+    /// Waits until the step has taken as long as its `bytes` need at `rate` bytes a second.
+    pub(super) async fn throttle(self, bytes: u64, rate: impl Fn() -> f64) {
+        throttle(self.begun, bytes, rate).await;
     }
 }
 
-/// How long to rest after a step that took so long, at `rate` bytes a second: `least`, or longer.
 #[expect(clippy::cast_precision_loss, reason = "53 bits are enough for the bytes of a step")]
-fn rest_of(took: Duration, least: Duration, bytes: u64, rate: f64) -> Duration {
-    let whole = Duration::try_from_secs_f64(bytes as f64 / rate.max(1.0)).unwrap_or(REST_MAX);
-    least.max(whole.saturating_sub(took)).min(REST_MAX)
+async fn throttle(begun: Instant, bytes: u64, rate: impl Fn() -> f64) {
+    loop {
+        let whole = Duration::try_from_secs_f64(bytes as f64 / rate().max(1.0));
+        let left = whole.unwrap_or(Duration::MAX).saturating_sub(begun.elapsed());
+        if left.is_zero() {
+            return;
+        }
+        tokio::time::sleep(left.min(RATE_CHECK)).await;
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_step_is_followed_by_a_rest_and_by_what_the_rate_asks_for() {
-        let ms = Duration::from_millis;
-        assert_eq!(rest_of(ms(20), ms(20), 1 << 20, f64::MAX), ms(20), "half of a core");
-        assert_eq!(rest_of(ms(20), ms(5), 1 << 20, f64::MAX), ms(5), "nobody appends");
-        let rested = rest_of(ms(20), ms(5), 1_000_000, 10_000_000.0);
-        assert_eq!(rested, ms(80), "100 ms from step to step");
-        assert_eq!(rest_of(ms(20), ms(20), 1 << 20, 0.0), REST_MAX);
-        assert_eq!(rest_of(ms(20), ms(20), 1 << 20, f64::NAN), REST_MAX);
+    #[tokio::test(start_paused = true)]
+    async fn a_step_takes_as_long_as_the_rate_requires_however_low_it_is() {
+        for (rate, seconds) in [(f64::MAX, 0), (1e6, 4), (1e4, 400)] {
+            let begun = Instant::now();
+            throttle(begun, 4_000_000, || rate).await;
+            assert_eq!(begun.elapsed().as_secs(), seconds, "{rate}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_higher_rate_ends_the_wait() {
+        let begun = Instant::now();
+        let rate = || if begun.elapsed().as_secs() < 30 { 1.0 } else { f64::MAX };
+        throttle(begun, 4_000_000, rate).await;
+        assert_eq!(begun.elapsed().as_secs(), 30);
     }
 }

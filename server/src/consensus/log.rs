@@ -166,7 +166,7 @@ impl Log for PartitionLog {
     }
 
     fn clean(&self, rules: &CleanRules) -> Result<CleanStep> {
-        self.clean(rules)
+        self.clean_keeping_last_record(rules)
     }
 
     fn settled(&self) -> Option<Settled> {

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use jangbu_engine::{CleanRules, CleanStep, Cleanliness, Offset};
+use jangbu_engine::{ActiveSegment, CleanRules, CleanStep, Cleanliness, Offset};
 
 use super::{Error, Partition};
 
@@ -18,17 +18,41 @@ impl Partition {
         self.on_disk(move |log| log.build_key_index(until, bytes_max)).await
     }
 
-    /// How dirty the log is, and up to where it may be cleaned: to the high watermark, or the first record that is
+    /// Advances `segment` to `until`: see [`jangbu_engine::PartitionLog::roll_segments`].
+    ///
+    /// # Errors
+    /// [`Error::Log`], [`Error::Stopped`].
+    pub(crate) async fn roll_segments(
+        &self,
+        segment: &mut ActiveSegment,
+        until: Offset,
+        span_ms_max: i64,
+        bytes_max: u64,
+    ) -> Result<(), Error> {
+        loop {
+            let mut next = *segment;
+            let rolling = self.on_disk(move |log| {
+                Ok((log.roll_segments(&mut next, until, span_ms_max, bytes_max)?, next))
+            });
+            let is_done;
+            (is_done, *segment) = rolling.await?;
+            if is_done {
+                return Ok(());
+            }
+        }
+    }
+
+    /// How dirty the log is, and up to where it may be cleaned: to `end`, or the first record that is
     /// younger than `lag_ms`, of those that are not settled.
     ///
     /// # Errors
     /// [`Error::Log`], [`Error::Stopped`].
     pub(crate) async fn dirt(
         &self,
+        end: Offset,
         lag_ms: i64,
         now_ms: i64,
     ) -> Result<(Offset, Cleanliness), Error> {
-        let end = self.bounds().high_watermark;
         self.on_disk(move |log| {
             let settled = log.settled().map_or(Offset(0), |settled| settled.next_offset);
             let young = match lag_ms {

@@ -72,7 +72,8 @@ impl Partition {
     }
 
     /// Whole batches from the one that holds `from`, below the high watermark; from memory when they are
-    /// there, else on a bounded number of threads for blocking work.
+    /// there, else on a bounded number of threads for blocking work. Empty batches are skipped as in
+    /// [`PartitionLog::read_records`].
     ///
     /// # Errors
     /// [`Error::Log`].
@@ -80,12 +81,12 @@ impl Partition {
         let until = self.bounds().high_watermark;
         if from == until || self.log.is_cached(from) {
             self.metrics.cached_reads.add(1);
-            return Ok(self.log.read(from, until, bytes_max)?);
+            return Ok(self.log.read_records(from, until, bytes_max)?);
         }
         self.metrics.disk_reads.add(1);
         let ahead = &self.disk.ahead;
         let Some(reading) = ahead.take(self.id, from) else {
-            let read = move |log: PartitionLog| log.read(from, until, bytes_max);
+            let read = move |log: PartitionLog| log.read_records(from, until, bytes_max);
             let reading = self.disk.readers.read(self.log.clone(), read);
             return AbortOnDropHandle::new(reading).await.map_err(|_| Error::Stopped)?;
         };
@@ -107,7 +108,7 @@ impl Partition {
         let left = records.saturating_mul(record_bytes).saturating_add(AHEAD_BYTES_MIN);
         let bytes_max = bytes_max.min(left.saturating_add(left / 4));
         self.disk.ahead.keep(self.id, from, bytes_max, || {
-            let read = move |log: PartitionLog| log.read(from, until, bytes_max);
+            let read = move |log: PartitionLog| log.read_records(from, until, bytes_max);
             self.disk.readers.read(self.log.clone(), read)
         })
     }

@@ -13,7 +13,7 @@ from kafka import KafkaConsumer
 from kafka import TopicPartition as PyPartition
 
 TOPIC, PARTITIONS, KEYS = "state", 3, 300
-CONFIG = {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0.01", "delete.retention.ms": "500"}
+CONFIG = {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0.01", "delete.retention.ms": "500", "segment.ms": "100"}
 
 
 def create(admin, **where):

@@ -145,7 +145,9 @@ def main():
                 found[1] = [record for record in found[1] if record[1] != b"key-1"]
             bad |= report(f"{name}: the last value of every key", untrue(acked, found) or stale(acked, found))
         bad |= report("asked for, every key has its last value", asked(http, acked))
-        left = KEYS - len(range(0, KEYS, 7))
+        # The last record of a partition stays even if it is a tombstone.
+        last_tombstones = sum(want[max(want)][1] is None for want in acked)
+        left = KEYS - len(range(0, KEYS, 7)) + last_tombstones
 
         def is_clean():
             return sum(map(len, read(node.address, [0] * PARTITIONS))) == left
@@ -159,7 +161,7 @@ def main():
         except AssertionError as error:
             why = str(error)
         found = read(node.address, [0] * PARTITIONS)
-        values = {key: value for got in found for _, key, value in got}
+        values = {key: value for got in found for _, key, value in got if value is not None}
         want = {b"key-%d" % key: b"the end of %d" % key for key in range(KEYS) if key % 7}
         bad |= report("clean: one record for each key that has a value", why or (None if values == want else "other values"))
         bad |= report("asked for when clean", asked(http, acked))

@@ -18,8 +18,10 @@ use tempfile::tempdir;
 use super::configs::{BROKER, TOPIC, set};
 use super::damage::damage;
 use super::forming::{Plan, start as start_node, started, stop_all, tells};
-use super::harness::{Client, config, decoded, http_get, record_bytes, topic_name};
-use super::keys::keyed;
+use super::harness::{
+    Client, FETCH_VERSION, config, decoded, fetch_request, http_get, record_bytes, topic_name,
+};
+use super::keys::{http, keyed};
 use super::metrics::samples;
 use super::replication::{create, described, leader, moving, reassign, topic, until};
 use super::restart::ready;
@@ -34,7 +36,16 @@ const STORED: &str = "jangbu_log_stored_bytes";
 
 /// A topic of one partition that is cleaned as soon as anything is dirty.
 fn eager(name: &str, replicas: &[i32]) -> CreatableTopic {
-    let config = |name, value| {
+    compacted(name, replicas, &[("min.cleanable.dirty.ratio", "0.001"), ("segment.ms", "1")])
+}
+
+/// A compacted topic of one partition.
+fn compacted(
+    name: &str,
+    replicas: &[i32],
+    configs: &[(&'static str, &'static str)],
+) -> CreatableTopic {
+    let config = |&(name, value): &(&'static str, &'static str)| {
         CreatableTopicConfig::default()
             .with_name(StrBytes::from_static_str(name))
             .with_value(Some(StrBytes::from_static_str(value)))
@@ -42,10 +53,8 @@ fn eager(name: &str, replicas: &[i32]) -> CreatableTopic {
     let ids = replicas.iter().copied().map(BrokerId).collect();
     let assigned =
         CreatableReplicaAssignment::default().with_partition_index(0).with_broker_ids(ids);
-    topic(name, -1, -1).with_assignments(vec![assigned]).with_configs(vec![
-        config("cleanup.policy", "compact"),
-        config("min.cleanable.dirty.ratio", "0.001"),
-    ])
+    let configs = [("cleanup.policy", "compact")].iter().chain(configs).map(config).collect();
+    topic(name, -1, -1).with_assignments(vec![assigned]).with_configs(configs)
 }
 
 /// What a consumer that reads all of it from the beginning ends with, by key, and the offsets it saw.
@@ -58,6 +67,7 @@ async fn table(node: &Node) -> (BTreeMap<String, (i64, Option<String>)>, Vec<i64
         let answer = client.fetch("t", from, 1, Duration::from_secs(5)).await;
         let bytes = record_bytes(&answer);
         assert!(!bytes.is_empty(), "a reader stands at {from} and never gets to {end}");
+        assert!(!record_counts(&bytes).contains(&0), "an empty batch was served at {from}");
         from = behind(&bytes);
         let text = |bytes: bytes::Bytes| String::from_utf8(bytes.to_vec()).unwrap();
         for Record { offset, key, value, .. } in decoded(bytes) {
@@ -66,6 +76,15 @@ async fn table(node: &Node) -> (BTreeMap<String, (i64, Option<String>)>, Vec<i64
         }
     }
     (table, offsets)
+}
+
+fn record_counts(mut batches: &[u8]) -> Vec<i32> {
+    let mut counts = Vec::new();
+    while !batches.is_empty() {
+        counts.push((&batches[57..61]).get_i32());
+        batches = &batches[12 + usize::try_from((&batches[8..12]).get_i32()).unwrap()..];
+    }
+    counts
 }
 
 /// The offset behind the last batch, which may be an empty one.
@@ -133,6 +152,14 @@ async fn is_clean(node: &Node) {
     .await;
 }
 
+/// Waits until the cleaner has removed `count` records or more.
+async fn removes(node: &Node, count: u32) {
+    until("records are removed", async || {
+        (samples(node).await[REMOVED] >= f64::from(count)).then_some(())
+    })
+    .await;
+}
+
 /// Has cleaners look every tenth of a second.
 async fn look_often(node: &Node) {
     let mut client = Client::connect(node).await;
@@ -146,7 +173,7 @@ async fn the_last_value_of_each_key_stays_at_its_offset_and_readers_reach_the_en
     look_often(&node).await;
     assert_eq!(create(&node, eager("t", &[1])).await.0, 0);
     let expected = fill(&node, 50, 100).await;
-    is_clean(&node).await;
+    removes(&node, 490).await;
     let (found, offsets) = table(&node).await;
     assert_eq!(found, expected);
     assert!(offsets.len() < 100, "{} of 500 records are left", offsets.len());
@@ -157,8 +184,6 @@ async fn the_last_value_of_each_key_stays_at_its_offset_and_readers_reach_the_en
     assert!(expected.values().any(|(offset, _)| *offset >= at_time), "{at_time}");
     let in_a_hole = record_bytes(&client.fetch("t", 250, 1, Duration::ZERO).await);
     assert!(behind(&in_a_hole) > 250);
-    let now = samples(&node).await;
-    assert!(now[REMOVED] >= 400.0, "{}", now[REMOVED]);
     assert_eq!(http_get(&node, "/readyz").await.1, "ready\n");
     node.shutdown().await;
 }
@@ -207,7 +232,7 @@ async fn a_topic_that_is_compacted_and_deleted_keeps_the_last_of_each_key_until_
     set(&mut client, TOPIC, "t", "retention.ms", "-1").await;
     set(&mut client, TOPIC, "t", "cleanup.policy", "compact,delete").await;
     let expected = fill(&node, 50, 100).await;
-    is_clean(&node).await;
+    removes(&node, 490).await;
     let (found, offsets) = table(&node).await;
     assert_eq!((found, offset(&mut client, -2).await), (expected, 0));
     assert!(offsets.len() < 100, "{} of 500 records are left", offsets.len());
@@ -235,8 +260,148 @@ async fn what_is_cleaned_after_a_restart_gives_its_space_back() {
     let expected = fill(&node, 80, 60_000).await;
     node.shutdown().await;
     let node = Node::start(small()).await.unwrap();
+    look_often(&node).await;
     until("the space is back", async || (samples(&node).await[STORED] < 12e6).then_some(())).await;
     assert_eq!(table(&node).await.0, expected);
+    node.shutdown().await;
+}
+
+async fn started_with(dir: &std::path::Path, topic: CreatableTopic) -> (Node, Client) {
+    let node = started(start_node(config(dir))).await;
+    look_often(&node).await;
+    assert_eq!(create(&node, topic).await.0, 0);
+    let client = Client::connect(&node).await;
+    (node, client)
+}
+
+async fn put(client: &mut Client, topic: &str, key: &str, value: Option<&str>, timestamp: i64) {
+    let batch = keyed(&[(Some(key), value, timestamp)], Compression::None);
+    assert_eq!(client.produce(topic, 0, batch).await.error_code, 0);
+}
+
+/// Waits until the cleaner has been through whole rounds, by having it clean another topic several times.
+async fn rounds_pass(node: &Node) {
+    create(node, eager("clock", &[1])).await;
+    let mut client = Client::connect(node).await;
+    set(&mut client, TOPIC, "clock", "min.cleanable.dirty.ratio", "0").await;
+    for _ in 0..3 {
+        let passes = samples(node).await[PASSES];
+        put(&mut client, "clock", "k", Some("v"), 1_000).await;
+        until("another pass", async || (samples(node).await[PASSES] > passes).then_some(())).await;
+    }
+}
+
+async fn has_offsets(node: &Node, expected: &[i64]) {
+    until("the expected records are left", async || {
+        (table(node).await.1 == expected).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn recent_updates_are_not_compacted_by_default_whatever_their_timestamps() {
+    let dir = tempdir().unwrap();
+    let (node, mut client) = started_with(dir.path(), compacted("t", &[1], &[])).await;
+    for (value, timestamp) in [("a", 1_000), ("b", 2_000), ("c", -1), ("d", 500)] {
+        put(&mut client, "t", "k", Some(value), timestamp).await;
+    }
+    rounds_pass(&node).await;
+    assert_eq!(table(&node).await.1, [0, 1, 2, 3]);
+    assert_eq!(http(&node, "/topics/t/keys/k", "").await.body, "d");
+    node.shutdown().await;
+
+    let node = started(start_node(config(dir.path()))).await;
+    ready(&node).await;
+    rounds_pass(&node).await;
+    assert_eq!(table(&node).await.1, [0, 1, 2, 3], "nor after a restart");
+    let mut client = Client::connect(&node).await;
+    set(&mut client, TOPIC, "t", "max.compaction.lag.ms", "1").await;
+    has_offsets(&node, &[3]).await;
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_segment_is_compacted_once_a_later_timestamp_rolls_it() {
+    let dir = tempdir().unwrap();
+    let topic = compacted("t", &[1], &[("segment.ms", "3600000")]);
+    let (node, mut client) = started_with(dir.path(), topic).await;
+    for timestamp in [1_000, 2_000, 3_601_000, 3_601_001, 3_601_002] {
+        put(&mut client, "t", "k", Some("v"), timestamp).await;
+    }
+    has_offsets(&node, &[2, 3, 4]).await;
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_segment_is_compacted_once_it_is_full() {
+    let dir = tempdir().unwrap();
+    let topic = compacted("t", &[1], &[("segment.bytes", "1048576")]);
+    let (node, mut client) = started_with(dir.path(), topic).await;
+    // Three fit into a segment.
+    for seed in 0..5 {
+        put(&mut client, "t", "k", Some(&noise(seed, 300_000)), 1_000).await;
+    }
+    has_offsets(&node, &[2, 3, 4]).await;
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_tombstone_stays_until_another_record_follows() {
+    let dir = tempdir().unwrap();
+    let (node, mut client) = started_with(dir.path(), eager("t", &[1])).await;
+    set(&mut client, TOPIC, "t", "delete.retention.ms", "0").await;
+    for (key, value) in [("a", Some("1")), ("b", Some("2")), ("a", None), ("b", None)] {
+        put(&mut client, "t", key, value, 1_000).await;
+    }
+    removes(&node, 3).await;
+    rounds_pass(&node).await;
+    assert_eq!(table(&node).await.1, [3]);
+    assert_eq!(http(&node, "/topics/t/keys/b", "").await.status, 404);
+    // The new record is not cleanable, and the tombstone expires all the same.
+    set(&mut client, TOPIC, "t", "segment.ms", "604800000").await;
+    put(&mut client, "t", "c", Some("3"), 1_000).await;
+    has_offsets(&node, &[4]).await;
+    node.shutdown().await;
+}
+
+/// The first batch of an idempotent producer, with one record.
+fn first_batch_of(producer_id: i64, key: &str) -> bytes::Bytes {
+    let now_ms = std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis();
+    let record = [(Some(key), Some("v"), i64::try_from(now_ms).unwrap())];
+    let mut batch = keyed(&record, Compression::None).to_vec();
+    batch[43..51].copy_from_slice(&producer_id.to_be_bytes());
+    // Epoch and sequence.
+    batch[51..57].fill(0);
+    let crc = crc32c::crc32c(&batch[21..]);
+    batch[17..21].copy_from_slice(&crc.to_be_bytes());
+    batch.into()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn short_lived_producers_leave_no_empty_batches_for_consumers_and_stay_idempotent() {
+    let dir = tempdir().unwrap();
+    let (node, mut client) = started_with(dir.path(), eager("t", &[1])).await;
+    let key = |id| if id == 20 { "other" } else { "k" };
+    let batches: Vec<_> = (0..40).map(|id| first_batch_of(id, key(id))).collect();
+    for batch in &batches {
+        assert_eq!(client.produce("t", 0, batch.clone()).await.error_code, 0);
+    }
+    removes(&node, 38).await;
+    assert_eq!(table(&node).await.1, [20, 39]);
+    for from in 0..40 {
+        let mut request = fetch_request("t", from, 1, Duration::ZERO);
+        request.topics[0].partitions[0].partition_max_bytes = 1;
+        let bytes = record_bytes(&client.ask(&request, FETCH_VERSION).await);
+        let end = if from <= 20 { 21 } else { 40 };
+        assert_eq!((record_counts(&bytes), behind(&bytes)), (vec![1], end), "from {from}");
+    }
+    node.shutdown().await;
+
+    let node = started(start_node(config(dir.path()))).await;
+    ready(&node).await;
+    let mut client = Client::connect(&node).await;
+    let again = client.produce("t", 0, batches[7].clone()).await;
+    assert_eq!((again.error_code, again.base_offset, offset(&mut client, -1).await), (0, 7, 40));
     node.shutdown().await;
 }
 

@@ -246,8 +246,12 @@ impl<'a> Settling<'a> {
         let last = unpacked.last();
         let mut fates = fates.iter().copied();
         let filtered = unpacked.filter(self.rules.keeps(last), |offset, record| {
-            let Some(Fate::Stays { before }) = fates.next() else { return false };
-            self.stays(offset, record, before);
+            match fates.next() {
+                Some(Fate::Stays { before }) => self.stays(offset, record, before),
+                // It has no key. A sweep removes it when it is no longer the last.
+                _ if self.view.last_record == Some(offset) => self.mark(offset, Mark::Superseded),
+                _ => return false,
+            }
             true
         });
         let (left, removed) = filtered.map_err(|what| {

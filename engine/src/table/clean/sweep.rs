@@ -140,8 +140,9 @@ impl Sweeping<'_> {
 
     /// Whether a marked record goes now.
     fn is_due(&mut self, at: Offset, mark: Mark) -> bool {
+        let is_last = self.view.last_record == Some(at);
         match mark {
-            Mark::Superseded => true,
+            Mark::Superseded => !is_last,
             Mark::Empty => false,
             Mark::Tombstone(ms) if ms < 0 => {
                 let horizon = self.rules.horizon();
@@ -151,6 +152,13 @@ impl Sweeping<'_> {
             }
             Mark::Tombstone(ms) if ms > self.rules.now_ms => {
                 self.sweep.horizon = self.sweep.horizon.min(ms);
+                false
+            }
+            Mark::Tombstone(ms) if is_last => {
+                // Its horizon has passed and must not hide that of another tombstone, which would have been seen by now.
+                if self.sweep.horizon == i64::MAX {
+                    self.sweep.horizon = ms;
+                }
                 false
             }
             Mark::Tombstone(_) => true,
