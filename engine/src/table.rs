@@ -19,6 +19,7 @@ pub(crate) mod clean;
 pub(crate) mod lookup;
 mod maintain;
 pub(crate) mod row;
+mod serve;
 pub(crate) mod settled;
 mod stage;
 pub(crate) mod starts;

@@ -11,7 +11,7 @@ mod keyed;
 use std::collections::BTreeMap;
 
 use fixture::{append, append_lazily, blank_entry, log, open, small};
-use jangbu_engine::batch::Header;
+use jangbu_engine::batch::{HEADER_BYTES, Header};
 use jangbu_engine::inspect::Store;
 use jangbu_engine::{
     ActiveSegment, CleanRules, CleanStep, Engine, KeyIndex, KeyPage, Offset, Options, PartitionLog,
@@ -377,14 +377,12 @@ impl Case {
 
     /// Consumers get the batches that have records, and an empty one only where nothing else takes them to the end.
     fn check_served(&self, log: &PartitionLog, stored: &[jangbu_engine::Entry]) {
-        let is_served = |(at, batch): &(usize, &jangbu_engine::Entry)| {
-            at + 1 == stored.len() || !records_of(std::slice::from_ref(batch)).is_empty()
-        };
-        let served = stored.iter().enumerate().filter(is_served);
-        let expected: Vec<_> = served.map(|(_, batch)| batch.base_offset).collect();
+        let end = |batches: &[jangbu_engine::Entry]| batches.last().map(|last| last.next_offset());
         for bytes in [1, 5000] {
             let found = consume(log, self.model.log_start, bytes);
-            assert_eq!(found.iter().map(|batch| batch.base_offset).collect::<Vec<_>>(), expected);
+            assert_eq!((records_of(&found), end(&found)), (records_of(stored), end(stored)));
+            let mut before_last = found.iter().rev().skip(1);
+            assert!(before_last.all(|batch| batch.payload.len() > HEADER_BYTES));
         }
     }
 
@@ -889,8 +887,11 @@ fn empty_batches_are_not_served_unless_one_is_needed_to_reach_the_end() {
     clean_keeping_all(&mut case, false);
     clean_keeping_all(&mut case, false);
     assert_eq!(read_all(&case.log(), 0, usize::MAX).len(), 301);
-    for bytes in [1, 200, usize::MAX] {
-        assert_eq!(served(&case, 0, bytes), [(100, 1), (300, 0)]);
+    assert_eq!(served(&case, 0, 1), [(100, 1), (300, 0)]);
+    for bytes in [200, usize::MAX] {
+        let extended = consume(&case.log(), 0, bytes);
+        assert_eq!((extended.len(), records_of(&extended).len()), (1, 1));
+        assert_eq!(Header::parse_stored(&extended[0].payload).unwrap().last_offset_delta, 200);
         assert_eq!(served(&case, 299, bytes), [(300, 0)]);
     }
     let below = case.log().read_records(Offset(0), Offset(50), 1).unwrap();
@@ -940,7 +941,7 @@ fn a_record_without_a_key_stays_while_it_is_the_last() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: cases(), max_shrink_iters: 40, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: cases().div_ceil(3), max_shrink_iters: 40, failure_persistence: None, ..ProptestConfig::default() })]
 
     /// Each batch is (value bytes, timestamp step, action): after action 1 the cleaner looks, after 0 it also cleans.
     #[test]

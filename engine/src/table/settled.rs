@@ -76,7 +76,7 @@ pub(crate) fn value(id: PartitionId, header: &Header, term: Term, batch: &[u8]) 
 }
 
 /// Whether a batch of this size has no records: cleaning leaves only the header of such a batch.
-fn is_empty(batch_bytes: usize) -> bool {
+pub(super) fn is_empty(batch_bytes: usize) -> bool {
     batch_bytes == HEADER_BYTES
 }
 
@@ -215,34 +215,9 @@ impl PartitionLog {
         }
     }
 
-    /// As [`PartitionLog::read`], for consumers: batches that cleaning has left without records are skipped, because some clients
-    /// fail on consecutive empty batches. Only if no batch with records follows below `until` is the last empty one returned, alone,
-    /// so that the consumer reaches the end. A run of empty batches is scanned in constant memory.
-    ///
-    /// # Errors
-    /// As [`PartitionLog::read`].
-    pub fn read_records(
-        &self,
-        from: Offset,
-        until: Offset,
-        bytes_max: usize,
-    ) -> Result<Vec<Entry>> {
-        let mut batches = self.read(from, until, bytes_max)?;
-        while batches.iter().all(|batch| is_empty(batch.payload.len())) {
-            let Some(last) = batches.pop() else { break };
-            let next = self.skip_empty(last.next_offset(), until)?;
-            batches = self.read(next, until, bytes_max)?;
-            if batches.is_empty() {
-                return Ok(vec![last]);
-            }
-        }
-        batches.retain(|batch| !is_empty(batch.payload.len()));
-        Ok(batches)
-    }
-
     /// The base offset of the last batch in the run of empty batches at `from`, or of the settled batch with records that ends the
     /// run; `from` if there is neither.
-    fn skip_empty(&self, from: Offset, until: Offset) -> Result<Offset> {
+    pub(super) fn skip_empty(&self, from: Offset, until: Offset) -> Result<Offset> {
         let mut next = from;
         self.walk_settled(&self.view()?, from, READ_AT_ONCE_MAX, |head| {
             if head.next_offset() > until {
