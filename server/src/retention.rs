@@ -42,7 +42,7 @@ pub(crate) fn slack_ms(settings: &TopicSettings, extra: &ExtraSettings) -> i64 {
     (settings.retention_ms / SLACK_PART).min(extra.segment_ms / 2).clamp(0, SLACK_MAX_MS)
 }
 
-/// How long what is written to a compacted topic stays in a bucket, about: until it is cleaned.
+/// Busy compacted topics leave their buckets within about this time; the active segments of slow ones are relocated.
 const CLEANED_MS: i64 = 3_600_000;
 
 /// The class of a topic's partitions: those share buckets whose space comes back at about the same time.

@@ -1,7 +1,7 @@
 //! A node costs the same after 400 days as after 100.
 //!
 //! The clock is advanced through days of ordinary use with default sizes: a trickle into topics of four kinds, a weekly burst,
-//! idle periods, restarts, a new topic, group and producer every day. Only the intervals of housekeeping and idleness are
+//! idle periods, restarts, a new topic, group and producer every day. Only the intervals of housekeeping, cleaning and idleness are
 //! shortened, since they run on real time. The data retained is constant but for a few bytes a day, so every cost must level
 //! off.
 
@@ -18,6 +18,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::records::Compression;
 use tempfile::tempdir;
 
+use super::configs::{BROKER, set};
 use super::groups::{commit, coordinator};
 use super::harness::{Client, NO_SEQUENCE, Sequence, config, records, timed_batch, topic_name};
 use super::keys::keyed;
@@ -151,6 +152,7 @@ fn costs_level_off_over_400_days() {
         create_with(&mut life.client, "hour", &[("retention.ms", "3600000")]).await;
         create_with(&mut life.client, "forever", &[("retention.ms", "-1")]).await;
         create_with(&mut life.client, "table", &[("cleanup.policy", "compact")]).await;
+        set(&mut life.client, BROKER, "", "log.cleaner.backoff.ms", "100").await;
         coordinator(&life.node, "group-0").await;
         let mut history: BTreeMap<&str, Vec<(i64, f64)>> = BTreeMap::new();
         for day in 0..DAYS {
