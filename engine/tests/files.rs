@@ -134,9 +134,15 @@ fn a_missing_table_is_noticed_at_the_start_among_many() {
     open(dir.path(), options()).close().unwrap();
     let mut tables = table_paths(dir.path());
     tables.sort();
-    std::fs::remove_file(&tables[5]).unwrap();
-    let opened = Engine::open(dir.path(), options(), Arc::new(|_| ()));
-    assert!(matches!(opened, Err(Error::Damaged { .. })), "{opened:?}");
+    // The newest are of other families, which a start may compact away.
+    tables.truncate(35);
+    let aside = dir.path().join("aside");
+    for table in tables.iter().step_by(10) {
+        std::fs::rename(table, &aside).unwrap();
+        let opened = Engine::open(dir.path(), options(), Arc::new(|_| ()));
+        assert!(matches!(opened, Err(Error::Damaged { .. })), "{} is missing", table.display());
+        std::fs::rename(&aside, table).unwrap();
+    }
 }
 
 #[test]
