@@ -86,12 +86,6 @@ impl Progress {
         if batch.base_sequence > 0 && tables.tentative.get(id).is_none() && follows_lost() {
             return Ok(Judgement::Early);
         }
-        let is_unknown = tables.tentative.get(id).is_none();
-        if batch.base_sequence > 0 && is_unknown && self.high_watermark() == Offset(0) {
-            // Nothing was ever here that retention could have removed (KAFKA-15591): its first batch is about to come again.
-            let sequence = batch.base_sequence;
-            return Err(Refused::OutOfOrder { producer_id: id, sequence, last: -1 });
-        }
         let verdict = tables.tentative.check(batch);
         match verdict {
             Ok(Verdict::Append) => {
@@ -328,9 +322,7 @@ mod tests {
         assert_eq!(judge(0, true), Ok(Judgement::Append), "nothing was remembered of it");
         assert_eq!(judge(1, true), Ok(Judgement::Append));
         progress.forget_in_flight();
-        assert!(judge(6, false).is_err(), "there was nothing yet");
-        progress.advance(Offset(1));
-        assert_eq!(judge(6, false), Ok(Judgement::Append), "retention may have removed the others");
+        assert_eq!(judge(6, false), Ok(Judgement::Append), "the topic may have been recreated");
     }
 
     #[test]

@@ -64,12 +64,11 @@ func sequenceTests() {
 		expect(topic, idempotent(pid, epoch, 7, "a"), 0, 1)
 		expect(topic, idempotent(pid, epoch, 8, "b"), 0, 2)
 	})
-	test("sequence/an-empty-log-begins-with-a-first-batch", func() {
+	test("sequence/an-empty-log-takes-any-first-sequence", func() {
 		topic, _ := newTopic("empty", 1)
 		pid, epoch := newProducerID()
-		expect(topic, idempotent(pid, epoch, 1, "b"), 45, -1)
-		expect(topic, idempotent(pid, epoch, 0, "a"), 0, 0)
-		expect(topic, idempotent(pid, epoch, 1, "b"), 0, 1)
+		expect(topic, idempotent(pid, epoch, 7, "a"), 0, 0)
+		expect(topic, idempotent(pid, epoch, 8, "b"), 0, 1)
 	})
 	test("sequence/stale-epoch", func() {
 		topic, _ := newTopic("stale", 1)
