@@ -134,6 +134,18 @@ impl PartitionLog {
         })
     }
 
+    /// Whether the engine's queue is full, so that a write to any of its logs would block.
+    #[must_use]
+    pub fn is_queue_full(&self) -> bool {
+        self.handle.core.room.taken() >= self.handle.core.room.bytes_max()
+    }
+
+    /// Blocks until the engine's queue has space or the engine is closed. Nothing is reserved.
+    pub fn wait_for_queue(&self) {
+        // The write that follows reports a closed engine.
+        let _ = self.handle.core.room.take(0);
+    }
+
     /// Whether appends of batches are answered once they are written, and synced within 50 ms, instead of
     /// once they are synced. Takes effect for what is appended after the call. Everything else always waits
     /// for its sync, and completions keep the order of their calls.

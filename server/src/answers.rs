@@ -10,21 +10,25 @@
 //! - No answer takes more than half of the room.
 //!
 //! Not here: what is read (`handlers/fetch.rs`), and that nobody keeps room from others by not reading
-//! (`connection.rs`).
+//! (`connection/output.rs`).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use crate::connection::Demand;
+
 /// One permit stands for this many bytes.
 const UNIT_BYTES: usize = 1 << 10;
+/// A fetch may have this much however many others wait.
+const SHARE_BYTES_MIN: usize = 256 << 10;
 
 /// The bound on bytes of answers.
 #[derive(Debug, Clone)]
 pub(crate) struct AnswerRoom {
     permits: Arc<Semaphore>,
-    waiting: Arc<AtomicUsize>,
+    demand: Arc<Demand>,
     units: usize,
     /// The largest batch of late, over all clients.
     largest_batch: Arc<AtomicUsize>,
@@ -34,28 +38,11 @@ pub(crate) struct AnswerRoom {
 #[derive(Debug, Default)]
 pub(crate) struct Reserved(Option<OwnedSemaphorePermit>);
 
-/// Counts who waits for room, also when the wait is given up.
-pub(crate) struct Waiting<'a>(&'a AtomicUsize);
-
-impl<'a> Waiting<'a> {
-    /// One more waits, until this is dropped.
-    pub(crate) fn begin(count: &'a AtomicUsize) -> Self {
-        count.fetch_add(1, Ordering::Relaxed);
-        Self(count)
-    }
-}
-
-impl Drop for Waiting<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
 impl AnswerRoom {
     pub(crate) fn new(bytes_max: usize) -> Self {
         let units = bytes_max / UNIT_BYTES;
         let permits = Arc::new(Semaphore::new(units));
-        Self { permits, waiting: Arc::default(), units, largest_batch: Arc::default() }
+        Self { permits, demand: Arc::default(), units, largest_batch: Arc::default() }
     }
 
     /// How large batches are likely to be before one was looked at: as in the answers before. 0 at first.
@@ -88,7 +75,22 @@ impl AnswerRoom {
 
     /// Whether somebody waits for room.
     pub(crate) fn is_wanted(&self) -> bool {
-        self.waiting.load(Ordering::Relaxed) > 0
+        self.demand.is_waiting()
+    }
+
+    /// The responses that wait for memory.
+    pub(crate) fn demand(&self) -> &Demand {
+        &self.demand
+    }
+
+    /// The most that a fetch should read now. It shrinks as the queue for memory grows, so that a burst of large fetches
+    /// delays the clients behind it by little.
+    pub(crate) fn share_bytes(&self) -> usize {
+        let waiting = usize::try_from(self.demand.count()).unwrap_or(usize::MAX).max(1);
+        (self.bytes_max() / waiting)
+            .saturating_mul(2)
+            .max(SHARE_BYTES_MIN)
+            .min(self.answer_bytes_max())
     }
 
     /// Waits for room for `bytes`, at most what one answer may hold.
@@ -96,7 +98,7 @@ impl AnswerRoom {
         if let Some(reserved) = self.reserve_now(bytes) {
             return reserved;
         }
-        let _waiting = Waiting::begin(&self.waiting);
+        let _waiter = self.demand.add();
         // The semaphore is never closed.
         Reserved(Arc::clone(&self.permits).acquire_many_owned(self.units_of(bytes)).await.ok())
     }
@@ -175,6 +177,16 @@ mod tests {
         assert!(!room.is_wanted());
         drop(second);
         assert_eq!(room.taken_bytes(), 0);
+    }
+
+    #[test]
+    fn fetches_read_less_while_many_wait() {
+        let room = AnswerRoom::new(16 << 20);
+        let share = |waiting| {
+            let _waiters: Vec<_> = (0..waiting).map(|_| room.demand().add()).collect();
+            room.share_bytes()
+        };
+        assert_eq!([0, 4, 32, 1000].map(share), [8 << 20, 8 << 20, 1 << 20, SHARE_BYTES_MIN]);
     }
 
     #[test]

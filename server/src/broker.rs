@@ -58,6 +58,10 @@ pub(crate) struct Broker {
     pub(crate) admission: Admission,
     /// Room for records that are read and not taken by their clients.
     pub(crate) answers: AnswerRoom,
+    /// Where the requests and responses of slow clients go when others need their memory.
+    pub(crate) spill: crate::connection::Spill,
+    /// Silent nodes that are not merely stalled.
+    pub(crate) lost_nodes: crate::health::LostNodes,
     pub(crate) metrics: Arc<Metrics>,
     /// What clients with quotas have taken of late.
     pub(crate) quotas: Quotas,

@@ -42,6 +42,7 @@ mod transport;
 mod turns;
 mod types;
 mod wire;
+mod write_gate;
 
 use bytes::Bytes;
 use jangbu_engine::{EntryKind, Index, Offset, Term};

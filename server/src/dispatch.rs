@@ -153,6 +153,8 @@ pub(crate) struct Call {
     /// Of the request.
     pub(crate) bytes: usize,
     pub(crate) body: Bytes,
+    /// Of a Produce request: the state of its connection.
+    pub(crate) order: Option<Arc<crate::connection::ProduceOrder>>,
 }
 
 /// A response as the chunks to write: its frame is not copied together.
@@ -276,7 +278,8 @@ impl Call {
         let header = RequestHeader::decode(&mut frame, header_version)
             .map_err(|e| Refused::Header(e.to_string()))?;
         let RequestHeader { correlation_id, client_id, .. } = header;
-        Ok(Self { key, version, correlation_id, client_id, client_host, bytes, body: frame })
+        let (body, order) = (frame, None);
+        Ok(Self { key, version, correlation_id, client_id, client_host, bytes, body, order })
     }
 
     /// Whether its answer waits for other members of a group, who may need the room of this request for theirs. What of it is kept then has

@@ -84,9 +84,10 @@ pub enum Error {
 /// The Kafka error code for a partition's failure.
 pub(crate) fn partition_code(error: &partition::Error) -> ResponseError {
     match error {
-        partition::Error::NotLeader | partition::Error::Stopped => {
-            ResponseError::NotLeaderOrFollower
-        }
+        partition::Error::NotLeader
+        | partition::Error::NoQuorum
+        | partition::Error::Interrupted
+        | partition::Error::Stopped => ResponseError::NotLeaderOrFollower,
         partition::Error::Broken => ResponseError::KafkaStorageError,
         partition::Error::FencedEpoch { .. } => ResponseError::FencedLeaderEpoch,
         partition::Error::UnknownEpoch { .. } => ResponseError::UnknownLeaderEpoch,

@@ -116,9 +116,32 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         }
         Some(body)
     }
+
+    /// Takes as much of that body as is here. The rest of it then counts as the body.
+    pub(crate) fn part(&mut self) -> Bytes {
+        let length = self.expected.unwrap_or(0);
+        let part = self.buffer.split_to(length.min(self.buffer.len())).freeze();
+        self.expected = Some(length - part.len()).filter(|left| *left > 0);
+        // The allocation, which may be as large as the whole frame, goes with the part.
+        self.buffer = BytesMut::from(&self.buffer[..]);
+        part
+    }
+
+    /// Reads and drops everything until the stream ends or fails.
+    pub(crate) async fn discard(&mut self) {
+        self.buffer = BytesMut::new();
+        let _ = tokio::io::copy(&mut self.stream, &mut tokio::io::sink()).await;
+    }
 }
 
 impl FrameReader<OwnedReadHalf> {
+    /// Whether any byte of a further frame has arrived.
+    pub(crate) fn has_input(&self) -> bool {
+        self.expected.is_some()
+            || !self.buffer.is_empty()
+            || rustix::io::ioctl_fionread(self.stream.as_ref()).is_ok_and(|bytes| bytes > 0)
+    }
+
     /// Waits until the peer has ended the stream, and then for `grace`: it may have only said all it had to say. Never returns when
     /// it says something more first.
     pub(crate) async fn lost(&self, grace: Duration) {
@@ -154,6 +177,17 @@ mod tests {
         let (frames, error) = frames(stream).await;
         assert_eq!(frames, [&b"aaaaaaaa"[..], &b"bbbbbbbbb"[..]]);
         assert!(error.is_none());
+    }
+
+    #[tokio::test]
+    async fn a_body_can_be_taken_in_parts() {
+        let stream = AsyncReadExt::chain(&b"\0\0\0\x08aaa"[..], &b"bbbbb\0\0\0\x09"[..]);
+        let mut reader = FrameReader::new(stream, 1 << 20);
+        assert_eq!(reader.next_length().await.unwrap(), Some(8));
+        assert_eq!(reader.part(), &b"aaa"[..]);
+        reader.fill(5).await.unwrap();
+        assert_eq!(reader.part(), &b"bbbbb"[..]);
+        assert_eq!(reader.next_length().await.unwrap(), Some(9));
     }
 
     #[tokio::test]

@@ -19,6 +19,7 @@ mod leaders;
 mod moves;
 mod nodes;
 mod reports;
+mod stalls;
 
 use std::sync::Arc;
 
@@ -26,6 +27,7 @@ pub(crate) use doubts::{is_led_by_another, led};
 pub(crate) use in_sync::BehindHere;
 pub(crate) use leaders::{Preference, hand_over, prefer};
 pub(crate) use moves::Stalled;
+pub(crate) use stalls::{LostNodes, may_be_deposed, may_regain_majority};
 
 use crate::broker::Broker;
 
@@ -42,6 +44,7 @@ pub(crate) async fn run(broker: Arc<Broker>) {
             damage::run(&broker),
             leaders::run(&broker),
             moves::run(&broker),
+            stalls::run(&broker),
         )
     };
     tokio::select! {

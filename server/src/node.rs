@@ -100,6 +100,8 @@ impl Node {
             node: controller.broker(),
             admission: Admission::new(opened.sizes.requests),
             answers: AnswerRoom::new(opened.sizes.answers),
+            spill: Default::default(),
+            lost_nodes: Default::default(),
             metrics,
             config: opened.config.clone(),
             engine: opened.engine.clone(),

@@ -19,6 +19,7 @@ mod reading;
 mod waiters;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -55,6 +56,12 @@ pub(crate) enum Error {
     /// Another replica leads, or none does.
     #[error("this broker does not lead the partition")]
     NotLeader,
+    /// This replica leads as far as it knows, but no majority has confirmed that in time. Nothing was proposed.
+    #[error("a majority of the replicas does not answer the leader")]
+    NoQuorum,
+    /// The batch that this one must follow may not be in the log. Nothing was proposed.
+    #[error("an earlier batch on this connection was not stored; retry in order")]
+    Interrupted,
     /// The caller knows an older leader epoch than this replica.
     #[error("the leader epoch {given} is older than the current one, {current}")]
     FencedEpoch { given: i32, current: i32 },
@@ -113,11 +120,26 @@ pub(crate) struct Appended {
     pub(crate) known_timestamp: Option<i64>,
 }
 
+/// A run of proposals without a gap: when one of them is dropped, so are all later ones of the same round.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Round {
+    term: Term,
+    number: u64,
+}
+
+impl Round {
+    /// The leader epoch it belongs to.
+    pub(crate) fn epoch(self) -> i32 {
+        epoch_of(self.term)
+    }
+}
+
 /// A batch on its way into the log.
 #[derive(Debug)]
 pub(crate) struct Appending<L: Log = PartitionLog> {
     partition: Arc<Partition<L>>,
     step: Step,
+    round: Round,
 }
 
 #[derive(Debug)]
@@ -129,6 +151,11 @@ enum Step {
 }
 
 impl<L: Log> Appending<L> {
+    /// The round in which it was proposed.
+    pub(crate) fn round(&self) -> Round {
+        self.round
+    }
+
     /// Waits until the batch is durable on a majority; where it is.
     ///
     /// # Errors
@@ -187,6 +214,10 @@ pub(crate) struct Partition<L: Log = PartitionLog> {
     /// Held from judging a batch to proposing it, so that sequence order is log order. It holds when batches last came to nothing
     /// while this replica led.
     order: tokio::sync::Mutex<Option<tokio::time::Instant>>,
+    /// The number of the current [`Round`]; changes only while `order` is held.
+    round: AtomicU64,
+    /// How often an append has failed with [`Error::NoQuorum`] after asking the other replicas.
+    quorum_failures: AtomicU64,
     disk: DiskReads,
     metrics: Arc<Metrics>,
     /// The end of the log and when it was first seen there, by [`Partition::rest`].
@@ -233,7 +264,20 @@ impl<L: Log> Partition<L> {
         let quiet = Mutex::new((None, Instant::now()));
         let begun = Mutex::new((Term(0), tokio::time::Instant::now()));
         let (disk, metrics) = (shared.disk.clone(), Arc::clone(&shared.metrics));
-        Ok(Self { id: log.id(), replica, log, group, progress, order, disk, metrics, quiet, begun })
+        Ok(Self {
+            id: log.id(),
+            replica,
+            log,
+            group,
+            progress,
+            order,
+            round: AtomicU64::new(0),
+            quorum_failures: AtomicU64::new(0),
+            disk,
+            metrics,
+            quiet,
+            begun,
+        })
     }
 
     /// Forgets producers that are silent; to be called now and then, at least as seldom as a producer may pause between two tries.
@@ -263,6 +307,7 @@ impl<L: Log> Partition<L> {
     fn begin_anew(&self) {
         self.progress.forget_in_flight();
         self.group.begin_turns();
+        self.round.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Lets the group sleep if it can. The caller holds the order.
@@ -337,44 +382,58 @@ impl<L: Log> Partition<L> {
         if self.is_broken() { Error::Broken } else { Error::NotLeader }
     }
 
-    /// Hands a batch to the log. `header` is its parsed header; the caller has checked the CRC.
+    /// Hands a batch to the log, if this replica leads in `epoch`; -1 is any. `header` is its parsed header; the caller has
+    /// checked the CRC.
     ///
     /// # Errors
-    /// [`Error::NotLeader`], [`Error::Refused`], [`Error::Stopped`].
-    pub(crate) async fn append(
-        self: &Arc<Self>,
-        batch: Bytes,
-        header: &Header,
-    ) -> Result<Appending<L>, Error> {
-        self.append_in(-1, batch, header).await
-    }
-
-    /// The same, if this replica still leads in `epoch`; -1 is any.
-    ///
-    /// # Errors
-    /// As [`Partition::append`]; [`Error::FencedEpoch`], [`Error::UnknownEpoch`].
+    /// [`Error::NotLeader`], [`Error::NoQuorum`], [`Error::Timeout`], [`Error::Refused`], [`Error::Stopped`],
+    /// [`Error::FencedEpoch`], [`Error::UnknownEpoch`].
     pub(crate) async fn append_in(
         self: &Arc<Self>,
         epoch: i32,
         batch: Bytes,
         header: &Header,
     ) -> Result<Appending<L>, Error> {
+        self.append_after(epoch, None, batch, header).await
+    }
+
+    /// The same for a batch that must be stored only if one that was proposed in the round `after` is.
+    ///
+    /// # Errors
+    /// As [`Partition::append_in`]; [`Error::Interrupted`] when that round is over.
+    pub(crate) async fn append_after(
+        self: &Arc<Self>,
+        epoch: i32,
+        after: Option<Round>,
+        batch: Bytes,
+        header: &Header,
+    ) -> Result<Appending<L>, Error> {
+        let quorum_failures = self.quorum_failures.load(Ordering::Relaxed);
         let mut lost = self.order.lock().await;
         self.check_leader(epoch)?;
+        // Callers that queued behind a failed attempt share its result, instead of waiting for one each.
+        if self.quorum_failures.load(Ordering::Relaxed) != quorum_failures {
+            return Err(Error::NoQuorum);
+        }
         if self.progress.is_doubtful() {
-            self.group.settle().await?;
+            self.group.settle().await.map_err(|error| self.unconfirmed(error))?;
             self.begin_anew();
             *lost = Some(tokio::time::Instant::now());
         }
         if self.group.is_busy_alone() && self.group.settle().await.is_ok() {
             self.sleep().await;
         }
+        self.group.wait_for_disk().await;
         // What is judged is in flight from then on, so nothing may be in the way of proposing it.
-        self.group.renew_lease().await?;
+        self.group.renew_lease().await.map_err(|error| self.unconfirmed(error))?;
         let leadership = self.group.leadership();
         check_epoch(epoch, leadership)?;
         if !leadership.local {
             return Err(self.not_leading());
+        }
+        let round = Round { term: leadership.term, number: self.round.load(Ordering::Relaxed) };
+        if after.is_some_and(|after| after != round) {
+            return Err(Error::Interrupted);
         }
         let follows_lost = || lost.is_some_and(|at| at.elapsed() < FOLLOWING);
         let judgement = match self.progress.judge(header, leadership.term, follows_lost) {
@@ -398,7 +457,24 @@ impl<L: Log> Partition<L> {
             Judgement::InFlight => Step::InFlight(*header),
             Judgement::Early => return Err(Error::NotLeader),
         };
-        Ok(Appending { partition: Arc::clone(self), step })
+        Ok(Appending { partition: Arc::clone(self), step, round })
+    }
+
+    /// The error for a check of the leadership that failed before anything was proposed.
+    fn unconfirmed(&self, error: consensus::Error) -> Error {
+        if error != consensus::Error::NotLeader || !self.leads() {
+            return error.into();
+        }
+        self.quorum_failures.fetch_add(1, Ordering::Relaxed);
+        Error::NoQuorum
+    }
+
+    /// Whether the batch's sequence number alone keeps it from overtaking an earlier one. That is not so for a later batch
+    /// of an unknown producer, which may begin anywhere.
+    pub(crate) fn checks_sequence_of(&self, header: &Header) -> bool {
+        header.producer_id >= 0
+            && (header.base_sequence == 0
+                || self.progress.has_taken_since(header.producer_id, Offset(0)))
     }
 
     /// Whether what is missing before a producer's batch may have been refused a moment ago, because nobody led here yet. A
@@ -414,9 +490,7 @@ impl<L: Log> Partition<L> {
             begun.1
         };
         let start = self.log.epochs().last().map_or(Offset(0), |epoch| epoch.start_offset);
-        // Where nothing was ever written no earlier leader has appended anything.
         header.base_sequence > 0
-            && self.progress.high_watermark() > Offset(0)
             && begun.elapsed() < SETTLING
             && !self.progress.has_taken_since(producer_id, start)
     }

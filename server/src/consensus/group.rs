@@ -229,6 +229,11 @@ impl<M: StateMachine> Group<M> {
         self.write(Payload::new(kind, payload)).await
     }
 
+    /// Waits while the engine's write queue is full. A batch that waited for it in Raft's queue instead would outlast the lease.
+    pub(crate) async fn wait_for_disk(&self) {
+        self.switch.network.write_gate.pass(self.log()).await;
+    }
+
     /// Hands a batch to the group, right after [`Group::renew_lease`]. When one comes to nothing, so do all behind it,
     /// until [`Group::begin_turns`]. One call at a time.
     ///

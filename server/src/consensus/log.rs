@@ -35,6 +35,12 @@ pub(crate) trait Log: Clone + Debug + Send + Sync + 'static {
     ) -> Result<Vec<Entry>>;
     /// See [`PartitionLog::is_index_cached`].
     fn is_index_cached(&self, index: Index) -> bool;
+    /// See [`PartitionLog::is_queue_full`].
+    fn is_queue_full(&self) -> bool {
+        false
+    }
+    /// See [`PartitionLog::wait_for_queue`].
+    fn wait_for_queue(&self) {}
     /// See [`PartitionLog::append`].
     fn append(&self, entries: Vec<NewEntry>, done: Done) -> Result<()>;
     /// See [`PartitionLog::truncate_after`].
@@ -115,6 +121,14 @@ impl Log for PartitionLog {
 
     fn is_index_cached(&self, index: Index) -> bool {
         self.is_index_cached(index)
+    }
+
+    fn is_queue_full(&self) -> bool {
+        self.is_queue_full()
+    }
+
+    fn wait_for_queue(&self) {
+        self.wait_for_queue();
     }
 
     fn append(&self, entries: Vec<NewEntry>, done: Done) -> Result<()> {

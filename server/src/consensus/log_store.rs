@@ -23,6 +23,7 @@ use super::codec;
 use super::log::{Done, Log};
 use super::turns::Turns;
 use super::types::{Entry, LogId, Payload, Types, Vote, log_id};
+use super::write_gate::WriteGate;
 
 /// Payload bytes handed to one follower at a time.
 const REPLICATION_BYTES_MAX: usize = 1 << 20;
@@ -34,11 +35,12 @@ const APPLY_BYTES_MAX: usize = 4 << 20;
 pub(crate) struct LogStore<L> {
     log: L,
     turns: Arc<Turns>,
+    gate: Arc<WriteGate>,
 }
 
 impl<L: Log> LogStore<L> {
-    pub(super) fn new(log: L, turns: Arc<Turns>) -> Self {
-        Self { log, turns }
+    pub(super) fn new(log: L, turns: Arc<Turns>, gate: Arc<WriteGate>) -> Self {
+        Self { log, turns, gate }
     }
 
     /// All entries in `[start, end)`; from memory when they are there, else on a thread for blocking
@@ -242,11 +244,13 @@ impl<L: Log> RaftLogStorage<Types> for LogStore<L> {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
+        self.gate.pass(&self.log).await;
         durably(|done| self.log.save_vote(codec::encode_vote(vote), done)).await
     }
 
     /// Lazy by design: a lost value only means that a little more is applied again at start.
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
+        self.gate.pass(&self.log).await;
         match committed {
             Some(id) => self.log.save_committed(codec::encode_log_id(&id)).map_err(to_io),
             None => Ok(()),
@@ -262,6 +266,7 @@ impl<L: Log> RaftLogStorage<Types> for LogStore<L> {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
+        self.gate.pass(&self.log).await;
         let entries = entries.into_iter().map(|entry| to_engine(self.turns.admit(entry))).collect();
         let done = Box::new(move |result: Result<(), EngineError>| {
             callback.io_completed(result.map_err(to_io));

@@ -38,6 +38,7 @@ use super::transfer::Source;
 use super::transport::Transport;
 use super::types::{Entry, LogId, Types, Vote};
 use super::wire::{self, To};
+use super::write_gate::WriteGate;
 use crate::peer::{self, Lane, Peers, Request, Response};
 
 /// Appends to one replica that are not answered yet. What comes up meanwhile goes into one request.
@@ -58,6 +59,7 @@ pub(crate) struct Network {
     streams: Arc<AtomicU64>,
     /// Bytes of settled batches sent to replicas that lacked them.
     settled_bytes: Arc<AtomicU64>,
+    pub(super) write_gate: Arc<WriteGate>,
 }
 
 impl Network {
@@ -69,8 +71,8 @@ impl Network {
     /// Sends through `transport`.
     pub(super) fn over(transport: Transport) -> Self {
         let beats = Arc::new(Beats::new(transport.clone()));
-        let (router, throttle, streams, settled_bytes) = Default::default();
-        Self { transport, router, beats, throttle, streams, settled_bytes }
+        let (router, throttle, streams, settled_bytes, write_gate) = Default::default();
+        Self { transport, router, beats, throttle, streams, settled_bytes, write_gate }
     }
 
     /// What runs on this node; requests of other nodes go to [`Router::serve`].

@@ -63,7 +63,11 @@ impl StoreBuilder<Types, LogStore<PartitionLog>, Applier<Counter>, Guard> for Bu
             .expect("an empty log opens");
         let applier =
             Applier::recover(Counter::default(), log.clone()).expect("nothing to recover");
-        Ok((Guard { engine, _dir: dir }, LogStore::new(log, Arc::default()), applier))
+        Ok((
+            Guard { engine, _dir: dir },
+            LogStore::new(log, Arc::default(), Arc::default()),
+            applier,
+        ))
     }
 }
 

@@ -155,6 +155,8 @@ struct Read {
     bytes: usize,
     /// The same, and of partitions that have more than their limit allowed, that limit.
     worth: usize,
+    /// What the response could hold beyond its first batch.
+    bytes_max: usize,
     /// For `records`.
     room: Reserved,
     failed: bool,
@@ -179,8 +181,9 @@ async fn read_or_wait(
     let deadline = Instant::now() + wait;
     // Whole batches fill half of what there is room for at least, unless one is larger than that.
     let enough = usize::try_from(request.min_bytes).unwrap_or(0);
-    let enough = enough.min(response_bytes_max(broker, request).div_ceil(2));
-    let done = |read: &Read| read.failed || read.worth >= enough || wanted.is_empty();
+    let done = |read: &Read| {
+        read.failed || read.worth >= enough.min(read.bytes_max.div_ceil(2)) || wanted.is_empty()
+    };
     let read = read_all(broker, request, wanted, sources).await;
     if done(&read) || wait.is_zero() {
         return read;
@@ -216,7 +219,7 @@ async fn read_or_wait(
 
 /// What the response may hold beyond its first batch.
 fn response_bytes_max(broker: &Broker, request: &FetchRequest) -> usize {
-    let most = RESPONSE_BYTES_MAX.min(broker.answers.answer_bytes_max());
+    let most = RESPONSE_BYTES_MAX.min(broker.answers.share_bytes());
     usize::try_from(request.max_bytes).unwrap_or(0).min(most)
 }
 
@@ -227,8 +230,8 @@ async fn read_all(
     wanted: &[PartitionFetch],
     sources: &[Source],
 ) -> Read {
-    let mut read = Read::default();
     let response_max = response_bytes_max(broker, request);
+    let mut read = Read { bytes_max: response_max, ..Read::default() };
     let (mut wanted, mut sources) = (wanted, sources);
     while !wanted.is_empty() {
         let left = response_max.saturating_sub(read.bytes);
@@ -363,8 +366,12 @@ fn failed_here(fetch: &PartitionFetch, partition: &Partition, error: &Error) -> 
             tracing::error!(%error, partition = %partition.id(), "a fetch failed");
             data
         }
-        Error::Refused(_) | Error::Stopped | Error::Broken | Error::Timeout | Error::Members(_) => {
-            data
-        }
+        Error::Refused(_)
+        | Error::Stopped
+        | Error::Broken
+        | Error::Timeout
+        | Error::Members(_)
+        | Error::NoQuorum
+        | Error::Interrupted => data,
     }
 }

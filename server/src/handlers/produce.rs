@@ -4,10 +4,13 @@
 //! the answer comes once all of them are durable on a majority. acks=1 waits as long as acks=all: nothing
 //! is acknowledged that a power cut could take back. As in Kafka, `timeout_ms` is for acks=all only.
 //!
+//! Order, backpressure and timeouts are in `produce/append.rs`.
+//!
 //! ApiVersions says 0 as the smallest version, though requests below 3 are refused: librdkafka before
 //! 2.11.1 turns compression off when it sees 3 (KAFKA-18659).
 
 mod admit;
+mod append;
 mod check;
 mod compression;
 mod validate;
@@ -17,7 +20,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
-use jangbu_engine::batch::Header;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::produce_request::TopicProduceData;
 use kafka_protocol::messages::produce_response::{
@@ -31,15 +33,14 @@ use super::leaders::Leaders;
 use super::metadata::rack;
 use super::topics::Refusal;
 use admit::Admitted;
+use append::{Batch, Context, Proposal};
 use check::{Rejection, Rules};
 
 use crate::broker::{Broker, Lookup, now_ms};
+use crate::connection::Target;
 use crate::controller::{self, Topic};
 use crate::dispatch::{Answer, Call, Refused, Response};
-use crate::error::partition_code;
 use crate::groups::topic::is_internal;
-use crate::metrics::Metrics;
-use crate::partition::{Appending, Partition};
 use crate::quotas::{Kind, as_number};
 
 /// A topic is named by id from this version on (KIP-516).
@@ -59,9 +60,8 @@ struct Begun {
 
 /// A batch on its way into its partition's log.
 struct Proposed {
-    partition: Arc<Partition>,
-    header: Header,
-    appending: Appending,
+    batch: Batch,
+    proposal: Proposal,
     /// The time stamped on it, in a topic with LogAppendTime.
     append_time: Option<i64>,
 }
@@ -77,21 +77,27 @@ struct BegunTopic {
 ///
 /// # Errors
 /// [`Refused`] when the request does not decode.
-pub(crate) async fn begin(broker: Arc<Broker>, call: Call) -> Result<Answer, Refused> {
+pub(crate) async fn begin(broker: Arc<Broker>, mut call: Call) -> Result<Answer, Refused> {
     let request: ProduceRequest = call.decode()?;
     let acks = request.acks;
     let timeout = match u64::try_from(request.timeout_ms) {
         Ok(limit @ 1..) if acks == -1 => Duration::from_millis(limit),
         _ => WAIT_MAX,
     };
+    let deadline = tokio::time::Instant::now() + timeout;
+    let order = call.order.take().unwrap_or_default();
+    let context = Context { broker: &broker, order: &order, acks, deadline };
     let whole = check_request(&request);
     let quotas = broker.quotas_set();
     let bytes = as_number(call.body.len());
     let topics = request.topic_data.into_iter();
-    let begun = topics.map(|data| begin_topic(&broker, call.version, acks, data, whole.as_ref()));
+    let begun = topics.map(|data| begin_topic(context, call.version, data, whole.as_ref()));
     let topics: Vec<BegunTopic> = stream::iter(begun).buffered(TOGETHER_MAX).collect().await;
     Ok(Answer::Later(Box::pin(async move {
-        let response = finish(&broker, topics, timeout).await;
+        // Batches that had to wait before they were proposed still get time to commit.
+        let deadline = tokio::time::Instant::now() + timeout;
+        let context = Context { broker: &broker, order: &order, acks, deadline };
+        let response = finish(context, topics).await;
         let pause = quotas.map_or(Duration::ZERO, |table| {
             broker.quotas.charge(&table, Kind::Produce, call.client(), bytes)
         });
@@ -122,19 +128,20 @@ fn check_request(request: &ProduceRequest) -> Option<Refusal> {
 }
 
 async fn begin_topic(
-    broker: &Broker,
+    context: Context<'_>,
     version: i16,
-    acks: i16,
     data: TopicProduceData,
     whole: Option<&Refusal>,
 ) -> BegunTopic {
+    let broker = context.broker;
     let (topic, missing) = if version >= VERSION_TOPIC_IDS {
         (broker.topic_by_id(data.topic_id), ResponseError::UnknownTopicId)
     } else {
         (broker.topic(&data.name), ResponseError::UnknownTopicOrPartition)
     };
-    let found = topic.as_deref();
+    let (found, name, id) = (topic.as_deref(), data.name.as_str(), data.topic_id);
     let begun = data.partition_data.into_iter().map(|part| async move {
+        let target = Target::new(name, id, part.index);
         let outcome = match (whole, found) {
             (Some(refusal), _) => Err(refusal.clone().into()),
             (None, None) => Err(Rejection::new(missing, "")),
@@ -144,9 +151,10 @@ async fn begin_topic(
             }
             (None, Some(topic)) => {
                 let records = part.records.unwrap_or_default();
-                begin_partition(broker, topic, part.index, records, version, acks).await
+                begin_partition(context, (topic, part.index), target, records, version).await
             }
         };
+        let outcome = outcome.inspect_err(|rejection| context.rejected(target, rejection));
         Begun { index: part.index, outcome }
     });
     let partitions = stream::iter(begun).buffered(TOGETHER_MAX).collect().await;
@@ -156,57 +164,37 @@ async fn begin_topic(
 }
 
 async fn begin_partition(
-    broker: &Broker,
-    topic: &Topic,
-    index: i32,
+    context: Context<'_>,
+    (topic, index): (&Topic, i32),
+    target: Target,
     records: Bytes,
     version: i16,
-    acks: i16,
 ) -> Result<Proposed, Rejection> {
+    let broker = context.broker;
     let partition = match broker.partition(topic, index) {
         Lookup::Here(partition) => partition,
         Lookup::Fenced => return Err(Rejection::new(ResponseError::KafkaStorageError, "")),
         Lookup::Elsewhere => return Err(Rejection::new(ResponseError::NotLeaderOrFollower, "")),
         Lookup::Unknown => return Err(Rejection::new(ResponseError::UnknownTopicOrPartition, "")),
     };
-    // Whoever does not lead says so instead.
-    if acks == -1 && partition.leads() {
-        check_in_sync(broker, topic, index)?;
-    }
     let rules = Rules::new(version, topic, index, now_ms());
     let admitted = admit::admit(records, rules, &broker.recoding).await?;
     let Admitted { batch, header, append_time } = admitted;
     let full = |text| Rejection::new(ResponseError::KafkaStorageError, text);
     broker.disk.admit(batch.len()).map_err(full)?;
-    let appending = partition.append(batch, &header).await;
-    let appending = appending.map_err(|e| Rejection::new(partition_code(&e), e.to_string()))?;
-    Ok(Proposed { partition, header, appending, append_time })
+    let batch = Batch { partition, target, bytes: batch, header };
+    let proposal = context.propose(&batch, topic, index).await?;
+    Ok(Proposed { batch, proposal, append_time })
 }
 
-/// Whether as many replicas are in sync as the topic wants for acks=all.
-fn check_in_sync(broker: &Broker, topic: &Topic, index: i32) -> Result<(), Rejection> {
-    let wanted = usize::try_from(topic.settings.min_insync_replicas).unwrap_or(1);
-    // There is one at least: this one.
-    if wanted <= 1 {
-        return Ok(());
-    }
-    let placed = usize::try_from(index).ok().and_then(|i| topic.partitions.get(i));
-    let in_sync = placed.map_or(0, |placed| broker.in_sync_here(placed));
-    if wanted <= in_sync {
-        return Ok(());
-    }
-    let text = format!("min.insync.replicas is {wanted}, but {in_sync} replica(s) are in sync");
-    Err(Rejection::new(ResponseError::NotEnoughReplicas, text))
-}
-
-async fn finish(broker: &Broker, topics: Vec<BegunTopic>, timeout: Duration) -> ProduceResponse {
-    let deadline = tokio::time::Instant::now() + timeout;
+async fn finish(context: Context<'_>, topics: Vec<BegunTopic>) -> ProduceResponse {
+    let broker = context.broker;
     let mut responses = Vec::with_capacity(topics.len());
     let mut leaders = Leaders::default();
     for topic in topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for begun in topic.partitions {
-            let mut response = finish_partition(&broker.metrics, begun, deadline).await;
+            let mut response = finish_partition(context, begun).await;
             let code = response.error_code;
             if let Some(leader) = leaders.find(broker, topic.topic.as_deref(), response.index, code)
             {
@@ -229,38 +217,28 @@ async fn finish(broker: &Broker, topics: Vec<BegunTopic>, timeout: Duration) -> 
     ProduceResponse::default().with_responses(responses).with_node_endpoints(endpoints)
 }
 
-async fn finish_partition(
-    metrics: &Metrics,
-    begun: Begun,
-    deadline: tokio::time::Instant,
-) -> PartitionProduceResponse {
+async fn finish_partition(context: Context<'_>, begun: Begun) -> PartitionProduceResponse {
     let response = PartitionProduceResponse::default()
         .with_index(begun.index)
         .with_base_offset(-1)
         .with_log_append_time_ms(-1)
         .with_log_start_offset(-1);
-    let Proposed { partition, header, appending, append_time } = match begun.outcome {
+    let Proposed { batch, proposal, append_time } = match begun.outcome {
         Ok(proposed) => proposed,
         Err(rejection) => return refuse(response, rejection),
     };
-    match tokio::time::timeout_at(deadline, appending.appended()).await {
-        Ok(Ok(appended)) => {
-            metrics.produced(&header);
+    match context.commit(&batch, proposal).await {
+        Ok(appended) => {
+            context.broker.metrics.produced(&batch.header);
             response
                 .with_base_offset(appended.offset.0)
                 // A batch sent again has the time it was first stamped with.
                 .with_log_append_time_ms(
                     append_time.map_or(-1, |now| appended.known_timestamp.unwrap_or(now)),
                 )
-                .with_log_start_offset(partition.bounds().log_start.0)
+                .with_log_start_offset(batch.partition.bounds().log_start.0)
         }
-        Ok(Err(error)) => {
-            refuse(response, Rejection::new(partition_code(&error), error.to_string()))
-        }
-        Err(_) => {
-            let text = "the batch was not durable on a majority in time; it may still become so";
-            refuse(response, Rejection::new(ResponseError::RequestTimedOut, text))
-        }
+        Err(rejection) => refuse(response, rejection),
     }
 }
 

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use super::doubts::Doubts;
 use super::nodes::{Life, Nodes};
+use super::stalls;
 use crate::broker::Broker;
 use crate::consensus::{Leadership, ReplicaId};
 use crate::partition::Partition;
@@ -160,10 +161,11 @@ pub(super) async fn run(broker: &Arc<Broker>, doubts: &Doubts) {
     let mut partitions = broker.replicas.changes();
     let mut nodes = Nodes::new(broker.id(), Instant::now());
     let mut elections = Elections::default();
+    let mut lost_nodes = broker.lost_nodes.changes();
     let mut heard = false;
     loop {
         nodes.update(Arc::clone(&states.borrow_and_update()));
-        let hears = hears_voters(broker, &nodes);
+        let hears = hears_voters(broker, &nodes) || (heard && waits_for_stalled(broker));
         if heard && !hears {
             tracing::warn!(
                 "most nodes that vote on the metadata do not answer: clients are sent to look for others"
@@ -181,6 +183,7 @@ pub(super) async fn run(broker: &Arc<Broker>, doubts: &Doubts) {
         let stopped = tokio::select! {
             changed = states.changed() => changed.is_err(),
             changed = partitions.changed() => changed.is_err(),
+            changed = lost_nodes.changed() => changed.is_err(),
             () = doubts.changed.notified() => false,
             () = tokio::time::sleep_until(due) => false,
         };
@@ -196,6 +199,14 @@ fn hears_voters(broker: &Broker, nodes: &Nodes) -> bool {
     let (voters, now) = (broker.controller.voters(), Instant::now());
     let heard = voters.iter().filter(|voter| nodes.life(**voter, now) != Life::Dead).count();
     2 * heard > voters.len()
+}
+
+/// Whether clients keep their connections although most voters are silent: those are only stalled, and producers may have
+/// batches in the logs here that they would send again.
+fn waits_for_stalled(broker: &Broker) -> bool {
+    let voters = broker.controller.voters();
+    let lost = voters.iter().filter(|voter| broker.lost_nodes.contains(**voter)).count();
+    2 * lost < voters.len() && stalls::without_majority(broker).next().is_some()
 }
 
 /// Brings the election of the metadata's leader forward when the node of the one before is gone: the first of the

@@ -7,26 +7,32 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use jangbu_server::{Config, Node};
+use kafka_protocol::messages::produce_request::PartitionProduceData;
 use kafka_protocol::messages::{FetchRequest, JoinGroupRequest, ProduceRequest};
 use kafka_protocol::records::Compression;
 use tempfile::tempdir;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
-use super::configs::{BROKER, set};
+use super::configs::{BROKER, TOPIC, set};
+use super::forming::PATIENCE;
 use super::groups::{NOT_AVAILABLE, coordinator, heartbeat, joining};
 use super::harness::{
     Client, FETCH_VERSION, NO_SEQUENCE, PRODUCE_VERSION, ask_hasty, batch, config, fetch_request,
-    produce_request, records,
+    produce_request, record_bytes, records,
 };
 use super::keys::{compacted, keyed};
 use super::metrics::samples;
 use super::replication::{create, until};
+use super::restart::ready;
 
 const UNANSWERED: usize = 100;
 /// Of the flood's batches, while the other client waits for one of its own.
 const IN_BETWEEN_MAX: i64 = 1_000;
 const SMALL: usize = 32 << 20;
+const BATCHES: usize = 300;
+const SILENT_REQUESTS: usize = 64;
+const SLOW: &str = "jangbu_connections_failed_total{reason=\"slow\"}";
 
 /// Keeps as many large requests under way until told to stop; `end` is the offset behind the last one answered.
 async fn flood(mut client: Client, end: Arc<AtomicI64>, done: Arc<AtomicBool>) {
@@ -184,28 +190,97 @@ async fn silent(node: &Node, requests: usize) -> Client {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn clients_that_read_no_answers_keep_no_more_than_their_room_and_not_for_ever() {
-    const BATCHES: usize = 300;
+async fn slow_readers_release_their_memory_and_still_get_every_response() {
     let dir = tempdir().unwrap();
     let small = Config { memory: Some(SMALL), request_arrival_ms: 300, ..config(dir.path()) };
     let node = Node::start(small).await.unwrap();
     drop(filled(&node, BATCHES).await);
-    let limit = samples(&node).await["jangbu_answer_limit_bytes"];
+    let slow_readers = read_beside_slow_readers(&node).await;
+    let whole = fetch_request("t", 0, 1, Duration::ZERO);
+    let whole = record_bytes(&ask_hasty(&node, &whole, FETCH_VERSION).await);
+    // Responses that are under way do not depend on the log.
+    Client::connect(&node).await.delete_topic("t").await;
+    for mut reader in slow_readers {
+        for request in 0..SILENT_REQUESTS {
+            let (id, response) = reader.receive::<FetchRequest>(FETCH_VERSION).await;
+            assert_eq!(usize::try_from(id), Ok(request));
+            let got = response.responses[0].partitions[0].records.clone().unwrap_or_default();
+            assert!(got.starts_with(&whole) || whole.starts_with(&got), "response {id} is damaged");
+        }
+    }
+    assert_eq!(samples(&node).await[SLOW], 0.0);
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn without_disk_space_clients_that_read_nothing_are_disconnected() {
+    let dir = tempdir().unwrap();
+    let small = Config { memory: Some(SMALL), ..config(dir.path()) };
+    let node = Node::start(small.clone()).await.unwrap();
+    set(&mut filled(&node, BATCHES).await, TOPIC, "t", "retention.ms", "-1").await;
+    node.shutdown().await;
+    let full = Config { disk_reserve_bytes: Some(1 << 60), request_arrival_ms: 300, ..small };
+    let node = Node::start(full).await.unwrap();
+    ready(&node).await;
+    let slow_readers = read_beside_slow_readers(&node).await;
+    until("a disconnect", async || (samples(&node).await[SLOW] > 0.0).then_some(())).await;
+    drop(slow_readers);
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_producer_that_reads_no_responses_holds_no_request_memory() {
+    let dir = tempdir().unwrap();
+    let small = Config { produce_bytes_max: Some(1 << 20), ..config(dir.path()) };
+    let node = Node::start(small).await.unwrap();
+    let mut good = Client::connect(&node).await;
+    good.create_topic("t", 1).await;
+    // Takes most of the request memory, and has a response of 100 kB.
+    let mut request = produce_request("none", 0, vec![0; 900_000].into());
+    let empty = (1..3000).map(|index| PartitionProduceData::default().with_index(index));
+    request.topic_data[0].partition_data.extend(empty);
+    let mut deaf = Client::connect(&node).await;
+    let (_, frame) = deaf.frame(&request, PRODUCE_VERSION);
+    let sending = async {
+        loop {
+            deaf.send_bytes(&frame).await;
+        }
+    };
+    let producing = async {
+        let mut blocked = 0;
+        while blocked < 50 {
+            let holds = samples(&node).await["jangbu_answer_bytes"] > 0.0;
+            blocked = if holds { blocked + 1 } else { 0 };
+        }
+        good.produce("t", 0, batch(&[&"x".repeat(500_000)], NO_SEQUENCE)).await.error_code
+    };
+    tokio::select! {
+        code = tokio::time::timeout(PATIENCE, producing) => assert_eq!(code, Ok(0)),
+        () = sending => {}
+    }
+    drop(deaf);
+    node.shutdown().await;
+}
+
+/// Connects clients that read nothing until they hold all response memory, and reads the whole topic beside them.
+async fn read_beside_slow_readers(node: &Node) -> Vec<Client> {
+    let limit = samples(node).await["jangbu_answer_limit_bytes"];
     assert_eq!(limit, f64::from(2 << 20));
     // Beyond what the kernel holds for them, each of them holds an answer of a mebibyte or waits for room.
-    let kept = silent_until(&node, 6, limit * 0.9, async || silent(&node, 64).await).await;
+    let kept =
+        silent_until(node, 6, limit * 0.9, async || silent(node, SILENT_REQUESTS).await).await;
     let reading = async {
         let mut next = 0;
         while next < i64::try_from(BATCHES).unwrap() {
             let request = fetch_request("t", next, 1, Duration::ZERO);
-            let found = records(&ask_hasty(&node, &request, FETCH_VERSION).await);
+            let found = records(&ask_hasty(node, &request, FETCH_VERSION).await);
             assert_eq!(found[0].0, next);
             next += i64::try_from(found.len()).unwrap();
         }
     };
     let watching = async {
         loop {
-            let taken = samples(&node).await["jangbu_answer_bytes"];
+            let taken = samples(node).await["jangbu_answer_bytes"];
             assert!(taken <= limit, "{taken} bytes of answers");
         }
     };
@@ -213,10 +288,7 @@ async fn clients_that_read_no_answers_keep_no_more_than_their_room_and_not_for_e
         () = reading => {}
         () = watching => {}
     }
-    let slow = samples(&node).await["jangbu_connections_failed_total{reason=\"slow\"}"];
-    assert!(slow > 0.0, "somebody had to go");
-    drop(kept);
-    node.shutdown().await;
+    kept
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]

@@ -30,12 +30,12 @@ const UNDER_REPLICATED: &str = "jangbu_partitions_under_replicated";
 
 /// What is looked at in the first message of a connection.
 #[derive(Clone, PartialEq, Message)]
-struct Hello {
+pub(crate) struct Hello {
     #[prost(int32, tag = "3")]
-    node: i32,
+    pub(crate) node: i32,
     /// 0 is the one for entries.
     #[prost(uint32, tag = "7")]
-    lane: u32,
+    pub(crate) lane: u32,
 }
 
 /// Whose entries are held back.
@@ -80,7 +80,7 @@ async fn pass(
 }
 
 /// Replicas on all three, the first of which leads.
-fn on_all(name: &str, min_in_sync: &'static str) -> CreatableTopic {
+pub(crate) fn on_all(name: &str, min_in_sync: &'static str) -> CreatableTopic {
     let assignment =
         CreatableReplicaAssignment::default().with_broker_ids([1, 2, 3].map(BrokerId).into());
     let wanted = CreatableTopicConfig::default()
@@ -142,7 +142,8 @@ async fn a_live_replica_that_gets_nothing_is_out_of_sync_until_it_has_caught_up(
         nodes.push(started(starting).await);
     }
     tells(&nodes[0], &[1, 2, 3]).await;
-    for (name, min_in_sync) in [("most", "2"), ("all", "3")] {
+    // A value above the replication factor means all replicas.
+    for (name, min_in_sync) in [("most", "2"), ("all", "5")] {
         assert_eq!(create(&nodes[0], on_all(name, min_in_sync)).await, (0, 3));
         leader(&nodes[0], name, 0, &[1]).await;
         produce(&nodes, name, "one").await;

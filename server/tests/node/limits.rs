@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Buf;
 use jangbu_server::{Config, Node};
 use kafka_protocol::messages::fetch_request::ForgottenTopic;
-use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, FetchRequest};
+use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, FetchRequest, ProduceRequest};
 use kafka_protocol::protocol::StrBytes;
 use tempfile::tempdir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -230,10 +230,9 @@ async fn a_client_that_has_said_all_is_answered_in_order_or_not_at_all() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_large_request_that_does_not_come_holds_up_nobody() {
+async fn a_slow_sender_holds_up_nobody_and_its_request_is_served() {
     const HALTING: usize = 9_000;
     let dir = tempdir().unwrap();
-    // Neither of the bad ones is late before the test is over, ...
     let patient = Config {
         produce_bytes_max: Some(1 << 20),
         request_arrival_ms: 600_000,
@@ -243,22 +242,25 @@ async fn a_large_request_that_does_not_come_holds_up_nobody() {
     let mut good = Client::connect(&node).await;
     good.create_topic("t", 1).await;
     let large = batch(&[&"x".repeat(100_000)], NO_SEQUENCE);
+    let larger = produce_request("t", 0, batch(&[&"0123456789".repeat(99_000)], NO_SEQUENCE));
     for begun in [20, HALTING] {
-        let mut bad = Client::connect(&node).await;
-        bad.send_bytes(&(1_u32 << 20).to_be_bytes()).await;
-        bad.send_bytes(&vec![0; begun]).await;
+        let mut slow = Client::connect(&node).await;
+        let (_, frame) = slow.frame(&larger, PRODUCE_VERSION);
+        slow.send_bytes(&frame[..begun]).await;
         if begun == HALTING {
-            // ... but this one has all the room there is, and no more comes.
+            // It has nearly all request memory.
             while samples(&node).await["jangbu_request_bytes"] == 0.0 {}
         }
-        let answer = good.produce("t", 0, large.clone()).await;
-        assert_eq!(answer.error_code, 0);
+        let before = good.produce("t", 0, large.clone()).await;
+        assert_eq!(before.error_code, 0);
+        // The request behind it is found where it begins.
+        slow.send_bytes(&[&frame[begun..], &frame].concat()).await;
+        for offset in [before.base_offset + 1, before.base_offset + 2] {
+            let (_, response) = slow.receive::<ProduceRequest>(PRODUCE_VERSION).await;
+            let answer = &response.responses[0].partition_responses[0];
+            assert_eq!((answer.error_code, answer.base_offset), (0, offset));
+        }
     }
-    let slow = samples(&node).await["jangbu_connections_failed_total{reason=\"slow\"}"];
-    assert!(
-        (slow - 1.0).abs() < 0.5,
-        "the one that had the room is closed, not the one that only announced"
-    );
     node.shutdown().await;
 }
 

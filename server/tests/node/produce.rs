@@ -1,7 +1,11 @@
 //! What producing answers: offsets, duplicates, order, and one bad batch among good ones.
 
+#[path = "order.rs"]
+mod order;
+
 use std::time::Duration;
 
+use jangbu_client::{ProducerConfig, Record};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::produce_request::PartitionProduceData;
 use kafka_protocol::messages::{
@@ -13,6 +17,7 @@ use super::harness::{
     Client, FETCH_VERSION, NO_SEQUENCE, PRODUCE_VERSION, Sequence, batch, fetch_request,
     produce_request, records, start,
 };
+use super::keys::key_client;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn offsets_count_records_and_leave_no_gap() {
@@ -149,5 +154,27 @@ async fn nothing_is_answered_to_acks_0_and_the_records_are_there() {
     let refused = produce_request("none", 0, batch(&["c"], NO_SEQUENCE)).with_acks(0);
     client.send(&refused, PRODUCE_VERSION).await;
     assert!(client.receive_frame().await.is_none(), "what went wrong the connection's end tells");
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idempotent_producer_continues_its_sequence_in_a_recreated_topic() {
+    let dir = tempdir().unwrap();
+    let node = start(dir.path()).await;
+    let mut client = Client::connect(&node).await;
+    let ours = key_client(&node).await.producer(ProducerConfig::default());
+    for first in [0, 2, 4] {
+        client.create_topic("t", 1).await;
+        let next = batch(&["x", "y"], Sequence { producer_id: 1 << 40, first });
+        for _sent_twice in 0..2 {
+            let answer = client.produce("t", 0, next.clone()).await;
+            assert_eq!((answer.error_code, answer.base_offset), (0, 0), "sequence {first}");
+        }
+        client.delete_topic("t").await;
+        client.create_topic("t", 1).await;
+        let delivery = ours.send("t", Record::new(Some("k"), "v")).await.unwrap();
+        assert_eq!(delivery.await.unwrap().offset, Some(0));
+        client.delete_topic("t").await;
+    }
     node.shutdown().await;
 }

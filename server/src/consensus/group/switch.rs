@@ -166,7 +166,7 @@ pub(super) async fn instance<M: StateMachine>(
     let config = Arc::new(config.validate().map_err(|e| e.to_string())?);
     let source = Settled::new(log.clone(), applier.transfers().clone());
     let ways = network.of(log.id().0, replica, Arc::new(source));
-    let store = LogStore::new(log, Arc::clone(turns));
+    let store = LogStore::new(log, Arc::clone(turns), Arc::clone(&network.write_gate));
     let raft = untouched(Raft::new(replica.0, config, ways, store, applier.clone())).await;
     raft.map(Instance::new).map_err(|e| e.to_string())
 }

@@ -111,7 +111,7 @@ async fn append(
     batch: Bytes,
     header: Header,
 ) -> Result<Appending<DiskLog>, Error> {
-    replica.append(batch, &header).await
+    replica.append_in(-1, batch, &header).await
 }
 
 async fn pause(world: &World) {
