@@ -122,9 +122,13 @@ struct Responses {
     has_errors: bool,
 }
 
-/// Serves one connection until its client closes it or sends something that is no request, or the node drains or sends
-/// its clients away.
-pub(crate) async fn serve(broker: Arc<Broker>, stream: TcpStream, peer: SocketAddr) {
+/// Serves one connection until its client closes it or sends something that is no request, or `close` is cancelled.
+pub(crate) async fn serve(
+    broker: Arc<Broker>,
+    stream: TcpStream,
+    peer: SocketAddr,
+    close: CancellationToken,
+) {
     // Answers are written whole; waiting to fill a segment would only delay them.
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(%peer, %error, "TCP_NODELAY could not be set");
@@ -137,12 +141,11 @@ pub(crate) async fn serve(broker: Arc<Broker>, stream: TcpStream, peer: SocketAd
         rests_until: None,
         has_errors: false,
     };
-    let clients = broker.clients();
     let host = StrBytes::from_string(format!("/{}", peer.ip()));
     let order = Arc::default();
     let mut connection =
         Connection { broker, host, frames, responses, order, last: None, fenced_until: None };
-    let Err(error) = connection.run(&clients).await else { return };
+    let Err(error) = connection.run(&close).await else { return };
     connection.broker.metrics.failed(error.failure());
     match error {
         Error::Write(error) | Error::Frame(frame::Error::Io(error)) => {

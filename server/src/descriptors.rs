@@ -6,7 +6,7 @@
 
 use jangbu_engine::open_files_limit;
 
-/// Standard streams, the runtime, listeners, a connection that is being refused, and reads of `/proc`.
+/// Standard streams, the runtime, listeners, a connection that is being refused, the spill file, and reads of `/proc`.
 const PROCESS: usize = 20;
 
 /// The shares of one limit.

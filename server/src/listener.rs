@@ -98,9 +98,6 @@ impl Acceptor {
     }
 
     fn close_surplus(&self) {
-        if self.broker.draining.is_cancelled() {
-            return;
-        }
         let bound = self.bound();
         self.broker.metrics.connections_limit.set(bound as u64);
         let open = self.open.lock();
@@ -124,12 +121,12 @@ impl Acceptor {
         }
         broker.metrics.connections_accepted.add(1);
         broker.metrics.connections_open.add(1);
-        let (id, close) = (self.next_id, CancellationToken::new());
+        let (id, close) = (self.next_id, broker.clients().child_token());
         self.next_id += 1;
         self.open.lock().insert(id, close.clone());
         let slot = Slot { id, open: Arc::clone(&self.open), broker: Arc::clone(&broker) };
         self.tasks.spawn(async move {
-            close.run_until_cancelled(connection::serve(broker, stream, peer)).await;
+            connection::serve(broker, stream, peer, close).await;
             drop(slot);
         });
     }
