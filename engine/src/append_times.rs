@@ -74,8 +74,11 @@ impl AppendTimes {
 }
 
 impl PartitionLog {
-    /// Lowers `until` to the first batch without a timestamp that was appended at or after `since_ms`.
-    pub(crate) fn first_appended_since(&self, since_ms: i64, until: Offset) -> Result<Offset> {
+    /// Lowers `until` to the first batch without a timestamp that was appended at or after `since_ms`. May read the disk.
+    ///
+    /// # Errors
+    /// As [`PartitionLog::size`].
+    pub fn first_appended_since(&self, since_ms: i64, until: Offset) -> Result<Offset> {
         let state = self.partition.live()?;
         let (times, written_seq, log_start) =
             (state.append_times, state.written_seq, state.log_start);

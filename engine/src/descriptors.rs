@@ -15,6 +15,8 @@ use rustix::process::{Resource, getrlimit};
 const FIXED: usize = 24;
 /// The smallest table cache that RocksDB allows.
 const TABLES_MIN: usize = 10;
+/// Enough for the largest buckets; beyond this, clients have more use for descriptors.
+const AMPLE: usize = 1536;
 /// An open table also costs memory.
 const TOTAL_MAX: usize = 8192;
 const TRASH_MAX: usize = 256;
@@ -39,7 +41,8 @@ pub fn open_files_limit() -> usize {
 
 /// The engine's default share of the process's limit.
 pub(crate) fn default_share() -> usize {
-    (open_files_limit() / 8 * 3).min(TOTAL_MAX)
+    let eighth = open_files_limit() / 8;
+    eighth.saturating_mul(3).min(eighth.clamp(AMPLE, TOTAL_MAX))
 }
 
 impl Budget {

@@ -76,8 +76,8 @@ impl Engine {
         Self::open_within(dir, options, descriptors::default_share(), on_failure)
     }
 
-    /// As [`Engine::open`], with a budget of file descriptors instead of the default, which is three eighths of the process's
-    /// limit and at most 8,192. See [`Engine::descriptors`].
+    /// As [`Engine::open`], with a budget of file descriptors instead of the default, which is a part of the process's
+    /// limit. See [`Engine::descriptors`].
     ///
     /// # Errors
     /// As [`Engine::open`].

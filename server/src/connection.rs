@@ -44,7 +44,7 @@ pub(crate) use demand::Demand;
 pub(crate) use order::{InFlight, ProduceOrder, Stage, Target};
 use output::Output;
 pub(crate) use output::{holds_up, progress_time};
-pub(crate) use spill::Spill;
+pub(crate) use spill::{Extent, Spill};
 
 /// Requests of one connection that are on their way at the same time.
 const PIPELINE_MAX: usize = 64;

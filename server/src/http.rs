@@ -1,6 +1,7 @@
 //! The HTTP port: `/healthz` (the process lives), `/readyz` (it can serve), `/metrics` (Prometheus),
 //! and keys (`http/keys.rs`), for a bounded number of clients (`http/clients.rs`).
 
+mod body;
 mod clients;
 mod keys;
 
@@ -33,8 +34,8 @@ pub(crate) async fn run(status: Arc<Status>, listener: TcpListener, draining: Ca
         .route("/topics/{topic}/keys", get(keys::list))
         .route("/topics/{topic}/keys/", get(keys::get))
         .route("/topics/{topic}/keys/{*key}", get(keys::get))
-        .with_state(Shared { status: Arc::clone(&status), draining: draining.clone() });
-    let clients = Clients::new(listener, status);
+        .with_state(Shared { status, draining: draining.clone() });
+    let clients = Clients::new(listener);
     let serving = axum::serve(clients, routes).with_graceful_shutdown(draining.cancelled_owned());
     if let Err(error) = serving.await {
         tracing::error!(%error, "the HTTP port has failed");

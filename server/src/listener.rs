@@ -44,7 +44,6 @@ impl Drop for Slot {
 struct Acceptor {
     broker: Arc<Broker>,
     tasks: TaskTracker,
-    descriptors: Descriptors,
     has_peers: bool,
     open: Open,
     next_id: u64,
@@ -58,10 +57,8 @@ pub(crate) async fn run(
     tasks: TaskTracker,
     has_peers: bool,
 ) {
-    let (draining, descriptors) = (broker.draining.clone(), Descriptors::of_process());
-    let open = Open::default();
-    let mut acceptor =
-        Acceptor { broker, tasks, descriptors, has_peers, open, next_id: 0, warned: None };
+    let (draining, open) = (broker.draining.clone(), Open::default());
+    let mut acceptor = Acceptor { broker, tasks, has_peers, open, next_id: 0, warned: None };
     acceptor.log_bound();
     loop {
         acceptor.close_surplus();
@@ -82,14 +79,15 @@ pub(crate) async fn run(
 
 impl Acceptor {
     fn bound(&self) -> usize {
-        let left = self.descriptors.clients(self.broker.engine.descriptors(), self.has_peers);
+        let left =
+            Descriptors::of_process().clients(self.broker.engine.descriptors(), self.has_peers);
         left.min(self.broker.config.connections_max)
     }
 
     fn log_bound(&self) {
         let (bound, wanted) = (self.bound(), self.broker.config.connections_max);
         if bound < wanted {
-            let limit = self.descriptors.limit;
+            let limit = Descriptors::of_process().limit;
             tracing::warn!(
                 "the open files limit of {limit} allows {bound} client connections, fewer than \
                  connections_max ({wanted}); raise it with `ulimit -n` or LimitNOFILE"

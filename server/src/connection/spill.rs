@@ -54,7 +54,7 @@ struct Blocks {
 
 /// The space of one request or response in the file.
 #[derive(Debug)]
-pub(super) struct Extent {
+pub(crate) struct Extent {
     file: Arc<SpillFile>,
     blocks: Vec<usize>,
 }
@@ -64,7 +64,7 @@ impl Spill {
     ///
     /// # Errors
     /// When the file is at its limit or cannot be created, or the disk is nearly full.
-    pub(super) async fn allocate(
+    pub(crate) async fn allocate(
         &self,
         dir: &Path,
         disk: &Disk,
@@ -133,7 +133,7 @@ impl Extent {
     ///
     /// # Errors
     /// When the file system fails, or the chunks end beyond the extent.
-    pub(super) async fn write(self: &Arc<Self>, at: usize, chunks: Vec<Bytes>) -> io::Result<()> {
+    pub(crate) async fn write(self: &Arc<Self>, at: usize, chunks: Vec<Bytes>) -> io::Result<()> {
         let _turn = self.file.writes.acquire().await;
         let extent = Arc::clone(self);
         spawn_blocking(move || extent.write_blocking(at, &chunks)).await?
@@ -144,7 +144,7 @@ impl Extent {
     ///
     /// # Errors
     /// When the file system fails, or the bytes were never written.
-    pub(super) async fn read<T>(
+    pub(crate) async fn read<T>(
         self: &Arc<Self>,
         at: usize,
         bytes: usize,

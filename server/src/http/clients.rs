@@ -1,4 +1,4 @@
-//! Who is connected to the HTTP port: so many at a time, and nobody who does nothing or keeps room from others by not reading.
+//! Who is connected to the HTTP port: so many at a time, and nobody who does nothing.
 
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
@@ -13,9 +13,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, Sleep};
 
-use crate::connection::{holds_up, progress_time};
 use crate::descriptors::Descriptors;
-use crate::status::Status;
 
 /// A connection over which nothing comes or goes for so long is closed.
 const IDLE_TIME: Duration = Duration::from_secs(60);
@@ -25,13 +23,12 @@ pub(super) struct Clients {
     listener: TcpListener,
     slots: Arc<Semaphore>,
     slots_max: usize,
-    status: Arc<Status>,
 }
 
 impl Clients {
-    pub(super) fn new(listener: TcpListener, status: Arc<Status>) -> Self {
+    pub(super) fn new(listener: TcpListener) -> Self {
         let slots_max = Descriptors::of_process().http();
-        Self { listener, slots: Arc::new(Semaphore::new(slots_max)), slots_max, status }
+        Self { listener, slots: Arc::new(Semaphore::new(slots_max)), slots_max }
     }
 }
 
@@ -50,7 +47,7 @@ impl Listener for Clients {
             if let Err(error) = stream.set_nodelay(true) {
                 tracing::debug!(%peer, %error, "TCP_NODELAY could not be set");
             }
-            return (Client::new(stream, slot, Arc::clone(&self.status)), peer);
+            return (Client::new(stream, slot), peer);
         }
     }
 
@@ -62,36 +59,27 @@ impl Listener for Clients {
 /// One of them.
 pub(super) struct Client {
     stream: TcpStream,
-    status: Arc<Status>,
     /// When the next look is taken at what it does.
     look: Pin<Box<Sleep>>,
-    /// Bytes of answers that it took since the last look, and whether there are more for it.
-    taken: usize,
-    has_more: bool,
     /// When the last byte came or went.
     active: Instant,
     _slot: OwnedSemaphorePermit,
 }
 
 impl Client {
-    fn new(stream: TcpStream, slot: OwnedSemaphorePermit, status: Arc<Status>) -> Self {
-        let look = Box::pin(tokio::time::sleep(look_time(&status)));
-        let active = Instant::now();
-        Self { stream, status, look, taken: 0, has_more: false, active, _slot: slot }
+    fn new(stream: TcpStream, slot: OwnedSemaphorePermit) -> Self {
+        let look = Box::pin(tokio::time::sleep(IDLE_TIME));
+        Self { stream, look, active: Instant::now(), _slot: slot }
     }
 
     /// While it neither sends nor takes anything.
     fn wait<T>(&mut self, context: &mut Context<'_>) -> Poll<io::Result<T>> {
         loop {
             ready!(self.look.as_mut().poll(context));
-            let is_stuck = self.has_more
-                && self.status.broker().is_some_and(|broker| holds_up(broker, self.taken));
-            if is_stuck || self.active.elapsed() >= IDLE_TIME {
+            if self.active.elapsed() >= IDLE_TIME {
                 return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
             }
-            self.taken = 0;
-            let next = Instant::now() + look_time(&self.status);
-            self.look.as_mut().reset(next);
+            self.look.as_mut().reset(self.active + IDLE_TIME);
         }
     }
 
@@ -100,16 +88,10 @@ impl Client {
         context: &mut Context<'_>,
         written: Poll<io::Result<usize>>,
     ) -> Poll<io::Result<usize>> {
-        self.has_more = written.is_pending();
         let Poll::Ready(written) = written else { return self.wait(context) };
-        self.taken += written.as_ref().map_or(0, |bytes| *bytes);
         self.active = Instant::now();
         Poll::Ready(written)
     }
-}
-
-fn look_time(status: &Status) -> Duration {
-    status.broker().map_or(IDLE_TIME, |broker| progress_time(broker))
 }
 
 impl AsyncRead for Client {

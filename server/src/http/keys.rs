@@ -15,7 +15,6 @@ use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use axum::response::{self, IntoResponse};
 use bytes::Bytes;
-use futures_util::stream;
 use kafka_protocol::ResponseError;
 use uuid::Uuid;
 
@@ -115,7 +114,7 @@ where
             return made.map(Body::from);
         };
         if let Some(room) = room.or_else(|| broker.answers.reserve_now(bytes)) {
-            return with_room(made, room);
+            return with_room(Arc::clone(broker), made, room);
         }
         drop(made);
         room = Some(broker.answers.reserve(bytes).await);
@@ -361,14 +360,11 @@ fn with_body(status: StatusCode, body: Bytes, content_type: &'static str) -> Res
     response
 }
 
-/// The room is given back when the body is sent.
-fn with_room(response: Response, room: Reserved) -> response::Response {
+/// The room is given back when the body is sent or spilled.
+fn with_room(broker: Arc<Broker>, response: Response, room: Reserved) -> response::Response {
     let (mut head, body) = response.into_parts();
     head.headers.insert(header::CONTENT_LENGTH, HeaderValue::from(body.len()));
-    let chunks = stream::unfold((Some(body), room), async |(body, room)| {
-        Some((Ok::<_, std::convert::Infallible>(body?), (None, room)))
-    });
-    response::Response::from_parts(head, Body::from_stream(chunks))
+    response::Response::from_parts(head, super::body::spilling(broker, body, room))
 }
 
 #[cfg(test)]

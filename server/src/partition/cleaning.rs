@@ -55,11 +55,13 @@ impl Partition {
     ) -> Result<(Offset, Cleanliness), Error> {
         self.on_disk(move |log| {
             let settled = log.settled().map_or(Offset(0), |settled| settled.next_offset);
-            let young = match lag_ms {
-                0 => None,
-                lag_ms => log.find_timestamp(now_ms.saturating_sub(lag_ms), settled, end)?,
-            };
-            let until = young.map_or(end, |young| young.base_offset.max(settled));
+            let mut until = end;
+            if lag_ms > 0 {
+                let since_ms = now_ms.saturating_sub(lag_ms);
+                let young = log.find_timestamp(since_ms, settled, end)?;
+                let young = young.map_or(end, |young| young.base_offset);
+                until = log.first_appended_since(since_ms, young)?.max(settled).min(end);
+            }
             Ok((until, log.cleanliness(until)?))
         })
         .await

@@ -490,3 +490,21 @@ async fn a_follower_that_was_away_is_sent_what_was_cleaned_and_answers_the_same_
     assert_eq!(table(&nodes[1]).await.0, expected);
     stop_all(nodes).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_minimum_lag_protects_records_without_a_timestamp_by_their_append_time() {
+    let dir = tempdir().unwrap();
+    let node = Node::start(config(dir.path())).await.unwrap();
+    let lag = [("min.cleanable.dirty.ratio", "0.001"), ("min.compaction.lag.ms", "3600000")];
+    assert_eq!(create(&node, compacted("t", &[1], &lag)).await.0, 0);
+    let mut client = Client::connect(&node).await;
+    for timestamp in [1, 2, -1, -1, -1] {
+        let update = keyed(&[(Some("k"), Some("v"), timestamp)], Compression::None);
+        assert_eq!(client.produce("t", 0, update).await.error_code, 0);
+    }
+    set(&mut client, BROKER, "", "log.cleaner.backoff.ms", "10").await;
+    set(&mut client, TOPIC, "t", "segment.ms", "1").await;
+    is_clean(&node).await;
+    assert_eq!(table(&node).await.1, [1, 2, 3, 4]);
+    node.shutdown().await;
+}

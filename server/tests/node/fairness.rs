@@ -11,7 +11,7 @@ use kafka_protocol::messages::produce_request::PartitionProduceData;
 use kafka_protocol::messages::{FetchRequest, JoinGroupRequest, ProduceRequest};
 use kafka_protocol::records::Compression;
 use tempfile::tempdir;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::configs::{BROKER, TOPIC, set};
@@ -165,6 +165,36 @@ async fn http_clients_that_read_no_answers_keep_room_from_consumers_for_a_while_
     // After a minute they would go for being idle.
     let read = tokio::time::timeout(Duration::from_secs(30), reading).await;
     assert!(read.is_ok(), "consumers got no room");
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn http_clients_that_pause_hold_up_nobody_and_get_their_whole_response() {
+    let dir = tempdir().unwrap();
+    let small = Config { memory: Some(SMALL), request_arrival_ms: 300, ..config(dir.path()) };
+    let node = Node::start(small).await.unwrap();
+    assert_eq!(create(&node, compacted("t", 1, 1)).await.0, 0);
+    let mut client = Client::connect(&node).await;
+    set(&mut client, TOPIC, "t", "max.message.bytes", "20000000").await;
+    // More than the kernel buffers for a client that does not read, and no two chunks of it are alike.
+    let value: String = (0..2_000_000).map(|number| format!("{number:07},")).collect();
+    let record = keyed(&[(Some("k"), Some(&value), 1)], Compression::None);
+    assert_eq!(client.produce("t", 0, record).await.error_code, 0);
+    // Two of them fill the response memory, so each later one starts only when an earlier one has released it.
+    let mut paused = Vec::new();
+    for _ in 0..4 {
+        let mut stream = TcpStream::connect(node.http_addr()).await.unwrap();
+        let request = "GET /topics/t/keys/k HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
+        stream.write_all(request.as_bytes()).await.unwrap();
+        assert_eq!(stream.read_u8().await.unwrap(), b'H');
+        paused.push(stream);
+    }
+    assert_eq!(records(&client.fetch("t", 0, 1, Duration::ZERO).await).len(), 1);
+    for mut stream in paused {
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await.unwrap();
+        assert!(response.split_once("\r\n\r\n").unwrap().1 == value, "{} bytes", response.len());
+    }
     node.shutdown().await;
 }
 

@@ -117,7 +117,7 @@ async fn so_many_may_be_connected_to_the_http_port() {
     let dir = tempdir().unwrap();
     let node = start(dir.path()).await;
     let mut idle = Vec::new();
-    for _ in 0..512 {
+    for _ in 0..(jangbu_engine::open_files_limit() / 16).min(512) {
         idle.push(TcpStream::connect(node.http_addr()).await.unwrap());
     }
     let mut late = TcpStream::connect(node.http_addr()).await.unwrap();
