@@ -8,7 +8,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use jangbu_server::{Config, Node};
 use kafka_protocol::messages::produce_request::PartitionProduceData;
-use kafka_protocol::messages::{FetchRequest, JoinGroupRequest, ProduceRequest};
+use kafka_protocol::messages::{
+    DescribeGroupsRequest, FetchRequest, JoinGroupRequest, ProduceRequest,
+};
 use kafka_protocol::records::Compression;
 use tempfile::tempdir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -16,7 +18,7 @@ use tokio::net::TcpStream;
 
 use super::configs::{BROKER, TOPIC, set};
 use super::forming::PATIENCE;
-use super::groups::{NOT_AVAILABLE, coordinator, heartbeat, joining};
+use super::groups::{NOT_AVAILABLE, coordinator, group, heartbeat, joining};
 use super::harness::{
     Client, FETCH_VERSION, NO_SEQUENCE, PRODUCE_VERSION, ask_hasty, batch, config, fetch_request,
     produce_request, record_bytes, records,
@@ -97,6 +99,12 @@ async fn members_that_wait_for_each_other_keep_room_from_no_producer() {
         member.send(&join, JOIN_VERSION).await;
         waiting.push(member);
     }
+    // A member whose request is still arriving could be overtaken by the late one.
+    let describe = DescribeGroupsRequest::default().with_groups(vec![group("g")]);
+    until("four members", async || {
+        (producer.ask(&describe, 5).await.groups[0].members.len() == 4).then_some(())
+    })
+    .await;
     let refused = async {
         let mut late = Client::connect(&node).await;
         while late.ask(&join, JOIN_VERSION).await.error_code != NOT_AVAILABLE {}
