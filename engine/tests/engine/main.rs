@@ -1,0 +1,18 @@
+//! Integration tests of the engine's public API, in one binary so that they are linked once.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+#[path = "../support/fixture.rs"]
+mod fixture;
+#[path = "../support/keyed.rs"]
+mod keyed;
+
+mod corruption;
+mod crash;
+mod files;
+mod inspect;
+mod logs;
+mod model;
+mod opening;
+mod retention;
+mod space;
+mod table;

@@ -1,0 +1,12 @@
+//! Tests that inject failures. Fail points are global to the process, so these tests have their own binary,
+//! and each holds a `FailScenario` to run alone.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+#[path = "../support/fixture.rs"]
+mod fixture;
+#[path = "../support/keyed.rs"]
+mod keyed;
+
+mod failures;
+mod relaxed;
+mod table_failures;

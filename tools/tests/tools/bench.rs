@@ -1,0 +1,166 @@
+//! `jangbu bench` against a node that runs as a process, and against the engine.
+
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::nodes::Cluster;
+
+/// Runs it against a cluster, as short as can be, and returns what it printed as JSON.
+fn bench(cluster: &Cluster, args: &[&str]) -> Value {
+    let short = ["--seconds", "1", "--warm-up", "0", "--json"];
+    let printed = cluster.ok(&[&["bench"], args, &short].concat());
+    serde_json::from_str(&printed).unwrap()
+}
+
+fn number(value: &Value, path: &str) -> f64 {
+    value.pointer(path).and_then(Value::as_f64).unwrap_or_else(|| panic!("{path} of {value:#}"))
+}
+
+#[test]
+fn two_sides_are_compared_and_a_page_shows_both() {
+    let cluster = Cluster::start(1, &[]);
+    let dir = TempDir::new().unwrap();
+    let page = dir.path().join("page.html");
+    let brokers = cluster.brokers();
+    let args = [
+        "latency",
+        "--rate",
+        "200",
+        "--rounds",
+        "2",
+        "--against",
+        &brokers,
+        "--names",
+        "one,<other>",
+        "--report",
+        page.to_str().unwrap(),
+    ];
+    let pid = cluster.pid(0).to_string();
+    let looked_at = ["--producers", "2", "--pid", &pid, "--against-pid", &pid];
+    // Records of 1 KiB by themselves, which the topic takes only when they are compressed.
+    let packed = ["--batch", "1KiB", "--compression", "zstd", "--config", "max.message.bytes=900"];
+    let told = bench(&cluster, &[&args[..], &looked_at, &packed].concat());
+    let names: Vec<&str> = told["sides"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|side| side["name"].as_str().unwrap())
+        .collect();
+    assert_eq!(names, ["one", "<other>"]);
+    for side in told["sides"].as_array().unwrap() {
+        let run = &side["runs"][0];
+        assert_eq!(run["acknowledged"]["count"], 200, "two producers share the rate: {run:#}");
+        assert!(number(run, "/broker_resident_bytes") > 0.0);
+    }
+    assert_eq!(told["load"]["producers"], 2);
+    assert!(number(&told, "/figures/0/ratio") > 0.0);
+    let page = std::fs::read_to_string(page).unwrap();
+    assert!(
+        page.contains("one : &lt;other&gt;") && page.contains("<td>acknowledged p99, ms</td>"),
+        "{page}"
+    );
+    assert_eq!(page.matches("<svg").count(), 4, "throughput, two latencies and CPU");
+    assert!(page.contains(">&lt;other&gt;: client</text>"), "{page}");
+}
+
+fn signal(process: u32, signal: &str) {
+    assert!(Command::new("kill").args([signal, &process.to_string()]).status().unwrap().success());
+}
+
+#[test]
+fn the_slowest_reads_count_too_when_the_broker_stands_still_at_the_end() {
+    let cluster = Cluster::start(1, &[]);
+    let load = ["--acks", "0", "--rate", "200", "--size", "100", "--rounds", "1"];
+    let time = ["--seconds", "3", "--warm-up", "0", "--json"];
+    let bench = cluster.spawn_client(&[&["bench", "latency"], &load[..], &time].concat());
+    let topic = loop {
+        let topics = cluster.ok(&["topic", "list"]);
+        let of_bench = |name: &&str| name.starts_with("jangbu-bench-");
+        if let Some(name) = topics.split_whitespace().find(of_bench) {
+            break name.to_owned();
+        }
+    };
+    while cluster.ok(&["topic", "describe", &topic]).contains(" 0 offsets") {}
+    signal(cluster.pid(0), "-STOP");
+    // Longer than the run takes: nobody waits for an answer, so all is sent meanwhile, and nothing read.
+    std::thread::sleep(Duration::from_secs(4));
+    signal(cluster.pid(0), "-CONT");
+    let output = bench.wait_with_output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let told: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let run = &told["sides"][0]["runs"][0];
+    assert_eq!(run["end_to_end"]["count"], 600, "{run:#}");
+}
+
+#[test]
+fn what_a_broker_refuses_ends_it_and_names_the_side() {
+    let cluster = Cluster::start(1, &[]);
+    let args = [
+        "bench",
+        "produce",
+        "--seconds",
+        "1",
+        "--names",
+        "mine",
+        "--config",
+        "max.message.bytes=100",
+    ];
+    let output = cluster.run(&args);
+    let error = String::from_utf8(output.stderr).unwrap();
+    assert_eq!(output.status.code(), Some(1), "{error}");
+    assert!(error.contains("measuring mine in round 1"), "{error}");
+    let output = cluster.run(&["bench", "produce", "--pid", "0"]);
+    assert!(String::from_utf8(output.stderr).unwrap().contains("process 0"));
+}
+
+#[test]
+fn the_engine_alone_is_measured_and_leaves_nothing() {
+    let (dir, pages) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+    let page = pages.path().join("page.html");
+    let output = Command::new(env!("CARGO_BIN_EXE_jangbu"))
+        .args([
+            "bench",
+            "engine",
+            "--partitions",
+            "10",
+            "--bytes",
+            "1MiB",
+            "--rounds",
+            "1",
+            "--json",
+            "--report",
+        ])
+        .args([page.as_path(), dir.path()])
+        .output()
+        .unwrap();
+    let told: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let passes = told["passes"].as_array().unwrap();
+    assert_eq!(passes.len(), 4);
+    for pass in passes {
+        assert!(number(pass, "/mb_per_s/0") > 0.0);
+    }
+    assert!(number(&passes[0], "/written_per_byte/0") >= 1.0, "what is appended is written");
+    assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
+    let page = std::fs::read_to_string(page).unwrap();
+    assert_eq!(page.matches("<svg").count(), 2, "{page}");
+}
+
+#[test]
+fn the_engine_leaves_nothing_when_it_is_stopped() {
+    let dir = TempDir::new().unwrap();
+    let mut bench = Command::new(env!("CARGO_BIN_EXE_jangbu"))
+        .args(["bench", "engine", "--partitions", "10", "--bytes", "1GiB", "--rounds", "1"])
+        .arg(dir.path())
+        .stdout(Stdio::null())
+        .spawn()
+        .unwrap();
+    let left = || std::fs::read_dir(dir.path()).unwrap().count();
+    while left() == 0 {
+        assert!(bench.try_wait().unwrap().is_none(), "it has ended");
+    }
+    signal(bench.id(), "-TERM");
+    assert_eq!((bench.wait().unwrap().code(), left()), (Some(1), 0));
+}

@@ -1,0 +1,74 @@
+//! The client crate against a real broker: a node that each test starts, or whichever broker `BOOTSTRAP` names.
+//!
+//!     BOOTSTRAP=127.0.0.1:9092 make test-one TEST=client::     (for instance Kafka)
+//!
+//! Every test has topics and groups of its own, so that a broker can be used again.
+
+mod admin;
+mod consume;
+mod consumer_groups;
+mod examples;
+mod groups;
+mod produce;
+mod telemetry;
+mod transactions;
+
+use std::time::Duration;
+
+use jangbu_client::{
+    BatchDelivery, Client, Config, ConsumerConfig, GroupConfig, NewTopic, OffsetReset, Position,
+    Record,
+};
+
+use crate::broker::{Broker, PATIENCE};
+
+impl Broker {
+    async fn client(&self) -> Client {
+        Client::connect(Config::for_brokers(&self.address)).await.unwrap()
+    }
+
+    /// A client, and a topic with so many partitions that can be written to: Kafka names a leader before it leads, and drops
+    /// without a word what `acks=0` sends it until then.
+    async fn with_topic(&self, partitions: i32) -> (Client, String) {
+        let client = self.client().await;
+        let new = NewTopic {
+            name: self.name.clone(),
+            partitions: Some(partitions),
+            // Some tests write records that are old by their timestamps.
+            configs: vec![("retention.ms".to_owned(), "-1".to_owned())],
+            ..NewTopic::default()
+        };
+        client.create_topic(&new).await.unwrap();
+        for partition in 0..partitions {
+            client.offset(&self.name, partition, Position::Latest).await.unwrap();
+        }
+        (client, self.name.clone())
+    }
+
+    /// A member of this test's group, which begins at the beginning.
+    fn member(&self, change: impl FnOnce(&mut GroupConfig)) -> ConsumerConfig {
+        let mut group = GroupConfig {
+            heartbeat_interval: Duration::from_millis(200),
+            session_timeout: Duration::from_secs(30),
+            ..GroupConfig::new(&self.name)
+        };
+        change(&mut group);
+        let offset_reset = OffsetReset::Earliest;
+        ConsumerConfig { group: Some(group), offset_reset, ..ConsumerConfig::default() }
+    }
+}
+
+/// Records without a key whose values are numbers.
+fn numbers(range: std::ops::Range<u32>) -> Vec<Record> {
+    range.map(|number| Record::new(None::<&str>, number.to_string())).collect()
+}
+
+/// The number that a record holds.
+fn number(record: &Record) -> u32 {
+    std::str::from_utf8(record.value.as_ref().unwrap()).unwrap().parse().unwrap()
+}
+
+/// Waits until records are acknowledged, and tells how many.
+async fn acknowledged(delivery: BatchDelivery) -> usize {
+    delivery.await.unwrap().iter().map(|part| part.count).sum()
+}

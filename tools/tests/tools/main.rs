@@ -1,0 +1,17 @@
+//! Tests that run the `jangbu` binary, in one test binary so that they are linked once.
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod broker;
+mod member;
+mod nodes;
+mod rows;
+
+mod bench;
+mod cli;
+mod client;
+mod cluster;
+mod everyday;
+mod full_disk;
+mod healing;
+mod node;
+mod top;
