@@ -1,5 +1,10 @@
 //! What every handler works with: this node's parts, shared.
 
+pub(crate) mod fetch_sessions;
+pub(crate) mod lookup;
+pub(crate) mod replicas;
+pub(crate) mod tasks;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,21 +17,21 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::answers::AnswerRoom;
-use crate::compaction;
+use crate::api::kafka::connection::Admission;
+use crate::broker::fetch_sessions::FetchSessions;
+use crate::broker::replicas::Replicas;
+use crate::broker::tasks::compaction;
+use crate::broker::tasks::health::{BehindHere, Stalled};
 use crate::config::Config;
-use crate::connection::Admission;
-use crate::consensus::{ReplicaId, Throttle};
 use crate::controller::{self, Controller, Topic, TopicPartition};
-use crate::disk::Disk;
-use crate::fetch_sessions::FetchSessions;
-use crate::groups::Coordinator;
-use crate::health::{BehindHere, Stalled};
-use crate::metrics::Metrics;
-use crate::partition::{Partition, epoch_of};
-use crate::peer::Peers;
-use crate::quotas::{Quotas, Table};
-use crate::replicas::Replicas;
+use crate::coordinator::groups::Coordinator;
+use crate::replication::consensus::{ReplicaId, Throttle};
+use crate::replication::partition::{Partition, epoch_of};
+use crate::replication::peer::Peers;
+use crate::resources::answers::AnswerRoom;
+use crate::resources::disk::Disk;
+use crate::resources::metrics::Metrics;
+use crate::resources::quotas::{Quotas, Table};
 
 /// For so long a dead broker is still listed, from the first client on that asks.
 const LISTED: Duration = Duration::from_secs(10);
@@ -59,9 +64,9 @@ pub(crate) struct Broker {
     /// Room for records that are read and not taken by their clients.
     pub(crate) answers: AnswerRoom,
     /// Where the requests and responses of slow clients go when others need their memory.
-    pub(crate) spill: crate::connection::Spill,
+    pub(crate) spill: crate::api::kafka::connection::Spill,
     /// Silent nodes that are not merely stalled.
-    pub(crate) lost_nodes: crate::health::LostNodes,
+    pub(crate) lost_nodes: crate::broker::tasks::health::LostNodes,
     pub(crate) metrics: Arc<Metrics>,
     /// What clients with quotas have taken of late.
     pub(crate) quotas: Quotas,

@@ -3,6 +3,8 @@
 //! Precedence is the caller's (`tools`): flag, environment, file, default.
 
 mod cluster;
+pub mod kafka;
+pub(crate) mod memory;
 mod units;
 
 use std::net::SocketAddr;
@@ -10,7 +12,7 @@ use std::path::PathBuf;
 
 use serde::Deserialize;
 
-use crate::handlers::topics::PARTITIONS_MAX;
+use crate::api::kafka::handlers::topics::PARTITIONS_MAX;
 
 pub(crate) use cluster::{Role, parse_nodes, voter_count, write_nodes};
 pub use units::{parse_bytes, parse_duration_ms};

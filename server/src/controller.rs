@@ -33,10 +33,10 @@ pub(crate) use image::{Broker, Data, Holder, Image, SharedImage, Topic, TopicPar
 pub(crate) use placement::{Candidate, candidates, place};
 pub(crate) use reports::{Behind, Damaged};
 
-use crate::consensus::{self, Clock, Group, Network, ReplicaId};
-use crate::peer::Peers;
-use crate::proto::metadata::{self as proto, command::Command, outcome};
-use crate::quotas::{Entity, Kind};
+use crate::protocol::proto::metadata::{self as proto, command::Command, outcome};
+use crate::replication::consensus::{self, Clock, Group, Network, ReplicaId};
+use crate::replication::peer::Peers;
+use crate::resources::quotas::{Entity, Kind};
 use machine::MetadataMachine;
 
 /// Producer ids taken from the group at a time, as Kafka's controller does (KIP-730).

@@ -3,6 +3,8 @@
 //! Start: ports and engine (`node/opened.rs`) → cluster (`cluster.rs`) → metadata group → partitions → clients. Stop:
 //! listeners → connections (answering what they have taken in) → partitions (checkpoints) → metadata → engine.
 
+mod cluster;
+mod error;
 mod opened;
 mod parts;
 
@@ -18,18 +20,18 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::answers::AnswerRoom;
+use crate::api::kafka::connection::Admission;
+use crate::api::kafka::listener;
 use crate::broker::Broker;
-use crate::cluster;
+use crate::broker::fetch_sessions::{FetchSessions, Limits};
+use crate::broker::replicas::Replicas;
+use crate::broker::tasks::{compaction, health, housekeeping, idle};
 use crate::config::Config;
-use crate::connection::Admission;
 use crate::controller::Controller;
-use crate::error::Error;
-use crate::fetch_sessions::{FetchSessions, Limits};
-use crate::groups::{self, Coordinator};
-use crate::metrics::Metrics;
-use crate::replicas::Replicas;
-use crate::{compaction, health, housekeeping, idle, listener};
+use crate::coordinator::groups::{self, Coordinator};
+use crate::resources::answers::AnswerRoom;
+use crate::resources::metrics::Metrics;
+pub use error::Error;
 use opened::{Opened, Ports};
 
 /// How long it takes until the log says again which partitions have no leader.
@@ -116,7 +118,7 @@ impl Node {
             sessions: FetchSessions::new(Limits::default()),
             groups: Coordinator::new(opened.sizes.members),
             recoding: Semaphore::new(thread::available_parallelism().map_or(1, usize::from)),
-            quotas: crate::quotas::Quotas::default(),
+            quotas: crate::resources::quotas::Quotas::default(),
             departed: parking_lot::Mutex::default(),
             clients: parking_lot::Mutex::new(opened.draining.child_token()),
             stopping: AtomicBool::new(false),

@@ -23,7 +23,7 @@ use jangbu_engine::PartitionId;
 
 use super::image::{Data, TopicPartition};
 use super::placement::{Candidate, candidates, replace};
-use crate::consensus::ReplicaId;
+use crate::replication::consensus::ReplicaId;
 
 /// A move that replaces lost replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -156,7 +156,7 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::configs::{ExtraSettings, TopicSettings};
+    use crate::config::kafka::{ExtraSettings, TopicSettings};
     use crate::controller::{Broker, Topic};
 
     const NOBODY: BTreeSet<i32> = BTreeSet::new();

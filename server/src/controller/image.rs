@@ -13,12 +13,12 @@ use tokio::sync::watch;
 use uuid::Uuid;
 
 pub(crate) use super::partition::TopicPartition;
-use crate::configs::{
+use crate::config::kafka::{
     BrokerConfigs, BrokerValues, ExtraSettings, FOLLOWER_RATE, TopicSettings, says_draining,
 };
-use crate::consensus::ReplicaId;
-use crate::proto::metadata as proto;
-use crate::quotas::Table;
+use crate::protocol::proto::metadata as proto;
+use crate::replication::consensus::ReplicaId;
+use crate::resources::quotas::Table;
 
 /// A broker, and where clients and other nodes reach it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -21,9 +21,9 @@ use prost::Message;
 use uuid::Uuid;
 
 use super::image::{Data, Holder, SharedImage, Topic, TopicPartition};
-use crate::configs::{ExtraSettings, TopicSettings};
-use crate::consensus::{Committed, StateMachine};
-use crate::proto::metadata::{self as proto, command::Command, outcome};
+use crate::config::kafka::{ExtraSettings, TopicSettings};
+use crate::protocol::proto::metadata::{self as proto, command::Command, outcome};
+use crate::replication::consensus::{Committed, StateMachine};
 
 /// Builds the image that it shares with the rest of the node.
 #[derive(Debug)]

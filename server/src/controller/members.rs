@@ -10,10 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use jangbu_engine::Index;
 
 use super::{Broker, Controller};
+use crate::broker::replicas::replica_id;
 use crate::config::voter_count;
-use crate::consensus::{self, Members, ReplicaId};
-use crate::peer::PeerState;
-use crate::replicas::replica_id;
+use crate::replication::consensus::{self, Members, ReplicaId};
+use crate::replication::peer::PeerState;
 
 /// Entries of the metadata group that a new voter may still lack.
 const LAG_MAX: u64 = 1000;

@@ -8,8 +8,8 @@ use jangbu_engine::{EntryKind, PartitionId};
 
 use super::image::{Holder, SharedImage};
 use super::machine::MetadataMachine;
-use crate::consensus::{Committed, StateMachine, stored_checkpoint};
-use crate::replicas::METADATA;
+use crate::broker::replicas::METADATA;
+use crate::replication::consensus::{Committed, StateMachine, stored_checkpoint};
 
 /// Topic and partition number of each partition of `store`, from the metadata group's checkpoint and log. What does not
 /// decode is left out: the partitions then have no name but their id.

@@ -10,8 +10,8 @@
 
 use jangbu_engine::PartitionId;
 
-use crate::consensus::ReplicaId;
-use crate::proto::metadata as proto;
+use crate::protocol::proto::metadata as proto;
+use crate::replication::consensus::ReplicaId;
 
 /// One partition of a topic.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

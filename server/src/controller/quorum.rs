@@ -6,10 +6,10 @@ use jangbu_engine::Index;
 use tokio::time::Instant;
 
 use super::Controller;
-use crate::consensus::ReplicaId;
-use crate::peer::{Lane, Request, Response};
-use crate::proto::peer::quorum_state::Member;
-use crate::proto::peer::{Quorum, QuorumState};
+use crate::protocol::proto::peer::quorum_state::Member;
+use crate::protocol::proto::peer::{Quorum, QuorumState};
+use crate::replication::consensus::ReplicaId;
+use crate::replication::peer::{Lane, Request, Response};
 
 /// How long it may take to find the leader and to be answered.
 const PATIENCE: Duration = Duration::from_secs(5);

@@ -5,11 +5,11 @@
 use jangbu_engine::{PartitionId, Term};
 
 use super::{Controller, Error};
-use crate::consensus::ReplicaId;
-use crate::proto::metadata::{
+use crate::protocol::proto::metadata::{
     self as proto, command::Command, report_damaged as damage, report_in_sync as in_sync,
     report_leaders::Led,
 };
+use crate::replication::consensus::ReplicaId;
 
 /// A partition, the term of its leader, and its replicas that lack entries.
 pub(crate) type Behind = (PartitionId, Term, Vec<ReplicaId>);

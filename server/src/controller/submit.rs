@@ -20,9 +20,9 @@ use prost::Message;
 use tokio::time::Instant;
 
 use super::{Command, Controller, Error, outcome, proto};
-use crate::consensus;
-use crate::peer::{self, Lane, Request, Response};
-use crate::proto::peer::{Forward, Forwarded};
+use crate::protocol::proto::peer::{Forward, Forwarded};
+use crate::replication::consensus;
+use crate::replication::peer::{self, Lane, Request, Response};
 
 /// How long a command may take, elections included.
 const PATIENCE: Duration = Duration::from_secs(10);

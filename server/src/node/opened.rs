@@ -13,16 +13,17 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::parts::{self, bind, host_port, local, peer_address, told};
-use crate::cluster::{Answers, Cluster, Directory, Own, Standing, new_cluster_id};
+use crate::api::http;
+use crate::api::status::Status;
+use crate::broker::replicas::{METADATA, replica_id};
 use crate::config::Config;
-use crate::consensus;
+use crate::config::memory::Sizes;
 use crate::controller::{self, Broker as Address, Controller, Holder};
-use crate::disk::Disk;
-use crate::error::Error;
-use crate::memory::Sizes;
-use crate::replicas::{METADATA, replica_id};
-use crate::status::Status;
-use crate::{http, peer};
+use crate::node::cluster::{Answers, Cluster, Directory, Own, Standing, new_cluster_id};
+use crate::node::error::Error;
+use crate::replication::consensus;
+use crate::replication::peer;
+use crate::resources::disk::Disk;
 
 /// How long the metadata group of a cluster of one may take to elect its leader.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(30);

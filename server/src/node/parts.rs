@@ -7,12 +7,12 @@ use jangbu_engine::{Engine, Options};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
+use crate::config::kafka::{BrokerValues, LEADER_RATE};
+use crate::config::memory::Sizes;
 use crate::config::{Config, Role, parse_host_port};
-use crate::configs::{BrokerValues, LEADER_RATE};
 use crate::controller::Broker;
-use crate::disk::{self, Disk};
-use crate::error::Error;
-use crate::memory::Sizes;
+use crate::node::error::Error;
+use crate::resources::disk::{self, Disk};
 
 /// Where a node that joins listens for other nodes unless told otherwise, beside where it listens for clients.
 const PEER_PORT: u16 = 9093;

@@ -2,9 +2,9 @@
 //!
 //! Invariant: a broker id stands for one data directory for ever, and is not given out again when its broker leaves.
 
-use crate::configs::says_draining;
+use crate::config::kafka::says_draining;
 use crate::controller::image::{Broker, Data, TopicPartition};
-use crate::proto::metadata::{self as proto, outcome::Error};
+use crate::protocol::proto::metadata::{self as proto, outcome::Error};
 
 /// Takes a broker's addresses, and gives it an id if it has none. Asking again gets the same id.
 pub(super) fn register(data: &mut Data, broker: proto::Broker) -> Result<i32, Error> {

@@ -10,11 +10,11 @@ use prost::Message;
 use uuid::Uuid;
 
 use super::quotas;
-use crate::configs::{ExtraSettings, TopicSettings};
-use crate::consensus::ReplicaId;
+use crate::config::kafka::{ExtraSettings, TopicSettings};
 use crate::controller::image::{Broker, Data, Holder, Topic, TopicPartition};
-use crate::proto::metadata as proto;
-use crate::quotas::Table;
+use crate::protocol::proto::metadata as proto;
+use crate::replication::consensus::ReplicaId;
+use crate::resources::quotas::Table;
 
 /// The whole image.
 pub(super) fn encode(data: &Data) -> Vec<u8> {

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use jangbu_engine::{PartitionId, Term};
 
-use crate::consensus::ReplicaId;
 use crate::controller::image::Data;
-use crate::proto::metadata::{self as proto, outcome::Error};
+use crate::protocol::proto::metadata::{self as proto, outcome::Error};
+use crate::replication::consensus::ReplicaId;
 
 /// Takes note of what a broker leads. Partitions that are gone, and older terms, are passed over.
 pub(super) fn report_leaders(data: &mut Data, command: &proto::ReportLeaders) -> Result<(), Error> {

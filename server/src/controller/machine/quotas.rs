@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use crate::controller::image::Data;
-use crate::proto::metadata::{self as proto, outcome::Error};
-use crate::quotas::{Entity, Kind, Name, Table};
+use crate::protocol::proto::metadata::{self as proto, outcome::Error};
+use crate::resources::quotas::{Entity, Kind, Name, Table};
 
 /// Changes some quotas, all of them or, when one makes no sense, none.
 pub(super) fn alter(data: &mut Data, command: proto::AlterQuotas) -> Result<(), Error> {

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::consensus::ReplicaId;
 use crate::controller::image::Broker;
+use crate::replication::consensus::ReplicaId;
 use checkpoint::{decode, encode};
 use jangbu_engine::Term;
 

@@ -1,0 +1,5 @@
+//! Layer 9: the ports that clients use. Requests are decoded here and served by the layers below.
+
+pub(crate) mod http;
+pub(crate) mod kafka;
+pub(crate) mod status;

@@ -1,0 +1,75 @@
+//! The HTTP port: `/healthz` (the process lives), `/readyz` (it can serve), `/metrics` (Prometheus),
+//! and keys (`http/keys.rs`), for a bounded number of clients (`http/clients.rs`).
+
+mod body;
+mod clients;
+mod keys;
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::State;
+use axum::http::{StatusCode, header};
+use axum::response::IntoResponse;
+use axum::routing::get;
+use tokio::net::TcpListener;
+use tokio_util::sync::CancellationToken;
+
+use self::clients::Clients;
+use crate::api::status::Status;
+use crate::resources::metrics;
+
+#[derive(Debug, Clone)]
+struct Shared {
+    status: Arc<Status>,
+    draining: CancellationToken,
+}
+
+/// Serves until the node drains, also while it is not ready yet.
+pub(crate) async fn run(status: Arc<Status>, listener: TcpListener, draining: CancellationToken) {
+    let routes = Router::new()
+        .route("/healthz", get(|| async { "ok\n" }))
+        .route("/readyz", get(readyz))
+        .route("/metrics", get(show_metrics))
+        .route("/topics/{topic}/keys", get(keys::list))
+        .route("/topics/{topic}/keys/", get(keys::get))
+        .route("/topics/{topic}/keys/{*key}", get(keys::get))
+        .with_state(Shared { status, draining: draining.clone() });
+    let clients = Clients::new(listener);
+    let serving = axum::serve(clients, routes).with_graceful_shutdown(draining.cancelled_owned());
+    if let Err(error) = serving.await {
+        tracing::error!(%error, "the HTTP port has failed");
+    }
+}
+
+async fn readyz(State(shared): State<Shared>) -> (StatusCode, String) {
+    let unavailable = |text| (StatusCode::SERVICE_UNAVAILABLE, text);
+    let stops = shared.status.broker().is_some_and(|broker| broker.is_stopping());
+    if stops || shared.draining.is_cancelled() {
+        return unavailable("draining\n".to_owned());
+    }
+    match shared.status.waiting() {
+        Some(what) => unavailable(format!("waiting for {what}\n")),
+        None => {
+            // It serves all the same.
+            let warnings = shared.status.broker().map(|broker| broker.compaction.warnings());
+            (StatusCode::OK, format!("ready\n{}", warnings.unwrap_or_default()))
+        }
+    }
+}
+
+async fn show_metrics(State(shared): State<Shared>) -> impl IntoResponse {
+    let content_type = [(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")];
+    let Some(broker) = shared.status.broker().cloned() else {
+        return (StatusCode::SERVICE_UNAVAILABLE, content_type, String::new());
+    };
+    // RocksDB and the file system are asked, which may take a while.
+    let page = tokio::task::spawn_blocking(move || metrics::render(&broker)).await;
+    match page {
+        Ok(page) => (StatusCode::OK, content_type, page),
+        Err(error) => {
+            tracing::error!(%error, "the metrics could not be collected");
+            (StatusCode::INTERNAL_SERVER_ERROR, content_type, String::new())
+        }
+    }
+}

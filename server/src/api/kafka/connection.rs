@@ -1,0 +1,415 @@
+//! One client connection: requests in, answers out, in order.
+//!
+//! Invariants:
+//! - Answers leave in the order of their requests.
+//! - Produce requests overlap each other, and so do commits of offsets (they share syncs); any other request waits until those
+//!   before it are answered, as on a Kafka broker.
+//! - What a connection has taken in and not answered is bounded by [`PIPELINE_MAX`] and, over all
+//!   connections, by the admission of bytes; beyond it the socket is not read.
+//! - A connection whose client has taken more than its quota is not read until it is due; what was taken in is answered.
+//! - Requests that were taken in complete and release their memory whether or not the client reads the responses.
+//!
+//! Not here: slow senders (`input.rs`), slow readers (`output.rs`), the order of batches across errors (`order.rs`).
+
+mod admission;
+mod demand;
+mod input;
+mod order;
+mod output;
+mod spill;
+
+use std::net::SocketAddr;
+use std::ops::ControlFlow;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesOrdered;
+use kafka_protocol::messages::ApiKey;
+use kafka_protocol::protocol::StrBytes;
+use tokio::net::TcpStream;
+use tokio::net::tcp::OwnedReadHalf;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio_util::sync::CancellationToken;
+
+use crate::api::kafka::dispatch::{self, Answer, Key, Refused, Response};
+use crate::broker::Broker;
+use crate::protocol::frame::{self, FrameReader};
+use crate::resources::metrics::Failure;
+use crate::resources::quotas::{self, Kind, Table};
+pub(crate) use admission::Admission;
+pub(crate) use demand::Demand;
+pub(crate) use order::{InFlight, ProduceOrder, Stage, Target};
+use output::Output;
+pub(crate) use output::{holds_up, progress_time};
+pub(crate) use spill::{Extent, Spill};
+
+/// Requests of one connection that are on their way at the same time.
+const PIPELINE_MAX: usize = 64;
+/// Frames up to this size are not counted against the bytes admitted, nor answers against their room.
+const SMALL_FRAME_BYTES: usize = 16 << 10;
+/// For so long what was taken in is answered before the node closes a connection.
+const FINISH_MAX: Duration = Duration::from_secs(3);
+/// How long a client has to read its last responses and close its side.
+const LINGER_MAX: Duration = Duration::from_secs(1);
+/// A client that has no request outstanding this long after its last error response has seen that response.
+const FENCE_TIME: Duration = Duration::from_secs(1);
+const PRODUCE: Key = Key::Kafka(ApiKey::Produce);
+
+/// Why a connection ended before its client closed it.
+#[derive(Debug, thiserror::Error)]
+enum Error {
+    #[error(transparent)]
+    Frame(#[from] frame::Error),
+    #[error(transparent)]
+    Refused(#[from] Refused),
+    #[error("a request of {bytes} bytes had not arrived in time")]
+    Slow { bytes: usize },
+    #[error(
+        "fewer than {bytes} bytes of an answer were taken in time, and others wait for its room"
+    )]
+    Stuck { bytes: usize },
+    #[error("nothing of an answer was taken for as long as a connection may be idle")]
+    Deaf,
+    #[error("a request with acks=0 failed, which nothing but the end of its connection can tell")]
+    Untold,
+    #[error("the spill file failed: {0}")]
+    Spill(std::io::Error),
+    #[error("writing failed: {0}")]
+    Write(#[from] std::io::Error),
+}
+
+impl Error {
+    /// As what it is counted.
+    fn failure(&self) -> Failure {
+        match self {
+            Self::Write(_) | Self::Frame(frame::Error::Io(_) | frame::Error::Truncated) => {
+                Failure::Lost
+            }
+            Self::Frame(frame::Error::Length { .. }) | Self::Refused(_) | Self::Untold => {
+                Failure::Refused
+            }
+            Self::Slow { .. } | Self::Stuck { .. } | Self::Deaf | Self::Spill(_) => Failure::Slow,
+        }
+    }
+}
+
+struct Connection {
+    broker: Arc<Broker>,
+    /// Where the client is, as Kafka writes it.
+    host: StrBytes,
+    frames: FrameReader<OwnedReadHalf>,
+    responses: Responses,
+    order: Arc<ProduceOrder>,
+    /// The API of the last request, and so of all that are pending.
+    last: Option<Key>,
+    /// When the fences of `order` end, if the connection is idle then.
+    fenced_until: Option<Instant>,
+}
+
+/// A response, if the client expects one, and the memory of its request.
+type Completed = (Option<Response>, Option<OwnedSemaphorePermit>);
+
+/// The responses of a connection, from the requests in progress to the socket.
+struct Responses {
+    pending: FuturesOrdered<BoxFuture<'static, Completed>>,
+    output: Output,
+    /// Until then nothing is read, because the client has taken more than its quota.
+    rests_until: Option<Instant>,
+    /// Whether a response with an error code was queued since this was last reset.
+    has_errors: bool,
+}
+
+/// Serves one connection until its client closes it or sends something that is no request, or `close` is cancelled.
+pub(crate) async fn serve(
+    broker: Arc<Broker>,
+    stream: TcpStream,
+    peer: SocketAddr,
+    close: CancellationToken,
+) {
+    // Answers are written whole; waiting to fill a segment would only delay them.
+    if let Err(error) = stream.set_nodelay(true) {
+        tracing::debug!(%peer, %error, "TCP_NODELAY could not be set");
+    }
+    let (input, output) = stream.into_split();
+    let frames = FrameReader::new(input, broker.config.request_bytes_max);
+    let responses = Responses {
+        pending: FuturesOrdered::new(),
+        output: Output::new(output),
+        rests_until: None,
+        has_errors: false,
+    };
+    let host = StrBytes::from_string(format!("/{}", peer.ip()));
+    let order = Arc::default();
+    let mut connection =
+        Connection { broker, host, frames, responses, order, last: None, fenced_until: None };
+    let Err(error) = connection.run(&close).await else { return };
+    connection.broker.metrics.failed(error.failure());
+    match error {
+        Error::Write(error) | Error::Frame(frame::Error::Io(error)) => {
+            tracing::debug!(%peer, %error, "connection lost");
+        }
+        // The failure itself is the client's to deal with.
+        error @ Error::Untold => tracing::info!(%peer, %error, "connection closed"),
+        error => tracing::warn!(%peer, %error, "connection closed"),
+    }
+}
+
+impl Connection {
+    async fn run(&mut self, clients: &CancellationToken) -> Result<(), Error> {
+        let sent_away = clients.cancelled();
+        let mut asked = Instant::now();
+        let looks_idle = tokio::time::sleep(self.idle_left(asked).unwrap_or_default());
+        tokio::pin!(sent_away, looks_idle);
+        loop {
+            if self.order.is_closing() {
+                tracing::debug!(host = %self.host, "closing a connection to keep its batches in order");
+                return self.close().await;
+            }
+            self.review_fences();
+            let Responses { pending, output, rests_until: rests, .. } = &self.responses;
+            let (rests, is_busy) = (*rests, !self.responses.is_empty());
+            let room = pending.len() < PIPELINE_MAX && output.is_empty() && rests.is_none();
+            let fenced = self.fenced_until.filter(|_| room && !is_busy);
+            tokio::select! {
+                biased;
+                step = self.responses.step(&self.broker), if is_busy => step?,
+                () = &mut sent_away => return self.finish().await,
+                () = rest_until(rests), if rests.is_some() => self.responses.rests_until = None,
+                length = self.frames.next_length(), if room => match length? {
+                    Some(bytes) => match self.take(bytes).await? {
+                        ControlFlow::Continue(()) => asked = Instant::now(),
+                        ControlFlow::Break(()) => return Ok(()),
+                    },
+                    None => return self.responses.drain(&self.broker).await,
+                },
+                () = rest_until(fenced), if fenced.is_some() => {
+                    self.fenced_until = None;
+                    self.order.lift_fences();
+                }
+                () = &mut looks_idle => match self.idle_left(asked) {
+                    Some(left) => looks_idle.as_mut().reset((Instant::now() + left).into()),
+                    None => return Ok(()),
+                },
+            }
+        }
+    }
+
+    /// Decides when fences end, after an error response was queued. A client that sends one request at a time cannot
+    /// overtake its own retry, so it needs none.
+    fn review_fences(&mut self) {
+        if !std::mem::take(&mut self.responses.has_errors) || !self.order.has_fences() {
+            return;
+        }
+        if self.frames.has_input() {
+            self.order.set_pipelined();
+        }
+        if self.order.is_pipelined() {
+            self.fenced_until = Some(Instant::now() + FENCE_TIME);
+        } else {
+            self.order.lift_fences();
+        }
+    }
+
+    /// How long nothing more may be asked after `asked` until the connection is idle; `None` when it is.
+    fn idle_left(&self, asked: Instant) -> Option<Duration> {
+        let idle = idle_max(&self.broker);
+        if !self.responses.is_empty() {
+            return Some(idle);
+        }
+        idle.checked_sub(asked.elapsed()).filter(|left| !left.is_zero())
+    }
+
+    /// Answers what was taken in, as far as that is possible soon: what waits for nodes that are not heard may wait for
+    /// long.
+    async fn finish(&mut self) -> Result<(), Error> {
+        tokio::time::timeout(FINISH_MAX, self.close()).await.unwrap_or(Ok(()))
+    }
+
+    /// Answers what was taken in and ends the connection. Closing a socket with unread requests would reset it, and a
+    /// producer that loses its last acknowledgements that way sends duplicates.
+    async fn close(&mut self) -> Result<(), Error> {
+        self.responses.drain(&self.broker).await?;
+        if self.order.is_pipelined() || self.frames.has_input() {
+            self.responses.output.shutdown().await?;
+            let _ = tokio::time::timeout(LINGER_MAX, self.frames.discard()).await;
+        }
+        Ok(())
+    }
+
+    /// Takes one request of `bytes` in and begins to answer it. There may be nobody left who would read the answer.
+    async fn take(&mut self, bytes: usize) -> Result<ControlFlow<()>, Error> {
+        if self.last == Some(PRODUCE) && !self.responses.is_empty() {
+            self.order.set_pipelined();
+        }
+        let broker = Arc::clone(&self.broker);
+        let (body, permit) = {
+            let receiving = pin!(input::receive(&broker, &mut self.frames, bytes));
+            self.responses.beside(&broker, receiving).await??
+        };
+        let mut call = dispatch::Call::parse(body, self.host.clone())?;
+        let (key, begun) = (call.key, Instant::now());
+        call.order = (key == PRODUCE).then(|| Arc::clone(&self.order));
+        if self.last.replace(key) != Some(key) {
+            self.responses.complete(&broker).await?;
+        }
+        let permit = permit.filter(|_| !call.waits_for_members());
+        let metered = Metered::new(&broker, &call);
+        let Some((answer, spent)) = self.answer(call, &metered).await? else {
+            return Ok(ControlFlow::Break(()));
+        };
+        match answer? {
+            Answer::Now(response) => {
+                let response = metered.charge(response, spent);
+                broker.metrics.answered(key, begun, response.as_ref());
+                self.responses.complete(&broker).await?;
+                self.responses.push((response, permit));
+                self.responses.drain(&broker).await?;
+            }
+            Answer::Later(response) => {
+                let metrics = Arc::clone(&broker.metrics);
+                self.responses.pending.push_back(Box::pin(async move {
+                    let (response, more) = metered.time(response).await;
+                    let response = metered.charge(response, spent + more);
+                    metrics.answered(key, begun, response.as_ref());
+                    (response, permit)
+                }));
+            }
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+
+    /// Runs the handler, and tells the time it took. `None` when the client has gone, which is looked at where the answer
+    /// may wait.
+    async fn answer(
+        &mut self,
+        call: dispatch::Call,
+        metered: &Metered,
+    ) -> Result<Option<(Result<Answer, Refused>, Duration)>, Error> {
+        let may_wait = call.may_wait();
+        let mut answering = pin!(async {
+            tokio::select! {
+                biased;
+                answer = metered.time(dispatch::begin(&self.broker, call)) => Some(answer),
+                () = self.frames.lost(FINISH_MAX), if may_wait => None,
+            }
+        });
+        let answered = self.responses.beside(&self.broker, answering.as_mut()).await;
+        if answered.is_err() {
+            // What is begun is not left half way: others may wait behind it.
+            self.responses.abandon_beside(answering).await;
+        }
+        answered
+    }
+}
+
+impl Responses {
+    fn is_empty(&self) -> bool {
+        self.pending.is_empty() && self.output.is_empty()
+    }
+
+    fn push(&mut self, (response, permit): Completed) {
+        let Some(response) = response else { return };
+        self.has_errors |= !response.error_codes().is_empty();
+        if !response.pause().is_zero() {
+            self.rests_until = self.rests_until.max(Some(Instant::now() + response.pause()));
+        }
+        self.output.push(response, permit);
+    }
+
+    /// Queues the next response or writes all that are queued, whichever is possible first. Responses that are complete at
+    /// the same time are written together. Can be dropped at any await; must not be called when this is empty.
+    async fn step(&mut self, broker: &Broker) -> Result<(), Error> {
+        tokio::select! {
+            biased;
+            Some(completed) = self.pending.next(), if !self.pending.is_empty() => {
+                self.push(completed);
+                Ok(())
+            }
+            flushed = self.output.flush(broker), if !self.output.is_empty() => flushed,
+        }
+    }
+
+    /// Runs `work` while responses are completed and written: neither waits for the other.
+    async fn beside<T>(
+        &mut self,
+        broker: &Broker,
+        mut work: Pin<&mut impl Future<Output = T>>,
+    ) -> Result<T, Error> {
+        loop {
+            tokio::select! {
+                biased;
+                done = &mut work => return Ok(done),
+                step = self.step(broker), if !self.is_empty() => step?,
+            }
+        }
+    }
+
+    /// Runs `work` to its end after writing has failed. It may be waiting for a pending request.
+    async fn abandon_beside(&mut self, mut work: Pin<&mut impl Future>) {
+        loop {
+            tokio::select! {
+                biased;
+                _ = &mut work => return,
+                _ = self.pending.next(), if !self.pending.is_empty() => {}
+            }
+        }
+    }
+
+    /// Waits until no request is in progress; their responses may still be queued.
+    async fn complete(&mut self, broker: &Broker) -> Result<(), Error> {
+        while !self.pending.is_empty() {
+            self.step(broker).await?;
+        }
+        Ok(())
+    }
+
+    /// Answers what was taken in.
+    async fn drain(&mut self, broker: &Broker) -> Result<(), Error> {
+        self.complete(broker).await?;
+        self.output.flush(broker).await
+    }
+}
+
+/// For so long a client may ask nothing, or take nothing of an answer.
+fn idle_max(broker: &Broker) -> Duration {
+    Duration::from_millis(broker.config.connection_idle_ms)
+}
+
+async fn rest_until(at: Option<Instant>) {
+    if let Some(at) = at {
+        tokio::time::sleep_until(at.into()).await;
+    }
+}
+
+/// Counts the time that a request takes against its client's quota, where quotas are set.
+struct Metered(Option<(Arc<Broker>, Arc<Table>, Option<StrBytes>)>);
+
+impl Metered {
+    fn new(broker: &Arc<Broker>, call: &dispatch::Call) -> Self {
+        let quotas = broker.quotas_set();
+        Self(quotas.map(|table| (Arc::clone(broker), table, call.client_id.clone())))
+    }
+
+    async fn time<T>(&self, work: impl Future<Output = T>) -> (T, Duration) {
+        match self.0 {
+            Some(_) => quotas::timed(work).await,
+            None => (work.await, Duration::ZERO),
+        }
+    }
+
+    /// The response, after which the connection rests if its client has taken too much time.
+    fn charge(&self, response: Option<Response>, spent: Duration) -> Option<Response> {
+        let Some((broker, table, client)) = &self.0 else { return response };
+        let client = client.as_deref().unwrap_or_default();
+        let percent_seconds = spent.as_secs_f64() * 100.0;
+        let pause = broker.quotas.charge(table, Kind::Request, client, percent_seconds);
+        match response {
+            None if pause.is_zero() => None,
+            None => Some(Response::silent(pause)),
+            Some(response) => Some(response.resting(pause)),
+        }
+    }
+}

@@ -1,0 +1,257 @@
+//! Produce (0), versions 3 to 13: one batch per partition, each judged by itself.
+//!
+//! Two steps: [`begin`] checks the batches and proposes them, in the order of the connection's requests;
+//! the answer comes once all of them are durable on a majority. acks=1 waits as long as acks=all: nothing
+//! is acknowledged that a power cut could take back. As in Kafka, `timeout_ms` is for acks=all only.
+//!
+//! Order, backpressure and timeouts are in `produce/append.rs`.
+//!
+//! ApiVersions says 0 as the smallest version, though requests below 3 are refused: librdkafka before
+//! 2.11.1 turns compression off when it sees 3 (KAFKA-18659).
+
+mod admit;
+mod append;
+mod check;
+mod compression;
+mod validate;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::{StreamExt, stream};
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::produce_request::TopicProduceData;
+use kafka_protocol::messages::produce_response::{
+    BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
+    TopicProduceResponse,
+};
+use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
+use kafka_protocol::protocol::StrBytes;
+
+use super::leaders::Leaders;
+use super::metadata::rack;
+use super::topics::Refusal;
+use admit::Admitted;
+use append::{Batch, Context, Proposal};
+use check::{Rejection, Rules};
+
+use crate::api::kafka::connection::Target;
+use crate::api::kafka::dispatch::{Answer, Call, Refused, Response};
+use crate::broker::{Broker, Lookup, now_ms};
+use crate::controller::{self, Topic};
+use crate::coordinator::groups::topic::is_internal;
+use crate::resources::quotas::{Kind, as_number};
+
+/// A topic is named by id from this version on (KIP-516).
+const VERSION_TOPIC_IDS: i16 = 13;
+
+/// Topics of a request, and partitions of a topic, that are worked on at the same time: one without a majority is waited for.
+const TOGETHER_MAX: usize = 32;
+
+/// How long an answer waits for its batches where the request sets no limit.
+const WAIT_MAX: Duration = Duration::from_secs(30);
+
+/// One partition's batch, proposed or refused.
+struct Begun {
+    index: i32,
+    outcome: Result<Proposed, Rejection>,
+}
+
+/// A batch on its way into its partition's log.
+struct Proposed {
+    batch: Batch,
+    proposal: Proposal,
+    /// The time stamped on it, in a topic with LogAppendTime.
+    append_time: Option<i64>,
+}
+
+/// One topic of the request with its partitions begun.
+struct BegunTopic {
+    topic: Option<Arc<Topic>>,
+    response: TopicProduceResponse,
+    partitions: Vec<Begun>,
+}
+
+/// Checks and proposes every batch; the answer follows when they are durable.
+///
+/// # Errors
+/// [`Refused`] when the request does not decode.
+pub(crate) async fn begin(broker: Arc<Broker>, mut call: Call) -> Result<Answer, Refused> {
+    let request: ProduceRequest = call.decode()?;
+    let acks = request.acks;
+    let timeout = match u64::try_from(request.timeout_ms) {
+        Ok(limit @ 1..) if acks == -1 => Duration::from_millis(limit),
+        _ => WAIT_MAX,
+    };
+    let deadline = tokio::time::Instant::now() + timeout;
+    let order = call.order.take().unwrap_or_default();
+    let context = Context { broker: &broker, order: &order, acks, deadline };
+    let whole = check_request(&request);
+    let quotas = broker.quotas_set();
+    let bytes = as_number(call.body.len());
+    let topics = request.topic_data.into_iter();
+    let begun = topics.map(|data| begin_topic(context, call.version, data, whole.as_ref()));
+    let topics: Vec<BegunTopic> = stream::iter(begun).buffered(TOGETHER_MAX).collect().await;
+    Ok(Answer::Later(Box::pin(async move {
+        // Batches that had to wait before they were proposed still get time to commit.
+        let deadline = tokio::time::Instant::now() + timeout;
+        let context = Context { broker: &broker, order: &order, acks, deadline };
+        let response = finish(context, topics).await;
+        let pause = quotas.map_or(Duration::ZERO, |table| {
+            broker.quotas.charge(&table, Kind::Produce, call.client(), bytes)
+        });
+        if acks == 0 {
+            let mut answered = response.responses.iter().flat_map(|t| &t.partition_responses);
+            if answered.any(|partition| partition.error_code != 0) {
+                // So that the client looks for the leader.
+                return Some(Response::hang_up().with_errors_of(&response));
+            }
+            return (!pause.is_zero()).then(|| Response::silent(pause));
+        }
+        // Encoding our own answer fails only on lengths that no request of bounded size leads to.
+        let encoded = call.respond(&response).inspect_err(|error| tracing::error!(%error)).ok();
+        encoded.map(|response| response.resting(pause))
+    })))
+}
+
+/// What is wrong with the request as a whole; every partition is then answered with it.
+fn check_request(request: &ProduceRequest) -> Option<Refusal> {
+    if !matches!(request.acks, -1..=1) {
+        return Some(Refusal::new(ResponseError::InvalidRequiredAcks, "acks must be 0, 1 or -1"));
+    }
+    if request.transactional_id.as_ref().is_some_and(|id| !id.is_empty()) {
+        let text = "transactions are not supported yet";
+        return Some(Refusal::new(ResponseError::InvalidTxnState, text));
+    }
+    None
+}
+
+async fn begin_topic(
+    context: Context<'_>,
+    version: i16,
+    data: TopicProduceData,
+    whole: Option<&Refusal>,
+) -> BegunTopic {
+    let broker = context.broker;
+    let (topic, missing) = if version >= VERSION_TOPIC_IDS {
+        (broker.topic_by_id(data.topic_id), ResponseError::UnknownTopicId)
+    } else {
+        (broker.topic(&data.name), ResponseError::UnknownTopicOrPartition)
+    };
+    let (found, name, id) = (topic.as_deref(), data.name.as_str(), data.topic_id);
+    let begun = data.partition_data.into_iter().map(|part| async move {
+        let target = Target::new(name, id, part.index);
+        let outcome = match (whole, found) {
+            (Some(refusal), _) => Err(refusal.clone().into()),
+            (None, None) => Err(Rejection::new(missing, "")),
+            (None, Some(topic)) if is_internal(&topic.name) => {
+                let text = format!("Cannot append to internal topic {}", topic.name);
+                Err(Rejection::new(ResponseError::InvalidTopicException, text))
+            }
+            (None, Some(topic)) => {
+                let records = part.records.unwrap_or_default();
+                begin_partition(context, (topic, part.index), target, records, version).await
+            }
+        };
+        let outcome = outcome.inspect_err(|rejection| context.rejected(target, rejection));
+        Begun { index: part.index, outcome }
+    });
+    let partitions = stream::iter(begun).buffered(TOGETHER_MAX).collect().await;
+    let response =
+        TopicProduceResponse::default().with_name(data.name).with_topic_id(data.topic_id);
+    BegunTopic { topic, response, partitions }
+}
+
+async fn begin_partition(
+    context: Context<'_>,
+    (topic, index): (&Topic, i32),
+    target: Target,
+    records: Bytes,
+    version: i16,
+) -> Result<Proposed, Rejection> {
+    let broker = context.broker;
+    let partition = match broker.partition(topic, index) {
+        Lookup::Here(partition) => partition,
+        Lookup::Fenced => return Err(Rejection::new(ResponseError::KafkaStorageError, "")),
+        Lookup::Elsewhere => return Err(Rejection::new(ResponseError::NotLeaderOrFollower, "")),
+        Lookup::Unknown => return Err(Rejection::new(ResponseError::UnknownTopicOrPartition, "")),
+    };
+    let rules = Rules::new(version, topic, index, now_ms());
+    let admitted = admit::admit(records, rules, &broker.recoding).await?;
+    let Admitted { batch, header, append_time } = admitted;
+    let full = |text| Rejection::new(ResponseError::KafkaStorageError, text);
+    broker.disk.admit(batch.len()).map_err(full)?;
+    let batch = Batch { partition, target, bytes: batch, header };
+    let proposal = context.propose(&batch, topic, index).await?;
+    Ok(Proposed { batch, proposal, append_time })
+}
+
+async fn finish(context: Context<'_>, topics: Vec<BegunTopic>) -> ProduceResponse {
+    let broker = context.broker;
+    let mut responses = Vec::with_capacity(topics.len());
+    let mut leaders = Leaders::default();
+    for topic in topics {
+        let mut partitions = Vec::with_capacity(topic.partitions.len());
+        for begun in topic.partitions {
+            let mut response = finish_partition(context, begun).await;
+            let code = response.error_code;
+            if let Some(leader) = leaders.find(broker, topic.topic.as_deref(), response.index, code)
+            {
+                response.current_leader = LeaderIdAndEpoch::default()
+                    .with_leader_id(leader.broker.into())
+                    .with_leader_epoch(leader.epoch);
+            }
+            partitions.push(response);
+        }
+        responses.push(topic.response.with_partition_responses(partitions));
+    }
+    let endpoint = |broker: controller::Broker| {
+        NodeEndpoint::default()
+            .with_node_id(broker.id.into())
+            .with_rack(rack(&broker))
+            .with_port(i32::from(broker.port))
+            .with_host(StrBytes::from_string(broker.host))
+    };
+    let endpoints = leaders.brokers(broker).into_iter().map(endpoint).collect();
+    ProduceResponse::default().with_responses(responses).with_node_endpoints(endpoints)
+}
+
+async fn finish_partition(context: Context<'_>, begun: Begun) -> PartitionProduceResponse {
+    let response = PartitionProduceResponse::default()
+        .with_index(begun.index)
+        .with_base_offset(-1)
+        .with_log_append_time_ms(-1)
+        .with_log_start_offset(-1);
+    let Proposed { batch, proposal, append_time } = match begun.outcome {
+        Ok(proposed) => proposed,
+        Err(rejection) => return refuse(response, rejection),
+    };
+    match context.commit(&batch, proposal).await {
+        Ok(appended) => {
+            context.broker.metrics.produced(&batch.header);
+            response
+                .with_base_offset(appended.offset.0)
+                // A batch sent again has the time it was first stamped with.
+                .with_log_append_time_ms(
+                    append_time.map_or(-1, |now| appended.known_timestamp.unwrap_or(now)),
+                )
+                .with_log_start_offset(batch.partition.bounds().log_start.0)
+        }
+        Err(rejection) => refuse(response, rejection),
+    }
+}
+
+fn refuse(response: PartitionProduceResponse, rejection: Rejection) -> PartitionProduceResponse {
+    let Rejection { refusal, records } = rejection;
+    let message = (!refusal.message.is_empty()).then(|| StrBytes::from_string(refusal.message));
+    let record = |(index, text): (i32, String)| {
+        BatchIndexAndErrorMessage::default()
+            .with_batch_index(index)
+            .with_batch_index_error_message(Some(StrBytes::from_string(text)))
+    };
+    response
+        .with_error_code(refusal.code.code())
+        .with_error_message(message)
+        .with_record_errors(records.into_iter().map(record).collect())
+}

@@ -1,0 +1,8 @@
+//! Background tasks that run from the start of the broker until it drains.
+//!
+//! They depend on `Broker`, never the reverse.
+
+pub(crate) mod compaction;
+pub(crate) mod health;
+pub(crate) mod housekeeping;
+pub(crate) mod idle;

@@ -1,0 +1,280 @@
+//! The cleaner: has the logs of compacted topics cleaned, and key indexes of logs that were there before built up.
+//!
+//! Every replica on this node is cleaned here, led from here or not. One partition is worked on at a time, the dirtiest
+//! first; a round looks at all of them every `log.cleaner.backoff.ms`, and when appends pause.
+//!
+//! ```text
+//! look: what is dirty, up to where ──> due? (choice.rs) ──> steps of 4 to 16 MiB, each with its pause (pace.rs) ──> look again
+//! ```
+//!
+//! Invariants:
+//! - Only committed records before the active segment are cleaned (`uncleaned.rs`), and none younger than the topic says.
+//! - The last record below the high watermark stays, even if it is a tombstone.
+//! - The last batch of each producer stays, if need be without records.
+//! - With `compact` alone nothing but `DeleteRecords` moves a log start; with `compact,delete` retention does as well.
+//! - A partition that cannot be cleaned holds up no other: it is tried again later, and `/readyz` and `/metrics` say so.
+//!
+//! Not here: how a log is cleaned (the engine's `table.rs`), giving space back (`housekeeping.rs`).
+
+pub(crate) mod background;
+mod choice;
+mod pace;
+mod report;
+mod uncleaned;
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use jangbu_engine::{CleanRules, Error as EngineError, KeyIndex, Offset, PartitionId};
+use tokio::time::Instant;
+
+use self::choice::{Dirt, Pass, due};
+use self::pace::Work;
+pub(crate) use self::report::Report;
+use self::uncleaned::{Roll, UncleanedEnd};
+use crate::broker::{Broker, now_ms};
+use crate::config::kafka::TopicSettings;
+use crate::replication::partition::{Error, Partition};
+
+/// What one step reads of a log, about, when nothing is appended meanwhile: the more, the fewer syncs are waited for, ...
+const STEP_BYTES: u64 = 16 << 20;
+/// ... and otherwise: appends wait behind what it writes, which is an eighth at most, and for the processor.
+const SMALL_STEP_BYTES: u64 = 4 << 20;
+/// Where a key index is built, a step reads one part in so many of that: a row is written for each record.
+const BUILD_PARTS: u64 = 4;
+/// How often is looked whether there is a reason for a round, and how dirty all partitions are while one goes on.
+const LOOK: Duration = Duration::from_millis(500);
+/// The shortest pause between rounds, whatever `log.cleaner.backoff.ms` says.
+const BACKOFF_MIN: Duration = Duration::from_millis(10);
+/// How often all are looked at for the metrics alone, while one partition is cleaned for long.
+const REPORT: Duration = Duration::from_secs(2);
+/// A round begins early once so much was appended since the last, over all partitions, and then nothing for a while. Never while appends
+/// go on: a pass costs what stays and hardly anything for what goes, so that more of them would write the same keys more often.
+const IDLE_BYTES: u64 = 16 << 20;
+/// A partition that could not be cleaned is tried again after this, twice as late each time, ...
+const RETRY_MIN: Duration = Duration::from_secs(15);
+/// ... at most this late.
+const RETRY_MAX: Duration = Duration::from_secs(600);
+
+/// A replica with what its topic says.
+struct Candidate {
+    name: String,
+    partition: Arc<Partition>,
+    settings: TopicSettings,
+    roll: Roll,
+}
+
+/// What the cleaner remembers of one replica between rounds.
+#[derive(Default)]
+struct Tracked {
+    uncleaned: UncleanedEnd,
+    /// Its last complete pass.
+    pass: Option<Pass>,
+}
+
+/// One entry for each compacted replica on this node.
+type Tracking = HashMap<PartitionId, Tracked>;
+
+/// Runs until the node drains.
+async fn run(broker: Arc<Broker>) {
+    let mut last = None;
+    let (mut appended, mut looked) = (0, 0);
+    let mut tracking = Tracking::new();
+    loop {
+        let backoff =
+            Duration::from_millis(broker.controller.image().own_configs().cleaner_backoff_ms());
+        tokio::select! {
+            () = broker.draining.cancelled() => return,
+            () = tokio::time::sleep(backoff.clamp(BACKOFF_MIN, LOOK)) => {}
+        }
+        let now = broker.engine.stats().appended_bytes;
+        let early = now == looked && now.saturating_sub(appended) >= IDLE_BYTES;
+        looked = now;
+        if !early && last.is_some_and(|last: Instant| last.elapsed() < backoff) {
+            continue;
+        }
+        appended = now;
+        tokio::select! {
+            () = broker.draining.cancelled() => return,
+            () = round(&broker, &mut tracking) => {}
+        }
+        last = Some(Instant::now());
+    }
+}
+
+/// Works until nothing is due any more.
+async fn round(broker: &Broker, tracking: &mut Tracking) {
+    let mut done = HashSet::new();
+    loop {
+        build(broker).await;
+        let dirt = look(broker, tracking).await;
+        broker.compaction.saw(&dirt);
+        let due = due(dirt, |id| done.contains(&id) || broker.compaction.waits(id));
+        if due.is_empty() {
+            return;
+        }
+        let looked = Instant::now();
+        for next in due {
+            let id = next.partition.id();
+            // Each partition once: what was appended meanwhile is the next round's.
+            done.insert(id);
+            match clean(broker, &next, tracking).await {
+                Ok(()) => broker.compaction.cleaned(id, now_ms()),
+                Err(error) => failed(broker, &next.name, id, &error),
+            }
+            if looked.elapsed() > LOOK {
+                break;
+            }
+        }
+    }
+}
+
+/// What says nothing about the log: it is being stopped, deleted or sent, or its index is not there yet.
+fn is_passing(error: &Error) -> bool {
+    matches!(
+        error,
+        Error::Stopped
+            | Error::Log(EngineError::Closed | EngineError::Deleted(_) | EngineError::NotKeyed(_))
+    )
+}
+
+fn failed(broker: &Broker, name: &str, id: PartitionId, error: &Error) {
+    if is_passing(error) {
+        return tracing::debug!(partition = name, %error, "cleaning goes on later");
+    }
+    let retry = broker.compaction.failed(id, name, error.to_string());
+    tracing::error!(
+        partition = name,
+        %error,
+        retry_seconds = retry.as_secs(),
+        "a partition cannot be cleaned: it keeps all that was written to it until this is mended"
+    );
+}
+
+/// The replicas here of topics that keep an index of keys.
+fn candidates(broker: &Broker) -> Vec<Candidate> {
+    let topics: Vec<_> = broker.controller.image().topics().cloned().collect();
+    let mut found = Vec::new();
+    for topic in topics.into_iter().filter(|topic| topic.settings.keyed()) {
+        let roll = Roll::of(&topic);
+        for (number, placed) in topic.partitions.iter().enumerate() {
+            let Some(partition) = broker.replicas.get(placed.group) else { continue };
+            let name = format!("{}-{number}", topic.name);
+            found.push(Candidate { name, partition, settings: topic.settings, roll });
+        }
+    }
+    found
+}
+
+/// Enters the records in the key index that were there before it was turned on.
+async fn build(broker: &Broker) {
+    let candidates = candidates(broker);
+    let building = |one: &&Candidate| one.partition.key_index() == KeyIndex::Building;
+    let mut left = candidates.iter().filter(building).count();
+    let due = |one: &&Candidate| building(one) && !broker.compaction.waits(one.partition.id());
+    for one in candidates.iter().filter(due) {
+        broker.compaction.building(left);
+        left -= 1;
+        let mut step_bytes = SMALL_STEP_BYTES / BUILD_PARTS;
+        loop {
+            pace::wait_for_appends(&broker.engine).await;
+            let work = Work::begin(&broker.engine);
+            match one.partition.build_key_index(step_bytes).await {
+                Ok(false) => {
+                    let is_alone = work.rest(step_bytes, Duration::ZERO, || rate(broker)).await;
+                    step_bytes = next_bytes(is_alone) / BUILD_PARTS;
+                }
+                Ok(true) => break,
+                Err(error) => {
+                    failed(broker, &one.name, one.partition.id(), &error);
+                    break;
+                }
+            }
+        }
+    }
+    // Some may wait for records to be committed.
+    broker.compaction.building(candidates.iter().filter(building).count());
+}
+
+/// How dirty the compacted replicas are.
+async fn look(broker: &Broker, tracking: &mut Tracking) -> Vec<Dirt> {
+    let mut compacted = candidates(broker);
+    let here: HashSet<_> = compacted.iter().map(|one| one.partition.id()).collect();
+    compacted.retain(|one| one.settings.compact);
+    broker.compaction.retain(|id| here.contains(&id));
+    tracking.retain(|id, _| here.contains(id));
+    let mut found = Vec::new();
+    for one in compacted {
+        let id = one.partition.id();
+        if one.partition.key_index() != KeyIndex::Ready {
+            // Building the index marks tombstones that no pass has seen.
+            tracking.remove(&id);
+            continue;
+        }
+        match dirt(&one, tracking.entry(id).or_default(), broker.compaction.last_ms(id)).await {
+            Ok(dirt) => found.push(dirt),
+            Err(_) if broker.compaction.waits(id) => {}
+            Err(error) => failed(broker, &one.name, id, &error),
+        }
+    }
+    found
+}
+
+/// How dirty one replica is before its uncleaned end.
+async fn dirt(one: &Candidate, tracked: &mut Tracked, last_ms: Option<i64>) -> Result<Dirt, Error> {
+    let (partition, settings) = (Arc::clone(&one.partition), one.settings);
+    let seen = Pass { high_watermark: partition.bounds().high_watermark, now_ms: now_ms() };
+    let Pass { high_watermark, now_ms } = seen;
+    let end = tracked.uncleaned.start(&partition, one.roll, high_watermark, now_ms).await?;
+    let (until, cleanliness) = partition.dirt(end, settings.min_compaction_lag_ms, now_ms).await?;
+    let cleanliness = choice::without_held_tombstone(cleanliness, tracked.pass, high_watermark);
+    Ok(Dirt { name: one.name.clone(), partition, settings, until, cleanliness, seen, last_ms })
+}
+
+/// Cleans one partition from end to end, up to where it was dirty when that began.
+async fn clean(broker: &Broker, dirt: &Dirt, tracking: &mut Tracking) -> Result<(), Error> {
+    let id = dirt.partition.id();
+    // Read after `until`, so that it names the last batch of every producer that has none after `until`. It ends with the last
+    // committed record.
+    let kept: Vec<Offset> = dirt.partition.kept(dirt.seen.high_watermark);
+    let (mut step_bytes, mut reported) = (SMALL_STEP_BYTES, Instant::now());
+    loop {
+        if reported.elapsed() > REPORT {
+            broker.compaction.saw(&look(broker, tracking).await);
+            reported = Instant::now();
+        }
+        let settings = broker.controller.image().partition(id).map(|(topic, _)| topic.settings);
+        let Some(settings) = settings.filter(|settings| settings.compact) else { return Ok(()) };
+        pace::wait_for_appends(&broker.engine).await;
+        let rules = CleanRules {
+            until: dirt.until,
+            now_ms: now_ms(),
+            delete_retention_ms: settings.delete_retention_ms,
+            kept: kept.clone(),
+            bytes_max: step_bytes,
+        };
+        let work = Work::begin(&broker.engine);
+        // Another replica is being sent what is settled: it goes on in a later round.
+        let Some(step) = dirt.partition.clean_step(rules).await? else { return Ok(()) };
+        broker.compaction.stepped(&step);
+        tracing::debug!(partition = dirt.name, ?step, took = ?work.took(), "cleaned");
+        let bytes = step.read_bytes + step.index_bytes + step.written_bytes;
+        if step.is_finished {
+            tracking.entry(id).or_default().pass = Some(dirt.seen);
+            work.throttle(bytes, || rate(broker)).await;
+            return Ok(());
+        }
+        step_bytes = next_bytes(work.rest(bytes, step.waited, || rate(broker)).await);
+    }
+}
+
+/// What the step after one reads that was alone, or not.
+fn next_bytes(is_alone: bool) -> u64 {
+    if is_alone { STEP_BYTES } else { SMALL_STEP_BYTES }
+}
+
+/// Bytes a second that cleaning may read and write.
+fn rate(broker: &Broker) -> f64 {
+    broker.controller.image().own_configs().cleaner_rate()
+}

@@ -1,0 +1,3 @@
+//! Layer 8: state machines over the partitions of internal topics.
+
+pub(crate) mod groups;

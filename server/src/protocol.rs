@@ -1,0 +1,10 @@
+//! Layer 1: wire formats. Frames, request layouts, error codes and the generated protobuf types.
+//!
+//! Nothing here holds state or knows which APIs the broker serves.
+
+pub mod bytes_in_json;
+pub(crate) mod codes;
+pub(crate) mod frame;
+pub(crate) mod layouts;
+pub(crate) mod legacy;
+pub(crate) mod proto;

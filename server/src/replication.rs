@@ -1,0 +1,9 @@
+//! Layer 5: replicated logs. Peer connections, Raft groups, and the partition on top of a Raft group.
+//!
+//! Nothing here knows topics, placement or which partitions exist.
+
+pub(crate) mod consensus;
+pub(crate) mod partition;
+pub(crate) mod peer;
+pub(crate) mod producers;
+pub(crate) mod retention;

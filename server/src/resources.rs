@@ -1,0 +1,10 @@
+//! Layer 3: the node's bounded resources (memory, disk space, descriptors, quotas) and its counters.
+//!
+//! Nothing here knows topics, partitions or requests.
+
+pub(crate) mod answers;
+pub(crate) mod background;
+pub(crate) mod descriptors;
+pub(crate) mod disk;
+pub(crate) mod metrics;
+pub(crate) mod quotas;
