@@ -1,9 +1,14 @@
-//! What every handler works with: this node's parts, shared.
+//! Layer 7: the replicas that run on this node, and [`Broker`], which every handler and task works with.
+//!
+//! Nothing here knows consumer groups, requests or connections.
 
+pub(crate) mod error_codes;
 pub(crate) mod fetch_sessions;
 pub(crate) mod lookup;
 pub(crate) mod replicas;
+mod state;
 pub(crate) mod tasks;
+pub(crate) mod topics;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,21 +22,20 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::api::kafka::connection::Admission;
 use crate::broker::fetch_sessions::FetchSessions;
 use crate::broker::replicas::Replicas;
-use crate::broker::tasks::compaction;
-use crate::broker::tasks::health::{BehindHere, Stalled};
+use crate::broker::state::{BehindHere, LostNodes, Report, Stalled};
 use crate::config::Config;
 use crate::controller::{self, Controller, Topic, TopicPartition};
-use crate::coordinator::groups::Coordinator;
 use crate::replication::consensus::{ReplicaId, Throttle};
 use crate::replication::partition::{Partition, epoch_of};
 use crate::replication::peer::Peers;
+use crate::resources::admission::Admission;
 use crate::resources::answers::AnswerRoom;
 use crate::resources::disk::Disk;
 use crate::resources::metrics::Metrics;
 use crate::resources::quotas::{Quotas, Table};
+use crate::resources::spill::Spill;
 
 /// For so long a dead broker is still listed, from the first client on that asks.
 const LISTED: Duration = Duration::from_secs(10);
@@ -52,21 +56,19 @@ pub(crate) struct Broker {
     /// Which of the moves that this node carries out make no headway.
     pub(crate) stalled: Stalled,
     /// What the cleaner does.
-    pub(crate) compaction: compaction::Report,
+    pub(crate) compaction: Report,
     /// How fast replicas that are being added are sent the log.
     pub(crate) catch_up: Arc<Throttle>,
     pub(crate) disk: Disk,
     pub(crate) sessions: FetchSessions,
-    /// The consumer groups that are coordinated here.
-    pub(crate) groups: Coordinator,
     /// Room for requests that are taken in and not answered.
     pub(crate) admission: Admission,
     /// Room for records that are read and not taken by their clients.
     pub(crate) answers: AnswerRoom,
     /// Where the requests and responses of slow clients go when others need their memory.
-    pub(crate) spill: crate::api::kafka::connection::Spill,
+    pub(crate) spill: Spill,
     /// Silent nodes that are not merely stalled.
-    pub(crate) lost_nodes: crate::broker::tasks::health::LostNodes,
+    pub(crate) lost_nodes: LostNodes,
     pub(crate) metrics: Arc<Metrics>,
     /// What clients with quotas have taken of late.
     pub(crate) quotas: Quotas,

@@ -12,10 +12,11 @@ use std::path::PathBuf;
 
 use serde::Deserialize;
 
-use crate::api::kafka::handlers::topics::PARTITIONS_MAX;
-
 pub(crate) use cluster::{Role, parse_nodes, voter_count, write_nodes};
 pub use units::{parse_bytes, parse_duration_ms};
+
+/// A topic may not have more partitions than this on one node: each is a Raft group.
+pub(crate) const PARTITIONS_MAX: u32 = 10_000;
 
 /// A node's configuration. Unknown keys are refused.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]

@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use jangbu_engine::{Index, PartitionLog, Term};
+use jangbu_engine::{Index, PartitionId, PartitionLog, Term};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use uuid::Uuid;
@@ -38,6 +38,15 @@ use crate::replication::consensus::{self, Clock, Group, Network, ReplicaId};
 use crate::replication::peer::Peers;
 use crate::resources::quotas::{Entity, Kind};
 use machine::MetadataMachine;
+
+/// The metadata group's log.
+pub(crate) const METADATA: PartitionId = PartitionId(0);
+
+/// The replica id of a partition's first assignment to a broker.
+pub(crate) fn replica_id(broker: i32) -> ReplicaId {
+    // Broker ids are checked to be positive where they enter.
+    ReplicaId::new(u32::try_from(broker).unwrap_or_default(), 0)
+}
 
 /// Producer ids taken from the group at a time, as Kafka's controller does (KIP-730).
 const PRODUCER_ID_BLOCK: u32 = 1000;

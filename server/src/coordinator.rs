@@ -1,3 +1,29 @@
 //! Layer 8: state machines over the partitions of internal topics.
+//!
+//! To add one, implement [`runtime::StateMachine`], give [`Coordinators`] a field that holds its [`runtime::Shards`],
+//! and run them in [`Coordinators::run`].
 
 pub(crate) mod groups;
+pub(crate) mod runtime;
+
+use std::sync::Arc;
+
+use crate::broker::Broker;
+use crate::config::memory::Sizes;
+
+/// The coordinators of a node. The node owns them, and handlers reach them through their call.
+#[derive(Debug)]
+pub(crate) struct Coordinators {
+    pub(crate) groups: groups::Coordinator,
+}
+
+impl Coordinators {
+    pub(crate) fn new(broker: &Arc<Broker>, sizes: &Sizes) -> Self {
+        Self { groups: groups::Coordinator::new(Arc::clone(broker), sizes.members) }
+    }
+
+    /// Runs until the node drains.
+    pub(crate) async fn run(&self) {
+        self.groups.run().await;
+    }
+}

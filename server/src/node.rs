@@ -7,6 +7,8 @@ mod cluster;
 mod error;
 mod opened;
 mod parts;
+#[cfg(test)]
+mod tests;
 
 use std::future::Future;
 use std::net::SocketAddr;
@@ -20,7 +22,7 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::api::kafka::connection::Admission;
+use crate::api::kafka::dispatch::APIS;
 use crate::api::kafka::listener;
 use crate::broker::Broker;
 use crate::broker::fetch_sessions::{FetchSessions, Limits};
@@ -28,7 +30,8 @@ use crate::broker::replicas::Replicas;
 use crate::broker::tasks::{compaction, health, housekeeping, idle};
 use crate::config::Config;
 use crate::controller::Controller;
-use crate::coordinator::groups::{self, Coordinator};
+use crate::coordinator::Coordinators;
+use crate::resources::admission::Admission;
 use crate::resources::answers::AnswerRoom;
 use crate::resources::metrics::Metrics;
 pub use error::Error;
@@ -89,7 +92,7 @@ impl Node {
 
     async fn serve(opened: &Opened, ports: Ports) -> Result<Self, Error> {
         let controller = opened.take_part().await?;
-        let metrics = Arc::new(Metrics::default());
+        let metrics = Arc::new(Metrics::new(APIS.iter().map(|api| api.key)));
         let replicas = Replicas::new(
             controller.broker(),
             opened.engine.clone(),
@@ -116,7 +119,6 @@ impl Node {
             catch_up: Arc::clone(opened.cluster.network.throttle()),
             disk: ports.disk,
             sessions: FetchSessions::new(Limits::default()),
-            groups: Coordinator::new(opened.sizes.members),
             recoding: Semaphore::new(thread::available_parallelism().map_or(1, usize::from)),
             quotas: crate::resources::quotas::Quotas::default(),
             departed: parking_lot::Mutex::default(),
@@ -142,12 +144,20 @@ impl Node {
     fn spawn(&self, kafka: TcpListener, opened: &Opened) {
         let broker = &self.broker;
         let tasks = self.tasks.clone();
-        self.tasks.spawn(listener::run(Arc::clone(broker), kafka, tasks, opened.has_peers));
+        let coordinators = Arc::new(Coordinators::new(broker, &opened.sizes));
+        let listening = listener::run(
+            Arc::clone(broker),
+            Arc::clone(&coordinators),
+            kafka,
+            tasks,
+            opened.has_peers,
+        );
+        self.tasks.spawn(listening);
         self.tasks.spawn(idle::run(Arc::clone(broker)));
         self.tasks.spawn(housekeeping::run(Arc::clone(broker)));
         self.tasks.spawn(compaction::background::run(Arc::clone(broker)));
         self.tasks.spawn(health::run(Arc::clone(broker)));
-        self.tasks.spawn(groups::coordinator::run(Arc::clone(broker)));
+        self.tasks.spawn(async move { coordinators.run().await });
         let watching = Arc::clone(broker);
         self.tasks.spawn(async move { watching.disk.watch(&watching.draining).await });
         self.tasks.spawn(keep_level(Arc::clone(broker), self.failed.clone()));

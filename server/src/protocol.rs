@@ -5,6 +5,12 @@
 pub mod bytes_in_json;
 pub(crate) mod codes;
 pub(crate) mod frame;
+mod key;
 pub(crate) mod layouts;
 pub(crate) mod legacy;
 pub(crate) mod proto;
+
+pub(crate) use key::Key;
+
+/// Bytes that a string may have.
+pub(crate) const STRING_BYTES_MAX: usize = i16::MAX.unsigned_abs() as usize;

@@ -2,9 +2,12 @@
 //!
 //! Nothing here knows topics, partitions or requests.
 
+pub(crate) mod admission;
 pub(crate) mod answers;
 pub(crate) mod background;
+pub(crate) mod demand;
 pub(crate) mod descriptors;
 pub(crate) mod disk;
 pub(crate) mod metrics;
 pub(crate) mod quotas;
+pub(crate) mod spill;

@@ -4,6 +4,7 @@
 mod body;
 mod clients;
 mod keys;
+mod metrics;
 
 use std::sync::Arc;
 
@@ -17,7 +18,6 @@ use tokio_util::sync::CancellationToken;
 
 use self::clients::Clients;
 use crate::api::status::Status;
-use crate::resources::metrics;
 
 #[derive(Debug, Clone)]
 struct Shared {

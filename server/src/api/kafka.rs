@@ -1,6 +1,8 @@
 //! The Kafka port: `listener` accepts, `connection` reads and writes, `dispatch` picks one of the `handlers`.
 
+pub(crate) mod call;
 pub(crate) mod connection;
 pub(crate) mod dispatch;
 pub(crate) mod handlers;
 pub(crate) mod listener;
+pub(crate) mod order;

@@ -19,9 +19,9 @@ use jangbu_engine::{KeyIndex, KeyRecord, Offset};
 use kafka_protocol::ResponseError;
 use prost::Message;
 
+use crate::broker::error_codes::partition_code;
 use crate::broker::{Broker, Lookup};
 use crate::controller::Topic;
-use crate::node::error::partition_code;
 use crate::protocol::proto::get::get_request::Wanted as Asked;
 use crate::protocol::proto::get::{GetRequest, GetResponse, Header, KeyRecord as Record};
 use crate::protocol::proto::peer::{Get, Got};

@@ -19,14 +19,12 @@ use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinSet;
 
 use crate::config::kafka::Durability;
-use crate::controller::{Controller, TopicPartition};
+use crate::controller::{Controller, METADATA, TopicPartition};
 use crate::replication::consensus::{self, Network, ReplicaId};
 use crate::replication::partition::{DiskReads, Partition, Quick, ReadAhead, Readers, Shared};
 use crate::replication::retention;
 use crate::resources::metrics::Metrics;
 
-/// The metadata group's log.
-pub(crate) const METADATA: PartitionId = PartitionId(0);
 /// Partitions started or stopped at the same time.
 const PARALLEL_MAX: usize = 64;
 /// Bytes read from the disk before they are asked for, over all partitions.
@@ -64,12 +62,6 @@ pub(crate) struct Replicas {
     fenced: RwLock<HashMap<PartitionId, ReplicaId>>,
     shared: Shared,
     version: watch::Sender<u64>,
-}
-
-/// The replica id of a partition's first assignment to a broker.
-pub(crate) fn replica_id(broker: i32) -> ReplicaId {
-    // Broker ids are checked to be positive where they enter.
-    ReplicaId::new(u32::try_from(broker).unwrap_or_default(), 0)
 }
 
 impl Replicas {

@@ -10,8 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use jangbu_engine::Index;
 
 use super::{Broker, Controller};
-use crate::broker::replicas::replica_id;
 use crate::config::voter_count;
+use crate::controller::replica_id;
 use crate::replication::consensus::{self, Members, ReplicaId};
 use crate::replication::peer::PeerState;
 

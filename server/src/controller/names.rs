@@ -8,7 +8,7 @@ use jangbu_engine::{EntryKind, PartitionId};
 
 use super::image::{Holder, SharedImage};
 use super::machine::MetadataMachine;
-use crate::broker::replicas::METADATA;
+use crate::controller::METADATA;
 use crate::replication::consensus::{Committed, StateMachine, stored_checkpoint};
 
 /// Topic and partition number of each partition of `store`, from the metadata group's checkpoint and log. What does not

@@ -4,10 +4,9 @@
 //! must outlive the node are records there, in Kafka's own formats.
 //!
 //! ```text
-//!  handlers ─ coordinator ─ shard (one a partition) ─┬─ machine: groups and offsets, pure ─ group, join, rebalance, sync
-//!                                                    │           (classic), consumer (KIP-848)
-//!                                                    ├─ writer: records → batch → the partition's Raft group
-//!                                                    └─ tail: every replica reads what is committed into its table
+//!  handlers ─ coordinator ─ shard (one a partition) ─ runtime ─ driver ─ machine: groups and offsets, pure
+//!                                                                        ├─ group, join, rebalance, sync (classic)
+//!                                                                        └─ consumer (KIP-848)
 //! ```
 //!
 //! Invariants:
@@ -15,10 +14,10 @@
 //! - Only records that are committed change a table, in the order of the log.
 //! - The files of the machine do no I/O and read no clock.
 
-mod batch;
 mod catalogs;
 pub(crate) mod consumer;
-pub(crate) mod coordinator;
+mod coordinator;
+mod driver;
 pub(crate) mod effects;
 mod embedded;
 mod expiry;
@@ -28,42 +27,27 @@ mod kept;
 mod machine;
 mod member;
 mod offsets;
-mod queue;
 mod rebalance;
 mod records;
 mod settings;
 mod shard;
 mod sync;
 mod table;
-mod tail;
 #[cfg(test)]
 mod tests;
-pub(crate) mod topic;
-mod wire;
 
 pub(crate) use coordinator::Coordinator;
+pub(crate) use driver::find_or_create;
 pub(crate) use join::Join;
 pub(crate) use kept::Kept;
 pub(crate) use machine::{Commit, Machine};
 pub(crate) use member::{Member, Protocol};
 pub(crate) use offsets::Committed;
-pub(crate) use settings::DYNAMIC;
 pub(crate) use shard::Shard;
 pub(crate) use sync::{Caller, Sync};
 pub(crate) use table::Table;
-pub(crate) use wire::STRING_BYTES_MAX;
 
-/// A request that waits for its answer.
-pub(crate) type Token = u64;
-
-/// The time, as an argument.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Now {
-    /// Milliseconds that only grow, for time-outs.
-    pub(crate) ms: u64,
-    /// Milliseconds since the epoch, for what is stored.
-    pub(crate) wall_ms: i64,
-}
+pub(crate) use super::runtime::{Now, Token};
 
 /// What the groups of a node are held to, as its configs say.
 #[derive(Debug, Clone, Copy)]

@@ -1,9 +1,6 @@
-//! Why a node cannot start or go on, and which Kafka error code stands for which failure.
+//! Why a node cannot start or go on.
 
-use kafka_protocol::ResponseError;
-
-use crate::replication::{partition, producers};
-use crate::{config, controller};
+use crate::config;
 
 /// Why a node could not start.
 #[derive(Debug, thiserror::Error)]
@@ -80,64 +77,4 @@ pub enum Error {
     /// Stored state does not decode, or the cluster does not form.
     #[error("{0}")]
     Start(String),
-}
-
-/// The Kafka error code for a partition's failure.
-pub(crate) fn partition_code(error: &partition::Error) -> ResponseError {
-    match error {
-        partition::Error::NotLeader
-        | partition::Error::NoQuorum
-        | partition::Error::Interrupted
-        | partition::Error::Stopped => ResponseError::NotLeaderOrFollower,
-        partition::Error::Broken => ResponseError::KafkaStorageError,
-        partition::Error::FencedEpoch { .. } => ResponseError::FencedLeaderEpoch,
-        partition::Error::UnknownEpoch { .. } => ResponseError::UnknownLeaderEpoch,
-        partition::Error::Refused(refused) => refused_code(refused),
-        partition::Error::Log(error) => log_code(error),
-        partition::Error::Timeout => ResponseError::RequestTimedOut,
-        partition::Error::Members(_) => ResponseError::InvalidReplicaAssignment,
-    }
-}
-
-fn refused_code(error: &producers::Refused) -> ResponseError {
-    match error {
-        producers::Refused::OutOfOrder { .. } => ResponseError::OutOfOrderSequenceNumber,
-        producers::Refused::StaleEpoch { .. } => ResponseError::InvalidProducerEpoch,
-    }
-}
-
-fn log_code(error: &jangbu_engine::Error) -> ResponseError {
-    match error {
-        jangbu_engine::Error::OffsetOutOfRange { .. } => ResponseError::OffsetOutOfRange,
-        jangbu_engine::Error::InvalidAppend { .. } => ResponseError::CorruptMessage,
-        jangbu_engine::Error::Corrupt { .. }
-        | jangbu_engine::Error::Locked { .. }
-        | jangbu_engine::Error::Directory { .. }
-        | jangbu_engine::Error::UnknownFormat { .. }
-        | jangbu_engine::Error::Lost { .. }
-        | jangbu_engine::Error::Damaged { .. }
-        | jangbu_engine::Error::Storage { .. } => ResponseError::KafkaStorageError,
-        jangbu_engine::Error::NotKeyed(_) => ResponseError::InvalidConfig,
-        jangbu_engine::Error::Closed | jangbu_engine::Error::Deleted(_) => {
-            ResponseError::NotLeaderOrFollower
-        }
-    }
-}
-
-/// The Kafka error code for a metadata change that was not made.
-pub(crate) fn controller_code(error: &controller::Error) -> ResponseError {
-    match error {
-        controller::Error::TopicExists => ResponseError::TopicAlreadyExists,
-        controller::Error::UnknownTopic => ResponseError::UnknownTopicOrPartition,
-        controller::Error::Stale => ResponseError::InvalidPartitions,
-        controller::Error::Exhausted => ResponseError::UnknownServerError,
-        controller::Error::UnknownBroker => ResponseError::BrokerIdNotRegistered,
-        controller::Error::InUse | controller::Error::TooLarge => ResponseError::InvalidRequest,
-        controller::Error::OtherDirectory => ResponseError::DuplicateBrokerRegistration,
-        controller::Error::NotReassigning => ResponseError::NoReassignmentInProgress,
-        controller::Error::Consensus(crate::replication::consensus::Error::Timeout) => {
-            ResponseError::RequestTimedOut
-        }
-        controller::Error::Consensus(_) => ResponseError::NotController,
-    }
 }

@@ -20,7 +20,9 @@ use kafka_protocol::messages::{
 use crate::protocol::legacy::list_offsets::TopicV0;
 
 /// An answer that tells its error codes.
-#[diagnostic::on_unimplemented(note = "add a line for this response to server/src/codes.rs")]
+#[diagnostic::on_unimplemented(
+    note = "add a line for this response to server/src/protocol/codes.rs"
+)]
 pub(crate) trait ErrorCodes {
     /// Tells every code, 0 for what went well.
     fn codes(&self, tell: &mut dyn FnMut(i16));

@@ -16,9 +16,11 @@ mod responses;
 #[cfg(test)]
 mod tests;
 
-use crate::api::kafka::dispatch::Key;
+use crate::protocol::Key;
 
 use layout::{Kind, Layout, Tagged};
+#[cfg(test)]
+pub(crate) use responses::tests::sample as sample_response;
 pub(crate) use responses::throttle_time_at;
 
 /// The most array elements in one request, at every depth together.
@@ -303,4 +305,10 @@ impl<'a> Walker<'a> {
     fn malformed(&self, fault: Fault) -> Malformed {
         Malformed { field: self.field, at: self.at, fault }
     }
+}
+
+/// Whether this version of a request has a layout.
+#[cfg(test)]
+pub(crate) fn has_layout(key: kafka_protocol::messages::ApiKey, version: i16) -> bool {
+    requests::find(key, version).is_some()
 }

@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::api::kafka::connection::Demand;
+use crate::resources::demand::Demand;
 
 /// One permit stands for this many bytes.
 const UNIT_BYTES: usize = 1 << 10;

@@ -1,28 +1,21 @@
-//! What this node counts, and the page that `/metrics` shows.
+//! What this node counts.
 //!
 //! Invariants:
 //! - Counting costs a few atomic additions a request or batch, never one a record, and takes no lock
 //!   but for answers with an error.
 //! - The number of series is bounded: labels are APIs, error codes, levels, never topics or clients.
 //!
-//! Names, types and texts: `families.rs`; the format: `page.rs`; what it all means: `docs/metrics.md`.
-
-mod families;
-mod page;
-mod process;
+//! Not here: the `/metrics` page (`api/http/metrics.rs`), what the metrics mean (`docs/metrics.md`).
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use jangbu_engine::Histogram;
 use jangbu_engine::batch::Header;
-use jangbu_engine::{EngineSpace, EngineStats, Histogram, StoreStats};
 use parking_lot::Mutex;
 
-use crate::api::kafka::dispatch::{APIS, Key, Response};
-use crate::broker::Broker;
-use page::Page;
-use process::Process;
+use crate::protocol::Key;
 
 /// Upper bounds of the duration of a request, in nanoseconds: 100 us to 30 s, the longest long polls.
 const REQUEST_DURATIONS: &[u64] = &[
@@ -106,18 +99,18 @@ pub(crate) enum LookupResult {
 
 impl LookupResult {
     /// All, with their labels.
-    const ALL: [(Self, &str); 3] =
+    pub(crate) const ALL: [(Self, &str); 3] =
         [(Self::Found, "found"), (Self::Missing, "missing"), (Self::Failed, "failed")];
 }
 
 /// What a node has counted since its start.
 #[derive(Debug)]
 pub(crate) struct Metrics {
-    produced_batches: Counter,
-    produced_records: Counter,
-    produced_bytes: Counter,
-    fetched_batches: Counter,
-    fetched_bytes: Counter,
+    pub(crate) produced_batches: Counter,
+    pub(crate) produced_records: Counter,
+    pub(crate) produced_bytes: Counter,
+    pub(crate) fetched_batches: Counter,
+    pub(crate) fetched_bytes: Counter,
     /// Reads of a partition served from memory.
     pub(crate) cached_reads: Counter,
     /// Reads of a partition that had to go to RocksDB.
@@ -134,24 +127,25 @@ pub(crate) struct Metrics {
     pub(crate) moves: Counter,
     /// Partitions whose lost replicas this node has begun to have rebuilt, as the controller.
     pub(crate) heals: Counter,
-    key_lookups: [Counter; 3],
-    key_lookup_durations: Histogram,
-    connections_lost: Counter,
-    connections_bad: Counter,
-    connections_slow: Counter,
-    throttled_requests: Counter,
-    throttled_nanos: Counter,
+    pub(crate) key_lookups: [Counter; 3],
+    pub(crate) key_lookup_durations: Histogram,
+    pub(crate) connections_lost: Counter,
+    pub(crate) connections_bad: Counter,
+    pub(crate) connections_slow: Counter,
+    pub(crate) throttled_requests: Counter,
+    pub(crate) throttled_nanos: Counter,
     /// By API key; none for those that are not answered.
-    durations: Vec<Option<Histogram>>,
+    pub(crate) durations: Vec<Option<Histogram>>,
     /// By API key and error code.
-    errors: Mutex<BTreeMap<(i16, i16), u64>>,
+    pub(crate) errors: Mutex<BTreeMap<(i16, i16), u64>>,
 }
 
-impl Default for Metrics {
-    fn default() -> Self {
+impl Metrics {
+    /// Counters for a node that serves the APIs in `keys`.
+    pub(crate) fn new(keys: impl IntoIterator<Item = Key>) -> Self {
         let mut durations = Vec::new();
-        for api in APIS {
-            let at = index(api.key);
+        for key in keys {
+            let at = index(key);
             if durations.len() <= at {
                 durations.resize_with(at + 1, || None);
             }
@@ -187,7 +181,7 @@ impl Default for Metrics {
 }
 
 /// Where an API's durations are: those of jangbu's own behind Kafka's.
-fn index(key: Key) -> usize {
+pub(crate) fn index(key: Key) -> usize {
     match key {
         Key::Kafka(key) => usize::try_from(key as i16).unwrap_or(0),
         Key::GetKeys => 255,
@@ -209,11 +203,10 @@ impl Metrics {
     }
 
     /// Counts an answer, its errors and how long it took from `begun`, when its request was complete.
-    pub(crate) fn answered(&self, key: Key, begun: Instant, response: Option<&Response>) {
+    pub(crate) fn answered(&self, key: Key, begun: Instant, codes: &[i16]) {
         if let Some(Some(histogram)) = self.durations.get(index(key)) {
             histogram.observe_duration(begun.elapsed());
         }
-        let codes = response.map_or(&[][..], Response::error_codes);
         if codes.is_empty() {
             return;
         }
@@ -244,33 +237,4 @@ impl Metrics {
         };
         counter.add(1);
     }
-}
-
-/// Where the page's numbers come from.
-struct Sources<'a> {
-    broker: &'a Broker,
-    metrics: &'a Metrics,
-    engine: EngineStats,
-    /// Nothing once the engine is closed.
-    store: Option<StoreStats>,
-    space: EngineSpace,
-    process: Process,
-}
-
-/// All metrics in Prometheus' text format. Asks RocksDB and the file system, so it may block.
-pub(crate) fn render(broker: &Broker) -> String {
-    let sources = Sources {
-        broker,
-        metrics: &broker.metrics,
-        engine: broker.engine.stats(),
-        store: broker.engine.store_stats().ok(),
-        space: broker.engine.space().unwrap_or_default(),
-        process: Process::read(),
-    };
-    let mut page = Page::default();
-    for family in families::FAMILIES {
-        page.begin(family.name, family.kind, family.help);
-        (family.collect)(&sources, &mut page);
-    }
-    page.finish()
 }

@@ -13,9 +13,10 @@ use futures_util::stream;
 use tokio::sync::mpsc::{self, Sender};
 use tokio::time::sleep_until;
 
-use crate::api::kafka::connection::{Extent, holds_up, progress_time};
+use crate::api::kafka::connection::{holds_up, progress_time};
 use crate::broker::Broker;
 use crate::resources::answers::Reserved;
+use crate::resources::spill::Extent;
 
 /// hyper buffers at most 16 chunks for a connection, outside the response memory.
 const CHUNK_BYTES: usize = 16 << 10;

@@ -11,12 +11,8 @@
 //!
 //! Not here: slow senders (`input.rs`), slow readers (`output.rs`), the order of batches across errors (`order.rs`).
 
-mod admission;
-mod demand;
 mod input;
-mod order;
 mod output;
-mod spill;
 
 use std::net::SocketAddr;
 use std::ops::ControlFlow;
@@ -34,22 +30,20 @@ use tokio::net::tcp::OwnedReadHalf;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::CancellationToken;
 
-use crate::api::kafka::dispatch::{self, Answer, Key, Refused, Response};
+use crate::api::kafka::call::{Answer, Call, Refused, Response};
+use crate::api::kafka::dispatch;
+use crate::api::kafka::order::ProduceOrder;
 use crate::broker::Broker;
+use crate::coordinator::Coordinators;
+use crate::protocol::Key;
 use crate::protocol::frame::{self, FrameReader};
 use crate::resources::metrics::Failure;
 use crate::resources::quotas::{self, Kind, Table};
-pub(crate) use admission::Admission;
-pub(crate) use demand::Demand;
-pub(crate) use order::{InFlight, ProduceOrder, Stage, Target};
 use output::Output;
 pub(crate) use output::{holds_up, progress_time};
-pub(crate) use spill::{Extent, Spill};
 
 /// Requests of one connection that are on their way at the same time.
 const PIPELINE_MAX: usize = 64;
-/// Frames up to this size are not counted against the bytes admitted, nor answers against their room.
-const SMALL_FRAME_BYTES: usize = 16 << 10;
 /// For so long what was taken in is answered before the node closes a connection.
 const FINISH_MAX: Duration = Duration::from_secs(3);
 /// How long a client has to read its last responses and close its side.
@@ -98,6 +92,7 @@ impl Error {
 
 struct Connection {
     broker: Arc<Broker>,
+    coordinators: Arc<Coordinators>,
     /// Where the client is, as Kafka writes it.
     host: StrBytes,
     frames: FrameReader<OwnedReadHalf>,
@@ -125,6 +120,7 @@ struct Responses {
 /// Serves one connection until its client closes it or sends something that is no request, or `close` is cancelled.
 pub(crate) async fn serve(
     broker: Arc<Broker>,
+    coordinators: Arc<Coordinators>,
     stream: TcpStream,
     peer: SocketAddr,
     close: CancellationToken,
@@ -143,8 +139,16 @@ pub(crate) async fn serve(
     };
     let host = StrBytes::from_string(format!("/{}", peer.ip()));
     let order = Arc::default();
-    let mut connection =
-        Connection { broker, host, frames, responses, order, last: None, fenced_until: None };
+    let mut connection = Connection {
+        broker,
+        coordinators,
+        host,
+        frames,
+        responses,
+        order,
+        last: None,
+        fenced_until: None,
+    };
     let Err(error) = connection.run(&close).await else { return };
     connection.broker.metrics.failed(error.failure());
     match error {
@@ -249,7 +253,9 @@ impl Connection {
             let receiving = pin!(input::receive(&broker, &mut self.frames, bytes));
             self.responses.beside(&broker, receiving).await??
         };
-        let mut call = dispatch::Call::parse(body, self.host.clone())?;
+        let format = dispatch::format_of(&body)?;
+        let mut call =
+            Call::parse(body, format, self.host.clone(), Arc::clone(&self.coordinators))?;
         let (key, begun) = (call.key, Instant::now());
         call.order = (key == PRODUCE).then(|| Arc::clone(&self.order));
         if self.last.replace(key) != Some(key) {
@@ -263,7 +269,11 @@ impl Connection {
         match answer? {
             Answer::Now(response) => {
                 let response = metered.charge(response, spent);
-                broker.metrics.answered(key, begun, response.as_ref());
+                broker.metrics.answered(
+                    key,
+                    begun,
+                    response.as_ref().map_or(&[], Response::error_codes),
+                );
                 self.responses.complete(&broker).await?;
                 self.responses.push((response, permit));
                 self.responses.drain(&broker).await?;
@@ -273,7 +283,11 @@ impl Connection {
                 self.responses.pending.push_back(Box::pin(async move {
                     let (response, more) = metered.time(response).await;
                     let response = metered.charge(response, spent + more);
-                    metrics.answered(key, begun, response.as_ref());
+                    metrics.answered(
+                        key,
+                        begun,
+                        response.as_ref().map_or(&[], Response::error_codes),
+                    );
                     (response, permit)
                 }));
             }
@@ -285,7 +299,7 @@ impl Connection {
     /// may wait.
     async fn answer(
         &mut self,
-        call: dispatch::Call,
+        call: Call,
         metered: &Metered,
     ) -> Result<Option<(Result<Answer, Refused>, Duration)>, Error> {
         let may_wait = call.may_wait();
@@ -388,7 +402,7 @@ async fn rest_until(at: Option<Instant>) {
 struct Metered(Option<(Arc<Broker>, Arc<Table>, Option<StrBytes>)>);
 
 impl Metered {
-    fn new(broker: &Arc<Broker>, call: &dispatch::Call) -> Self {
+    fn new(broker: &Arc<Broker>, call: &Call) -> Self {
         let quotas = broker.quotas_set();
         Self(quotas.map(|table| (Arc::clone(broker), table, call.client_id.clone())))
     }

@@ -3,24 +3,17 @@
 //! ApiVersions' answer and the table of `docs/protocol.md` are made from it. To add an API: a file in
 //! `handlers`, a line in [`APIS`], a test.
 
-mod key;
-
-use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::Duration;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use kafka_protocol::messages::{ApiKey, RequestHeader, ResponseHeader};
-use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
+use kafka_protocol::messages::api_versions_response::ApiVersion;
+use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
 
-use crate::api::kafka::handlers;
+use super::call::{Answer, Call, Format, Refused};
+use super::handlers;
 use crate::broker::Broker;
-use crate::protocol::codes::ErrorCodes;
-use crate::protocol::layouts;
-use crate::resources::answers::Reserved;
-use crate::resources::quotas;
-pub(crate) use key::Key;
+use crate::protocol::Key;
 
 /// One API this node answers.
 #[derive(Debug)]
@@ -33,9 +26,6 @@ pub(crate) struct Api {
     pub(crate) advertised_min: i16,
     handler: Handler,
 }
-
-/// What most answers fit into.
-const SMALL_BODY_BYTES: usize = 128;
 
 type Handler = fn(Arc<Broker>, Call) -> BoxFuture<'static, Result<Answer, Refused>>;
 
@@ -96,7 +86,7 @@ pub(crate) static APIS: &[Api] = &[
     api!(SyncGroup, 0..=5, handlers::sync_group::handle),
     api!(DescribeGroups, 0..=6, handlers::describe_groups::handle),
     api!(ListGroups, 0..=5, handlers::list_groups::handle),
-    api!(ApiVersions, 0..=4, handlers::api_versions::handle),
+    api!(ApiVersions, 0..=4, api_versions),
     api!(CreateTopics, 0..=7, raw handlers::create_topics::handle),
     api!(DeleteTopics, 0..=6, raw handlers::delete_topics::handle),
     api!(DeleteRecords, 0..=2, handlers::delete_records::handle),
@@ -127,263 +117,40 @@ pub(crate) static APIS: &[Api] = &[
     api!(own GetKeys, 0..=0, raw handlers::get_keys::handle),
 ];
 
-/// Why a request ends its connection: it cannot be answered, not even with an error.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum Refused {
-    #[error("a request header does not decode: {0}")]
-    Header(String),
-    #[error("API key {key} version {version} is not supported")]
-    Unsupported { key: i16, version: i16 },
-    #[error("a {key:?} request of version {version} does not decode: {reason}")]
-    Body { key: Key, version: i16, reason: String },
-    #[error("the answer to {key:?} version {version} could not be encoded: {reason}")]
-    Answer { key: Key, version: i16, reason: String },
+/// Looks up the API and version that a request frame names.
+///
+/// # Errors
+/// [`Refused::Header`], [`Refused::Unsupported`].
+pub(super) fn format_of(frame: &[u8]) -> Result<Format, Refused> {
+    let word = |at: usize| frame.get(at..at + 2).map(|b| i16::from_be_bytes([b[0], b[1]]));
+    let too_short = || Refused::Header("it is too short".to_owned());
+    let (raw_key, version) = (word(0).ok_or_else(too_short)?, word(2).ok_or_else(too_short)?);
+    let unsupported = Refused::Unsupported { key: raw_key, version };
+    let Some(key) = Key::find(raw_key) else { return Err(unsupported) };
+    let Some(api) = find(key) else { return Err(unsupported) };
+    let supported = (api.min..=api.max).contains(&version);
+    // A client may ask for any version of ApiVersions and learns from the answer which to use.
+    let header_version = match (key, supported) {
+        (Key::Kafka(ApiKey::ApiVersions), false) => key.request_header_version(api.max),
+        (_, true) => key.request_header_version(version),
+        (_, false) => return Err(unsupported),
+    };
+    Ok(Format { key, version, header_version })
 }
 
-/// One request, its header decoded.
-#[derive(Debug)]
-pub(crate) struct Call {
-    pub(crate) key: Key,
-    pub(crate) version: i16,
-    correlation_id: i32,
-    /// The name that the client gives itself.
-    pub(crate) client_id: Option<StrBytes>,
-    /// Where the client is, as Kafka writes it: `/` and its address.
-    pub(crate) client_host: StrBytes,
-    /// Of the request.
-    pub(crate) bytes: usize,
-    pub(crate) body: Bytes,
-    /// Of a Produce request: the state of its connection.
-    pub(crate) order: Option<Arc<crate::api::kafka::connection::ProduceOrder>>,
+/// The version ranges that ApiVersions advertises.
+fn advertised() -> Vec<ApiVersion> {
+    let entry = |api: &Api| {
+        ApiVersion::default()
+            .with_api_key(api.key.number())
+            .with_min_version(api.advertised_min)
+            .with_max_version(api.max)
+    };
+    APIS.iter().map(entry).collect()
 }
 
-/// A response as the chunks to write: its frame is not copied together.
-#[derive(Debug)]
-pub(crate) struct Response {
-    /// The length with the header, then the body.
-    chunks: VecDeque<Bytes>,
-    /// The API and version in which the body is written, if there is one.
-    format: Option<(Key, i16)>,
-    /// The error codes in it, to be counted.
-    errors: Vec<i16>,
-    /// The room that its records take until they are written.
-    room: Reserved,
-    /// For how long the connection is not read once this is written.
-    pause: Duration,
-    /// Instead of being written it ends the connection.
-    hangs_up: bool,
-}
-
-/// A handler's answer.
-pub(crate) enum Answer {
-    /// The response, or none where the client expects none (acks=0).
-    Now(Option<Response>),
-    /// The request is taken in; the response comes when this resolves. The next one of the same API does not wait for that.
-    Later(BoxFuture<'static, Option<Response>>),
-}
-
-impl Response {
-    /// What is to be written, and the room that it takes until then.
-    pub(crate) fn into_parts(self) -> (VecDeque<Bytes>, Reserved) {
-        (self.chunks, self.room)
-    }
-
-    /// The same, holding `room` until it is written.
-    #[must_use]
-    pub(crate) fn holding(self, room: Reserved) -> Self {
-        Self { room, ..self }
-    }
-
-    /// No response, where the client expects none, after which its connection rests.
-    pub(crate) fn silent(pause: Duration) -> Self {
-        let (chunks, errors, room) = (VecDeque::new(), Vec::new(), Reserved::default());
-        Self { chunks, format: None, errors, room, pause, hangs_up: false }
-    }
-
-    /// No response, where the client expects none although something went wrong: the end of its connection tells it.
-    pub(crate) fn hang_up() -> Self {
-        Self { hangs_up: true, ..Self::silent(Duration::ZERO) }
-    }
-
-    /// Whether it ends the connection.
-    pub(crate) fn hangs_up(&self) -> bool {
-        self.hangs_up
-    }
-
-    /// The same, after which the connection rests for so long at least. It tells the client (KIP-219).
-    #[must_use]
-    pub(crate) fn resting(mut self, pause: Duration) -> Self {
-        if pause > self.pause {
-            self.pause = pause;
-            self.tell_pause();
-        }
-        self
-    }
-
-    /// Sets `throttle_time_ms`, where the response has it.
-    fn tell_pause(&mut self) {
-        let (Some((key, version)), Some(body)) = (self.format, self.chunks.get_mut(1)) else {
-            return;
-        };
-        let Some(at) = layouts::throttle_time_at(key, version, body) else { return };
-        let ms = quotas::throttle_ms(self.pause).to_be_bytes();
-        let mut told = BytesMut::from(std::mem::take(body));
-        told[at..at + ms.len()].copy_from_slice(&ms);
-        *body = told.freeze();
-    }
-
-    /// For how long the connection is not read once this is written.
-    pub(crate) fn pause(&self) -> Duration {
-        self.pause
-    }
-
-    /// The error codes in it, without those that say that all is well.
-    pub(crate) fn error_codes(&self) -> &[i16] {
-        &self.errors
-    }
-
-    /// The same, with the error codes of the body that it was made of.
-    #[must_use]
-    pub(crate) fn with_errors_of(mut self, body: &impl ErrorCodes) -> Self {
-        body.codes(&mut |code| {
-            if code != 0 {
-                self.errors.push(code);
-            }
-        });
-        self
-    }
-}
-
-impl Call {
-    /// Decodes the header of a request frame.
-    ///
-    /// # Errors
-    /// [`Refused::Header`], [`Refused::Unsupported`].
-    pub(crate) fn parse(mut frame: Bytes, client_host: StrBytes) -> Result<Self, Refused> {
-        let bytes = frame.len();
-        let word = |at: usize| frame.get(at..at + 2).map(|b| i16::from_be_bytes([b[0], b[1]]));
-        let too_short = || Refused::Header("it is too short".to_owned());
-        let (raw_key, version) = (word(0).ok_or_else(too_short)?, word(2).ok_or_else(too_short)?);
-        let unsupported = Refused::Unsupported { key: raw_key, version };
-        let Some(key) = Key::find(raw_key) else { return Err(unsupported) };
-        let Some(api) = find(key) else { return Err(unsupported) };
-        let supported = (api.min..=api.max).contains(&version);
-        // A client may ask for any version of ApiVersions and learns from the answer which to use.
-        let header_version = match (key, supported) {
-            (Key::Kafka(ApiKey::ApiVersions), false) => key.request_header_version(api.max),
-            (_, true) => key.request_header_version(version),
-            (_, false) => return Err(unsupported),
-        };
-        layouts::check_header(header_version, &frame)
-            .map_err(|e| Refused::Header(e.to_string()))?;
-        let header = RequestHeader::decode(&mut frame, header_version)
-            .map_err(|e| Refused::Header(e.to_string()))?;
-        let RequestHeader { correlation_id, client_id, .. } = header;
-        let (body, order) = (frame, None);
-        Ok(Self { key, version, correlation_id, client_id, client_host, bytes, body, order })
-    }
-
-    /// Whether its answer waits for other members of a group, who may need the room of this request for theirs. What of it is kept then has
-    /// room of its own ([`crate::coordinator::groups::Kept`]).
-    pub(crate) fn waits_for_members(&self) -> bool {
-        matches!(self.key, Key::Kafka(ApiKey::JoinGroup | ApiKey::SyncGroup))
-    }
-
-    /// Whether it may take long to be answered although nothing is wrong.
-    pub(crate) fn may_wait(&self) -> bool {
-        self.key == Key::Kafka(ApiKey::Fetch) || self.waits_for_members()
-    }
-
-    /// Decodes the body with kafka-protocol's types, after a look at its counts and lengths.
-    ///
-    /// # Errors
-    /// [`Refused::Body`].
-    pub(crate) fn decode<T: Decodable>(&self) -> Result<T, Refused> {
-        self.decode_by(|body| T::decode(body, self.version))
-    }
-
-    /// Decodes the body by a decoder of ours, after the same look.
-    ///
-    /// # Errors
-    /// [`Refused::Body`].
-    pub(crate) fn decode_by<T, E: ToString>(
-        &self,
-        decode: impl FnOnce(&mut Bytes) -> Result<T, E>,
-    ) -> Result<T, Refused> {
-        layouts::check(self.key, self.version, &self.body).map_err(|e| self.malformed(e))?;
-        decode(&mut self.body.clone()).map_err(|e| self.malformed(e))
-    }
-
-    /// The error for a body that does not decode.
-    pub(crate) fn malformed(&self, reason: impl ToString) -> Refused {
-        Refused::Body { key: self.key, version: self.version, reason: reason.to_string() }
-    }
-
-    /// The name that the client gives itself; empty for none.
-    pub(crate) fn client(&self) -> &str {
-        self.client_id.as_deref().unwrap_or_default()
-    }
-
-    /// A response in this request's version.
-    ///
-    /// # Errors
-    /// [`Refused::Answer`].
-    pub(crate) fn respond(
-        &self,
-        body: &(impl Encodable + ErrorCodes),
-    ) -> Result<Response, Refused> {
-        self.respond_as(body, self.version)
-    }
-
-    /// A response in another version than the request's: what ApiVersions answers to a version it does
-    /// not know (KIP-511).
-    ///
-    /// # Errors
-    /// [`Refused::Answer`].
-    pub(crate) fn respond_as(
-        &self,
-        body: &(impl Encodable + ErrorCodes),
-        version: i16,
-    ) -> Result<Response, Refused> {
-        let mut bytes = BytesMut::with_capacity(SMALL_BODY_BYTES);
-        let encoded = body.encode(&mut bytes, version);
-        encoded.map_err(|e| self.unencodable(e))?;
-        Ok(self.respond_raw([bytes.freeze()], version)?.with_errors_of(body))
-    }
-
-    /// A response whose body is already encoded in this version, in pieces, of which the first has everything before the
-    /// records; [`Response::with_errors_of`] adds what of it is counted.
-    ///
-    /// # Errors
-    /// [`Refused::Answer`].
-    pub(crate) fn respond_raw(
-        &self,
-        body: impl IntoIterator<Item = Bytes>,
-        version: i16,
-    ) -> Result<Response, Refused> {
-        let mut head = BytesMut::with_capacity(16);
-        head.put_i32(0);
-        ResponseHeader::default()
-            .with_correlation_id(self.correlation_id)
-            .encode(&mut head, self.key.response_header_version(version))
-            .map_err(|e| self.unencodable(e))?;
-        let body: Vec<Bytes> = body.into_iter().filter(|chunk| !chunk.is_empty()).collect();
-        let length = head.len() - 4 + body.iter().map(Bytes::len).sum::<usize>();
-        let length = i32::try_from(length).map_err(|e| self.unencodable(e))?;
-        head[..4].copy_from_slice(&length.to_be_bytes());
-        let chunks = std::iter::once(head.freeze()).chain(body).collect();
-        let (errors, room) = (Vec::new(), Reserved::default());
-        let format = Some((self.key, version));
-        Ok(Response { chunks, format, errors, room, pause: Duration::ZERO, hangs_up: false })
-    }
-
-    fn unencodable(&self, reason: impl ToString) -> Refused {
-        Refused::Answer { key: self.key, version: self.version, reason: reason.to_string() }
-    }
-
-    fn answer(&self, body: &(impl Encodable + ErrorCodes)) -> Result<Answer, Refused> {
-        self.respond(body).map(|response| Answer::Now(Some(response)))
-    }
+async fn api_versions(_: &Broker, call: &Call, request: ApiVersionsRequest) -> ApiVersionsResponse {
+    handlers::api_versions::handle(call, &request, advertised())
 }
 
 fn find(key: Key) -> Option<&'static Api> {
@@ -399,7 +166,7 @@ pub(crate) async fn begin(broker: &Arc<Broker>, call: Call) -> Result<Answer, Re
         return Err(Refused::Unsupported { key: call.key.number(), version: call.version });
     };
     if call.version < api.min || call.version > api.max {
-        return handlers::api_versions::unsupported(broker, &call);
+        return handlers::api_versions::unsupported(&call, advertised());
     }
     (api.handler)(Arc::clone(broker), call).await
 }
@@ -407,6 +174,7 @@ pub(crate) async fn begin(broker: &Arc<Broker>, call: Call) -> Result<Answer, Re
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::protocol::layouts;
 
     /// The table of `docs/protocol.md`, made from [`APIS`].
     fn table() -> String {
@@ -452,13 +220,35 @@ mod tests {
     }
 
     #[test]
+    fn every_request_that_is_answered_has_a_layout() {
+        for api in APIS {
+            // Its body is a message of another kind.
+            let Key::Kafka(key) = api.key else { continue };
+            for version in api.min..=api.max {
+                assert!(layouts::has_layout(key, version), "{:?} {version}", api.key);
+            }
+        }
+    }
+
+    #[test]
+    fn throttle_time_is_found_where_kafka_protocol_writes_it() {
+        for api in APIS {
+            let Key::Kafka(key) = api.key else { continue };
+            for version in api.min..=api.max {
+                let (body, at) = layouts::sample_response(key, version);
+                let found = layouts::throttle_time_at(api.key, version, &body);
+                assert_eq!(found, at, "{key:?} {version}");
+            }
+        }
+    }
+
+    #[test]
     fn headers_that_do_not_decode_are_refused() {
         for frame in [&b""[..], b"\0", b"\0\x12\0", b"\0\x12\0\x03\0\0\0", b"\x7f\xff\0\0\0\0\0\0"]
         {
-            assert!(
-                Call::parse(Bytes::from_static(frame), StrBytes::default()).is_err(),
-                "{frame:?}"
-            );
+            let checked = format_of(frame)
+                .map(|format| layouts::check_header(format.header_version, frame).is_ok());
+            assert!(!matches!(checked, Ok(true)), "{frame:?}");
         }
     }
 }

@@ -15,6 +15,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::api::kafka::connection;
 use crate::broker::Broker;
+use crate::coordinator::Coordinators;
 use crate::resources::descriptors::Descriptors;
 
 /// After a failed accept (out of file descriptors, say), wait this long before the next.
@@ -43,6 +44,7 @@ impl Drop for Slot {
 
 struct Acceptor {
     broker: Arc<Broker>,
+    coordinators: Arc<Coordinators>,
     tasks: TaskTracker,
     has_peers: bool,
     open: Open,
@@ -53,12 +55,14 @@ struct Acceptor {
 /// Accepts until the node drains; connections run as tasks of `tasks`.
 pub(crate) async fn run(
     broker: Arc<Broker>,
+    coordinators: Arc<Coordinators>,
     listener: TcpListener,
     tasks: TaskTracker,
     has_peers: bool,
 ) {
     let (draining, open) = (broker.draining.clone(), Open::default());
-    let mut acceptor = Acceptor { broker, tasks, has_peers, open, next_id: 0, warned: None };
+    let mut acceptor =
+        Acceptor { broker, coordinators, tasks, has_peers, open, next_id: 0, warned: None };
     acceptor.log_bound();
     loop {
         acceptor.close_surplus();
@@ -122,9 +126,10 @@ impl Acceptor {
         let (id, close) = (self.next_id, broker.clients().child_token());
         self.next_id += 1;
         self.open.lock().insert(id, close.clone());
+        let coordinators = Arc::clone(&self.coordinators);
         let slot = Slot { id, open: Arc::clone(&self.open), broker: Arc::clone(&broker) };
         self.tasks.spawn(async move {
-            connection::serve(broker, stream, peer, close).await;
+            connection::serve(broker, coordinators, stream, peer, close).await;
             drop(slot);
         });
     }

@@ -17,9 +17,7 @@
 //! Not here: how a log is cleaned (the engine's `table.rs`), giving space back (`housekeeping.rs`).
 
 pub(crate) mod background;
-mod choice;
 mod pace;
-mod report;
 mod uncleaned;
 
 use std::collections::{HashMap, HashSet};
@@ -29,10 +27,9 @@ use std::time::Duration;
 use jangbu_engine::{CleanRules, Error as EngineError, KeyIndex, Offset, PartitionId};
 use tokio::time::Instant;
 
-use self::choice::{Dirt, Pass, due};
 use self::pace::Work;
-pub(crate) use self::report::Report;
 use self::uncleaned::{Roll, UncleanedEnd};
+use crate::broker::state::choice::{self, Dirt, Pass, due};
 use crate::broker::{Broker, now_ms};
 use crate::config::kafka::TopicSettings;
 use crate::replication::partition::{Error, Partition};
@@ -52,10 +49,6 @@ const REPORT: Duration = Duration::from_secs(2);
 /// A round begins early once so much was appended since the last, over all partitions, and then nothing for a while. Never while appends
 /// go on: a pass costs what stays and hardly anything for what goes, so that more of them would write the same keys more often.
 const IDLE_BYTES: u64 = 16 << 20;
-/// A partition that could not be cleaned is tried again after this, twice as late each time, ...
-const RETRY_MIN: Duration = Duration::from_secs(15);
-/// ... at most this late.
-const RETRY_MAX: Duration = Duration::from_secs(600);
 
 /// A replica with what its topic says.
 struct Candidate {

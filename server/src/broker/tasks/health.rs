@@ -24,10 +24,8 @@ mod stalls;
 use std::sync::Arc;
 
 pub(crate) use doubts::{is_led_by_another, led};
-pub(crate) use in_sync::BehindHere;
 pub(crate) use leaders::{Preference, hand_over, prefer};
-pub(crate) use moves::Stalled;
-pub(crate) use stalls::{LostNodes, may_be_deposed, may_regain_majority};
+pub(crate) use stalls::{may_be_deposed, may_regain_majority};
 
 use crate::broker::Broker;
 

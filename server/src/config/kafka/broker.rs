@@ -19,6 +19,7 @@ use super::describe::Source;
 use super::topic::topic_configs;
 use super::value::{ConfigDef, Invalid, boolean};
 pub(crate) use cluster::{DRAINING, FOLLOWER_RATE, LEADER_RATE};
+pub(super) use coordination::DYNAMIC as GROUP_DYNAMIC;
 use coordination::PRODUCER_EXPIRATION;
 use storage::{CLEANER_BACKOFF, CLEANER_RATE};
 
@@ -47,7 +48,7 @@ pub fn broker_config(name: &str) -> Option<&'static ConfigDef> {
 /// default, and a few more. The rest is reported as read-only, whatever [`ConfigDef::read_only`] says about Kafka.
 pub fn is_dynamic(name: &str) -> bool {
     DYNAMIC.contains(&name)
-        || crate::coordinator::groups::DYNAMIC.contains(&name)
+        || GROUP_DYNAMIC.contains(&name)
         || topic_configs().iter().any(|def| def.broker_synonym == Some(name))
 }
 

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use super::value::Invalid;
-use crate::coordinator::groups::STRING_BYTES_MAX;
+use crate::protocol::STRING_BYTES_MAX;
 
 /// The most partitions that `__consumer_offsets` is created with.
 pub(crate) const OFFSETS_PARTITIONS_MAX: usize = 10_000;

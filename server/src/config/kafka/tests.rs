@@ -8,13 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use kafka_protocol::protocol::StrBytes;
 
+use super::broker::GROUP_DYNAMIC as DYNAMIC;
 use super::{
     Accept, Ask, BrokerConfigs, BrokerValues, Compression, ConfigDef, Durability, ExtraSettings,
     Invalid, Kind, Row, Source, Standing, TimestampType, TopicSettings, Valid, broker_config,
     broker_configs, describe_broker, describe_every_broker, describe_topic, is_dynamic,
     topic_config, topic_configs, topic_policies, validate_topic_config, validate_topic_configs,
 };
-use crate::coordinator::groups::DYNAMIC;
 
 const KAFKA_TOPIC: &str = include_str!("kafka-4.3-topic-defaults.tsv");
 const KAFKA_BROKER: &str = include_str!("kafka-4.3-broker-defaults.tsv");
@@ -554,4 +554,11 @@ fn settings_of_an_unreadable_stored_value_are_an_error() {
     let topic = map(&[("retention.ms", "soon")]);
     let unreadable = TopicSettings::new(&topic, &BrokerConfigs::default());
     assert!(matches!(unreadable, Err(Invalid::Value { .. })));
+}
+
+#[test]
+fn every_config_about_groups_that_a_running_node_takes_is_known() {
+    for name in DYNAMIC {
+        assert!(super::BrokerConfigs::default().number::<i64>(name).is_some(), "{name}");
+    }
 }

@@ -1,59 +1,48 @@
 //! The groups of this node: a shard for each replica of `__consumer_offsets` that runs here.
 //!
-//! Not here: what a shard does (`shard.rs`), which partition a group belongs to (`topic.rs`).
+//! Not here: running the shards (`coordinator/runtime.rs`), what handlers do with one (`shard.rs`).
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use jangbu_engine::{PartitionId, clock};
+use jangbu_engine::clock;
 use kafka_protocol::ResponseError;
-use parking_lot::{Mutex, RwLock};
 use uuid::Uuid;
 
-use super::catalogs::Catalogs;
-use super::consumer::Catalog;
-use super::shard::Shard;
-use super::topic::{OFFSETS_TOPIC, partition_of};
-use super::wire::STRING_BYTES_MAX;
-use super::{Kept, Limits, queue, tail};
+use super::driver::{Shared, code};
+use super::{Kept, Limits, Machine, Shard};
 use crate::broker::Broker;
-use crate::config::kafka::BrokerConfigs;
+use crate::coordinator::runtime::Shards;
+use crate::protocol::STRING_BYTES_MAX;
 
-/// How often is looked whether leadership has moved without anybody saying so, and what the configs are.
+/// How often the configs and the list of topics are checked.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 /// The groups of this node.
 #[derive(Debug)]
 pub(crate) struct Coordinator {
-    shards: RwLock<BTreeMap<i32, Arc<Shard>>>,
-    limits: Mutex<Limits>,
-    catalogs: Catalogs,
+    shards: Shards<Machine>,
+    shared: Arc<Shared>,
     pub(crate) kept: Kept,
 }
 
 impl Coordinator {
     /// `kept_bytes_max`: what its members may say about themselves, all together.
-    pub(crate) fn new(kept_bytes_max: usize) -> Self {
-        let limits = Mutex::new(Limits::of(&BrokerConfigs::default()));
-        let kept = Kept::new(kept_bytes_max);
-        Self { shards: RwLock::default(), limits, catalogs: Catalogs::default(), kept }
+    pub(crate) fn new(broker: Arc<Broker>, kept_bytes_max: usize) -> Self {
+        let shared = Arc::new(Shared::new(Arc::clone(&broker)));
+        let shards = Shards::new(broker, Arc::clone(&shared));
+        Self { shards, shared, kept: Kept::new(kept_bytes_max) }
     }
 
     /// What groups are held to at the moment.
     pub(crate) fn limits(&self) -> Limits {
-        *self.limits.lock()
-    }
-
-    /// What the metadata says now, or, where the `newest` is not needed, said when somebody needed it last.
-    pub(super) fn catalog(&self, broker: &Broker, newest: bool) -> Arc<Catalog> {
-        let image = broker.controller.image();
-        if newest { self.catalogs.of(&image) } else { self.catalogs.last(&image) }
+        self.shared.limits()
     }
 
     /// Has consumer groups see the metadata of now.
-    pub(crate) fn refresh(&self, broker: &Broker) {
-        let _newest = self.catalogs.of(&broker.controller.image());
+    pub(crate) fn refresh(&self) {
+        let _newest = self.shared.catalog(true);
     }
 
     /// The shard of a group, if its partition runs here.
@@ -61,19 +50,60 @@ impl Coordinator {
     /// # Errors
     /// `INVALID_GROUP_ID` for a name that no record can have; `COORDINATOR_NOT_AVAILABLE` before there is a topic for groups, else
     /// `NOT_COORDINATOR`.
-    pub(crate) fn shard(&self, broker: &Broker, group: &str) -> Result<Arc<Shard>, ResponseError> {
+    pub(crate) fn shard(&self, group: &str) -> Result<Shard, ResponseError> {
         if group.len() > STRING_BYTES_MAX {
             return Err(ResponseError::InvalidGroupId);
         }
-        let count = broker.controller.image().topic(OFFSETS_TOPIC).map(|t| t.partitions.len());
-        let count = count.ok_or(ResponseError::CoordinatorNotAvailable)?;
-        let number = i32::try_from(partition_of(group, count)).unwrap_or(i32::MAX);
-        self.shards.read().get(&number).cloned().ok_or(ResponseError::NotCoordinator)
+        self.shards.find(group).map(Shard).map_err(code)
     }
 
     /// All shards that run here.
-    pub(crate) fn shards(&self) -> Vec<Arc<Shard>> {
-        self.shards.read().values().cloned().collect()
+    pub(crate) fn shards(&self) -> Vec<Shard> {
+        self.shards.all().into_iter().map(Shard).collect()
+    }
+
+    /// Runs until the node drains.
+    pub(crate) async fn run(&self) {
+        tokio::join!(self.maintain(), self.shards.run());
+    }
+
+    /// Follows the broker configs and expires offsets.
+    async fn maintain(&self) {
+        let broker = &self.shared.broker;
+        let mut started = broker.replicas.changes();
+        let mut seen = Seen::default();
+        let mut cleaned = clock::monotonic();
+        loop {
+            self.shared.reload_limits();
+            let is_due = clock::monotonic() >= cleaned.saturating_add(check_interval(broker));
+            if lost_topics(broker, &mut seen) || is_due {
+                cleaned = clock::monotonic();
+                self.clean().await;
+            }
+            tokio::select! {
+                () = broker.draining.cancelled() => return,
+                changed = started.changed() => if changed.is_err() { return },
+                () = tokio::time::sleep(LOOK_EVERY) => {}
+            }
+        }
+    }
+
+    /// Has every group coordinated here forget offsets that have expired, and those of topics that are no more.
+    async fn clean(&self) {
+        // Metadata that lags would take new topics for deleted ones.
+        if self.shared.broker.controller.linearize().await.is_err() {
+            return;
+        }
+        for shard in self.shards() {
+            let cleaned = shard.act(|ask| {
+                // Read while the shard is locked: no commit in it can be for a topic that came later.
+                ask.machine.learn(self.shared.catalog(true));
+                ask.machine.expire_offsets(ask.table, ask.now, ask.limits, ask.fx);
+            });
+            if let Err(code) = cleaned {
+                tracing::trace!(?code, "skipping offset expiry: not the coordinator");
+            }
+        }
     }
 }
 
@@ -83,58 +113,6 @@ struct Seen {
     /// The topics' and partitions' version.
     layout: Option<u64>,
     topics: BTreeSet<Uuid>,
-}
-
-/// Keeps shards and partitions level, and forgets what is not needed any more, until the node drains.
-pub(crate) async fn run(broker: Arc<Broker>) {
-    let mut started = broker.replicas.changes();
-    let mut seen = Seen::default();
-    let mut cleaned = clock::monotonic();
-    loop {
-        level(&broker);
-        *broker.groups.limits.lock() = Limits::of(broker.controller.image().own_configs());
-        for shard in broker.groups.shards() {
-            shard.look_at_leadership();
-        }
-        let is_due = clock::monotonic() >= cleaned.saturating_add(check_interval(&broker));
-        if lost_topics(&broker, &mut seen) || is_due {
-            cleaned = clock::monotonic();
-            clean(&broker).await;
-        }
-        tokio::select! {
-            () = broker.draining.cancelled() => return,
-            changed = started.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep(LOOK_EVERY) => {}
-        }
-    }
-}
-
-/// Starts shards of partitions that have come, and ends those of partitions that have gone.
-fn level(broker: &Arc<Broker>) {
-    let topic = broker.topic(OFFSETS_TOPIC);
-    let wanted: HashMap<i32, PartitionId> = topic
-        .iter()
-        .flat_map(|topic| (0..).zip(topic.partitions.iter().map(|placed| placed.group)))
-        .collect();
-    let mut shards = broker.groups.shards.write();
-    shards.retain(|number, shard| {
-        let runs = wanted.get(number).and_then(|group| broker.replicas.get(*group));
-        let stays = runs.is_some_and(|running| Arc::ptr_eq(&running, &shard.partition));
-        if !stays {
-            shard.end();
-        }
-        stays
-    });
-    for (number, group) in wanted {
-        if shards.contains_key(&number) {
-            continue;
-        }
-        let Some(partition) = broker.replicas.get(group) else { continue };
-        let shard = Arc::new(Shard::new(partition, Arc::clone(broker)));
-        tokio::spawn(tail::run(Arc::clone(&shard)));
-        tokio::spawn(queue::write(Arc::clone(&shard)));
-        shards.insert(number, shard);
-    }
 }
 
 /// Whether topics have been deleted since the last look.
@@ -156,22 +134,4 @@ fn check_interval(broker: &Broker) -> Duration {
     let ms =
         image.own_configs().number::<i64>("offsets.retention.check.interval.ms").unwrap_or(600_000);
     Duration::from_millis(u64::try_from(ms).unwrap_or(600_000).max(1))
-}
-
-/// Has every group coordinated here forget offsets that have expired, and those of topics that are no more.
-async fn clean(broker: &Broker) {
-    // Metadata that lags would take new topics for deleted ones.
-    if broker.controller.linearize().await.is_err() {
-        return;
-    }
-    for shard in broker.groups.shards() {
-        let cleaned = shard.act(|ask| {
-            // Read while the shard is locked: no commit in it can be for a topic that came later.
-            ask.machine.learn(broker.groups.catalogs.of(&broker.controller.image()));
-            ask.machine.expire_offsets(ask.table, ask.now, ask.limits, ask.fx);
-        });
-        if let Err(code) = cleaned {
-            tracing::trace!(?code, "offsets are looked after elsewhere");
-        }
-    }
 }

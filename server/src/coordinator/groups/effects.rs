@@ -12,6 +12,7 @@ use super::consumer::{Heard, Refusal};
 use super::group::Group;
 use super::member::Member;
 use super::records::Record;
+use crate::coordinator::runtime;
 
 /// A member of a group, as its leader is told.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -133,18 +134,10 @@ pub(crate) struct Replaced {
 }
 
 /// Records that are to be stored together, and what then.
-#[derive(Debug)]
-pub(crate) struct Write {
-    pub(crate) records: Vec<Record>,
-    pub(crate) then: Then,
-}
+pub(crate) type Write = runtime::Write<Record, Then>;
 
 /// What is to be done.
-#[derive(Debug, Default)]
-pub(crate) struct Effects {
-    pub(crate) replies: Vec<(Token, Reply)>,
-    pub(crate) writes: Vec<Write>,
-}
+pub(crate) type Effects = runtime::Effects<Record, Reply, Then>;
 
 impl Effects {
     pub(super) fn joined(&mut self, token: Token, joined: Joined) {
@@ -161,13 +154,5 @@ impl Effects {
 
     pub(super) fn heard(&mut self, token: Token, heard: Result<Heard, Refusal>) {
         self.reply(token, Reply::Heard(heard));
-    }
-
-    pub(super) fn reply(&mut self, token: Token, reply: Reply) {
-        self.replies.push((token, reply));
-    }
-
-    pub(super) fn write(&mut self, records: Vec<Record>, then: Then) {
-        self.writes.push(Write { records, then });
     }
 }

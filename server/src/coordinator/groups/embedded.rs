@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::wire::{Reader, put_string};
+use crate::coordinator::runtime::wire::{Reader, put_string};
 
 /// The newest version that is known.
 const VERSION_MAX: i16 = 3;

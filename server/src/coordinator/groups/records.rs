@@ -12,7 +12,9 @@ use super::Now;
 use super::consumer::records::{KEYS, Piece};
 use super::member::{Member, Protocol};
 use super::offsets::Committed;
-use super::wire::{Reader, put_bytes, put_compact, put_nullable, put_string, put_varint};
+use crate::coordinator::runtime::wire::{
+    Reader, put_bytes, put_compact, put_nullable, put_string, put_varint,
+};
 
 /// A record, decoded.
 #[derive(Debug, Clone, PartialEq, Eq)]

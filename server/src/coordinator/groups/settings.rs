@@ -6,29 +6,6 @@ use super::Limits;
 use super::consumer::{Assignor, Bounded, ConsumerLimits, Policy};
 use crate::config::kafka::BrokerConfigs;
 
-/// Broker configs about groups that a running node takes.
-pub(crate) const DYNAMIC: [&str; 19] = [
-    "group.consumer.assignment.interval.ms",
-    "group.consumer.heartbeat.interval.ms",
-    "group.consumer.max.assignment.interval.ms",
-    "group.consumer.max.heartbeat.interval.ms",
-    "group.consumer.max.session.timeout.ms",
-    "group.consumer.max.size",
-    "group.consumer.min.assignment.interval.ms",
-    "group.consumer.min.heartbeat.interval.ms",
-    "group.consumer.min.session.timeout.ms",
-    "group.consumer.session.timeout.ms",
-    "group.initial.rebalance.delay.ms",
-    "group.max.session.timeout.ms",
-    "group.max.size",
-    "group.min.session.timeout.ms",
-    "offset.metadata.max.bytes",
-    "offsets.retention.check.interval.ms",
-    "offsets.retention.minutes",
-    "offsets.topic.num.partitions",
-    "offsets.topic.replication.factor",
-];
-
 impl Limits {
     /// As the node's configs say now.
     pub(crate) fn of(configs: &BrokerConfigs) -> Self {
@@ -157,12 +134,5 @@ mod tests {
             ("group.consumer.max.heartbeat.interval.ms", "50000"),
         ];
         assert!(with(&slow).is_some_and(|text| text.contains("group.consumer.session.timeout.ms")));
-    }
-
-    #[test]
-    fn every_config_about_groups_that_a_running_node_takes_is_known() {
-        for name in DYNAMIC {
-            assert!(BrokerConfigs::default().number::<i64>(name).is_some(), "{name}");
-        }
     }
 }

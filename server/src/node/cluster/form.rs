@@ -253,8 +253,11 @@ mod tests {
     async fn with_voter(dir: &std::path::Path, test: impl FnOnce(&Cluster)) {
         let failed = Arc::new(|error: &jangbu_engine::Error| panic!("{error}"));
         let engine = jangbu_engine::Engine::open(dir, Default::default(), failed).unwrap();
-        let config =
-            crate::Config { cluster: Some(LIST.into()), node: Some(2), ..Default::default() };
+        let config = crate::config::Config {
+            cluster: Some(LIST.into()),
+            node: Some(2),
+            ..Default::default()
+        };
         let own = Own { node: 2, kafka: "b:9".into(), peer: "b:2".into(), rack: String::new() };
         let directory = Directory::open(engine.clone()).unwrap();
         test(&Cluster::open(&config, directory, own, Arc::default()).unwrap().0);

@@ -18,8 +18,8 @@ use std::collections::BTreeMap;
 use jangbu_engine::{Engine, RetentionClass};
 use uuid::Uuid;
 
-use crate::broker::replicas::METADATA;
 use crate::config::{self, Config, Role, parse_nodes, write_nodes};
+use crate::controller::METADATA;
 use crate::node::error::Error;
 
 const DIRECTORY: &str = "directory.id";

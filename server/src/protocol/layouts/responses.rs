@@ -9,7 +9,7 @@ use kafka_protocol::messages::ApiKey;
 
 use super::layout::{INT16, INT32, INT64, Kind, Layout, UUID, field, layout};
 use super::{Walker, requests};
-use crate::api::kafka::dispatch::Key;
+use crate::protocol::Key;
 
 /// At which byte of a response's body its `throttle_time_ms` stands, which has four; `None` where the version does not
 /// have it.
@@ -85,7 +85,7 @@ static RECORD_ERROR: Layout =
     layout(&[field("batch_index", INT32), field("message", Kind::NullableString)]);
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use bytes::{Bytes, BytesMut};
     use kafka_protocol::messages::api_versions_response::ApiVersion;
     use kafka_protocol::messages::produce_response::{
@@ -96,7 +96,6 @@ mod tests {
     use kafka_protocol::protocol::{Encodable, Message, StrBytes};
 
     use super::*;
-    use crate::api::kafka::dispatch::APIS;
 
     /// A response, and where kafka-protocol writes the field: the first byte that is another one when it is set.
     fn written<T: Encodable + Message>(
@@ -136,7 +135,7 @@ mod tests {
     }
 
     /// The response of an API in a version, and where the field stands in it.
-    fn sample(api: ApiKey, version: i16) -> (Bytes, Option<usize>) {
+    pub(crate) fn sample(api: ApiKey, version: i16) -> (Bytes, Option<usize>) {
         macro_rules! each {
             ($($key:ident $response:ident,)*) => {
                 match api {
@@ -199,17 +198,6 @@ mod tests {
             SyncGroup SyncGroupResponse,
             UnregisterBroker UnregisterBrokerResponse,
             UpdateFeatures UpdateFeaturesResponse,
-        }
-    }
-
-    #[test]
-    fn the_field_is_found_where_kafka_protocol_writes_it() {
-        for api in APIS {
-            let Key::Kafka(key) = api.key else { continue };
-            for version in api.min..=api.max {
-                let (body, at) = sample(key, version);
-                assert_eq!(throttle_time_at(api.key, version, &body), at, "{key:?} {version}");
-            }
         }
     }
 

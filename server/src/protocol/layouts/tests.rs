@@ -12,7 +12,6 @@ use proptest::{collection::vec, prelude::any, prop_assert_eq, proptest, sample::
 use super::{
     ELEMENTS_MAX, Fault, Malformed, TAGS_MAX, Walker, Width, check, check_header, requests,
 };
-use crate::api::kafka::dispatch;
 
 /// Every request there is a layout of.
 fn every() -> impl Iterator<Item = (ApiKey, i16)> {
@@ -70,17 +69,6 @@ fn forge(bytes: &[u8], range: &std::ops::Range<usize>, width: Width) -> Vec<Byte
     };
     let forged = |lie: &&[u8]| [&bytes[..range.start], lie, &bytes[range.end..]].concat().into();
     lies.iter().map(forged).collect()
-}
-
-#[test]
-fn every_request_that_is_answered_has_a_layout() {
-    for api in dispatch::APIS {
-        // Its body is a message of another kind.
-        let dispatch::Key::Kafka(key) = api.key else { continue };
-        for version in api.min..=api.max {
-            assert!(requests::find(key, version).is_some(), "{:?} {version}", api.key);
-        }
-    }
 }
 
 #[test]

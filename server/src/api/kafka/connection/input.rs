@@ -13,10 +13,11 @@ use tokio::net::tcp::OwnedReadHalf;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout_at;
 
-use super::spill::Extent;
-use super::{Error, SMALL_FRAME_BYTES, idle_max};
+use super::{Error, idle_max};
 use crate::broker::Broker;
 use crate::protocol::frame::{self, FrameReader};
+use crate::resources::admission::SMALL_FRAME_BYTES;
+use crate::resources::spill::Extent;
 
 /// A large request is given memory once so much of it is here.
 const BEGUN_BYTES: usize = 8 << 10;

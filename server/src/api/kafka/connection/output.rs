@@ -20,11 +20,12 @@ use tokio::net::tcp::OwnedWriteHalf;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{sleep_until, timeout_at};
 
-use super::spill::Extent;
-use super::{Error, SMALL_FRAME_BYTES, idle_max};
-use crate::api::kafka::dispatch::Response;
+use super::{Error, idle_max};
+use crate::api::kafka::call::Response;
 use crate::broker::Broker;
+use crate::resources::admission::{SMALL_FRAME_BYTES, shrunk};
 use crate::resources::answers::Reserved;
+use crate::resources::spill::Extent;
 
 /// A client whose response cannot be spilled must read so many bytes in so much time, while others wait for memory.
 const PROGRESS_BYTES: usize = 1 << 20;
@@ -92,7 +93,7 @@ impl Output {
         }
         let bytes: usize = chunks.iter().map(Bytes::len).sum();
         if room.is_some() || bytes > SMALL_FRAME_BYTES {
-            let permit = permit.map(|permit| super::admission::shrunk(permit, bytes));
+            let permit = permit.map(|permit| shrunk(permit, bytes));
             let large = Large { chunks, room, permit, begun: None, watched: None };
             self.queue.push_back(Outgoing::Large(large));
         } else if let Some(Outgoing::Small(small)) = self.queue.back_mut() {

@@ -9,9 +9,9 @@ use kafka_protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasRespon
 use kafka_protocol::protocol::StrBytes;
 
 use super::describe_client_quotas::{CLIENT, IP, USER};
-use super::topics::Refusal;
-use crate::api::kafka::dispatch::Call;
+use crate::api::kafka::call::Call;
 use crate::broker::Broker;
+use crate::broker::topics::Refusal;
 use crate::resources::quotas::{Entity, Kind, Name};
 
 /// Names may have so many bytes: they are kept, and told in whole.

@@ -6,17 +6,17 @@ use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceRespon
 use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 
 use super::config_resources::{Wish, answer, change_all};
-use crate::api::kafka::dispatch::Call;
+use crate::api::kafka::call::Call;
 use crate::broker::Broker;
 use crate::config::kafka::Change;
 
 pub(crate) async fn handle(
     broker: &Broker,
-    _call: &Call,
+    call: &Call,
     request: AlterConfigsRequest,
 ) -> AlterConfigsResponse {
     let wishes: Vec<Wish<'_>> = request.resources.iter().map(wish).collect();
-    let results = change_all(broker, &wishes, request.validate_only).await;
+    let results = change_all(broker, call, &wishes, request.validate_only).await;
     let responses = request.resources.iter().zip(results).map(|(resource, result)| {
         let (code, message) = answer(result);
         AlterConfigsResourceResponse::default()

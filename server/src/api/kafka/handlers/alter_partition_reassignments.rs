@@ -13,9 +13,9 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::topics::{self, Refusal};
-use crate::api::kafka::dispatch::Call;
+use crate::api::kafka::call::Call;
 use crate::broker::Broker;
+use crate::broker::topics::{self, Refusal};
 use crate::controller::{Error, TopicPartition};
 
 /// Changes that meet another one are looked at again so many times.
@@ -88,7 +88,7 @@ fn refused(error: &Error) -> Refusal {
     let code = match error {
         Error::Stale => ResponseError::ReassignmentInProgress,
         Error::UnknownBroker => ResponseError::InvalidReplicaAssignment,
-        error => crate::node::error::controller_code(error),
+        error => crate::broker::error_codes::controller_code(error),
     };
     Refusal::new(code, error.to_string())
 }

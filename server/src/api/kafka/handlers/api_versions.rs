@@ -3,8 +3,6 @@
 //! A version that is not known is answered in version 0 with error 35 and the full list, so that the
 //! client can choose again (KIP-511). The response header is always version 0.
 
-use std::sync::Arc;
-
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::api_versions_response::{
     ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
@@ -12,8 +10,7 @@ use kafka_protocol::messages::api_versions_response::{
 use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
 use super::groups::text;
-use crate::api::kafka::dispatch::{APIS, Answer, Call, Refused};
-use crate::broker::Broker;
+use crate::api::kafka::call::{Answer, Call, Refused};
 
 /// Whether groups of the consumer protocol are there (KIP-848): level 1 says that they are.
 pub(super) const GROUP_VERSION: &str = "group.version";
@@ -24,26 +21,16 @@ const VERSION_FEATURES: i16 = 3;
 /// A feature that may be at level 0 is told as it is from this version on; older clients would not take it.
 const VERSION_LEVEL_ZERO: i16 = 4;
 
-fn keys() -> Vec<ApiVersion> {
-    let entry = |api: &crate::api::kafka::dispatch::Api| {
-        ApiVersion::default()
-            .with_api_key(api.key.number())
-            .with_min_version(api.advertised_min)
-            .with_max_version(api.max)
-    };
-    APIS.iter().map(entry).collect()
-}
-
-pub(crate) async fn handle(
-    _broker: &Broker,
+pub(crate) fn handle(
     call: &Call,
-    request: ApiVersionsRequest,
+    request: &ApiVersionsRequest,
+    keys: Vec<ApiVersion>,
 ) -> ApiVersionsResponse {
-    if call.version >= 3 && !is_named(&request) {
+    if call.version >= 3 && !is_named(request) {
         return ApiVersionsResponse::default()
             .with_error_code(ResponseError::InvalidRequest.code());
     }
-    let response = ApiVersionsResponse::default().with_api_keys(keys());
+    let response = ApiVersionsResponse::default().with_api_keys(keys);
     if call.version >= VERSION_FEATURES { with_features(response, call.version) } else { response }
 }
 
@@ -78,9 +65,9 @@ fn is_named(request: &ApiVersionsRequest) -> bool {
 ///
 /// # Errors
 /// [`Refused::Answer`].
-pub(crate) fn unsupported(_broker: &Arc<Broker>, call: &Call) -> Result<Answer, Refused> {
+pub(crate) fn unsupported(call: &Call, keys: Vec<ApiVersion>) -> Result<Answer, Refused> {
     let response = ApiVersionsResponse::default()
         .with_error_code(ResponseError::UnsupportedVersion.code())
-        .with_api_keys(keys());
+        .with_api_keys(keys);
     call.respond_as(&response, 0).map(|response| Answer::Now(Some(response)))
 }

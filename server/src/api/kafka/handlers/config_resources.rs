@@ -7,15 +7,18 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use super::topics::{Refusal, catch_up, is_valid_name, named_twice};
+use super::topics::named_twice;
+use crate::api::kafka::call::Call;
 use crate::broker::Broker;
+use crate::broker::topics::{Refusal, catch_up, is_valid_name};
 use crate::config::kafka::{
     ASSIGNMENT_INTERVAL, Change, DRAINING, HEARTBEAT_INTERVAL, Invalid, Rejected, SESSION_TIMEOUT,
     Scope,
 };
 use crate::controller::{Error, Topic};
+use crate::coordinator::groups::Limits;
 use crate::coordinator::groups::consumer::ConsumerLimits;
-use crate::coordinator::groups::{Limits, STRING_BYTES_MAX};
+use crate::protocol::STRING_BYTES_MAX;
 
 /// Kafka's `ConfigResource.Type`.
 pub(super) const RESOURCE_TOPIC: i8 = 2;
@@ -37,6 +40,7 @@ pub(super) struct Wish<'a> {
 /// refused each time.
 pub(super) async fn change_all(
     broker: &Broker,
+    call: &Call,
     wishes: &[Wish<'_>],
     validate_only: bool,
 ) -> Vec<Result<(), Refusal>> {
@@ -51,7 +55,7 @@ pub(super) async fn change_all(
             let text = "Each resource must appear at most once.";
             Err(Refusal::new(ResponseError::InvalidRequest, text))
         } else {
-            change(broker, wish, validate_only).await
+            change(broker, call, wish, validate_only).await
         });
     }
     results
@@ -65,12 +69,17 @@ pub(super) fn answer(result: Result<(), Refusal>) -> (i16, Option<StrBytes>) {
     }
 }
 
-async fn change(broker: &Broker, wish: &Wish<'_>, validate_only: bool) -> Result<(), Refusal> {
+async fn change(
+    broker: &Broker,
+    call: &Call,
+    wish: &Wish<'_>,
+    validate_only: bool,
+) -> Result<(), Refusal> {
     for _ in 0..TRIES_MAX {
         let tried = match wish.resource_type {
             RESOURCE_TOPIC => change_topic(broker, wish, validate_only).await,
             RESOURCE_BROKER => change_broker(broker, wish, validate_only).await,
-            RESOURCE_GROUP => change_group(broker, wish, validate_only).await,
+            RESOURCE_GROUP => change_group(broker, call, wish, validate_only).await,
             other => return Err(no_configs(other)),
         };
         match tried? {
@@ -158,13 +167,14 @@ fn check_limits(
 
 async fn change_group(
     broker: &Broker,
+    call: &Call,
     wish: &Wish<'_>,
     validate_only: bool,
 ) -> Result<Result<(), Error>, Refusal> {
     let group = named_group(wish.name)?;
     let seen = broker.controller.image().set_for_group(group);
     let Some(configs) = wish.changed(Scope::Group, &seen, false)? else { return Ok(Ok(())) };
-    check_group(&configs, &broker.groups.limits().consumer)?;
+    check_group(&configs, &call.groups().limits().consumer)?;
     if validate_only {
         return Ok(Ok(()));
     }

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
 
 use super::groups::{GROUP_OPERATIONS, shard, text};
 use super::topics::each_once;
-use crate::api::kafka::dispatch::Call;
+use crate::api::kafka::call::Call;
 use crate::broker::Broker;
 use crate::coordinator::groups::consumer::group::Group;
 use crate::coordinator::groups::consumer::member::Member;
@@ -20,13 +20,13 @@ use crate::coordinator::groups::consumer::{Assignment, Catalog, Refusal};
 const VERSION_MEMBER_TYPE: i16 = 1;
 
 pub(crate) async fn handle(
-    broker: &Broker,
+    _broker: &Broker,
     call: &Call,
     request: ConsumerGroupDescribeRequest,
 ) -> ConsumerGroupDescribeResponse {
     let operations = request.include_authorized_operations;
     let describe = |group: GroupId| {
-        let described = match describe(broker, call.version, group.as_str()) {
+        let described = match describe(call, group.as_str()) {
             Ok(described) if operations => described.with_authorized_operations(GROUP_OPERATIONS),
             Ok(described) => described,
             Err(refusal) => DescribedGroup::default()
@@ -40,8 +40,9 @@ pub(crate) async fn handle(
         .with_groups(groups.map(|(group, _)| describe(group)).collect())
 }
 
-fn describe(broker: &Broker, version: i16, id: &str) -> Result<DescribedGroup, Refusal> {
-    let shard = shard(broker, id)?;
+fn describe(call: &Call, id: &str) -> Result<DescribedGroup, Refusal> {
+    let version = call.version;
+    let shard = shard(call, id)?;
     shard.act(|ask| {
         let not_found = |text| Refusal::new(ResponseError::GroupIdNotFound, text);
         let group = match (ask.machine.consumer(id), ask.machine.get(id)) {

@@ -12,7 +12,7 @@ use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeart
 use uuid::Uuid;
 
 use super::groups::{reply, shard, text};
-use crate::api::kafka::dispatch::Call;
+use crate::api::kafka::call::Call;
 use crate::broker::Broker;
 use crate::coordinator::groups::consumer::{
     Assignment, Assignor, Beat, ConsumerLimits, Heard, Refusal,
@@ -55,13 +55,13 @@ async fn heartbeat(
     call: &Call,
     request: ConsumerGroupHeartbeatRequest,
 ) -> Result<Heard, Refusal> {
-    check(call.version, &request, &broker.groups.limits().consumer)?;
-    let shard = shard(broker, request.group_id.as_str())?;
+    check(call.version, &request, &call.groups().limits().consumer)?;
+    let shard = shard(call, request.group_id.as_str())?;
     let beat = read(call, request);
     if let Some(heard) = shard.act(|ask| ask.machine.hear(&beat, ask.now, ask.limits))? {
         return Ok(heard);
     }
-    broker.groups.refresh(broker);
+    call.groups().refresh();
     let waits = shard.ask(|ask| {
         ask.machine.beat(&beat, ask.token, ask.table, ask.now, ask.limits, ask.fx);
         Ok(())

@@ -7,11 +7,13 @@ use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicR
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use super::topics::{self, PARTITIONS_MAX, Refusal};
-use crate::api::kafka::dispatch::Call;
+use super::topics::each_once;
+use crate::api::kafka::call::Call;
 use crate::broker::Broker;
+use crate::broker::topics::OFFSETS_TOPIC;
+use crate::broker::topics::{self, Refusal};
+use crate::config::PARTITIONS_MAX;
 use crate::controller::Topic;
-use crate::coordinator::groups::topic::OFFSETS_TOPIC;
 
 pub(crate) async fn handle(
     broker: &Broker,
@@ -21,7 +23,7 @@ pub(crate) async fn handle(
     // Another broker may have acknowledged some that are not seen here yet.
     topics::catch_up(broker).await;
     let mut results = Vec::with_capacity(request.topics.len());
-    for (asked, twice) in topics::each_once(request.topics, |topic| topic.name.clone()) {
+    for (asked, twice) in each_once(request.topics, |topic| topic.name.clone()) {
         let result = if twice {
             Err(Refusal::new(ResponseError::InvalidRequest, "Duplicate topic name."))
         } else {

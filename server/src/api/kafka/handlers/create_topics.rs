@@ -14,9 +14,11 @@ use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use super::topics::{self, PARTITIONS_MAX, Refusal};
-use crate::api::kafka::dispatch::{Answer, Call, Refused};
+use super::topics::each_once;
+use crate::api::kafka::call::{Answer, Call, Refused};
 use crate::broker::Broker;
+use crate::broker::topics::{self, Refusal};
+use crate::config::PARTITIONS_MAX;
 use crate::config::kafka::{self as configs, Ask, Scope};
 use crate::protocol::legacy::topics::{
     CreateVersion, decode_create_request as decode_legacy, encode_create_response as encode_legacy,
@@ -52,7 +54,7 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
 
 async fn create_all(broker: &Broker, request: CreateTopicsRequest) -> CreateTopicsResponse {
     let mut done = Vec::with_capacity(request.topics.len());
-    for (topic, twice) in topics::each_once(request.topics, |topic| topic.name.clone()) {
+    for (topic, twice) in each_once(request.topics, |topic| topic.name.clone()) {
         let result = if twice {
             let text = "Create topics request from client contains multiple entries for this topic";
             Err(Refusal::new(ResponseError::InvalidRequest, text))

@@ -13,11 +13,11 @@ use kafka_protocol::messages::delete_records_response::{
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use tokio::time::Instant;
 
-use crate::api::kafka::dispatch::Call;
+use crate::api::kafka::call::Call;
+use crate::broker::error_codes::partition_code;
+use crate::broker::topics::is_internal;
 use crate::broker::{Broker, Lookup};
 use crate::controller::Topic;
-use crate::coordinator::groups::topic::is_internal;
-use crate::node::error::partition_code;
 
 /// Some do not want to wait; what a majority does at once is done then.
 const TIMEOUT_MIN: Duration = Duration::from_secs(1);

@@ -9,10 +9,11 @@ use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
-use super::topics::{catch_up, each_once};
-use crate::api::kafka::dispatch::{Answer, Call, Refused};
+use super::topics::each_once;
+use crate::api::kafka::call::{Answer, Call, Refused};
 use crate::broker::Broker;
-use crate::node::error::controller_code;
+use crate::broker::error_codes::controller_code;
+use crate::broker::topics::catch_up;
 use crate::protocol::legacy::topics::{
     decode_delete_request_v0 as decode_legacy, encode_delete_response_v0 as encode_legacy,
 };

@@ -8,9 +8,9 @@ use kafka_protocol::messages::describe_client_quotas_response::{EntityData, Entr
 use kafka_protocol::messages::{DescribeClientQuotasRequest, DescribeClientQuotasResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use super::topics::Refusal;
-use crate::api::kafka::dispatch::Call;
+use crate::api::kafka::call::Call;
 use crate::broker::Broker;
+use crate::broker::topics::Refusal;
 use crate::resources::quotas::{Entity, Kind, Name};
 
 /// What a quota can be set on.

@@ -11,7 +11,7 @@ use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use super::metadata::{CLUSTER_OPERATIONS, rack};
-use crate::api::kafka::dispatch::Call;
+use crate::api::kafka::call::Call;
 use crate::broker::Broker;
 
 /// Brokers are what a client port tells about; controllers (2) have no port of their own.

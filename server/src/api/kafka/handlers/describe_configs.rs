@@ -10,9 +10,10 @@ use super::config_resources::{
     RESOURCE_BROKER, RESOURCE_GROUP, RESOURCE_TOPIC, existing_topic, named_broker, named_group,
     no_configs,
 };
-use super::topics::{Refusal, each_once};
-use crate::api::kafka::dispatch::Call;
+use super::topics::each_once;
+use crate::api::kafka::call::Call;
 use crate::broker::Broker;
+use crate::broker::topics::Refusal;
 use crate::config::kafka::{self as configs, Ask, Row};
 
 pub(crate) async fn handle(

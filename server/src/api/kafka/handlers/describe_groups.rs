@@ -7,7 +7,7 @@ use kafka_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse, Gr
 
 use super::groups::{GROUP_OPERATIONS, shard, text};
 use super::topics::each_once;
-use crate::api::kafka::dispatch::Call;
+use crate::api::kafka::call::Call;
 use crate::broker::Broker;
 use crate::coordinator::groups::group::{Group, State};
 
@@ -15,13 +15,13 @@ use crate::coordinator::groups::group::{Group, State};
 const VERSION_NOT_FOUND: i16 = 6;
 
 pub(crate) async fn handle(
-    broker: &Broker,
+    _broker: &Broker,
     call: &Call,
     request: DescribeGroupsRequest,
 ) -> DescribeGroupsResponse {
     let operations = request.include_authorized_operations;
     let describe = |group: GroupId| {
-        let described = describe(broker, call.version, group.as_str()).with_group_id(group);
+        let described = describe(call, group.as_str()).with_group_id(group);
         match operations && described.error_code == 0 {
             true => described.with_authorized_operations(GROUP_OPERATIONS),
             false => described,
@@ -32,8 +32,9 @@ pub(crate) async fn handle(
         .with_groups(groups.map(|(group, _)| describe(group)).collect())
 }
 
-fn describe(broker: &Broker, version: i16, group: &str) -> DescribedGroup {
-    let described = shard(broker, group).and_then(|shard| {
+fn describe(call: &Call, group: &str) -> DescribedGroup {
+    let version = call.version;
+    let described = shard(call, group).and_then(|shard| {
         shard.act(|ask| (ask.machine.get(group).map(entry), ask.machine.consumer(group).is_some()))
     });
     match described {

@@ -14,7 +14,7 @@ use kafka_protocol::messages::describe_log_dirs_response::{
 use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse, TopicName};
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 
-use crate::api::kafka::dispatch::{Answer, Call, Refused};
+use crate::api::kafka::call::{Answer, Call, Refused};
 use crate::broker::{Broker, Lookup};
 use crate::controller::Topic;
 use crate::protocol::layouts;

@@ -10,10 +10,10 @@ use kafka_protocol::messages::describe_producers_response::{
 };
 use kafka_protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
 
-use crate::api::kafka::dispatch::Call;
+use crate::api::kafka::call::Call;
+use crate::broker::error_codes::partition_code;
 use crate::broker::{Broker, Lookup};
 use crate::controller::Topic;
-use crate::node::error::partition_code;
 use crate::replication::producers::Described;
 
 /// The epoch of a client that does not say which one it knows.

@@ -12,7 +12,7 @@ use kafka_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use crate::api::kafka::dispatch::Call;
+use crate::api::kafka::call::Call;
 use crate::broker::{Broker, now_ms};
 use crate::protocol::proto::peer::QuorumState;
 use crate::protocol::proto::peer::quorum_state::Member;

@@ -13,9 +13,9 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::metadata::{TOPIC_OPERATIONS, ids, leader};
-use super::topics::is_valid_name;
-use crate::api::kafka::dispatch::Call;
+use crate::api::kafka::call::Call;
 use crate::broker::Broker;
+use crate::broker::topics::is_valid_name;
 use crate::controller::Topic;
 
 /// Partitions in one answer at most, as Kafka's `max.request.partition.size.limit`.
@@ -82,7 +82,7 @@ fn entry(
     };
     entry
         .with_topic_id(topic.id)
-        .with_is_internal(crate::coordinator::groups::topic::is_internal(&topic.name))
+        .with_is_internal(crate::broker::topics::is_internal(&topic.name))
         .with_partitions(range.map(|index| partition(broker, &topic, index)).collect())
         .with_topic_authorized_operations(TOPIC_OPERATIONS)
 }

@@ -14,10 +14,10 @@ use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicN
 use kafka_protocol::protocol::StrBytes;
 use tokio::time::Instant;
 
-use super::topics::Refusal;
-use crate::api::kafka::dispatch::Call;
+use crate::api::kafka::call::Call;
 use crate::broker::Broker;
 use crate::broker::tasks::health::{self, Preference};
+use crate::broker::topics::Refusal;
 use crate::controller::{Topic, TopicPartition};
 use crate::protocol::proto::peer::Prefer;
 use crate::replication::peer::{Lane, Request, Response};

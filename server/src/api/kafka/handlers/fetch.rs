@@ -29,11 +29,11 @@ use tokio::time::Instant;
 
 use super::leaders::Leaders;
 use super::metadata::rack;
-use crate::api::kafka::dispatch::{Answer, Call, Refused};
+use crate::api::kafka::call::{Answer, Call, Refused};
+use crate::broker::error_codes::partition_code;
 use crate::broker::fetch_sessions::{PartitionFetch, Topic};
 use crate::broker::{Broker, now_ms};
 use crate::controller;
-use crate::node::error::partition_code;
 use crate::replication::partition::{Error, Partition};
 use crate::resources::answers::Reserved;
 use crate::resources::quotas::{Kind, Quotas, as_number, at_most};

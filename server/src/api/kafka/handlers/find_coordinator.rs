@@ -9,10 +9,11 @@ use kafka_protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use super::groups::text;
-use crate::api::kafka::dispatch::Call;
+use crate::api::kafka::call::Call;
 use crate::broker::Broker;
 use crate::controller;
-use crate::coordinator::groups::topic::{find_or_create, partition_of};
+use crate::coordinator::groups::find_or_create;
+use crate::coordinator::runtime::partition_of;
 
 /// Several keys at a time.
 const VERSION_KEYS: i16 = 4;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use prost::Message;
 
-use crate::api::kafka::dispatch::{Answer, Call, Refused};
+use crate::api::kafka::call::{Answer, Call, Refused};
 use crate::broker::Broker;
 use crate::broker::lookup;
 use crate::protocol::codes::ErrorCodes;

@@ -1,11 +1,10 @@
 //! What the handlers of group APIs share: finding the groups' shard, waiting for what comes later, strings.
 
-use std::sync::Arc;
-
 use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::StrBytes;
 use tokio::sync::oneshot;
 
+use crate::api::kafka::call::Call;
 use crate::broker::Broker;
 use crate::coordinator::groups::effects::Reply;
 use crate::coordinator::groups::{Caller, Shard};
@@ -18,11 +17,11 @@ pub(super) const GROUP_OPERATIONS: i32 = (1 << 3) | (1 << 6) | (1 << 8) | (1 << 
 ///
 /// # Errors
 /// `INVALID_GROUP_ID`, `COORDINATOR_NOT_AVAILABLE`, `NOT_COORDINATOR`.
-pub(super) fn shard(broker: &Broker, group: &str) -> Result<Arc<Shard>, ResponseError> {
+pub(super) fn shard(call: &Call, group: &str) -> Result<Shard, ResponseError> {
     if group.is_empty() {
         return Err(ResponseError::InvalidGroupId);
     }
-    broker.groups.shard(broker, group)
+    call.groups().shard(group)
 }
 
 /// What a request that waits is answered.

@@ -4,15 +4,15 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 
 use super::groups::{caller, code, shard};
-use crate::api::kafka::dispatch::Call;
+use crate::api::kafka::call::Call;
 use crate::broker::Broker;
 
 pub(crate) async fn handle(
-    broker: &Broker,
-    _call: &Call,
+    _broker: &Broker,
+    call: &Call,
     request: HeartbeatRequest,
 ) -> HeartbeatResponse {
-    let heard = match heartbeat(broker, &request) {
+    let heard = match heartbeat(call, &request) {
         // Whoever loads knows the members soon; until then they are taken to be there, as in Kafka.
         Err(ResponseError::CoordinatorLoadInProgress) => Ok(()),
         heard => heard,
@@ -20,10 +20,10 @@ pub(crate) async fn handle(
     HeartbeatResponse::default().with_error_code(code(heard))
 }
 
-fn heartbeat(broker: &Broker, request: &HeartbeatRequest) -> Result<(), ResponseError> {
+fn heartbeat(call: &Call, request: &HeartbeatRequest) -> Result<(), ResponseError> {
     let group = request.group_id.as_str();
     let instance = request.group_instance_id.as_ref();
     let caller = caller(&request.member_id, instance, request.generation_id);
-    shard(broker, group)?
+    shard(call, group)?
         .act(|ask| ask.machine.heartbeat(group, &caller, ask.table, ask.now, ask.limits, ask.fx))?
 }

@@ -6,17 +6,17 @@ use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsRe
 use kafka_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 
 use super::config_resources::{Wish, answer, change_all};
-use crate::api::kafka::dispatch::Call;
+use crate::api::kafka::call::Call;
 use crate::broker::Broker;
 use crate::config::kafka::{Change, Edit};
 
 pub(crate) async fn handle(
     broker: &Broker,
-    _call: &Call,
+    call: &Call,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
     let wishes: Vec<Wish<'_>> = request.resources.iter().map(wish).collect();
-    let results = change_all(broker, &wishes, request.validate_only).await;
+    let results = change_all(broker, call, &wishes, request.validate_only).await;
     let responses = request.resources.iter().zip(results).map(|(resource, result)| {
         let (code, message) = answer(result);
         AlterConfigsResourceResponse::default()

@@ -6,9 +6,9 @@
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 
-use crate::api::kafka::dispatch::Call;
+use crate::api::kafka::call::Call;
 use crate::broker::Broker;
-use crate::node::error::controller_code;
+use crate::broker::error_codes::controller_code;
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -10,7 +10,7 @@ use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use super::groups::{reply, shard, text};
-use crate::api::kafka::dispatch::Call;
+use crate::api::kafka::call::Call;
 use crate::broker::Broker;
 use crate::coordinator::groups::effects::{Joined, Reply};
 use crate::coordinator::groups::{Join, Kept, Limits, Protocol};
@@ -45,8 +45,8 @@ async fn join(
     call: &Call,
     request: JoinGroupRequest,
 ) -> Result<Joined, ResponseError> {
-    let shard = shard(broker, request.group_id.as_str())?;
-    let ask = read(call, request, &broker.groups.limits(), &broker.groups.kept)?;
+    let shard = shard(call, request.group_id.as_str())?;
+    let ask = read(call, request, &call.groups().limits(), &call.groups().kept)?;
     let waits = shard.ask(|shard| {
         let (token, table, now, limits) = (shard.token, shard.table, shard.now, shard.limits);
         shard.machine.join(ask, token, table, now, limits, shard.fx);

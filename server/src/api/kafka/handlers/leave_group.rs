@@ -6,14 +6,14 @@ use kafka_protocol::messages::leave_group_response::MemberResponse;
 use kafka_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 
 use super::groups::{code, shard};
-use crate::api::kafka::dispatch::Call;
+use crate::api::kafka::call::Call;
 use crate::broker::Broker;
 
 /// Several members may leave together.
 const VERSION_BATCH: i16 = 3;
 
 pub(crate) async fn handle(
-    broker: &Broker,
+    _broker: &Broker,
     call: &Call,
     request: LeaveGroupRequest,
 ) -> LeaveGroupResponse {
@@ -21,7 +21,7 @@ pub(crate) async fn handle(
         VERSION_BATCH.. => request.members,
         _ => vec![MemberIdentity::default().with_member_id(request.member_id)],
     };
-    let answers = match leave(broker, request.group_id.as_str(), &members) {
+    let answers = match leave(call, request.group_id.as_str(), &members) {
         Ok(answers) => answers,
         // Kafka tells this of each member.
         Err(ResponseError::UnknownMemberId) => {
@@ -44,7 +44,7 @@ pub(crate) async fn handle(
 }
 
 fn leave(
-    broker: &Broker,
+    call: &Call,
     group: &str,
     members: &[MemberIdentity],
 ) -> Result<Vec<Result<(), ResponseError>>, ResponseError> {
@@ -52,6 +52,6 @@ fn leave(
         .iter()
         .map(|m| (m.member_id.to_string(), m.group_instance_id.as_ref().map(ToString::to_string)))
         .collect();
-    shard(broker, group)?
+    shard(call, group)?
         .act(|ask| ask.machine.leave(group, &who, ask.table, ask.now, ask.limits, ask.fx))?
 }

@@ -8,7 +8,7 @@ use kafka_protocol::messages::{GroupId, ListGroupsRequest, ListGroupsResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use super::groups::text;
-use crate::api::kafka::dispatch::Call;
+use crate::api::kafka::call::Call;
 use crate::broker::Broker;
 use crate::coordinator::groups::group::CONSUMER;
 
@@ -17,7 +17,7 @@ const CLASSIC_TYPE: &str = "classic";
 const CONSUMER_TYPE: &str = "consumer";
 
 pub(crate) async fn handle(
-    broker: &Broker,
+    _broker: &Broker,
     call: &Call,
     request: ListGroupsRequest,
 ) -> ListGroupsResponse {
@@ -27,7 +27,7 @@ pub(crate) async fn handle(
         filter.is_empty() || filter.contains(&value.to_ascii_lowercase())
     };
     let mut groups = Vec::new();
-    for shard in broker.groups.shards() {
+    for shard in call.groups().shards() {
         let listed = shard.act(|ask| {
             let classic = ask.machine.iter().map(|group| Entry {
                 id: &group.id,

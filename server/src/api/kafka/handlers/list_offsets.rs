@@ -19,10 +19,10 @@ use kafka_protocol::messages::list_offsets_response::{
 use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 
 use super::topics::named_twice;
-use crate::api::kafka::dispatch::{Answer, Call, Refused};
+use crate::api::kafka::call::{Answer, Call, Refused};
+use crate::broker::error_codes::partition_code;
 use crate::broker::{Broker, Lookup, now_ms};
 use crate::controller::Topic;
-use crate::node::error::partition_code;
 use crate::protocol::legacy::list_offsets::{self as legacy, PartitionV0, Segment, TopicV0};
 use crate::replication::partition::{Error, Partition};
 

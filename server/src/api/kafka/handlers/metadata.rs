@@ -16,11 +16,12 @@ use kafka_protocol::messages::metadata_response::{
 use kafka_protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
-use super::topics::{self, Refusal};
-use crate::api::kafka::dispatch::Call;
+use super::topics::{auto_create, each_once};
+use crate::api::kafka::call::Call;
+use crate::broker::topics::is_internal;
+use crate::broker::topics::{self, Refusal};
 use crate::broker::{Broker, Leader};
 use crate::controller::{Topic, TopicPartition};
-use crate::coordinator::groups::topic::is_internal;
 
 /// Everything that may be done with a topic, as a bit field (KIP-430). There are no ACLs yet.
 pub(crate) const TOPIC_OPERATIONS: i32 = 0x0df8;
@@ -37,7 +38,7 @@ pub(crate) async fn handle(
     let topics: Vec<MetadataResponseTopic> = match request.topics {
         Some(asked) if !(asked.is_empty() && call.version == 0) => {
             let mut found = Vec::with_capacity(asked.len());
-            for (topic, _) in topics::each_once(asked, |t| (t.name.clone(), t.topic_id)) {
+            for (topic, _) in each_once(asked, |t| (t.name.clone(), t.topic_id)) {
                 found.push(find(broker, call, topic, may_create).await);
             }
             let topics: Vec<_> = found.iter().flatten().cloned().collect();
@@ -127,7 +128,7 @@ async fn find(
         None if !topics::is_valid_name(&name) => {
             Err(Refusal::new(ResponseError::InvalidTopicException, ""))
         }
-        None if may_create => topics::auto_create(broker, &name).await,
+        None if may_create => auto_create(broker, &name).await,
         None => Err(Refusal::new(ResponseError::UnknownTopicOrPartition, "")),
     };
     found.map_err(|refusal| Box::new(refused(refusal.code).with_name(Some(name))))

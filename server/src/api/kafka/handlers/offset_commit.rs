@@ -17,7 +17,7 @@ use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use tokio::sync::oneshot;
 
 use super::groups::{caller, code, stored};
-use crate::api::kafka::dispatch::{Answer, Call, Refused, Response};
+use crate::api::kafka::call::{Answer, Call, Refused, Response};
 use crate::broker::{Broker, now_ms};
 use crate::controller::Topic;
 use crate::coordinator::groups::effects::Reply;
@@ -47,7 +47,7 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
         VERSION_TOPIC_IDS => (call.decode_by(decode_commit_v10)?, Vec::new()),
         _ => (call.decode()?, Vec::new()),
     };
-    let shard = broker.groups.shard(&broker, request.group_id.as_str());
+    let shard = call.groups().shard(request.group_id.as_str());
     let (offsets, refused) = check_all(&broker, &call, &request, &timestamps);
     let waits = shard.clone().and_then(|shard| commit(&shard, &call, &request, offsets));
     let answer = async move {
@@ -94,7 +94,7 @@ fn check_all(
         let topic = find(broker, call.version, asked);
         for (p, partition) in asked.partitions.iter().enumerate() {
             let topic = topic.as_ref().map_err(|unknown| *unknown);
-            let checked = topic.and_then(|topic| check(broker, topic, partition));
+            let checked = topic.and_then(|topic| check(call, topic, partition));
             refused.push(checked.err());
             if let Ok(topic) = checked {
                 let told = timestamps.get(t).and_then(|times| times.get(p)).copied();
@@ -145,7 +145,7 @@ fn metadata(partition: &OffsetCommitRequestPartition) -> &str {
 }
 
 fn check<'a>(
-    broker: &Broker,
+    call: &Call,
     topic: &'a Topic,
     partition: &OffsetCommitRequestPartition,
 ) -> Result<&'a Topic, ResponseError> {
@@ -154,7 +154,7 @@ fn check<'a>(
         return Err(ResponseError::UnknownTopicOrPartition);
     }
     // Kafka counts as Java does.
-    if metadata(partition).encode_utf16().count() > broker.groups.limits().metadata_bytes_max {
+    if metadata(partition).encode_utf16().count() > call.groups().limits().metadata_bytes_max {
         return Err(ResponseError::OffsetMetadataTooLarge);
     }
     Ok(topic)

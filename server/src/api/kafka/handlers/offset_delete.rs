@@ -9,7 +9,7 @@ use kafka_protocol::messages::offset_delete_response::{
 use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 
 use super::groups::{code, shard, stored};
-use crate::api::kafka::dispatch::Call;
+use crate::api::kafka::call::Call;
 use crate::broker::Broker;
 
 /// What each partition is answered, by topic and partition.
@@ -17,10 +17,10 @@ type Verdicts = Vec<Vec<Result<(), ResponseError>>>;
 
 pub(crate) async fn handle(
     broker: &Broker,
-    _call: &Call,
+    call: &Call,
     request: OffsetDeleteRequest,
 ) -> OffsetDeleteResponse {
-    let verdicts = match delete(broker, &request).await {
+    let verdicts = match delete(broker, call, &request).await {
         Ok(verdicts) => verdicts,
         Err(refused) => return OffsetDeleteResponse::default().with_error_code(refused.code()),
     };
@@ -37,9 +37,13 @@ pub(crate) async fn handle(
     OffsetDeleteResponse::default().with_topics(topics.collect())
 }
 
-async fn delete(broker: &Broker, request: &OffsetDeleteRequest) -> Result<Verdicts, ResponseError> {
+async fn delete(
+    broker: &Broker,
+    call: &Call,
+    request: &OffsetDeleteRequest,
+) -> Result<Verdicts, ResponseError> {
     let group = request.group_id.as_str();
-    let shard = shard(broker, group)?;
+    let shard = shard(call, group)?;
     let count = |name: &str| broker.topic(name).map_or(0, |topic| topic.partitions.len());
     let counts: Vec<usize> = request.topics.iter().map(|t| count(t.name.as_str())).collect();
     let mut verdicts: Verdicts = Vec::new();

@@ -24,7 +24,7 @@ use uuid::Uuid;
 
 use super::groups::text;
 use super::topics::each_once;
-use crate::api::kafka::dispatch::{Answer, Call, Refused};
+use crate::api::kafka::call::{Answer, Call, Refused};
 use crate::broker::Broker;
 use crate::coordinator::groups::Committed;
 use crate::protocol::legacy::offsets::{decode_fetch_v10, encode_fetch_v10};
@@ -50,7 +50,7 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
         let request = call.decode_by(decode_fetch_v10)?;
         let (mut groups, mut told) = (Vec::with_capacity(request.groups.len()), Told::new());
         for ((_, asked), _) in each_once((0..).zip(request.groups), all_once) {
-            groups.push(of_group_by_ids(&broker, asked, &mut told).await);
+            groups.push(of_group_by_ids(&broker, &call, asked, &mut told).await);
         }
         let response = OffsetFetchResponse::default().with_groups(groups);
         let mut body = BytesMut::new();
@@ -66,7 +66,7 @@ async fn answer(broker: &Broker, call: &Call, request: OffsetFetchRequest) -> Of
     if call.version >= VERSION_GROUPS {
         let (mut groups, mut told) = (Vec::with_capacity(request.groups.len()), Told::new());
         for ((_, asked), _) in each_once((0..).zip(request.groups), all_once) {
-            groups.push(of_group(broker, asked, &mut told).await);
+            groups.push(of_group(broker, call, asked, &mut told).await);
         }
         return OffsetFetchResponse::default().with_groups(groups);
     }
@@ -79,7 +79,7 @@ async fn answer(broker: &Broker, call: &Call, request: OffsetFetchRequest) -> Of
     let nobody = (None, -1);
     let group = request.group_id.as_str();
     let asked = asked.map(|topics| once(group, topics, &mut Told::new()));
-    match fetch(broker, group, nobody, asked.clone()).await {
+    match fetch(broker, call, group, nobody, asked.clone()).await {
         Ok(found) => {
             let topics = found.into_iter().map(|(name, partitions)| topic(name, partitions, 0));
             OffsetFetchResponse::default().with_topics(topics.collect())
@@ -99,6 +99,7 @@ async fn answer(broker: &Broker, call: &Call, request: OffsetFetchRequest) -> Of
 
 async fn of_group(
     broker: &Broker,
+    call: &Call,
     asked: OffsetFetchRequestGroup,
     told: &mut Told,
 ) -> OffsetFetchResponseGroup {
@@ -109,7 +110,7 @@ async fn of_group(
     let caller = (asked.member_id.as_deref(), asked.member_epoch);
     let group = asked.group_id.as_str();
     let topics = topics.map(|topics| once(group, topics, told));
-    let response = match fetch(broker, group, caller, topics).await {
+    let response = match fetch(broker, call, group, caller, topics).await {
         Ok(found) => {
             let topic = |(name, partitions): (TopicName, Vec<_>)| {
                 let partitions =
@@ -129,6 +130,7 @@ async fn of_group(
 /// topics without an id are left out.
 async fn of_group_by_ids(
     broker: &Broker,
+    call: &Call,
     mut asked: OffsetFetchRequestGroup,
     told: &mut Told,
 ) -> OffsetFetchResponseGroup {
@@ -145,7 +147,7 @@ async fn of_group_by_ids(
     }
     let ids: Option<Vec<Uuid>> =
         asked.topics.as_ref().map(|topics| topics.iter().map(|topic| topic.topic_id).collect());
-    let mut response = of_group(broker, asked, told).await;
+    let mut response = of_group(broker, call, asked, told).await;
     if response.error_code != 0 {
         return response;
     }
@@ -174,12 +176,13 @@ fn unknown_topic(asked: OffsetFetchRequestTopics) -> OffsetFetchResponseTopics {
 /// What a group has committed for what is asked. A member of a consumer group may say who it is, and in which epoch.
 async fn fetch(
     broker: &Broker,
+    call: &Call,
     group: &str,
     caller: (Option<&str>, i32),
     asked: Asked,
 ) -> Result<Found, ResponseError> {
     let wants_all = asked.is_none();
-    let mut found = look_up(broker, group, caller, asked).await?;
+    let mut found = look_up(call, group, caller, asked).await?;
     let is_earlier = |topic: &TopicName, committed: &Committed| {
         broker.topic(topic.as_str()).is_some_and(|topic| !committed.is_of(topic.id))
     };
@@ -227,12 +230,12 @@ fn leave_out(found: &mut Found, wants_all: bool, is_void: impl Fn(&TopicName, &C
 }
 
 async fn look_up(
-    broker: &Broker,
+    call: &Call,
     group: &str,
     (member, epoch): (Option<&str>, i32),
     asked: Asked,
 ) -> Result<Found, ResponseError> {
-    let shard = broker.groups.shard(broker, group)?;
+    let shard = call.groups().shard(group)?;
     shard.linearize().await?;
     shard.act(|ask| {
         if let Some(group) = ask.machine.consumer(group) {

@@ -8,10 +8,10 @@ use kafka_protocol::messages::offset_for_leader_epoch_response::{
 };
 use kafka_protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 
-use crate::api::kafka::dispatch::Call;
+use crate::api::kafka::call::Call;
+use crate::broker::error_codes::partition_code;
 use crate::broker::{Broker, Lookup};
 use crate::controller::Topic;
-use crate::node::error::partition_code;
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -31,16 +31,16 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::leaders::Leaders;
 use super::metadata::rack;
-use super::topics::Refusal;
+use crate::broker::topics::Refusal;
 use admit::Admitted;
 use append::{Batch, Context, Proposal};
 use check::{Rejection, Rules};
 
-use crate::api::kafka::connection::Target;
-use crate::api::kafka::dispatch::{Answer, Call, Refused, Response};
+use crate::api::kafka::call::{Answer, Call, Refused, Response};
+use crate::api::kafka::order::Target;
+use crate::broker::topics::is_internal;
 use crate::broker::{Broker, Lookup, now_ms};
 use crate::controller::{self, Topic};
-use crate::coordinator::groups::topic::is_internal;
 use crate::resources::quotas::{Kind, as_number};
 
 /// A topic is named by id from this version on (KIP-516).

@@ -7,7 +7,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 
 use super::groups::{caller, reply, shard, text};
-use crate::api::kafka::dispatch::Call;
+use crate::api::kafka::call::Call;
 use crate::broker::Broker;
 use crate::coordinator::groups::effects::{Reply, Synced};
 use crate::coordinator::groups::{Kept, Sync};
@@ -20,7 +20,7 @@ pub(crate) async fn handle(
     call: &Call,
     request: SyncGroupRequest,
 ) -> SyncGroupResponse {
-    let synced = sync(broker, call.version, request).await.unwrap_or_else(|code| {
+    let synced = sync(broker, call, request).await.unwrap_or_else(|code| {
         Synced::refused(match code {
             // Java's consumer knows no such answer here, and joins again after this one. So does Kafka.
             ResponseError::CoordinatorLoadInProgress => ResponseError::RebalanceInProgress,
@@ -53,15 +53,15 @@ fn read(request: &SyncGroupRequest, kept: &Kept) -> Result<Sync, ResponseError> 
 
 async fn sync(
     broker: &Broker,
-    version: i16,
+    call: &Call,
     request: SyncGroupRequest,
 ) -> Result<Synced, ResponseError> {
-    let shard = shard(broker, request.group_id.as_str())?;
+    let shard = shard(call, request.group_id.as_str())?;
     let tells_protocol = request.protocol_type.is_some() && request.protocol_name.is_some();
-    if version >= VERSION_PROTOCOL && !tells_protocol {
+    if call.version >= VERSION_PROTOCOL && !tells_protocol {
         return Err(ResponseError::InconsistentGroupProtocol);
     }
-    let ask = read(&request, &broker.groups.kept)?;
+    let ask = read(&request, &call.groups().kept)?;
     drop(request); // Its buffer, while this waits.
     let waits = shard.ask(|shard| {
         let (token, table, now, limits) = (shard.token, shard.table, shard.now, shard.limits);

@@ -7,10 +7,10 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::api::kafka::dispatch::Call;
+use crate::api::kafka::call::Call;
 use crate::broker::Broker;
+use crate::broker::error_codes::controller_code;
 use crate::controller;
-use crate::node::error::controller_code;
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use super::api_versions::{GROUP_VERSION, GROUP_VERSION_LEVEL};
-use crate::api::kafka::dispatch::Call;
+use crate::api::kafka::call::Call;
 use crate::broker::Broker;
 
 pub(crate) async fn handle(

@@ -10,8 +10,8 @@ use std::collections::VecDeque;
 
 use jangbu_engine::{ActiveSegment, Error as EngineError, Offset};
 
+use crate::broker::topics::OFFSETS_TOPIC;
 use crate::controller::Topic;
-use crate::coordinator::groups::topic::OFFSETS_TOPIC;
 use crate::replication::partition::{Error, Partition};
 
 /// The high watermark is sampled this many times per segment time, ...

@@ -15,7 +15,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jangbu_engine::{Index, PartitionId, Term};
-use parking_lot::RwLock;
 use tokio::time::Instant;
 
 use crate::broker::Broker;
@@ -29,17 +28,6 @@ const LOOK: Duration = Duration::from_secs(1);
 const BATCH: usize = 1000;
 /// How long the metadata group may take.
 const TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The replicas that are behind, of partitions that this node leads; nothing for a partition that has none.
-#[derive(Debug, Default)]
-pub(crate) struct BehindHere(RwLock<HashMap<PartitionId, Vec<ReplicaId>>>);
-
-impl BehindHere {
-    /// Whether a replica of a partition that this node leads is behind.
-    pub(crate) fn contains(&self, id: PartitionId, replica: ReplicaId) -> bool {
-        self.0.read().get(&id).is_some_and(|behind| behind.contains(&replica))
-    }
-}
 
 /// A replica of a partition that this node leads.
 #[derive(Debug)]

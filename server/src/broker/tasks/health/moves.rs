@@ -28,7 +28,6 @@ use crate::controller::TopicPartition;
 use crate::replication::consensus::ReplicaId;
 use crate::replication::partition::Partition;
 use headway::Headway;
-pub(crate) use headway::Stalled;
 
 /// How often is looked while something moves. A replica has caught up when it has what was there at the last look.
 const LOOK: Duration = Duration::from_millis(500);

@@ -18,7 +18,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::net::TcpStream;
-use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
@@ -37,20 +36,6 @@ const RESTART_GRACE: Duration = Duration::from_secs(2);
 const ASK_INTERVAL: Duration = Duration::from_millis(500);
 /// Topics named in one of them.
 const TOPICS_MAX: usize = 8;
-
-/// The silent nodes that do not count as stalled.
-#[derive(Debug, Default)]
-pub(crate) struct LostNodes(watch::Sender<BTreeSet<i32>>);
-
-impl LostNodes {
-    pub(super) fn changes(&self) -> watch::Receiver<BTreeSet<i32>> {
-        self.0.subscribe()
-    }
-
-    pub(super) fn contains(&self, node: i32) -> bool {
-        self.0.borrow().contains(&node)
-    }
-}
 
 /// Whether a majority of the partition's voters is alive or only stalled.
 pub(crate) fn may_regain_majority(broker: &Broker, partition: &Partition) -> bool {

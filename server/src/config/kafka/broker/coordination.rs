@@ -102,3 +102,26 @@ pub(super) static ROWS: &[ConfigDef] = rows! {
     "transaction.two.phase.commit.enable" Boolean "false" () ro "Whether transactions may take part in a two-phase commit.";
     "transactional.id.expiration.ms" Int "604800000" (min 1) ro "Time an unused transactional id is kept, in ms.";
 };
+
+/// Broker configs about groups that a running node takes.
+pub(in crate::config::kafka) const DYNAMIC: [&str; 19] = [
+    "group.consumer.assignment.interval.ms",
+    "group.consumer.heartbeat.interval.ms",
+    "group.consumer.max.assignment.interval.ms",
+    "group.consumer.max.heartbeat.interval.ms",
+    "group.consumer.max.session.timeout.ms",
+    "group.consumer.max.size",
+    "group.consumer.min.assignment.interval.ms",
+    "group.consumer.min.heartbeat.interval.ms",
+    "group.consumer.min.session.timeout.ms",
+    "group.consumer.session.timeout.ms",
+    "group.initial.rebalance.delay.ms",
+    "group.max.session.timeout.ms",
+    "group.max.size",
+    "group.min.session.timeout.ms",
+    "offset.metadata.max.bytes",
+    "offsets.retention.check.interval.ms",
+    "offsets.retention.minutes",
+    "offsets.topic.num.partitions",
+    "offsets.topic.replication.factor",
+];

@@ -19,7 +19,7 @@ use uuid::Uuid;
 use super::member::{ClassicSide, Current, Progress, Subscription};
 use super::{Assignment, Owned};
 use crate::coordinator::groups::member::Protocol;
-use crate::coordinator::groups::wire::{Reader, put_compact, put_string, put_varint};
+use crate::coordinator::runtime::wire::{Reader, put_compact, put_string, put_varint};
 
 /// The group's epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

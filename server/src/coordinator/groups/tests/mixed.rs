@@ -8,10 +8,10 @@ use kafka_protocol::ResponseError;
 use super::super::consumer::Beat;
 use super::super::effects::Joined;
 use super::super::embedded::{self, Assigned};
-use super::super::wire::put_string;
 use super::super::{Caller, Join, Protocol, Token};
 use super::consumer::joins;
 use super::world::{World, asks};
+use crate::coordinator::runtime::wire::put_string;
 
 /// The partitions of topic `t`.
 pub(super) const PARTITIONS: i32 = 4;

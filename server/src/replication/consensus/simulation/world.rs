@@ -21,6 +21,7 @@ use crate::replication::consensus::transport::Transport;
 use crate::replication::consensus::types::Membership;
 use crate::replication::consensus::{Network, ReplicaId, begin};
 use crate::replication::partition::{DiskReads, Partition, Quick, ReadAhead, Readers, Shared};
+use crate::resources::metrics::Metrics;
 
 /// How a line of the trace begins that tells of what must not happen.
 pub(super) const VIOLATED: &str = "VIOLATED";
@@ -258,7 +259,7 @@ impl World {
                 ahead: Arc::new(ReadAhead::new(0)),
                 quick: Arc::new(Quick::new(1)),
             },
-            metrics: Arc::default(),
+            metrics: Arc::new(Metrics::new([])),
             network,
             terms: Arc::new(Notify::new()),
         };

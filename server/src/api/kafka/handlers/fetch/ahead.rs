@@ -4,7 +4,7 @@
 //! would fill the next answer are read: in the order of this request, or, when a session keeps the order, what was
 //! not served first.
 //!
-//! Not here: what bounds the pieces over all clients, and finds them again (`server/src/partition/ahead.rs`).
+//! Not here: what bounds the pieces over all clients, and finds them again (`server/src/replication/partition/ahead.rs`).
 
 use jangbu_engine::Offset;
 

@@ -19,11 +19,11 @@ use kafka_protocol::ResponseError;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::check::Rejection;
-use crate::api::kafka::connection::{InFlight, ProduceOrder, Stage, Target};
+use crate::api::kafka::order::{InFlight, ProduceOrder, Stage, Target};
 use crate::broker::Broker;
+use crate::broker::error_codes::partition_code;
 use crate::broker::tasks::health::{may_be_deposed, may_regain_majority};
 use crate::controller::Topic;
-use crate::node::error::partition_code;
 use crate::replication::partition::{Appended, Appending, Error, Partition};
 
 /// Between two attempts to propose a batch.

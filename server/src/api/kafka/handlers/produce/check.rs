@@ -8,7 +8,7 @@
 use jangbu_engine::batch::Header;
 use kafka_protocol::ResponseError;
 
-use crate::api::kafka::handlers::topics::Refusal;
+use crate::broker::topics::Refusal;
 use crate::config::kafka::{TimestampType, TopicSettings};
 use crate::controller::Topic;
 use crate::replication::peer::BATCH_BYTES_MAX;

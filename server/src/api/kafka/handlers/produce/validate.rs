@@ -12,7 +12,7 @@ use jangbu_engine::records::{self, Outline, ScanError};
 use kafka_protocol::ResponseError;
 
 use super::check::{Bounds, NO_TIMESTAMP, Rejection, Rules, bad_timestamps};
-use crate::api::kafka::handlers::topics::Refusal;
+use crate::broker::topics::Refusal;
 
 /// Records that a refusal names; Kafka names all.
 const REJECTED_RECORDS_MAX: usize = 1000;

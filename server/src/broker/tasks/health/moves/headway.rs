@@ -7,8 +7,9 @@ use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use jangbu_engine::PartitionId;
-use parking_lot::RwLock;
 use tokio::time::Instant;
+
+use crate::broker::state::Stalled;
 
 /// Without headway for so long a move is said to make none.
 const STALLED: Duration = Duration::from_secs(60);
@@ -28,17 +29,6 @@ struct Best {
 /// The moves that this node carries out.
 #[derive(Debug, Default)]
 pub(super) struct Headway(HashMap<PartitionId, Best>);
-
-/// Since when moves make no headway, of those that make none.
-#[derive(Debug, Default)]
-pub(crate) struct Stalled(RwLock<HashMap<PartitionId, Instant>>);
-
-impl Stalled {
-    /// For how long a move makes no headway, if it is that long that something should be done.
-    pub(crate) fn of(&self, id: PartitionId) -> Option<Duration> {
-        self.0.read().get(&id).map(Instant::elapsed)
-    }
-}
 
 impl Headway {
     /// Notes how far a move is. Whether it is to be said now that it makes no headway.

@@ -6,6 +6,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 use jangbu_engine::records::unsigned_varint;
 use uuid::Uuid;
 
+use crate::protocol::STRING_BYTES_MAX;
+
 /// Reads from the front; `None` when the bytes end too soon or say something impossible.
 #[derive(Debug)]
 pub(crate) struct Reader<'a>(pub(crate) &'a [u8]);
@@ -99,9 +101,6 @@ impl<'a> Reader<'a> {
         Some(())
     }
 }
-
-/// Bytes that a string may have.
-pub(crate) const STRING_BYTES_MAX: usize = i16::MAX.unsigned_abs() as usize;
 
 /// Writes a length that was checked where the string entered; what is longer is cut, so that nothing else is torn.
 pub(crate) fn put_string(to: &mut BytesMut, text: &str) {

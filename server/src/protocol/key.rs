@@ -34,7 +34,7 @@ impl Key {
     }
 
     /// The version of the header of its requests.
-    pub(super) fn request_header_version(self, version: i16) -> i16 {
+    pub(crate) fn request_header_version(self, version: i16) -> i16 {
         match self {
             Self::Kafka(key) => key.request_header_version(version),
             Self::GetKeys => 2,
@@ -42,7 +42,7 @@ impl Key {
     }
 
     /// The version of the header of its responses.
-    pub(super) fn response_header_version(self, version: i16) -> i16 {
+    pub(crate) fn response_header_version(self, version: i16) -> i16 {
         match self {
             Self::Kafka(key) => key.response_header_version(version),
             Self::GetKeys => 1,

@@ -6,7 +6,10 @@ use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, TryAcquireError};
 
-use super::{Demand, SMALL_FRAME_BYTES};
+use super::demand::Demand;
+
+/// Frames up to this size are not counted against the bytes admitted, nor answers against their room.
+pub(crate) const SMALL_FRAME_BYTES: usize = 16 << 10;
 
 /// One permit of the admission stands for this many bytes.
 const ADMISSION_UNIT_BYTES: usize = 1 << 10;
@@ -37,7 +40,7 @@ impl Admission {
     }
 
     /// The requests that wait for memory.
-    pub(super) fn demand(&self) -> &Demand {
+    pub(crate) fn demand(&self) -> &Demand {
         &self.demand
     }
 
@@ -50,7 +53,7 @@ impl Admission {
     }
 
     /// Room for a request of `bytes` if there is any, and if nobody else is waiting for it.
-    pub(super) fn admit_now(
+    pub(crate) fn admit_now(
         &self,
         bytes: usize,
     ) -> Result<Option<OwnedSemaphorePermit>, TryAcquireError> {
@@ -60,7 +63,7 @@ impl Admission {
 
     /// Waits for room. Whoever waits longest gets it first, and a connection waits for one request at a
     /// time: so those that send much get no more than those that send little.
-    pub(super) async fn admit(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+    pub(crate) async fn admit(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         let units = self.units(bytes)?;
         let _waiter = self.demand.add();
         Arc::clone(&self.permits).acquire_many_owned(units).await.ok()
@@ -77,7 +80,7 @@ impl Admission {
 }
 
 /// No more of `permit` than stands for `bytes`.
-pub(super) fn shrunk(mut permit: OwnedSemaphorePermit, bytes: usize) -> OwnedSemaphorePermit {
+pub(crate) fn shrunk(mut permit: OwnedSemaphorePermit, bytes: usize) -> OwnedSemaphorePermit {
     permit.split(bytes.div_ceil(ADMISSION_UNIT_BYTES)).unwrap_or(permit)
 }
 

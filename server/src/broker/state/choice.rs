@@ -40,7 +40,7 @@ pub(crate) struct Pass {
 
 /// Ignores an expired tombstone that survived the last pass: it is the log's last record, and another pass cannot remove it until
 /// more is committed.
-pub(super) fn without_held_tombstone(
+pub(in crate::broker) fn without_held_tombstone(
     cleanliness: Cleanliness,
     last: Option<Pass>,
     high_watermark: Offset,

@@ -5,12 +5,13 @@
 
 use std::collections::BTreeMap;
 
+use super::Sources;
 use super::page::{Kind, Page, plain, seconds};
-use super::{LookupResult, Sources, index};
 use crate::api::kafka::dispatch::APIS;
 use crate::broker::{Broker, now_ms};
 use crate::controller::TopicPartition;
 use crate::protocol::codes;
+use crate::resources::metrics::{LookupResult, index};
 use crate::resources::quotas::Kind as Quota;
 
 /// One metric.
@@ -555,7 +556,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::FAMILIES;
-    use crate::resources::metrics::page::Kind;
+    use crate::api::http::metrics::page::Kind;
 
     /// The table of `docs/metrics.md`, made from [`FAMILIES`].
     fn table() -> String {
@@ -569,7 +570,7 @@ mod tests {
 
     #[test]
     fn the_page_of_the_metrics_shows_this_table() {
-        let page = include_str!("../../../../docs/metrics.md");
+        let page = include_str!("../../../../../docs/metrics.md");
         let (_, rest) = page.split_once("<!-- metrics:start -->\n").expect("the start marker");
         let (shown, _) = rest.split_once("<!-- metrics:end -->").expect("the end marker");
         assert_eq!(shown, table(), "put the right side between the markers of docs/metrics.md");
@@ -598,7 +599,7 @@ mod tests {
 
     #[test]
     fn the_dashboard_shows_only_metrics_that_exist() {
-        let text = include_str!("../../../../docs/grafana/jangbu.json");
+        let text = include_str!("../../../../../docs/grafana/jangbu.json");
         let dashboard: serde_json::Value = serde_json::from_str(text).expect("valid JSON");
         let panels = dashboard["panels"].as_array().expect("panels");
         let mut seen = 0;

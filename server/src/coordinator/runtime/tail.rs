@@ -1,4 +1,4 @@
-//! Keeps a shard's table level with the log, its role with the partition's leadership, and its groups with the clock.
+//! Keeps a shard's table level with the log, its role with the partition's leadership, and its state machine with the clock.
 //!
 //! A replica reads its log once from its start, and from then on what is committed as it comes, mostly from memory. So
 //! whoever comes to lead has little or nothing left to read. A coordinator puts into the table itself what it writes
@@ -9,11 +9,9 @@ use std::time::Duration;
 
 use jangbu_engine::{Error as EngineError, Offset};
 
-use super::Table;
 use super::batch::{self, Pair};
-use super::effects::Effects;
-use super::records::Record;
 use super::shard::{Shard, State};
+use super::{Effects, StateMachine};
 use crate::replication::partition::{self, Bounds};
 
 /// Bytes read at a time.
@@ -22,7 +20,7 @@ const READ_BYTES: usize = 1 << 20;
 const RETRY: Duration = Duration::from_secs(1);
 
 /// Runs until the shard ends.
-pub(super) async fn run(shard: Arc<Shard>) {
+pub(super) async fn run<M: StateMachine>(shard: Arc<Shard<M>>) {
     let mut watching = None;
     loop {
         let leads = shard.partition.leads().then(|| shard.partition.epoch());
@@ -53,7 +51,7 @@ pub(super) async fn run(shard: Arc<Shard>) {
 }
 
 /// Reads what is committed. False when something cannot be read.
-async fn catch_up(shard: &Shard) -> bool {
+async fn catch_up<M: StateMachine>(shard: &Shard<M>) -> bool {
     loop {
         let restored = shard.partition.restored();
         let Bounds { log_start, high_watermark } = shard.partition.bounds();
@@ -64,7 +62,7 @@ async fn catch_up(shard: &Shard) -> bool {
             if *shard.applied.borrow() == from {
                 // What was passed over is gone from the log, so it counts no more. A log that was sent by another replica may lack
                 // tombstones of what was read before.
-                state.table = Table::default();
+                state.table = M::Table::default();
                 state.restored = restored;
                 shard.applied.send_replace(log_start);
             }
@@ -91,8 +89,8 @@ async fn catch_up(shard: &Shard) -> bool {
             }
             Err(partition::Error::Stopped) => return false,
             Err(error) => {
-                let partition = shard.partition.id();
-                tracing::warn!(%error, %partition, "committed offsets cannot be read; tried again");
+                let (topic, partition) = (M::TOPIC.name, shard.partition.id());
+                tracing::warn!(%error, topic, %partition, "cannot read the coordinator log; retrying");
                 return false;
             }
         }
@@ -101,8 +99,8 @@ async fn catch_up(shard: &Shard) -> bool {
 
 /// Takes the records of a batch that this node has written and that is committed at `offset` into the table. False when
 /// the table lacks something before it: then all of it is to be read.
-pub(super) fn take_written<'a>(
-    shard: &Shard,
+pub(super) fn take_written<'a, M: StateMachine>(
+    shard: &Shard<M>,
     offset: Offset,
     pairs: impl Iterator<Item = &'a Pair>,
 ) -> bool {
@@ -119,42 +117,41 @@ pub(super) fn take_written<'a>(
     true
 }
 
-fn apply_record(
-    shard: &Shard,
-    state: &mut State,
+fn apply_record<M: StateMachine>(
+    shard: &Shard<M>,
+    state: &mut State<M>,
     offset: Offset,
     key: &[u8],
     value: Option<&[u8]>,
 ) {
-    match Record::decode(key, value) {
-        Ok(record) => match &mut state.leading {
-            Some((_, machine)) => machine.apply(record, &mut state.table),
-            None => state.table.apply(record),
-        },
+    match M::decode(key, value) {
+        Ok(record) => {
+            let leader = state.leading.as_mut().map(|(_, machine)| machine);
+            M::apply(leader, record, &mut state.table);
+        }
         Err(what) => {
-            let partition = shard.partition.id();
-            tracing::warn!(what, %partition, %offset, "a record about groups does not decode and is passed over");
+            let (topic, partition) = (M::TOPIC.name, shard.partition.id());
+            tracing::warn!(what, topic, %partition, %offset, "skipping undecodable coordinator record");
         }
     }
 }
 
-fn apply(shard: &Shard, state: &mut State, offset: Offset, payload: &[u8]) {
+fn apply<M: StateMachine>(shard: &Shard<M>, state: &mut State<M>, offset: Offset, payload: &[u8]) {
     let show = |key: &[u8], value: Option<&[u8]>| apply_record(shard, state, offset, key, value);
     if let Err(error) = batch::decode(payload, show) {
-        let partition = shard.partition.id();
-        tracing::error!(error, %partition, %offset, "a batch about groups does not decode and is passed over");
+        let (topic, partition) = (M::TOPIC.name, shard.partition.id());
+        tracing::error!(error, topic, %partition, %offset, "skipping undecodable coordinator batch");
     }
 }
 
 /// Does what the time asks for; when to look again.
-fn tick(shard: &Shard) -> Option<u64> {
-    let (limits, now) = (shard.limits(), shard.now());
+fn tick<M: StateMachine>(shard: &Shard<M>) -> Option<u64> {
+    let now = shard.now();
     let mut state = shard.state.lock();
     let state = &mut *state;
     let mut fx = Effects::default();
     if let Some((_, machine)) = &mut state.leading {
-        shard.tell_topics(machine);
-        machine.tick(&state.table, now, &limits, &mut fx);
+        machine.tick(&state.table, &shard.context, now, &mut fx);
     }
     // What follows sets no alarm for what is about to be slept until.
     state.sleeps_until = Some(0);

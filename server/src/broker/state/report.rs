@@ -10,8 +10,11 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::choice::{Dirt, ratio};
-use super::{RETRY_MAX, RETRY_MIN};
 
+/// A partition that could not be cleaned is tried again after this, twice as late each time, ...
+const RETRY_MIN: Duration = Duration::from_secs(15);
+/// ... at most this late.
+const RETRY_MAX: Duration = Duration::from_secs(600);
 /// Partitions that are named at most; the rest is counted.
 const NAMED_MAX: usize = 10;
 
@@ -70,7 +73,7 @@ pub(crate) struct Counts {
 }
 
 impl Report {
-    pub(super) fn saw(&self, dirt: &[Dirt]) {
+    pub(in crate::broker) fn saw(&self, dirt: &[Dirt]) {
         let mut seen = Seen::default();
         for Dirt { cleanliness, .. } in dirt {
             seen.dirty_ratio = seen.dirty_ratio.max(ratio(cleanliness));
@@ -85,30 +88,30 @@ impl Report {
         *self.dirt.lock() = bytes.collect();
     }
 
-    pub(super) fn stepped(&self, step: &CleanStep) {
+    pub(in crate::broker) fn stepped(&self, step: &CleanStep) {
         self.read_bytes.fetch_add(step.read_bytes + step.index_bytes, Ordering::Relaxed);
         self.written_bytes.fetch_add(step.written_bytes, Ordering::Relaxed);
         self.removed.fetch_add(step.removed, Ordering::Relaxed);
     }
 
-    pub(super) fn building(&self, partitions: usize) {
+    pub(in crate::broker) fn building(&self, partitions: usize) {
         self.building.store(partitions as u64, Ordering::Relaxed);
     }
 
     /// A partition was gone through.
-    pub(super) fn cleaned(&self, id: PartitionId, now_ms: i64) {
+    pub(in crate::broker) fn cleaned(&self, id: PartitionId, now_ms: i64) {
         self.passes.fetch_add(1, Ordering::Relaxed);
         self.failing.lock().remove(&id);
         self.cleaned.lock().insert(id, now_ms);
     }
 
     /// When a partition was cleaned last.
-    pub(super) fn last_ms(&self, id: PartitionId) -> Option<i64> {
+    pub(in crate::broker) fn last_ms(&self, id: PartitionId) -> Option<i64> {
         self.cleaned.lock().get(&id).copied()
     }
 
     /// A partition could not be cleaned; how long it is left alone for it.
-    pub(super) fn failed(&self, id: PartitionId, name: &str, error: String) -> Duration {
+    pub(in crate::broker) fn failed(&self, id: PartitionId, name: &str, error: String) -> Duration {
         self.errors.fetch_add(1, Ordering::Relaxed);
         let mut failing = self.failing.lock();
         let attempts = failing.get(&id).map_or(0, |known| known.attempts);
@@ -119,12 +122,12 @@ impl Report {
     }
 
     /// Whether a partition is left alone because it could not be cleaned.
-    pub(super) fn waits(&self, id: PartitionId) -> bool {
+    pub(in crate::broker) fn waits(&self, id: PartitionId) -> bool {
         self.failing.lock().get(&id).is_some_and(|failing| failing.retry > Instant::now())
     }
 
     /// Forgets partitions that are no longer here, or no longer compacted.
-    pub(super) fn retain(&self, is_here: impl Fn(PartitionId) -> bool) {
+    pub(in crate::broker) fn retain(&self, is_here: impl Fn(PartitionId) -> bool) {
         self.failing.lock().retain(|id, _| is_here(*id));
         self.cleaned.lock().retain(|id, _| is_here(*id));
     }

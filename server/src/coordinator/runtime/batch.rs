@@ -1,4 +1,4 @@
-//! Records of `__consumer_offsets` as record batches, and back.
+//! Records of an internal topic as record batches, and back.
 //!
 //! Batches are written uncompressed; those of an existing topic are read in every codec.
 

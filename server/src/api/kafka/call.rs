@@ -1,0 +1,297 @@
+//! One request and its response, as a handler sees them.
+//!
+//! Not here: which APIs and versions are served (`dispatch.rs`).
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use futures_util::future::BoxFuture;
+use kafka_protocol::messages::{ApiKey, RequestHeader, ResponseHeader};
+use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
+
+use super::order::ProduceOrder;
+use crate::coordinator::{Coordinators, groups};
+use crate::protocol::codes::ErrorCodes;
+use crate::protocol::{Key, layouts};
+use crate::resources::answers::Reserved;
+use crate::resources::quotas;
+
+/// What most answers fit into.
+const SMALL_BODY_BYTES: usize = 128;
+
+/// Why a request ends its connection: it cannot be answered, not even with an error.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Refused {
+    #[error("a request header does not decode: {0}")]
+    Header(String),
+    #[error("API key {key} version {version} is not supported")]
+    Unsupported { key: i16, version: i16 },
+    #[error("a {key:?} request of version {version} does not decode: {reason}")]
+    Body { key: Key, version: i16, reason: String },
+    #[error("the answer to {key:?} version {version} could not be encoded: {reason}")]
+    Answer { key: Key, version: i16, reason: String },
+}
+
+/// How a request frame is encoded.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Format {
+    pub(super) key: Key,
+    pub(super) version: i16,
+    pub(super) header_version: i16,
+}
+
+/// One request, its header decoded.
+#[derive(Debug)]
+pub(crate) struct Call {
+    pub(crate) key: Key,
+    pub(crate) version: i16,
+    correlation_id: i32,
+    /// The name that the client gives itself.
+    pub(crate) client_id: Option<StrBytes>,
+    /// Where the client is, as Kafka writes it: `/` and its address.
+    pub(crate) client_host: StrBytes,
+    /// Of the request.
+    pub(crate) bytes: usize,
+    pub(crate) body: Bytes,
+    /// Of a Produce request: the state of its connection.
+    pub(crate) order: Option<Arc<ProduceOrder>>,
+    coordinators: Arc<Coordinators>,
+}
+
+/// A response as the chunks to write: its frame is not copied together.
+#[derive(Debug)]
+pub(crate) struct Response {
+    /// The length with the header, then the body.
+    chunks: VecDeque<Bytes>,
+    /// The API and version in which the body is written, if there is one.
+    format: Option<(Key, i16)>,
+    /// The error codes in it, to be counted.
+    errors: Vec<i16>,
+    /// The room that its records take until they are written.
+    room: Reserved,
+    /// For how long the connection is not read once this is written.
+    pause: Duration,
+    /// Instead of being written it ends the connection.
+    hangs_up: bool,
+}
+
+/// A handler's answer.
+pub(crate) enum Answer {
+    /// The response, or none where the client expects none (acks=0).
+    Now(Option<Response>),
+    /// The request is taken in; the response comes when this resolves. The next one of the same API does not wait for that.
+    Later(BoxFuture<'static, Option<Response>>),
+}
+
+impl Response {
+    /// What is to be written, and the room that it takes until then.
+    pub(crate) fn into_parts(self) -> (VecDeque<Bytes>, Reserved) {
+        (self.chunks, self.room)
+    }
+
+    /// The same, holding `room` until it is written.
+    #[must_use]
+    pub(crate) fn holding(self, room: Reserved) -> Self {
+        Self { room, ..self }
+    }
+
+    /// No response, where the client expects none, after which its connection rests.
+    pub(crate) fn silent(pause: Duration) -> Self {
+        let (chunks, errors, room) = (VecDeque::new(), Vec::new(), Reserved::default());
+        Self { chunks, format: None, errors, room, pause, hangs_up: false }
+    }
+
+    /// No response, where the client expects none although something went wrong: the end of its connection tells it.
+    pub(crate) fn hang_up() -> Self {
+        Self { hangs_up: true, ..Self::silent(Duration::ZERO) }
+    }
+
+    /// Whether it ends the connection.
+    pub(crate) fn hangs_up(&self) -> bool {
+        self.hangs_up
+    }
+
+    /// The same, after which the connection rests for so long at least. It tells the client (KIP-219).
+    #[must_use]
+    pub(crate) fn resting(mut self, pause: Duration) -> Self {
+        if pause > self.pause {
+            self.pause = pause;
+            self.tell_pause();
+        }
+        self
+    }
+
+    /// Sets `throttle_time_ms`, where the response has it.
+    fn tell_pause(&mut self) {
+        let (Some((key, version)), Some(body)) = (self.format, self.chunks.get_mut(1)) else {
+            return;
+        };
+        let Some(at) = layouts::throttle_time_at(key, version, body) else { return };
+        let ms = quotas::throttle_ms(self.pause).to_be_bytes();
+        let mut told = BytesMut::from(std::mem::take(body));
+        told[at..at + ms.len()].copy_from_slice(&ms);
+        *body = told.freeze();
+    }
+
+    /// For how long the connection is not read once this is written.
+    pub(crate) fn pause(&self) -> Duration {
+        self.pause
+    }
+
+    /// The error codes in it, without those that say that all is well.
+    pub(crate) fn error_codes(&self) -> &[i16] {
+        &self.errors
+    }
+
+    /// The same, with the error codes of the body that it was made of.
+    #[must_use]
+    pub(crate) fn with_errors_of(mut self, body: &impl ErrorCodes) -> Self {
+        body.codes(&mut |code| {
+            if code != 0 {
+                self.errors.push(code);
+            }
+        });
+        self
+    }
+}
+
+impl Call {
+    /// Decodes the header of a request frame.
+    ///
+    /// # Errors
+    /// [`Refused::Header`].
+    pub(super) fn parse(
+        mut frame: Bytes,
+        Format { key, version, header_version }: Format,
+        client_host: StrBytes,
+        coordinators: Arc<Coordinators>,
+    ) -> Result<Self, Refused> {
+        let bytes = frame.len();
+        layouts::check_header(header_version, &frame)
+            .map_err(|e| Refused::Header(e.to_string()))?;
+        let header = RequestHeader::decode(&mut frame, header_version)
+            .map_err(|e| Refused::Header(e.to_string()))?;
+        let RequestHeader { correlation_id, client_id, .. } = header;
+        let (body, order) = (frame, None);
+        Ok(Self {
+            key,
+            version,
+            correlation_id,
+            client_id,
+            client_host,
+            bytes,
+            body,
+            order,
+            coordinators,
+        })
+    }
+
+    /// The group coordinator of this node.
+    pub(crate) fn groups(&self) -> &groups::Coordinator {
+        &self.coordinators.groups
+    }
+
+    /// Whether its answer waits for other members of a group, who may need the room of this request for theirs. What of it is kept then has
+    /// room of its own ([`crate::coordinator::groups::Kept`]).
+    pub(crate) fn waits_for_members(&self) -> bool {
+        matches!(self.key, Key::Kafka(ApiKey::JoinGroup | ApiKey::SyncGroup))
+    }
+
+    /// Whether it may take long to be answered although nothing is wrong.
+    pub(crate) fn may_wait(&self) -> bool {
+        self.key == Key::Kafka(ApiKey::Fetch) || self.waits_for_members()
+    }
+
+    /// Decodes the body with kafka-protocol's types, after a look at its counts and lengths.
+    ///
+    /// # Errors
+    /// [`Refused::Body`].
+    pub(crate) fn decode<T: Decodable>(&self) -> Result<T, Refused> {
+        self.decode_by(|body| T::decode(body, self.version))
+    }
+
+    /// Decodes the body by a decoder of ours, after the same look.
+    ///
+    /// # Errors
+    /// [`Refused::Body`].
+    pub(crate) fn decode_by<T, E: ToString>(
+        &self,
+        decode: impl FnOnce(&mut Bytes) -> Result<T, E>,
+    ) -> Result<T, Refused> {
+        layouts::check(self.key, self.version, &self.body).map_err(|e| self.malformed(e))?;
+        decode(&mut self.body.clone()).map_err(|e| self.malformed(e))
+    }
+
+    /// The error for a body that does not decode.
+    pub(crate) fn malformed(&self, reason: impl ToString) -> Refused {
+        Refused::Body { key: self.key, version: self.version, reason: reason.to_string() }
+    }
+
+    /// The name that the client gives itself; empty for none.
+    pub(crate) fn client(&self) -> &str {
+        self.client_id.as_deref().unwrap_or_default()
+    }
+
+    /// A response in this request's version.
+    ///
+    /// # Errors
+    /// [`Refused::Answer`].
+    pub(crate) fn respond(
+        &self,
+        body: &(impl Encodable + ErrorCodes),
+    ) -> Result<Response, Refused> {
+        self.respond_as(body, self.version)
+    }
+
+    /// A response in another version than the request's: what ApiVersions answers to a version it does
+    /// not know (KIP-511).
+    ///
+    /// # Errors
+    /// [`Refused::Answer`].
+    pub(crate) fn respond_as(
+        &self,
+        body: &(impl Encodable + ErrorCodes),
+        version: i16,
+    ) -> Result<Response, Refused> {
+        let mut bytes = BytesMut::with_capacity(SMALL_BODY_BYTES);
+        let encoded = body.encode(&mut bytes, version);
+        encoded.map_err(|e| self.unencodable(e))?;
+        Ok(self.respond_raw([bytes.freeze()], version)?.with_errors_of(body))
+    }
+
+    /// A response whose body is already encoded in this version, in pieces, of which the first has everything before the
+    /// records; [`Response::with_errors_of`] adds what of it is counted.
+    ///
+    /// # Errors
+    /// [`Refused::Answer`].
+    pub(crate) fn respond_raw(
+        &self,
+        body: impl IntoIterator<Item = Bytes>,
+        version: i16,
+    ) -> Result<Response, Refused> {
+        let mut head = BytesMut::with_capacity(16);
+        head.put_i32(0);
+        ResponseHeader::default()
+            .with_correlation_id(self.correlation_id)
+            .encode(&mut head, self.key.response_header_version(version))
+            .map_err(|e| self.unencodable(e))?;
+        let body: Vec<Bytes> = body.into_iter().filter(|chunk| !chunk.is_empty()).collect();
+        let length = head.len() - 4 + body.iter().map(Bytes::len).sum::<usize>();
+        let length = i32::try_from(length).map_err(|e| self.unencodable(e))?;
+        head[..4].copy_from_slice(&length.to_be_bytes());
+        let chunks = std::iter::once(head.freeze()).chain(body).collect();
+        let (errors, room) = (Vec::new(), Reserved::default());
+        let format = Some((self.key, version));
+        Ok(Response { chunks, format, errors, room, pause: Duration::ZERO, hangs_up: false })
+    }
+
+    fn unencodable(&self, reason: impl ToString) -> Refused {
+        Refused::Answer { key: self.key, version: self.version, reason: reason.to_string() }
+    }
+
+    pub(super) fn answer(&self, body: &(impl Encodable + ErrorCodes)) -> Result<Answer, Refused> {
+        self.respond(body).map(|response| Answer::Now(Some(response)))
+    }
+}

@@ -1,0 +1,120 @@
+//! The contract between the runtime and a state machine.
+
+use std::fmt::Debug;
+
+use super::{Error, InternalTopic, Pair};
+
+/// A request that waits for its answer.
+pub(crate) type Token = u64;
+
+/// The time, as an argument.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Now {
+    /// Milliseconds that only grow, for time-outs.
+    pub(crate) ms: u64,
+    /// Milliseconds since the epoch, for what is stored.
+    pub(crate) wall_ms: i64,
+}
+
+/// The logic of one coordinator for one partition.
+///
+/// The methods run under the shard's lock, so they do no I/O and take the time as an argument.
+pub(crate) trait StateMachine: Debug + Send + Sized + 'static {
+    /// The topic that stores the records.
+    const TOPIC: InternalTopic;
+
+    /// One decoded record of the topic.
+    type Record: Debug;
+    /// What the committed records add up to. Every replica keeps one.
+    type Table: Debug + Default + Send;
+    /// What a waiting request receives.
+    type Reply: Debug + Send;
+    /// What to do once a write has been stored or has failed.
+    type Then: Debug + Send + Sync;
+    /// What the shards of a node share, such as limits.
+    type Context: Debug + Send + Sync;
+
+    /// The key of a record, and its value unless it is a tombstone.
+    fn encode(record: &Self::Record) -> Pair;
+
+    /// The inverse of [`Self::encode`].
+    ///
+    /// # Errors
+    /// What is malformed. The record is logged and skipped.
+    fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Self::Record, &'static str>;
+
+    /// Starts a leader epoch from a table that holds every record committed before it.
+    fn load(
+        table: &Self::Table,
+        context: &Self::Context,
+        now: Now,
+        fx: &mut EffectsOf<Self>,
+    ) -> Self;
+
+    /// Applies a committed record. `leader` is `None` on a follower, and on a leader that is still replaying.
+    fn apply(leader: Option<&mut Self>, record: Self::Record, table: &mut Self::Table);
+
+    /// Continues after a write. If it succeeded, `table` holds its records.
+    fn stored(
+        &mut self,
+        then: Self::Then,
+        result: Result<(), Error>,
+        table: &Self::Table,
+        context: &Self::Context,
+        now: Now,
+        fx: &mut EffectsOf<Self>,
+    );
+
+    /// Runs the timers that are due. It may also be called when none is.
+    fn tick(
+        &mut self,
+        table: &Self::Table,
+        context: &Self::Context,
+        now: Now,
+        fx: &mut EffectsOf<Self>,
+    );
+
+    /// When the next timer is due, on the clock of [`Now::ms`].
+    fn next_deadline(&self) -> Option<u64>;
+
+    /// Names a sequence of dependent writes. When one fails, those queued behind it fail too.
+    fn chain(_then: &Self::Then) -> Option<&str> {
+        None
+    }
+}
+
+/// The [`Effects`] of the state machine `M`.
+pub(crate) type EffectsOf<M> =
+    Effects<<M as StateMachine>::Record, <M as StateMachine>::Reply, <M as StateMachine>::Then>;
+
+/// Records that are to be stored together, and what then.
+#[derive(Debug)]
+pub(crate) struct Write<Record, Then> {
+    pub(crate) records: Vec<Record>,
+    pub(crate) then: Then,
+}
+
+/// What a state machine asks the runtime to do.
+#[derive(Debug)]
+pub(crate) struct Effects<Record, Reply, Then> {
+    pub(crate) replies: Vec<(Token, Reply)>,
+    pub(crate) writes: Vec<Write<Record, Then>>,
+}
+
+impl<Record, Reply, Then> Default for Effects<Record, Reply, Then> {
+    fn default() -> Self {
+        Self { replies: Vec::new(), writes: Vec::new() }
+    }
+}
+
+impl<Record, Reply, Then> Effects<Record, Reply, Then> {
+    /// Sends `reply` to the request that waits under `token`.
+    pub(crate) fn reply(&mut self, token: Token, reply: Reply) {
+        self.replies.push((token, reply));
+    }
+
+    /// Stores `records` in one batch, then calls [`StateMachine::stored`] with `then`.
+    pub(crate) fn write(&mut self, records: Vec<Record>, then: Then) {
+        self.writes.push(Write { records, then });
+    }
+}

@@ -1,0 +1,91 @@
+//! A coordinator's topic: which of its partitions a key belongs to, and creating it when it is first needed.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kafka_protocol::ResponseError;
+
+use super::Error;
+use crate::broker::{Broker, topics};
+use crate::config::kafka::BrokerConfigs;
+use crate::controller::{Topic, candidates};
+
+/// A topic in which a coordinator stores its records.
+#[derive(Debug)]
+pub(crate) struct InternalTopic {
+    pub(crate) name: &'static str,
+    /// The topic configs that it is created with.
+    pub(crate) configs: &'static [(&'static str, &'static str)],
+    /// The partition count and replication factor that it is created with.
+    pub(crate) shape: fn(&BrokerConfigs) -> (usize, usize),
+}
+
+/// The partition that a key, such as a group id, belongs to, as in Kafka: by Java's hash of it.
+pub(crate) fn partition_of(key: &str, partitions: usize) -> usize {
+    let hash = |hash: i32, unit: u16| hash.wrapping_mul(31).wrapping_add(i32::from(unit));
+    let hash = key.encode_utf16().fold(0, hash);
+    let positive = if hash == i32::MIN { 0 } else { hash.unsigned_abs() };
+    usize::try_from(positive).unwrap_or(0) % partitions.max(1)
+}
+
+impl InternalTopic {
+    /// The topic, created if there is none.
+    ///
+    /// # Errors
+    /// [`Error::NoTopic`] when it cannot be created now.
+    pub(crate) async fn find_or_create(&self, broker: &Broker) -> Result<Arc<Topic>, Error> {
+        let name = self.name;
+        if let Some(topic) = broker.topic(name) {
+            return Ok(topic);
+        }
+        let (partitions, factor) = self.possible_shape(broker).ok_or(Error::NoTopic)?;
+        let assigned = topics::assign(broker, factor, &[], partitions).map_err(|refusal| {
+            tracing::warn!(reason = refusal.message, "cannot create {name} yet");
+            Error::NoTopic
+        })?;
+        let configs: BTreeMap<String, String> = self
+            .configs
+            .iter()
+            .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))
+            .collect();
+        match topics::create(broker, name.to_owned(), assigned, configs).await {
+            Ok(id) => {
+                topics::wait_until_ready(broker, id).await;
+                tracing::info!(partitions, factor, "created {name}");
+            }
+            // Another one was faster.
+            Err(refusal) if refusal.code == ResponseError::TopicAlreadyExists => {}
+            Err(refusal) => tracing::warn!(reason = refusal.message, "cannot create {name}"),
+        }
+        broker.topic(name).ok_or(Error::NoTopic)
+    }
+
+    /// Partitions and replicas of the topic: as configured, with no more replicas than there are brokers. Nothing while brokers
+    /// that vote have not registered: a new cluster would keep too few replicas for ever.
+    fn possible_shape(&self, broker: &Broker) -> Option<(usize, usize)> {
+        let voters = broker.controller.voters().len();
+        let image = broker.controller.image();
+        let (partitions, wanted) = (self.shape)(image.own_configs());
+        let brokers = candidates(&image).len();
+        (brokers >= wanted.min(voters)).then(|| (partitions, wanted.min(brokers)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_belongs_to_the_partition_that_kafka_would_choose() {
+        // By Java's String.hashCode; that of the third is Integer.MIN_VALUE, and the last has a surrogate pair.
+        for (group, partition) in [
+            ("", 0),
+            ("a", 47),
+            ("polygenelubricants", 0),
+            ("console-consumer-12345", 6),
+            ("ä€😀", 1),
+        ] {
+            assert_eq!(partition_of(group, 50), partition, "{group}");
+        }
+    }
+}
