@@ -10,20 +10,15 @@
 
 use rocksdb::{Direction, IteratorMode, ReadOptions};
 
-use crate::command::{Home, Op, RowChange};
 use crate::db::{Db, failed};
 use crate::keys::{self, Tag};
-use crate::log::PartitionLog;
 use crate::rows::{self, AppendTimeRow};
-use crate::state::Change;
 use crate::{Error, Index, Offset, PartitionId, Result, clock};
 
 /// Appends within this time share a row.
 const WINDOW_MS: i64 = 1000;
 /// A row this old is no longer extended, so deleting it cannot race with an append.
-const CLOSED_MS: i64 = 60 * WINDOW_MS;
-/// Rows that one call deletes.
-const TRIM_ROWS_MAX: usize = 1 << 16;
+pub(crate) const CLOSED_MS: i64 = 60 * WINDOW_MS;
 
 /// What a log keeps in memory about its append times.
 #[derive(Debug, Clone, Copy, Default)]
@@ -31,11 +26,11 @@ pub(crate) struct AppendTimes {
     /// An upper bound for batches that have no row: those of a store that recorded none, and those that another replica sent
     /// in compacted form. 0 if there are none.
     pub(crate) unknown_ms: i64,
-    has_rows: bool,
+    pub(crate) has_rows: bool,
     /// The first offset of the row that appends extend, and when it was started.
     window: Option<(Offset, i64)>,
     /// The last command that wrote a row.
-    seq: u64,
+    pub(crate) seq: u64,
 }
 
 impl AppendTimes {
@@ -73,68 +68,8 @@ impl AppendTimes {
     }
 }
 
-impl PartitionLog {
-    /// Lowers `until` to the first batch without a timestamp that was appended at or after `since_ms`. May read the disk.
-    ///
-    /// # Errors
-    /// As [`PartitionLog::size`].
-    pub fn first_appended_since(&self, since_ms: i64, until: Offset) -> Result<Offset> {
-        let state = self.partition.live()?;
-        let (times, written_seq, log_start) =
-            (state.append_times, state.written_seq, state.log_start);
-        drop(state);
-        if !times.has_rows {
-            return Ok(until);
-        }
-        // The other replicas can commit an entry before this one has written it.
-        if written_seq < times.seq {
-            self.barrier()?;
-        }
-        let db = self.handle.core.read()?;
-        for row in scan(&db, self.id()) {
-            let row = row?;
-            if row.first >= until || (row.end > log_start && row.ms >= since_ms) {
-                return Ok(row.first.min(until));
-            }
-        }
-        Ok(until)
-    }
-
-    /// Deletes the rows below the log start.
-    pub(crate) fn trim_append_times(&self) -> Result<()> {
-        let state = self.partition.live()?;
-        let (times, log_start, generation) =
-            (state.append_times, state.log_start, state.generation);
-        drop(state);
-        if !times.has_rows {
-            return Ok(());
-        }
-        let closed_ms = clock::now_ms() - CLOSED_MS;
-        let mut deletes = Vec::new();
-        for row in scan(&*self.handle.core.read()?, self.id()).take(TRIM_ROWS_MAX) {
-            let row = row?;
-            if row.end > log_start || row.ms > closed_ms {
-                break;
-            }
-            let key = keys::append_time(self.id(), row.first);
-            deletes.push(RowChange::Delete { home: Home::Meta, key });
-        }
-        if deletes.is_empty() {
-            return Ok(());
-        }
-        let bytes = deletes.iter().map(RowChange::bytes).sum();
-        self.handle.core.submit(&self.partition, bytes, None, |state| {
-            if state.generation != generation {
-                return Ok(None);
-            }
-            let seq = state.next_seq();
-            Ok(Some(Change { op: Op::Rows(deletes), seq, cached: 0, freed: 0 }))
-        })
-    }
-}
-
 /// The rows of a log in offset order.
-fn scan(db: &Db, id: PartitionId) -> impl Iterator<Item = Result<AppendTimeRow>> {
+pub(crate) fn scan(db: &Db, id: PartitionId) -> impl Iterator<Item = Result<AppendTimeRow>> {
     let mut options = ReadOptions::default();
     options.set_iterate_upper_bound(keys::all(Tag::AppendTime, id).1);
     let start = keys::append_time(id, Offset(0));
@@ -157,7 +92,9 @@ mod tests {
     use rocksdb::WriteBatch;
 
     use super::*;
-    use crate::{Engine, EntryKind, NewEntry, Options, RetentionClass, Term, batch, log};
+    use crate::{
+        Engine, EntryKind, NewEntry, Options, PartitionLog, RetentionClass, Term, batch, log,
+    };
 
     #[test]
     fn batches_of_a_store_without_append_times_expire_by_the_time_it_is_first_opened() {

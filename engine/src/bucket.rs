@@ -41,11 +41,6 @@ pub(crate) struct Buckets {
     crowded: Vec<BucketId>,
 }
 
-/// Milliseconds since the epoch.
-pub(crate) fn now_ms() -> u64 {
-    u64::try_from(clock::now_ms()).unwrap_or(0)
-}
-
 impl Buckets {
     /// Reads the bucket rows, and finishes what a crash left undone with `families`.
     pub(crate) fn load(
@@ -136,7 +131,8 @@ impl Buckets {
         self.next_seq += 1;
         db.create_bucket(id)?;
         fail::fail_point!("engine-roll-after-create", |_| Err(Error::Closed));
-        let row = BucketRow { state: BucketState::Active, created_ms: now_ms(), bytes: 0 };
+        let row =
+            BucketRow { state: BucketState::Active, created_ms: clock::unsigned_ms(), bytes: 0 };
         self.rows.insert(id, row);
         self.active.insert(class, id);
         for id in [full, Some(id)].into_iter().flatten() {
@@ -173,7 +169,7 @@ impl Buckets {
     /// Whether an active bucket is to be closed; `unneeded` says that no log has entries in it.
     pub(crate) fn is_finished(&self, id: BucketId, unneeded: bool) -> bool {
         let Some(row) = self.rows.get(&id).filter(|row| row.bytes > 0) else { return false };
-        let age_ms = now_ms().saturating_sub(row.created_ms);
+        let age_ms = clock::unsigned_ms().saturating_sub(row.created_ms);
         let is_old = Duration::from_millis(age_ms) >= self.age_max;
         let is_overdue =
             age_ms >= id.class.time_ms().map_or(UNLIMITED_AGE_MAX_MS, |ms| ms / RETENTION_PART);

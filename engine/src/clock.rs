@@ -33,3 +33,8 @@ pub fn advance(by: Duration) {
 fn offset() -> Duration {
     Duration::from_millis(OFFSET_MS.load(Ordering::Relaxed))
 }
+
+/// [`now_ms`] as the stored rows hold it.
+pub(crate) fn unsigned_ms() -> u64 {
+    u64::try_from(now_ms()).unwrap_or(0)
+}

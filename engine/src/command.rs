@@ -8,9 +8,7 @@ use bytes::Bytes;
 use crate::keys::BucketId;
 use crate::partition::Partition;
 use crate::record;
-use crate::relocate::Piece;
-use crate::rows::{AppendTimeRow, BucketState, PurgedRow, SparseRow, Truncated};
-use crate::state::SparseCut;
+use crate::rows::{AppendTimeRow, BucketState, PurgedRow, Segment, SparseRow, Truncated};
 use crate::table::row::KeyRows;
 use crate::{Epoch, Index, Offset, Result, Term};
 
@@ -150,4 +148,24 @@ impl std::fmt::Debug for Command {
             .field("op", &self.op)
             .finish_non_exhaustive()
     }
+}
+
+/// Entries on their way from one bucket to another.
+#[derive(Debug)]
+pub(crate) struct Piece {
+    /// Where they lie.
+    pub(crate) source: BucketId,
+    /// The entries, without a gap; at least one.
+    pub(crate) records: Vec<StoredRecord>,
+    /// What stays in the source behind them, if anything does.
+    pub(crate) rest: Option<Segment>,
+}
+
+/// How to delete the sparse rows from an offset on.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum SparseCut {
+    /// Exactly these.
+    Points(Vec<Offset>),
+    /// Everything from here on.
+    From(Offset),
 }

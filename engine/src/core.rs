@@ -21,8 +21,8 @@ use crate::read_gate::ReadGate;
 use crate::relaxed::Unsynced;
 use crate::state::{Change, State};
 use crate::stats::Counters;
-use crate::table::clean::Survey;
 use crate::table::starts::Starts;
+use crate::table::survey::Survey;
 use crate::{Error, Result};
 
 /// What a [`Share`] costs. It counts until it is taken out, so that their number is bounded too.

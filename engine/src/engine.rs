@@ -5,24 +5,22 @@
 //! - When the last [`Engine`] and [`crate::PartitionLog`] is dropped, or `close` is called, the threads
 //!   end and RocksDB's lock is released.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::thread::{self, JoinHandle, ThreadId};
+use std::thread::{self, JoinHandle};
 use std::time::Instant;
 
 use parking_lot::Mutex;
 
-use crate::append_times::AppendTimes;
 use crate::bucket::Buckets;
 use crate::command::{Command, Op};
 use crate::core::Core;
 use crate::db::{Db, failed};
 use crate::descriptors::{self, Budget};
-use crate::keys::{self, Tag};
-use crate::partition::Partition;
-use crate::state::State;
+use crate::handle::{Handle, Known};
+use crate::keys::{self};
 use crate::stats::{self, EngineStats, StoreStats};
 use crate::{
     Error, Options, PartitionId, PartitionLog, Result, RetentionClass, format, log, recovery,
@@ -36,27 +34,6 @@ const LOG_THREADS: usize = 2;
 #[derive(Debug, Clone)]
 pub struct Engine {
     pub(crate) handle: Arc<Handle>,
-}
-
-/// A log that exists.
-#[derive(Debug)]
-struct Known {
-    class: RetentionClass,
-    /// The number of the replica it was created for.
-    replica: u32,
-    /// Set once it has been opened.
-    partition: Option<Arc<Partition>>,
-}
-
-/// What keeps the engine running: dropping the last one closes it.
-#[derive(Debug)]
-pub(crate) struct Handle {
-    pub(crate) core: Arc<Core>,
-    logs: Mutex<HashMap<PartitionId, Known>>,
-    /// Held while a log is opened, created or deleted, also over the I/O this takes.
-    opening: Mutex<()>,
-    threads: Mutex<Vec<JoinHandle<()>>>,
-    thread_ids: Vec<ThreadId>,
 }
 
 impl Engine {
@@ -304,96 +281,6 @@ impl Engine {
     pub fn close(&self) -> Result<()> {
         self.handle.close();
         self.handle.core.failure().map_or(Ok(()), Err)
-    }
-}
-
-impl Handle {
-    fn existing(&self, id: PartitionId) -> Result<Option<Arc<Partition>>> {
-        let kind = match self.logs.lock().get(&id) {
-            None => return Ok(None),
-            Some(Known { partition: Some(partition), .. }) => {
-                return Ok(Some(Arc::clone(partition)));
-            }
-            Some(Known { class, replica, .. }) => (*class, *replica),
-        };
-        let mut found = recovery::find(&*self.core.read()?, id)
-            .inspect_err(|error| self.core.corrupt_reads.note(error))?;
-        let segments = std::mem::take(&mut found.segments);
-        let is_noted = found.truncated.is_some();
-        let mut state = State::recovered(found);
-        let (append_times, has_time_row) = AppendTimes::recover(&*self.core.read()?, id)
-            .inspect_err(|error| self.core.corrupt_reads.note(error))?;
-        state.append_times = append_times;
-        if state.table.keyed {
-            self.core.starts.set(id, state.bounds());
-        }
-        let truncated = rows::truncated(&state.truncated);
-        let partition = Arc::new(Partition::new(id, kind, state, segments));
-        if !is_noted {
-            let row = (keys::one(Tag::Truncated, id), truncated);
-            self.core.submit_row(&partition, row, None, |_, _| ())?;
-        }
-        if !has_time_row {
-            self.core.submit_row(&partition, append_times.unknown_row(id), None, |_, _| ())?;
-        }
-        self.remember(&partition);
-        Ok(Some(partition))
-    }
-
-    /// As [`Handle::existing`], but damage is no reason to keep a log: what is known of its place is deleted.
-    fn deletable(&self, id: PartitionId) -> Result<Option<Arc<Partition>>> {
-        match self.existing(id) {
-            Err(Error::Corrupt { .. }) => {}
-            other => return other,
-        }
-        let Some(kind) = self.logs.lock().get(&id).map(|known| (known.class, known.replica)) else {
-            return Ok(None);
-        };
-        let segments = recovery::segments(&*self.core.read()?, id).unwrap_or_default();
-        // It may have been a table, too: all rows of one go.
-        let mut state = State::new();
-        state.table.keyed = true;
-        Ok(Some(Arc::new(Partition::new(id, kind, state, segments))))
-    }
-
-    fn create(
-        &self,
-        id: PartitionId,
-        class: RetentionClass,
-        replica: u32,
-    ) -> Result<Arc<Partition>> {
-        let partition = Arc::new(Partition::new(id, (class, replica), State::new(), Vec::new()));
-        for row in [partition.row(), AppendTimes::default().unknown_row(id)] {
-            self.core.submit_row(&partition, row, None, |_, _| ())?;
-        }
-        self.remember(&partition);
-        Ok(partition)
-    }
-
-    fn remember(&self, partition: &Arc<Partition>) {
-        let (class, replica) = (partition.class(), partition.replica);
-        let known = Known { class, replica, partition: Some(Arc::clone(partition)) };
-        self.logs.lock().insert(partition.id, known);
-    }
-
-    fn close(&self) {
-        self.core.stop_taking();
-        if self.thread_ids.contains(&thread::current().id()) {
-            // From a completion: the threads end by themselves, and RocksDB with the last of them.
-            return;
-        }
-        for thread in self.threads.lock().drain(..) {
-            if thread.join().is_err() {
-                self.core.fail(&Error::Closed);
-            }
-        }
-        self.core.drop_database();
-    }
-}
-
-impl Drop for Handle {
-    fn drop(&mut self) {
-        self.close();
     }
 }
 

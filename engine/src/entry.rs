@@ -56,3 +56,45 @@ impl Entry {
         Offset(self.base_offset.0.saturating_add(i64::from(self.record_count)))
     }
 }
+
+/// A position in the Raft log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LogId {
+    /// The term of the entry.
+    pub term: Term,
+    /// Its index.
+    pub index: Index,
+}
+
+/// Where a term begins in the log (Kafka's leader-epoch lineage).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Epoch {
+    /// The term, which is the leader epoch.
+    pub term: Term,
+    /// Index of its first entry.
+    pub first_index: Index,
+    /// Offset the first batch of the term takes or would take.
+    pub start_offset: Offset,
+}
+
+/// Both ends of a log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LogState {
+    /// The last entry removed from the start of the Raft log, if any.
+    pub purged: Option<LogId>,
+    /// The last entry; `purged` when the log is empty, `None` when it never held any.
+    pub last: Option<LogId>,
+    /// The first offset that may be read.
+    pub log_start_offset: Offset,
+    /// The offset the next batch takes.
+    pub end_offset: Offset,
+}
+
+/// How much of each payload a read returns.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PayloadPart {
+    /// All of it.
+    Full,
+    /// The first [`crate::batch::HEADER_BYTES`] of a batch, all of any other kind.
+    Header,
+}

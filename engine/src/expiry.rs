@@ -2,24 +2,23 @@
 //!
 //! The sparse index skips what has certainly expired, and entry headers decide about the rest.
 //!
-//! Not here: when retention applies (`server/src/retention.rs`), retention by size (`size.rs`), the append times of
+//! Not here: when retention applies (`server/src/replication/retention.rs`), retention by size (`size.rs`), the append times of
 //! batches without a timestamp (`append_times.rs`).
 
+use crate::append_times::{self, CLOSED_MS};
+use crate::command::{Home, Op, RowChange};
+use crate::cursors::Oldest;
 use crate::log::{PartitionLog, SCAN_BYTES};
 use crate::read::Want;
+use crate::state::Change;
 use crate::table::settled::SettledStart;
 use crate::{EntryKind, Index, Offset, Result};
+use crate::{clock, keys};
 
+/// Rows that one call deletes.
+const TRIM_ROWS_MAX: usize = 1 << 16;
 /// Bytes of batches whose headers one call reads.
 const HEADERS_BYTES_MAX: usize = 1 << 30;
-
-/// The batch at which the last scan stopped. While it is first and has not expired, nothing needs to be read.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Oldest {
-    generation: u64,
-    offset: Offset,
-    max_timestamp: i64,
-}
 
 impl PartitionLog {
     /// The largest offset up to `until` before which every batch is older than `expired_before_ms`, if that is above the
@@ -92,5 +91,65 @@ impl PartitionLog {
                 return Ok((end > start).then_some(end));
             }
         }
+    }
+}
+
+impl PartitionLog {
+    /// Lowers `until` to the first batch without a timestamp that was appended at or after `since_ms`. May read the disk.
+    ///
+    /// # Errors
+    /// As [`PartitionLog::size`].
+    pub fn first_appended_since(&self, since_ms: i64, until: Offset) -> Result<Offset> {
+        let state = self.partition.live()?;
+        let (times, written_seq, log_start) =
+            (state.append_times, state.written_seq, state.log_start);
+        drop(state);
+        if !times.has_rows {
+            return Ok(until);
+        }
+        // The other replicas can commit an entry before this one has written it.
+        if written_seq < times.seq {
+            self.barrier()?;
+        }
+        let db = self.handle.core.read()?;
+        for row in append_times::scan(&db, self.id()) {
+            let row = row?;
+            if row.first >= until || (row.end > log_start && row.ms >= since_ms) {
+                return Ok(row.first.min(until));
+            }
+        }
+        Ok(until)
+    }
+
+    /// Deletes the rows below the log start.
+    pub(crate) fn trim_append_times(&self) -> Result<()> {
+        let state = self.partition.live()?;
+        let (times, log_start, generation) =
+            (state.append_times, state.log_start, state.generation);
+        drop(state);
+        if !times.has_rows {
+            return Ok(());
+        }
+        let closed_ms = clock::now_ms() - CLOSED_MS;
+        let mut deletes = Vec::new();
+        for row in append_times::scan(&*self.handle.core.read()?, self.id()).take(TRIM_ROWS_MAX) {
+            let row = row?;
+            if row.end > log_start || row.ms > closed_ms {
+                break;
+            }
+            let key = keys::append_time(self.id(), row.first);
+            deletes.push(RowChange::Delete { home: Home::Meta, key });
+        }
+        if deletes.is_empty() {
+            return Ok(());
+        }
+        let bytes = deletes.iter().map(RowChange::bytes).sum();
+        self.handle.core.submit(&self.partition, bytes, None, |state| {
+            if state.generation != generation {
+                return Ok(None);
+            }
+            let seq = state.next_seq();
+            Ok(Some(Change { op: Op::Rows(deletes), seq, cached: 0, freed: 0 }))
+        })
     }
 }

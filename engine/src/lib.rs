@@ -3,7 +3,7 @@
 //! Entries carry a Raft index and, when they hold a record batch, Kafka offsets; either order can
 //! be rebuilt from the stored data.
 //!
-//! Not here: what may be read (`server/src/partition.rs`), consensus (`server/src/consensus`),
+//! Not here: what may be read (`server/src/replication/partition.rs`), consensus (`server/src/replication/consensus`),
 //! the network, the Kafka protocol beyond the fixed header of a record batch.
 
 mod append_times;
@@ -13,6 +13,7 @@ pub mod clock;
 mod command;
 mod core;
 mod corrupt;
+mod cursors;
 mod db;
 mod descriptors;
 mod engine;
@@ -20,6 +21,7 @@ mod entry;
 mod error;
 mod expiry;
 mod format;
+mod handle;
 mod histogram;
 mod ids;
 pub mod inspect;
@@ -49,14 +51,14 @@ mod writer;
 
 pub use descriptors::open_files_limit;
 pub use engine::Engine;
-pub use entry::{Entry, EntryKind, NewEntry};
+pub use entry::{Entry, EntryKind, Epoch, LogId, LogState, NewEntry, PayloadPart};
 pub use error::{Error, Result};
 pub use histogram::{Histogram, HistogramSnapshot};
 pub use ids::{Index, Offset, PartitionId, Term};
-pub use log::{Epoch, LogId, LogState, PartitionLog, PayloadPart};
+pub use log::PartitionLog;
 pub use options::{Options, RetentionClass};
 pub use size::LogSize;
 pub use space::EngineSpace;
 pub use stats::{EngineStats, LevelStats, StoreStats};
-pub use table::ActiveSegment;
+pub use table::active_segment::ActiveSegment;
 pub use table::{CleanRules, CleanStep, Cleanliness, KeyIndex, KeyPage, KeyRecord, Settled};

@@ -12,60 +12,19 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 
 use crate::command::{Done, Op};
-use crate::engine::Handle;
+use crate::handle::Handle;
 use crate::keys::{self, Tag};
 use crate::partition::Partition;
 use crate::read::{Walk, Want};
 use crate::record::Head;
+use crate::rows::SPARSE_BYTES;
 use crate::sparse::SparseIndex;
-use crate::state::{Change, Prepared, SPARSE_BYTES, State};
+use crate::state::{Change, Prepared, State};
 use crate::table::row::KeyRows;
 use crate::{
-    Entry, EntryKind, Error, Index, NewEntry, Offset, PartitionId, Result, RetentionClass, Term,
-    recovery, rows,
+    Entry, EntryKind, Epoch, Error, Index, LogId, LogState, NewEntry, Offset, PartitionId,
+    PayloadPart, Result, RetentionClass, recovery, rows,
 };
-
-/// A position in the Raft log.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct LogId {
-    /// The term of the entry.
-    pub term: Term,
-    /// Its index.
-    pub index: Index,
-}
-
-/// Where a term begins in the log (Kafka's leader-epoch lineage).
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Epoch {
-    /// The term, which is the leader epoch.
-    pub term: Term,
-    /// Index of its first entry.
-    pub first_index: Index,
-    /// Offset the first batch of the term takes or would take.
-    pub start_offset: Offset,
-}
-
-/// Both ends of a log.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct LogState {
-    /// The last entry removed from the start of the Raft log, if any.
-    pub purged: Option<LogId>,
-    /// The last entry; `purged` when the log is empty, `None` when it never held any.
-    pub last: Option<LogId>,
-    /// The first offset that may be read.
-    pub log_start_offset: Offset,
-    /// The offset the next batch takes.
-    pub end_offset: Offset,
-}
-
-/// How much of each payload a read returns.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum PayloadPart {
-    /// All of it.
-    Full,
-    /// The first [`crate::batch::HEADER_BYTES`] of a batch, all of any other kind.
-    Header,
-}
 
 /// One partition's log. Clones share it.
 #[derive(Debug, Clone)]

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::command::{Op, StoredRecord};
+use crate::command::{Op, Piece, StoredRecord};
 use crate::keys::{self, BucketId};
 use crate::log::PartitionLog;
 use crate::record::{self, RECORD_HEADER_BYTES};
@@ -27,17 +27,6 @@ use crate::{Engine, EntryKind, Error, Index, Result, batch};
 const PIECE_BYTES: usize = 1 << 20;
 /// What a piece counts against the caller's bound at least, for its read of the disk.
 const PIECE_COST_MIN: u64 = 16 << 10;
-
-/// Entries on their way from one bucket to another.
-#[derive(Debug)]
-pub(crate) struct Piece {
-    /// Where they lie.
-    pub(crate) source: BucketId,
-    /// The entries, without a gap; at least one.
-    pub(crate) records: Vec<StoredRecord>,
-    /// What stays in the source behind them, if anything does.
-    pub(crate) rest: Option<Segment>,
-}
 
 impl Engine {
     /// Copies entries out of buckets that hold little or are fragmented, at most about `bytes_max`; returns how many bytes.

@@ -5,6 +5,9 @@
 use crate::keys::BucketId;
 use crate::{Epoch, Index, LogId, Offset, RetentionClass, Term};
 
+/// A partition's bytes between two rows of its sparse index.
+pub(crate) const SPARSE_BYTES: usize = 128 << 10;
+
 const VERSION: u8 = 1;
 /// Of the row of a table, which once had fewer words.
 const TABLE_VERSION: u8 = 2;

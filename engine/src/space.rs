@@ -8,14 +8,14 @@
 //! - A bucket is dropped only when no directory row on disk names it and none ever will: it is closed.
 //! - A closed bucket gets no directory row any more: appends and relocation write into the active one.
 //!
-//! Not here: moving entries (`relocate.rs`), when the log start moves (`server/src/retention.rs`).
+//! Not here: moving entries (`relocate.rs`), when the log start moves (`server/src/replication/retention.rs`).
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::atomic::Ordering;
 
 use rocksdb::{Direction, IteratorMode, ReadOptions};
 
-use crate::bucket::now_ms;
+use crate::clock;
 use crate::command::Op;
 use crate::db::{Db, failed};
 use crate::keys::{self, BucketId, Tag};
@@ -248,7 +248,8 @@ impl Engine {
                 bucket.dead &= held.dead;
             }
         }
-        let mut usage = Usage { logs, buckets, small_bucket_bytes, now_ms: now_ms(), pressed };
+        let mut usage =
+            Usage { logs, buckets, small_bucket_bytes, now_ms: clock::unsigned_ms(), pressed };
         // Merging needs space and frees none.
         if !pressed {
             self.mark_fragmented(&mut usage)?;

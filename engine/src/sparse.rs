@@ -6,8 +6,8 @@ use rocksdb::{DBRawIterator, ReadOptions};
 
 use crate::db::{BLOCK_BYTES, Db, failed};
 use crate::keys::{self, Tag};
+use crate::rows::SPARSE_BYTES;
 use crate::rows::{self, SparseRow};
-use crate::state::SPARSE_BYTES;
 use crate::{Error, Index, Offset, PartitionId, Result};
 
 /// Reads of less than this end where their bytes are used up, not at a row.

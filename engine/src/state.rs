@@ -11,14 +11,13 @@ use bytes::{Bytes, BytesMut};
 
 use crate::append_times::AppendTimes;
 use crate::batch::Header;
-use crate::command::{Home, Op, RowChange, StoredRecord};
-use crate::expiry::Oldest;
+use crate::command::{Home, Op, RowChange, SparseCut, StoredRecord};
+use crate::cursors::{Oldest, Sweep};
 use crate::keys::{self, Area, Tag};
 use crate::record::{self, Head, RECORD_HEADER_BYTES};
-use crate::rows::{self, PurgedRow, SparseRow, TableRow, Truncated};
+use crate::rows::{self, PurgedRow, SPARSE_BYTES, SparseRow, TableRow, Truncated};
 use crate::table::KeyIndex;
-use crate::table::clean::Sweep;
-use crate::table::lookup::readiness;
+use crate::table::readiness;
 use crate::table::row::KeyRows;
 use crate::table::starts::Bounds;
 use crate::tail::Tail;
@@ -26,9 +25,6 @@ use crate::{EntryKind, Epoch, Index, LogId, LogState, NewEntry, Offset, Partitio
 
 /// Records that were truncated in format 3, which noted none, lay at most so far behind the end: they were not committed.
 const UNCOMMITTED_MAX: i64 = 1 << 20;
-
-/// A partition's bytes between two rows of its sparse index.
-pub(crate) const SPARSE_BYTES: usize = 128 << 10;
 
 /// Sparse rows whose keys are remembered, so that a short truncation deletes points.
 const SPARSE_RECENT_MAX: usize = 64;
@@ -95,15 +91,6 @@ pub(crate) struct Totals {
     pub(crate) position: u64,
     /// Bytes of entries since the last row of the sparse index.
     pub(crate) since_row: usize,
-}
-
-/// How to delete the sparse rows from an offset on.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum SparseCut {
-    /// Exactly these.
-    Points(Vec<Offset>),
-    /// Everything from here on.
-    From(Offset),
 }
 
 /// What one partition's log is.

@@ -11,9 +11,9 @@
 //! Below the *settled* offset a batch has lost the records that later ones of the same key supersede; the batch keeps its
 //! base and last offset. What is settled may be purged from the Raft log without moving the log start.
 //!
-//! Not here: when to clean and how far (`server/src/compaction.rs`).
+//! Not here: when to clean and how far (`server/src/broker/tasks/compaction.rs`).
 
-mod active_segment;
+pub(crate) mod active_segment;
 mod build;
 pub(crate) mod clean;
 pub(crate) mod lookup;
@@ -23,13 +23,15 @@ mod serve;
 pub(crate) mod settled;
 mod stage;
 pub(crate) mod starts;
+pub(crate) mod survey;
 mod unpacked;
+mod view;
 
 use std::time::Duration;
 
 use bytes::Bytes;
 
-pub use self::active_segment::ActiveSegment;
+use crate::rows::TableRow;
 use crate::{LogId, Offset};
 
 /// Whether a log can be asked for keys.
@@ -139,4 +141,15 @@ pub struct Settled {
     pub next_offset: Offset,
     /// Bytes of its batches.
     pub bytes: u64,
+}
+
+/// Whether every record is entered.
+pub(crate) fn readiness(table: &TableRow, log_start: Offset) -> KeyIndex {
+    if !table.keyed {
+        KeyIndex::Off
+    } else if table.built_to.max(log_start) >= table.index_from {
+        KeyIndex::Ready
+    } else {
+        KeyIndex::Building
+    }
 }

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use crate::bucket::now_ms;
+use crate::clock;
 
 const FILE: &str = "jangbu-watermark";
 const FILE_NEW: &str = "jangbu-watermark.new";
@@ -159,7 +159,7 @@ impl Watermark {
             Stated::Mark(mark) => mark.generation + 1,
             Stated::Nothing | Stated::Unreadable => 0,
         };
-        let last = Mark { generation, sequence: synced, at_ms: now_ms(), store };
+        let last = Mark { generation, sequence: synced, at_ms: clock::unsigned_ms(), store };
         let file = if generation == 0 { create(dir, &last)? } else { reopen(dir, &last)? };
         let shared = Arc::new(Shared {
             synced: AtomicU64::new(synced),
@@ -226,7 +226,7 @@ impl Shared {
         }
         self.unmarked_bytes.store(0, Ordering::Relaxed);
         let generation = slots.last.generation + 1;
-        let mark = Mark { generation, sequence, at_ms: now_ms(), ..slots.last };
+        let mark = Mark { generation, sequence, at_ms: clock::unsigned_ms(), ..slots.last };
         write_slot(&slots.file, &mark)?;
         slots.last = mark;
         Ok(())

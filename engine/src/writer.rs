@@ -20,6 +20,7 @@ use std::time::{Duration, Instant};
 
 use rocksdb::WriteBatch;
 
+use crate::command::SparseCut;
 use crate::command::{Command, Home, Op, RowChange, StoredRecord};
 use crate::core::Core;
 use crate::db::{Db, Family};
@@ -28,7 +29,6 @@ use crate::keys::{self, BucketId, Tag};
 use crate::partition::Partition;
 use crate::queue::Turn;
 use crate::rows::{self, AppendTimeRow, PurgedRow, Segment, SparseRow};
-use crate::state::SparseCut;
 use crate::sync;
 use crate::{Epoch, Error, Index, Offset, PartitionId, Result, Term};
 

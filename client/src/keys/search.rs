@@ -5,7 +5,7 @@
 //! - At most [`IN_FLIGHT_MAX`] requests are in flight to each broker, and one merged answer is kept.
 //!
 //! Not here: a request to one partition (`keys.rs`). The HTTP routes apply the same rules in
-//! `server/src/lookup/search.rs`.
+//! `server/src/broker/lookup/search.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

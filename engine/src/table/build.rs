@@ -9,13 +9,13 @@
 use std::collections::HashMap;
 
 use super::KeyIndex;
-use super::clean::Sweep;
-use super::lookup::readiness;
 use super::maintain::{Rows, Step};
+use super::readiness;
 use super::row::{KeyRows, Mark};
 use super::starts::Bounds;
 use super::unpacked::Unpacked;
 use crate::command::{Home, Op, RowChange};
+use crate::cursors::Sweep;
 use crate::keys::Area;
 use crate::log::{self, PartitionLog};
 use crate::rows::TableRow;

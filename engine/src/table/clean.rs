@@ -26,20 +26,13 @@
 
 mod ahead;
 mod settle;
-mod survey;
 mod sweep;
 
-use std::ops::Range;
-
-use super::lookup::readiness;
-use super::{CleanRules, CleanStep, Cleanliness, KeyIndex};
-use crate::keys::Area;
+use super::survey::Survey;
+use super::view::View;
+use super::{CleanRules, CleanStep, Cleanliness, KeyIndex, readiness};
 use crate::log::PartitionLog;
-use crate::rows::TableRow;
-use crate::{Error, Index, Offset, Result};
-
-pub(crate) use survey::Survey;
-pub(crate) use sweep::Sweep;
+use crate::{Error, Offset, Result};
 
 /// Bytes that a step may always write, about: appends wait behind it for so long.
 const WRITTEN_BYTES: usize = 512 << 10;
@@ -60,33 +53,6 @@ impl CleanRules {
     /// Whether the batch that ends with `last` stays although it has no records.
     fn keeps(&self, last: Offset) -> bool {
         self.kept.binary_search(&last).is_ok()
-    }
-}
-
-/// A table as a step finds it.
-struct View {
-    area: Area,
-    epoch: u64,
-    table: TableRow,
-    log_start: Offset,
-    first: Index,
-    /// Bytes of all batches that were purged.
-    purged: u64,
-    /// What has a newer record of its key below it goes. Nothing behind it is settled.
-    until: Offset,
-    /// The offset of a record that stays whatever it is.
-    last_record: Option<Offset>,
-}
-
-impl View {
-    /// From where the pass began to its bound.
-    fn pass(&self) -> Range<Offset> {
-        self.table.passed()..self.until
-    }
-
-    /// The first record that is yet to be settled.
-    fn floor(&self) -> Offset {
-        self.table.settled.max(self.log_start)
     }
 }
 

@@ -10,6 +10,7 @@
 
 use rocksdb::DBRawIterator;
 
+use super::readiness;
 use super::row::{self, RowKey, RowValue};
 use super::{KeyIndex, KeyPage, KeyRecord};
 use crate::batch::{HEADER_BYTES, Header};
@@ -18,24 +19,12 @@ use crate::keys::{Area, behind};
 use crate::log::PartitionLog;
 use crate::read::Want;
 use crate::records::{self, codec};
-use crate::rows::TableRow;
 use crate::{Entry, EntryKind, Error, Index, Offset, PayloadPart, Result};
 
 /// How often a record is looked for that its row says is there, while cleaning may be taking it away.
 const TRIES: usize = 100;
 /// Rows looked at for one page of keys: of those that were written since the offset that is asked for, none may be in it.
 const LOOKS_MAX: usize = 4096;
-
-/// Whether every record is entered.
-pub(crate) fn readiness(table: &TableRow, log_start: Offset) -> KeyIndex {
-    if !table.keyed {
-        KeyIndex::Off
-    } else if table.built_to.max(log_start) >= table.index_from {
-        KeyIndex::Ready
-    } else {
-        KeyIndex::Building
-    }
-}
 
 /// A table as a look-up finds it.
 #[derive(Debug, Clone, Copy)]

@@ -7,10 +7,10 @@ use rocksdb::WriteBatch;
 
 use super::Writer;
 use crate::Result;
+use crate::command::Piece;
 use crate::keys;
 use crate::keys::BucketId;
 use crate::partition::Partition;
-use crate::relocate::Piece;
 use crate::rows::{self, Segment};
 
 impl Writer<'_> {

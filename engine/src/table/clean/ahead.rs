@@ -4,11 +4,11 @@
 //! go and none of the batches is kept for its producer.
 
 use super::View;
-use super::survey::Fates;
 use crate::log::PartitionLog;
 use crate::rows::SparseRow;
 use crate::sparse::SparseIndex;
 use crate::table::CleanRules;
+use crate::table::survey::Fates;
 use crate::{Entry, EntryKind, Index, Offset, PayloadPart, Result};
 
 /// The part of a log that a pass has yet to settle.

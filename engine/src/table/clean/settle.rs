@@ -5,18 +5,19 @@
 use bytes::Bytes;
 
 use super::ahead::Ahead;
-use super::survey::{Fate, Fates};
-use super::sweep::Sweep;
 use super::{ROWS_MAX, View};
 use crate::batch::Header;
 use crate::command::{Home, RowChange};
+use crate::cursors::Sweep;
+use crate::entry::LogId;
 use crate::keys;
-use crate::log::{LogId, PartitionLog};
+use crate::log::PartitionLog;
 use crate::records::Record;
+use crate::rows::SPARSE_BYTES;
 use crate::rows::{self, SparseRow, TableRow};
-use crate::state::SPARSE_BYTES;
 use crate::table::maintain::{Rows, Step};
 use crate::table::row::Mark;
+use crate::table::survey::{Fate, Fates};
 use crate::table::unpacked::{Left, Unpacked};
 use crate::table::{CleanRules, CleanStep, settled};
 use crate::{Entry, Index, Offset, Result, Term};

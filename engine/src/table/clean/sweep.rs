@@ -7,11 +7,12 @@
 use super::{ROWS_MAX, View};
 use crate::batch::Header;
 use crate::command::{Home, RowChange};
+use crate::cursors::Sweep;
 use crate::db::{Db, failed};
 use crate::keys::behind;
 use crate::log::PartitionLog;
+use crate::rows::SPARSE_BYTES;
 use crate::rows::TableRow;
-use crate::state::SPARSE_BYTES;
 use crate::table::maintain::{Rows, Step};
 use crate::table::row::{self, Mark};
 use crate::table::settled::{self, Batches};
@@ -94,23 +95,6 @@ impl PartitionLog {
         }
         iterator.status().map_err(failed("reading marks"))?;
         Ok((marks, true))
-    }
-}
-
-/// How far a sweep through the marks has come.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Sweep {
-    /// It goes on at this offset.
-    to: Offset,
-    /// Marks that were left behind.
-    left: u64,
-    /// When the first of the tombstones among them may go, ms.
-    horizon: i64,
-}
-
-impl Default for Sweep {
-    fn default() -> Self {
-        Self { to: Offset(0), left: 0, horizon: i64::MAX }
     }
 }
 

@@ -1,7 +1,7 @@
 //! What the key index says about the records that a pass is about to settle, read in one go instead of key by key.
 //!
 //! The rows of a key lie together, newest first: the first one below the bound stays, the others go. That is two bits for each offset,
-//! and no key is kept. Batches of which every record is known to go need not be read (`ahead.rs`).
+//! and no key is kept. Batches of which every record is known to go need not be read (`clean/ahead.rs`).
 //!
 //! Invariants:
 //! - What is known stays true until the pass has settled it: all of it is committed. What is not known is looked up.
@@ -10,7 +10,7 @@
 use std::ops::Range;
 use std::sync::{Arc, Weak};
 
-use super::View;
+use super::view::View;
 use crate::db::{Db, failed};
 use crate::partition::Partition;
 use crate::table::row::{self, RowKey};
