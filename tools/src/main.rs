@@ -12,6 +12,7 @@ mod explain;
 mod get;
 mod group;
 mod inspect;
+mod log_filter;
 mod output;
 mod pages;
 mod produce;

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use tracing_subscriber::EnvFilter;
 
 use crate::cli::{Command, LogStyle};
+use crate::log_filter;
 
 /// Starts the log on standard error. A node logs as its flags say, other commands only warnings.
 pub(crate) fn log_to_stderr(command: &Command) {
@@ -13,7 +14,7 @@ pub(crate) fn log_to_stderr(command: &Command) {
         Command::Serve(args) => (args.log, args.log_filter.as_str()),
         _ => (LogStyle::Human, "warn"),
     };
-    let filter = EnvFilter::builder().parse(filter).unwrap_or_else(|error| {
+    let filter = EnvFilter::builder().parse(log_filter::expand(filter)).unwrap_or_else(|error| {
         note(&format!(
             "warning: the log filter {filter:?} is not understood ({error}); using info"
         ));
