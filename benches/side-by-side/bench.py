@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""`make bench`: runs all parts of the side-by-side benchmark and writes the tables and charts of the page.
+"""Run the side-by-side benchmark suites and update the tables and charts of the results page (`make bench`).
 
 Usage: bench.py --jangbu BINARY [--rounds 5] [--scale 0.4] [--parts run,cluster,...] [--loads PATTERN] [--sides ...]
                 [--raw FILE] [--page FILE] [--data DIR]
@@ -33,15 +33,15 @@ PARTS = {"run": True, "compaction": True, "groups": True, "cluster": True, "clie
 
 def options_of():
     parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
-    parser.add_argument("--jangbu", required=True, help="the jangbu binary")
-    parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--scale", type=float, default=0.4, help="multiplies the number of records; below 0.4 the times too")
-    parser.add_argument("--parts", default=",".join(PARTS), help="(default: %(default)s)")
-    parser.add_argument("--loads", default=".", help="regular expression over the loads' names")
-    parser.add_argument("--sides", help="default: all")
-    parser.add_argument("--raw", help="the raw lines")
-    parser.add_argument("--page", help="the page that is filled; its charts lie in charts/ beside it")
-    parser.add_argument("--data", help="where the brokers keep their data (default: a temporary folder)")
+    parser.add_argument("--jangbu", required=True, help="path to the jangbu binary")
+    parser.add_argument("--rounds", type=int, default=5, help="number of rounds (default: %(default)s)")
+    parser.add_argument("--scale", type=float, default=0.4, help="record count multiplier; values below 0.4 also shorten timed workloads")
+    parser.add_argument("--parts", default=",".join(PARTS), help="comma-separated suites to run (default: %(default)s)")
+    parser.add_argument("--loads", default=".", help="regular expression that selects workloads by name")
+    parser.add_argument("--sides", help="comma-separated broker configurations to measure (default: all)")
+    parser.add_argument("--raw", help="JSON Lines file for raw results (default: in target/bench)")
+    parser.add_argument("--page", help="Markdown page to update; charts are written to charts/ next to it")
+    parser.add_argument("--data", help="parent directory for broker data (default: a temporary directory)")
     return parser.parse_args()
 
 
@@ -70,7 +70,7 @@ def run_part(name, takes_sides, options):
     """Whether it went well. A part that is not there, or fails, does not stop the others."""
     script = os.path.join(HERE, f"{name}.py")
     if not os.path.exists(script):
-        print(f"{name}: there is no {os.path.basename(script)}")
+        print(f"{name}: {os.path.basename(script)} not found")
         return False
     command = [sys.executable, script, "--jangbu", options.jangbu, "--rounds", str(options.rounds), "--scale", str(options.scale),
                "--loads", options.loads, "--out", options.raw]
@@ -93,16 +93,16 @@ def measure(options):
     """Runs the parts; returns those that failed."""
     wrong, parts = [], options.parts.split(",")
     for at, name in enumerate(parts):
-        print(f"=== part {at + 1} of {len(parts)}: {name}", flush=True)
+        print(f"=== suite {at + 1} of {len(parts)}: {name}", flush=True)
         if is_finished(name, options.raw):
-            print(f"{name}: measured before, see {options.raw}")
+            print(f"{name}: already complete; see {options.raw}")
             continue
         since = time.monotonic()
         if run_part(name, PARTS[name], options):
             # Parts with steps of their own know what is left; after other loads there may be more to do.
             if not PARTS[name]:
                 append(options.raw, {"finished": name})
-            print(f"{name}: {duration(time.monotonic() - since)}", flush=True)
+            print(f"{name}: finished in {duration(time.monotonic() - since)}", flush=True)
         else:
             wrong.append(name)
     return wrong
@@ -112,7 +112,7 @@ def main():
     options = options_of()
     unknown = [name for name in options.parts.split(",") if name not in PARTS]
     if unknown:
-        sys.exit(f"there is no part {unknown[0]}: parts are {', '.join(PARTS)}")
+        sys.exit(f"unknown suite {unknown[0]}; valid values for --parts: {', '.join(PARTS)}")
     options.jangbu = os.path.abspath(options.jangbu)
     folder = os.path.join(ROOT, "target/bench")
     options.raw = os.path.abspath(
@@ -120,16 +120,16 @@ def main():
     os.makedirs(os.path.dirname(options.raw), exist_ok=True)
     if not os.path.exists(options.raw):
         append(options.raw, head(options))
-    print(f"raw lines: {options.raw}; broken off, it goes on with the same command", flush=True)
+    print(f"raw results: {options.raw} (if interrupted, rerun the same command to resume)", flush=True)
     wrong = measure(options)
     out = options.page or (PAGE if options.rounds >= 3 else os.path.join(folder, "benchmarks.md"))
     if not os.path.exists(out):
         os.makedirs(os.path.dirname(os.path.abspath(out)), exist_ok=True)
         shutil.copy(PAGE, out)
     charts = page.write(options.raw, out, out)
-    print(f"{out}: tables, and {len(charts)} charts beside it")
+    print(f"wrote {out} and {len(charts)} charts")
     if wrong:
-        sys.exit(f"not measured: {', '.join(wrong)}; see above")
+        sys.exit(f"failed suites: {', '.join(wrong)}; see above")
 
 
 if __name__ == "__main__":

@@ -104,7 +104,7 @@ def bars(title, unit, groups, sides, logarithmic=False):
     parts = [
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {height}" width="{WIDTH}" height="{height}" role="img">',
         f"<title>{escape(title)}</title>", f'<rect width="{WIDTH}" height="{height}" fill="#ffffff"/>',
-        text(LEFT, 22, title, 15, "start", "#111", ' font-weight="600"'), *legend(sides), *axis(ticks, height_of, f"{unit}, log" if logarithmic else unit)]
+        text(LEFT, 22, title, 15, "start", "#111", ' font-weight="600"'), *legend(sides), *axis(ticks, height_of, f"{unit}, log scale" if logarithmic else unit)]
     room = (WIDTH - 10 - LEFT) / len(groups)
     width = min(46.0, room * 0.82 / len(sides))
     for at, (label, by_side) in enumerate(groups):

@@ -1,13 +1,13 @@
 #!/usr/bin/env python3
-"""The client crate beside librdkafka: the same loads on the same broker, in turns; rates and processor time of the client.
+"""Compare the throughput and CPU time of jangbu-client and librdkafka against the same broker.
 
 Usage: clients.py --jangbu BINARY [--client BINARY] [--broker jangbu|kafka] [--rounds 5] [--loads PATTERN] [--scale 1.0]
                   [--out raw.jsonl] [--data DIR]
 
-The programs are load.c on Debian's librdkafka and client/benches/load.rs, which is built unless --client names it. Loads:
-produce and consume, 100 B and 1 KiB, none, lz4 and zstd, and produce-100b-none-one, in which every record is handed over
-by itself instead of a thousand at a time (librdkafka's program always does). Both read the same topic, written by
-librdkafka. About 8 minutes with the defaults. See README.md.
+The load generators are load.c (Debian's librdkafka) and client/benches/load.rs, which is built unless --client is given.
+The workloads produce and consume 100 B and 1 KiB records, uncompressed and with lz4 and zstd. In produce-100b-none-one,
+the Rust client sends one record per call instead of 1,000, as load.c always does. Both clients consume the topic that
+librdkafka wrote. The defaults take about 8 minutes. See README.md.
 
     benches/side-by-side/clients.py --jangbu target/release/jangbu --out clients.jsonl
 """
@@ -64,7 +64,7 @@ class Clients(Bench):
         command = [program, verb, side.address, *map(str, arguments)]
         out = subprocess.run(command, stdout=subprocess.PIPE, text=True, timeout=900)
         if out.returncode:
-            raise RuntimeError(f"{' '.join(command)} ended with {out.returncode}: {out.stdout}")
+            raise RuntimeError(f"{' '.join(command)} exited with status {out.returncode}: {out.stdout}")
         return json.loads(out.stdout)
 
     def record(self, load, side, values):
@@ -118,17 +118,17 @@ class Clients(Bench):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--jangbu", help="the broker's binary")
-    parser.add_argument("--client", help="client/benches/load.rs, built (default: cargo builds it)")
+    parser.add_argument("--jangbu", help="path to the jangbu binary")
+    parser.add_argument("--client", help="prebuilt client/benches/load.rs binary (default: build it with cargo)")
     parser.add_argument("--broker", choices=["jangbu", "kafka"], default="jangbu")
-    parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--loads", default=".", help="regular expression over the loads' names")
-    parser.add_argument("--scale", type=float, default=1.0, help="multiplies the number of records")
-    parser.add_argument("--out", help="appends every single result as a line of JSON")
-    parser.add_argument("--data", help="where the broker keeps its data (default: a temporary folder)")
+    parser.add_argument("--rounds", type=int, default=5, help="number of rounds (default: %(default)s)")
+    parser.add_argument("--loads", default=".", help="regular expression that selects workloads by name")
+    parser.add_argument("--scale", type=float, default=1.0, help="record count multiplier")
+    parser.add_argument("--out", help="append raw results to this JSON Lines file")
+    parser.add_argument("--data", help="parent directory for broker data (default: a temporary directory)")
     options = parser.parse_args()
     if options.broker == "jangbu" and not options.jangbu:
-        parser.error("--jangbu BINARY is missing; target/release/jangbu after `cargo build --release`")
+        parser.error("--jangbu BINARY is required; `cargo build --release` creates target/release/jangbu")
     work = tempfile.mkdtemp(dir=options.data, prefix="clients-")
     directory = os.path.join(work, options.broker)
     if options.broker == "kafka":

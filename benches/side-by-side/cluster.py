@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Three Kafka nodes and three jangbu nodes on one machine: the same loads, interleaved; medians, ranges and ratios.
+"""Benchmark three-node jangbu and Kafka clusters on one machine; print medians, ranges and ratios.
 
 Usage: cluster.py --jangbu BINARY [--rounds 5] [--loads PATTERN] [--scale 1.0] [--out raw.jsonl] [--data DIR] [--sides ...]
 

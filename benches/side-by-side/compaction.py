@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Compacted topics, Kafka and jangbu, interleaved: producing to them, cleaning them, latency meanwhile, and asking for keys.
+"""Benchmark compacted topics on jangbu and Kafka: produce throughput, compaction time, latency and key lookups.
 
 Usage: compaction.py --jangbu BINARY [--rounds 5] [--loads PATTERN] [--scale 1.0] [--out raw.jsonl] [--data DIR] [--sides ...]
 

@@ -72,7 +72,7 @@ static void send_all(rd_kafka_t *rk, const char *name, int partitions, size_t si
 
 int end_to_end(const char *broker, const char *name, int partitions, size_t size, long count, double rate) {
         if (size < sizeof(struct stamp))
-                die("endtoend", "records have to hold a time, a number and a mark: use a SIZE of 24 or more");
+                die("endtoend", "SIZE must be at least 24 to hold a timestamp, a sequence number and a marker");
         run = now();
         warm = (long)rate;
         total = warm + count;
@@ -87,7 +87,7 @@ int end_to_end(const char *broker, const char *name, int partitions, size_t size
         pthread_join(reading, NULL);
         double seconds = last - start;
         if (got < total) {
-                fprintf(stderr, "endtoend: %ld of %ld records were read, then none for %d s\n", (long)got, total, STALLED_S);
+                fprintf(stderr, "endtoend: consumed %ld of %ld records, then stalled for %d s\n", (long)got, total, STALLED_S);
                 return 1;
         }
         long measured = total - warm; /* the first second connects and warms up */

@@ -44,12 +44,12 @@ static void *ask(void *of) {
                 int n = snprintf(request, sizeof request, "GET /topics/%s/keys/%s HTTP/1.1\r\nHost: x\r\n\r\n", a->topic, key);
                 double start = now();
                 if (write(fd, request, n) != n)
-                        die("write", "the connection ended");
+                        die("write", "connection closed");
                 size_t got = 0, need = 0;
                 while (!need || got < need) {
                         ssize_t r = read(fd, answer + got, sizeof answer - 1 - got);
                         if (r <= 0)
-                                die("read", "the connection ended");
+                                die("read", "connection closed");
                         got += r;
                         answer[got] = 0;
                         char *end = strstr(answer, "\r\n\r\n"), *length = strcasestr(answer, "content-length:");

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Consumer groups, Kafka and jangbu, interleaved: commits, members that join and leave, members that only beat.
+"""Benchmark consumer groups on jangbu and Kafka: offset commits, rebalances and idle members.
 
 Usage: groups.py --jangbu BINARY [--rounds 5] [--loads PATTERN] [--scale 1.0] [--out raw.jsonl] [--data DIR] [--sides ...]
 
@@ -32,7 +32,7 @@ class Groups(Bench):
         """The next line of the program."""
         line = process.stdout.readline()
         if not line:
-            raise RuntimeError(f"{' '.join(process.args[1:])} ended with {process.wait()}")
+            raise RuntimeError(f"{' '.join(process.args[1:])} exited with status {process.wait()}")
         return json.loads(line)
 
     def topic(self, side, partitions):

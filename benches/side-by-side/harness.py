@@ -22,6 +22,7 @@ from typing import Callable, NamedTuple
 
 from sides import HERE, Side, shell, speaks_kafka
 from stats import LABELS, done, duration, figures, parse, ratio, seconds_left, told
+from tables import label
 
 DEFAULT_BATCH = 1_000_000  # librdkafka's own batch.size
 WARM = 20_000  # records that a new topic gets before the clock starts
@@ -100,7 +101,7 @@ class Bench:
             process.communicate()
             raise
         if process.returncode:
-            raise RuntimeError(f"{' '.join(process.args[1:])} ended with {process.returncode}: {out}")
+            raise RuntimeError(f"{' '.join(process.args[1:])} exited with status {process.returncode}: {out}")
         return json.loads(out) or {}
 
     def call(self, verb, side, *arguments):
@@ -113,7 +114,7 @@ class Bench:
         if not self.label:  # no step: a part with rounds of its own
             self.journal.add([{"part": self.part, **row}])
         numbers = "  ".join(f"{k}={v:g}" for k, v in values.items())
-        print(f"  {load:<24} {side.name:<12} {numbers}", flush=True)
+        print(f"  {label(load):<32} {side.name:<12} {numbers}", flush=True)
 
     def measure(self, load, side, gigabytes, action):
         """Runs action; adds what the broker used meanwhile."""
@@ -222,24 +223,24 @@ def machine(directory):
     with open("/proc/cpuinfo") as f:
         model = next((line.split(":")[1].strip() for line in f if line.startswith("model name")), "?")
     about = {"cpus": os.cpu_count(), "model": model, "kernel": os.uname().release, "fdatasync_ms": {}}
-    print(f"{os.cpu_count()} CPUs ({model}); all sides and the client share them")
+    print(f"{os.cpu_count()} CPUs ({model}), shared by all brokers and the client")
     for size in (4096, 65536, 1 << 20):
         median, worst = fsync_ms(directory, size)
         about["fdatasync_ms"][f"{size // 1024} KiB"] = [round(median, 3), round(worst, 3)]
-        print(f"write + fdatasync of {size // 1024} KiB: median {median:.3f} ms, p99 {worst:.3f} ms", flush=True)
+        print(f"write + fdatasync of {size // 1024} KiB: p50 {median:.3f} ms, p99 {worst:.3f} ms", flush=True)
     return about
 
 
 def table(results, sides):
     """Markdown: one row per load and figure; the ratio is that of the last side over each other one."""
     names = [side.name for side in sides]
-    lines = ["| load | figure | " + " | ".join(names) + "".join(f" | {names[-1]} / {n}" for n in names[:-1]) + " |"]
+    lines = ["| workload | metric | " + " | ".join(names) + "".join(f" | {names[-1]} / {n}" for n in names[:-1]) + " |"]
     lines.append("|" + "---|" * (2 + len(names) + len(names) - 1))
     for (_, load), found in figures(results).items():
         for figure, by_side in found.items():
             if figure in LABELS or figure == "load_avg":
                 continue
-            row = [load, figure] + [told(by_side[n]) if n in by_side else "" for n in names]
+            row = [label(load), figure] + [told(by_side[n]) if n in by_side else "" for n in names]
             for n in names[:-1]:
                 both = n in by_side and names[-1] in by_side
                 factor = ratio(by_side[names[-1]], by_side[n]) if both else None
@@ -252,12 +253,12 @@ def arguments(doc, sides, **jangbu):
     """The command line of a harness that `doc` describes; `sides` are measured unless others are asked for."""
     parser = argparse.ArgumentParser(description=doc.split("\n")[0])
     parser.add_argument("--jangbu", **jangbu)
-    parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--loads", default=".", help="regular expression over the loads' names")
-    parser.add_argument("--scale", type=float, default=1.0, help="multiplies the number of records")
-    parser.add_argument("--sides", default=sides, help=f"of {sides}; others are passed over")
-    parser.add_argument("--out", help="appends every single result as a line of JSON, and goes on behind what is in it")
-    parser.add_argument("--data", help="where the brokers keep their data (default: a temporary folder)")
+    parser.add_argument("--rounds", type=int, default=5, help="number of rounds (default: %(default)s)")
+    parser.add_argument("--loads", default=".", help="regular expression that selects workloads by name")
+    parser.add_argument("--scale", type=float, default=1.0, help="record count multiplier")
+    parser.add_argument("--sides", default=sides, help=f"broker configurations to measure, from {sides}; other names are ignored")
+    parser.add_argument("--out", help="append raw results to this JSON Lines file, and skip steps that it already contains")
+    parser.add_argument("--data", help="parent directory for broker data (default: a temporary directory)")
     return parser.parse_args()
 
 
@@ -267,7 +268,7 @@ def measure(kind, options, work, sides):
     try:
         bench = kind(options, work)
         if bench.plan(sides) == []:
-            print(f"{bench.part}: everything asked for is measured")
+            print(f"{bench.part}: all requested workloads are already measured")
             return
         machine(work)
         for side in sides:
@@ -284,11 +285,11 @@ def measure(kind, options, work, sides):
 
 def main(doc, kind, makers, optional=False):
     """The command line of a part. `makers`: how to make each side of a directory and the jangbu binary."""
-    about = "the jangbu binary" + ("; without it the others are measured alone" if optional else "")
+    about = "path to the jangbu binary" + ("; if omitted, only the other brokers are measured" if optional else "")
     options = arguments(doc, ",".join(makers), required=not optional, help=about)
     binary = os.path.abspath(options.jangbu) if options.jangbu else None
     chosen = [n for n in options.sides.split(",") if n in makers and (binary or n != "jangbu")]
     if not chosen:
-        sys.exit(f"none of the sides {options.sides} is one of {', '.join(makers)}")
+        sys.exit(f"--sides {options.sides} selects no broker; valid values: {', '.join(makers)}")
     work = tempfile.mkdtemp(dir=options.data, prefix=f"{kind.__name__.lower()}-")
     measure(kind, options, work, [makers[n](os.path.join(work, n), binary) for n in chosen])

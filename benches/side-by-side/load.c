@@ -274,7 +274,7 @@ static int ready(const char *broker, const char *name, int partitions, double si
                 if (m)
                         rd_kafka_message_destroy(m);
                 if (now() - since > 600)
-                        die("ready", "not all partitions can be read after 600 s");
+                        die("ready", "some partitions are still unreadable after 600 s");
         }
         printf("{\"metadata_s\": %.2f, \"readable_s\": %.2f}\n", metadata, now() - since);
         return 0;
@@ -310,7 +310,7 @@ static void create(rd_kafka_t *rk, rd_kafka_AdminOptions_t *options, rd_kafka_qu
         for (int i = 0; i < config_count; i++) {
                 char *value = strchr(configs[i], '=');
                 if (!value)
-                        die(configs[i], "a config is NAME=VALUE");
+                        die(configs[i], "expected NAME=VALUE");
                 *value = 0;
                 rd_kafka_NewTopic_set_config(topic, configs[i], value + 1);
         }
@@ -396,7 +396,7 @@ int main(int argc, char **argv) {
         } else if (!strcmp(verb, "ready") && argc == 6)
                 code = ready(argv[2], argv[3], atoi(argv[4]), atof(argv[5]));
         else
-                fprintf(stderr, "usage: see the head of load.c\n");
+                fprintf(stderr, "usage: see the comment at the top of load.c\n");
         fflush(stdout);
         _exit(code); /* tearing the client down is not measured */
 }

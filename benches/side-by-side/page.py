@@ -24,7 +24,7 @@ def fill(page, texts):
     missing = [name for name in texts if f"<!-- bench:{name} -->" not in page]
     unknown = [name for _, name, _ in MARKED.findall(page) if name not in texts]
     if missing or unknown:
-        raise ValueError(f"the page has no markers for {missing or 'nothing'}, and markers nothing is made for: {unknown or 'none'}")
+        raise ValueError(f"missing markers: {missing or 'none'}; unknown markers: {unknown or 'none'}")
     return MARKED.sub(lambda found: f"{found[1]}{texts[found[2]]}\n{found[3]}", page)
 
 
@@ -58,4 +58,4 @@ def write(raw, page, out):
 if __name__ == "__main__":
     if len(sys.argv) != 3:
         sys.exit("usage: page.py RAW.jsonl PAGE.md")
-    print(f"{sys.argv[2]} and its charts: {', '.join(write(sys.argv[1], sys.argv[2], sys.argv[2]))}")
+    print(f"wrote {sys.argv[2]} and charts: {', '.join(write(sys.argv[1], sys.argv[2], sys.argv[2]))}")

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""One node of each: the same loads against several brokers, interleaved A/B/A/B; prints medians, ranges and ratios.
+"""Benchmark single-node jangbu, Kafka and NATS with interleaved workloads; print medians, ranges and ratios.
 
 Usage: run.py [--jangbu BINARY] [--rounds 5] [--loads PATTERN] [--scale 1.0] [--out raw.jsonl] [--data DIR] [--sides ...]
 
@@ -164,7 +164,7 @@ def produced_per_s(said):
     """Records a second, of the last line of kafka-producer-perf-test that counts all."""
     last = [line for line in said.splitlines() if "records sent" in line and "99th" in line][-1:]
     if not last:
-        raise ValueError(f"kafka-producer-perf-test said no rate: {said[-300:]}")
+        raise ValueError(f"no throughput in the output of kafka-producer-perf-test: {said[-300:]}")
     return float(last[0].split(" records/sec")[0].split()[-1])
 
 
@@ -175,7 +175,7 @@ def consumed_mb_per_s(said):
         row = dict(zip(names, values))
         if "fetch.MB.sec" in row:
             return float(row["fetch.MB.sec"]) * MIB / 1e6
-    raise ValueError(f"kafka-consumer-perf-test said no rate: {said[-300:]}")
+    raise ValueError(f"no throughput in the output of kafka-consumer-perf-test: {said[-300:]}")
 
 
 SIDES = {

@@ -109,7 +109,7 @@ class Server(Side):
                 return socket.create_connection(("127.0.0.1", self.port), 1).close()
             except OSError:
                 if self.process.poll() is not None:
-                    sys.exit(f"{command[0]} ended with {self.process.returncode}: see {log.name}")
+                    sys.exit(f"{command[0]} exited with status {self.process.returncode}; see {log.name}")
                 time.sleep(0.01)
 
     def ended(self):

@@ -8,7 +8,7 @@ import re
 from typing import NamedTuple
 
 from charts import bars
-from stats import digits, duration, failures, figures, ratio, runs, told
+from stats import digits, failures, figures, ratio, runs, spread, told
 
 US = ("jangbu", "jangbu-client")  # whose ratios are told
 
@@ -20,38 +20,66 @@ class Figure(NamedTuple):
 
 FIGURES = {
     "mb_per_s": Figure("MB/s", True),
-    "cold_mb_per_s": Figure("reading cold data, MB/s", True),
-    "records_per_s": Figure("records/s", True),
-    "commits_per_s": Figure("commits/s", True),
-    "gets_per_s": Figure("gets/s", True),
-    "broker_cpu_s_per_gb": Figure("broker CPU-s per GB"),
-    "client_cpu_s_per_gb": Figure("client CPU-s per GB"),
-    "broker_cpu_share": Figure("broker, cores"),
-    "cpu_share_of_a_node": Figure("cores of a node"),
-    "idle_cpu_share_of_a_node": Figure("at rest, cores of a node"),
-    "p50_ms": Figure("p50, ms"),
-    "p99_ms": Figure("p99, ms"),
-    "p999_ms": Figure("p99.9, ms"),
-    "metadata_s": Figure("until metadata is complete, s"),
-    "readable_s": Figure("until every partition was read, s"),
-    "ready_s": Figure("until it can serve, s"),
-    "longest_gap_s": Figure("longest gap, s"),
-    "joined_s": Figure("until all have joined, s"),
-    "moved_s": Figure("until what one left has owners, s"),
-    "clean_s": Figure("from the first one until clean, s"),
-    "clean_after_s": Figure("from the last one until clean, s"),
-    "cpu_s": Figure("CPU-s"),
-    "create_s": Figure("made within, s"),
-    "write_s": Figure("written within, s"),
-    "write_cpu_s": Figure("CPU-s of writing"),
-    "peak_rss_mb": Figure("most resident, MB"),
-    "rss_more_mb": Figure("resident for it, MB"),
-    "rss_created_mb": Figure("resident once made, MB"),
-    "rss_written_mb": Figure("resident once written, MB"),
-    "rss_mb": Figure("resident, MB"),
+    "cold_mb_per_s": Figure("Cold read (MB/s)", True),
+    "records_per_s": Figure("Records/s", True),
+    "commits_per_s": Figure("Commits/s", True),
+    "gets_per_s": Figure("Lookups/s", True),
+    "broker_cpu_s_per_gb": Figure("Broker CPU (s/GB)"),
+    "client_cpu_s_per_gb": Figure("Client CPU (s/GB)"),
+    "broker_cpu_share": Figure("Broker CPU (cores)"),
+    "cpu_share_of_a_node": Figure("CPU per node (cores)"),
+    "idle_cpu_share_of_a_node": Figure("Idle CPU per node (cores)"),
+    "p50_ms": Figure("p50 (ms)"),
+    "p99_ms": Figure("p99 (ms)"),
+    "p999_ms": Figure("p99.9 (ms)"),
+    "metadata_s": Figure("Metadata available (s)"),
+    "readable_s": Figure("All partitions readable (s)"),
+    "ready_s": Figure("Time to ready (s)"),
+    "longest_gap_s": Figure("Longest produce pause (s)"),
+    "joined_s": Figure("Time to join (s)"),
+    "moved_s": Figure("Rebalance after a leave (s)"),
+    "clean_s": Figure("First write to compacted (s)"),
+    "clean_after_s": Figure("Last write to compacted (s)"),
+    "cpu_s": Figure("Broker CPU (s)"),
+    "create_s": Figure("Create (s)"),
+    "write_s": Figure("Write one record each (s)"),
+    "write_cpu_s": Figure("Write CPU (s)"),
+    "peak_rss_mb": Figure("Peak RSS (MB)"),
+    "rss_more_mb": Figure("RSS increase (MB)"),
+    "rss_created_mb": Figure("RSS after create (MB)"),
+    "rss_written_mb": Figure("RSS after write (MB)"),
+    "rss_mb": Figure("RSS (MB)"),
 }
-THROUGHPUT = ("mb_per_s", "broker_cpu_s_per_gb")
-LATENCY = ("p50_ms", "p99_ms", "p999_ms", "broker_cpu_share")
+# How a load is shown. Its label in the raw lines is a key, which joins the rounds of different runs, and so is not reworded.
+WORDING = (
+    (r"\b1 part\.", "1 partition"),
+    (r"\bpart\.", "partitions"),
+    (r"\b(\d+)(\d{3})\b", r"\1,\2"),
+    (r"^latency (\S+)/s", r"\1 records/s"),
+    (r"^(\S+)/s while cold data is read", r"\1 records/s during cold reads"),
+    (r"^end to end, .* partitions, ", ""),
+    (r" % of the peak", "% of peak"),
+    (r"^leader gone by kill.*|^kill$", "leader killed (SIGKILL)"),
+    (r"^leader gone by stop.*|^stop$", "leader shut down (SIGTERM)"),
+    (r"^leader gone by hang.*|^hang$", "leader hung (SIGSTOP)"),
+    (r" made, idle, written$", ""),
+    (r"^produce, plain", "produce, not compacted"),
+    (r", alone$", ", cleaner idle"),
+    (r", while another topic is cleaned$", ", cleaner active"),
+    (r" updates, cleaned$", " updates"),
+    (r"^gets of (.*), (\d+) at a time", r"HTTP lookups in \1, concurrency \2"),
+    (r"^start with", "startup with"),
+    (r"^commits of (.*), (\d+) at a time", r"offset commits, \1, \2 in flight each"),
+    (r" members, (classic|consumer)$", r" members, \1 protocol"),
+    (r" groups of (\d+), idle$", r" idle groups of \1, classic protocol"),
+    (r" groups of (\d+), idle, consumer$", r" idle groups of \1, consumer protocol"),
+    (r"^(produce|consume)-100b-", r"\1 100 B, "),
+    (r"^(produce|consume)-1k-", r"\1 1 KiB, "),
+    (r", none$", ", uncompressed"),
+    (r", none-one$", ", uncompressed, one record per call"),
+)
+THROUGHPUT = ("mb_per_s",)
+LATENCY = ("p50_ms", "p99_ms", "p999_ms")
 
 
 class Chart(NamedTuple):
@@ -70,45 +98,43 @@ class Section(NamedTuple):
     charts: tuple = ()
     sides: tuple = ()  # those that are shown; all if none is named
     with_side: str = ""  # only loads that this side took part in
+    costs: tuple = ()  # figures that get a column instead of rows: the medians of all sides in one cell
 
 
-PARTS = {"run": "One node", "compaction": "Compacted topics", "groups": "Consumer groups", "cluster": "Three nodes", "clients": "The client crate"}
+PARTS = {"run": "Single node", "compaction": "Compacted topics", "groups": "Consumer groups", "cluster": "Three nodes", "clients": "Rust client"}
 KAFKAS = ("kafka", "kafka-fsync", "jangbu")
 SECTIONS = (
-    Section("produce", "run", r"^produce", THROUGHPUT, (
-        Chart("produce", "Producing 1 KiB records to one node", "mb_per_s", r"^produce 1 KiB, ([\d]+ part\.)$"),
-        Chart("produce-100b", "Producing 100 B records to one node", "mb_per_s", r"^produce 100 B, ([\d]+ part\.)$"),
-        Chart("produce-cpu", "What the broker spends on producing 1 KiB records", "broker_cpu_s_per_gb",
+    Section("produce", "run", r"^(perf-test )?produce", THROUGHPUT, (
+        Chart("produce", "Produce throughput, 1 KiB records, single node", "mb_per_s", r"^produce 1 KiB, ([\d]+ part\.)$"),
+        Chart("produce-cpu", "Broker CPU per GB produced, 1 KiB records", "broker_cpu_s_per_gb",
               r"^produce 1 KiB, ([\d]+ part\.)$", True),
-    ), KAFKAS),
-    Section("consume", "run", r"^consume", THROUGHPUT, (
-        Chart("consume", "Consuming 1 KiB records from one node", "mb_per_s", r"^consume 1 KiB, ([\d]+ part\.)$"),
-    ), KAFKAS),
-    Section("memory", "run", r"^produce 1 KiB, \d+ part\.$", ("rss_mb",), (
-        Chart("memory", "Resident while producing 1 KiB records", "rss_mb", r"^produce 1 KiB, ([\d]+ part\.)$"),), KAFKAS),
-    Section("latency", "run", r"^latency", LATENCY, (
-        Chart("latency", "p99 until a record is acknowledged, 2,000 records/s", "p99_ms", r"^latency 2000/s, ([\d]+ part\.)$", True),
-    ), KAFKAS),
-    Section("end-to-end", "run", r"^end to end", ("records_per_s", *LATENCY), (
-        Chart("end-to-end", "p99 from when a record was due until it was read, at a share of each broker's own peak", "p99_ms",
-              r"^end to end.*, (\d+ % of the peak)$", True),)),
-    Section("catch-up", "run", r"while cold data", ("cold_mb_per_s", *LATENCY)),
-    Section("tools", "run", r"^perf-test", THROUGHPUT, (
-        Chart("tools", "Kafka's own perf-test tools", "mb_per_s", r"^perf-test (.*)$"),)),
-    Section("restart", "run", r"^(restart|idle)", ("metadata_s", "readable_s", "broker_cpu_share", "rss_mb"), (
-        Chart("restart", "kill -9 and start again, 1,000 partitions", "readable_s", r"^(restart.*)$"),)),
-    Section("nats", "run", r"^(produce|consume|latency)", ("mb_per_s", "p50_ms", "p99_ms", "broker_cpu_s_per_gb"), (
-        Chart("nats", "Producing, with NATS JetStream by its own client", "mb_per_s", r"^produce (.*)$", True),), (), "nats"),
-    Section("clients", "clients", r".", ("records_per_s", "client_cpu_s_per_gb")),
+    ), KAFKAS, costs=("broker_cpu_s_per_gb", "rss_mb")),
+    Section("consume", "run", r"^(perf-test )?consume", THROUGHPUT, (
+        Chart("consume", "Consume throughput, 1 KiB records, single node", "mb_per_s", r"^consume 1 KiB, ([\d]+ part\.)$"),
+    ), KAFKAS, costs=("broker_cpu_s_per_gb",)),
+    Section("latency", "run", r"^latency|while cold data", ("cold_mb_per_s", *LATENCY), (
+        Chart("latency", "p99 produce latency at 2,000 records/s", "p99_ms", r"^latency 2000/s, ([\d]+ part\.)$", True),
+    ), KAFKAS, costs=("broker_cpu_share",)),
+    Section("end-to-end", "run", r"^end to end", ("records_per_s", "p50_ms", "p99_ms"), costs=("broker_cpu_share",)),
+    Section("restart", "run", r"^(restart|idle)", ("metadata_s", "readable_s", "broker_cpu_share"), costs=("rss_mb",)),
+    Section("nats", "run", r"^(produce|consume|latency)", ("mb_per_s", "p50_ms", "p99_ms"), (), ("nats", "nats-always", "jangbu"), "nats",
+            ("broker_cpu_s_per_gb",)),
+    Section("clients", "clients", r".", ("records_per_s",), costs=("client_cpu_s_per_gb",)),
     Section("compaction", "compaction", r".", ("mb_per_s", "gets_per_s", "p50_ms", "p99_ms", "clean_s", "clean_after_s", "cpu_s", "peak_rss_mb", "ready_s")),
-    Section("groups", "groups", r".", ("commits_per_s", "p50_ms", "p99_ms", "joined_s", "moved_s", "broker_cpu_share", "rss_more_mb")),
+    Section("groups", "groups", r".", ("commits_per_s", "p99_ms", "joined_s", "moved_s", "rss_more_mb"), costs=("broker_cpu_share",)),
     Section("cluster", "cluster", r".", (
-        "mb_per_s", "broker_cpu_s_per_gb", "p50_ms", "p99_ms", "longest_gap_s", "cpu_share_of_a_node", "create_s", "write_s",
-        "idle_cpu_share_of_a_node", "rss_mb", "rss_written_mb"), (
-        Chart("cluster-produce", "Producing 1 KiB records to three nodes, three replicas", "mb_per_s", r"^produce 1 KiB, (.*)$"),
-        Chart("cluster-gap", "Longest time without an acknowledgement when a leader goes away", "longest_gap_s", r"^leader gone by (\w+),", True),
-    )),
+        "mb_per_s", "p50_ms", "p99_ms", "longest_gap_s", "cpu_share_of_a_node", "create_s", "write_s",
+        "idle_cpu_share_of_a_node", "rss_written_mb"), (
+        Chart("cluster-gap", "Longest produce pause during a leader failover", "longest_gap_s", r"^leader gone by (\w+),", True),
+    ), costs=("broker_cpu_s_per_gb", "rss_mb")),
 )
+
+
+def label(load):
+    """A load, or a part of its label, as readers see it."""
+    for pattern, shown in WORDING:
+        load = re.sub(pattern, shown, load)
+    return load
 
 
 def chosen(section, found):
@@ -126,31 +152,49 @@ def sides_of(section, rows, known):
     return [s for s in sides if s not in US] + [s for s in sides if s in US]
 
 
+def is_behind(figure, value):
+    """Whether a ratio is against jangbu by more than rounding."""
+    return value is not None and (value < 0.995 if FIGURES[figure].more_is_better else value > 1.005)
+
+
 def factor(figure, one, other):
-    """A ratio as a cell; bold if jangbu is behind by more than rounding."""
+    """A ratio as a cell; bold if jangbu is behind."""
     value = ratio(one, other)
     if value is None:
         return "-"
-    behind = value < 0.995 if FIGURES[figure].more_is_better else value > 1.005
-    return f"**{digits(value)}**" if behind else digits(value)
+    return f"**{digits(value)}**" if is_behind(figure, value) else digits(value)
 
 
-def table(rows, sides, shown):
+def cost(figure, by_side, sides):
+    """The medians of all sides as one cell; jangbu's is bold if it is behind any other."""
+    there = [side for side in sides if side in by_side]
+
+    def median(side):
+        if side not in there:
+            return "-"
+        shown = digits(spread(by_side[side])[0])
+        behind = side in US and any(is_behind(figure, ratio(by_side[side], by_side[other])) for other in there)
+        return f"**{shown}**" if behind else shown
+
+    return " / ".join(map(median, sides)) if there else ""
+
+
+def table(rows, sides, shown, costs=()):
     """Markdown of it, or nothing."""
     us = next((side for side in sides if side in US), None)
     others = [side for side in sides if us and side != us]
-    lines = ["| Load | Figure | " + " | ".join(sides) + "".join(f" | : {s}" for s in others) + " |",
-             "|---|---|" + "--:|" * (len(sides) + len(others))]
+    columns = [*sides, *(f"vs {side}" for side in others), *(FIGURES[figure].title for figure in costs)]
+    lines = ["| Workload | Metric | " + " | ".join(columns) + " |", "|---|---|" + "--:|" * len(columns)]
     for load, by_figure in rows:
-        named = load
+        named, spent = label(load), [cost(figure, by_figure.get(figure, {}), sides) for figure in costs]
         for figure in [f for f in FIGURES if f in by_figure and (not shown or f in shown)]:
             by_side = by_figure[figure]
             if not any(side in by_side for side in sides):
                 continue
             cells = [told(by_side[side]) if side in by_side else "" for side in sides]
             cells += [factor(figure, by_side[us], by_side[s]) if s in by_side and us in by_side else "" for s in others]
-            lines.append(f"| {named} | {FIGURES[figure].title} | " + " | ".join(cells) + " |")
-            named = ""
+            lines.append(f"| {named} | {FIGURES[figure].title} | " + " | ".join([*cells, *spent]) + " |")
+            named, spent = "", [""] * len(costs)
     return "\n".join(lines) if len(lines) > 2 else ""
 
 
@@ -162,38 +206,50 @@ def drawn(section, rows, sides):
         for load, by_figure in rows:
             match = re.search(chart.loads, load)
             if match and chart.figure in by_figure:
-                groups.append((match.group(1), by_figure[chart.figure]))
+                groups.append((label(match.group(1)), by_figure[chart.figure]))
         svg = bars(chart.title, FIGURES[chart.figure].title, groups, sides, chart.logarithmic)
         if svg:
             charts[f"{chart.name}.svg"] = svg
     return charts
 
 
+def reason(why):
+    """Why a step failed, without the command line of its client."""
+    ended = re.search(r" (?:ended with|exited with status) (-?\d+)", why)
+    if not ended:
+        return why.splitlines()[0][:160] if why else "no reason given"
+    got = re.search(r'"seconds": ([\d.]+), "records": (\d+)', why)
+    progress = f" after {int(got[2]):,} records in {digits(float(got[1]))} s" if got else ""
+    return f"the client exited with status {ended[1]}{progress}"
+
+
 def failed(section, wrong):
     """A line for each step of a part that could not be measured."""
-    return "".join(f"\n- {step} on {side} failed: {why.splitlines()[0][:160] if why else 'no reason given'}"
+    return "".join(f"\n- `{step}` failed on {side}: {reason(why)}"
                    for (part, step, side), why in wrong.items() if part == section.part and section.name in (part, "produce"))
 
 
 def about(head, rows):
-    """What was run, where and when."""
-    disk = "; ".join(f"{size} {median} ms (p99 {worst} ms)" for size, (median, worst) in head.get("fdatasync_ms", {}).items())
+    """What was run, where and when, as a row of a table."""
+    parts = {row.get("part") for row in rows}
     loads = [row["load_avg"] for row in rows if "load_avg" in row]
-    took = sum(row["took_s"] for row in rows if "took_s" in row)
-    versions = ", ".join(f"{name} {version}" for name, version in head.get("versions", {}).items())
-    return "\n".join([
-        f"{head.get('cpus', '?')} CPUs ({head.get('model', '?')}), shared by all brokers and the client; Linux {head.get('kernel', '?')}, "
-        f"{head.get('filesystem', '?')}. {versions}. {head.get('date', '')}: {head.get('rounds', '?')} rounds at a scale of "
-        f"{head.get('scale', '?')}, {duration(took)} of measuring.",
-        f"Median of write and fdatasync: {disk}. Load average while measuring: {told(loads) if loads else '?'}."])
+    return "| " + " | ".join([
+        ", ".join(title for part, title in PARTS.items() if part in parts),
+        head.get("date", ""),
+        f"{head.get('cpus', '?')} CPUs ({head.get('model', '?')}), Linux {head.get('kernel', '?')}, {head.get('filesystem', '?')}",
+        "; ".join(f"{size}: {median} / {worst}" for size, (median, worst) in head.get("fdatasync_ms", {}).items()),
+        ", ".join(f"{name} {version}" for name, version in head.get("versions", {}).items()),
+        str(head.get("rounds", "?")),
+        str(head.get("scale", "?")),
+        told(loads) if loads else "?"]) + " |"
 
 
 def abouts(rows):
-    """The runs that the rows are of, each with what it measured if there is more than one."""
-    told_of = [(about(head, measured), {row.get("part") for row in measured}) for head, measured in runs(rows)]
-    if len(told_of) < 2:
-        return "".join(text for text, _ in told_of)
-    return "\n\n".join(f"{', '.join(title for part, title in PARTS.items() if part in parts)}: {text}" for text, parts in told_of)
+    """The runs that the rows are of, each with what it measured."""
+    return "\n".join([
+        "| Results | Date | Machine | Write + `fdatasync`, p50 / p99 (ms) | Software | Rounds | Scale | Load average |",
+        "|---|---|---|---|---|--:|--:|--:|",
+        *(about(head, measured) for head, measured in runs(rows))])
 
 
 def content(rows):
@@ -206,7 +262,7 @@ def content(rows):
         sides = sides_of(section, chosen_rows, known)
         pictures = drawn(section, chosen_rows, sides)
         charts |= pictures
-        shown = table(chosen_rows, sides, section.shown)
+        shown = table(chosen_rows, sides, section.shown, section.costs)
         missing = failed(section, wrong)
         images = "\n".join(f"![{name.removesuffix('.svg')}](charts/{name})" for name in pictures)
         whole = "\n\n".join(filter(None, [images, shown, missing.strip()]))

@@ -74,7 +74,7 @@ class Stats(unittest.TestCase):
         self.assertEqual(both, [*new, {"header": {"model": "old"}}, older[2]])
         self.assertEqual(stats.with_older(both, older), both)
         told = tables.content(both)[0]["about"]
-        self.assertRegex(told, r"(?s)^Consumer groups: .* CPUs \(new\).*\n\nThree nodes: .* CPUs \(old\)")
+        self.assertRegex(told, r"\n\| Consumer groups \|.* CPUs \(new\).*\n\| Three nodes \|.* CPUs \(old\)")
 
 
 class Tables(unittest.TestCase):
@@ -82,9 +82,29 @@ class Tables(unittest.TestCase):
         self.texts, self.charts = tables.content(ROWS)
 
     def test_a_row_has_medians_ranges_and_ratios_and_bold_says_that_jangbu_is_behind(self):
-        self.assertIn("| Load | Figure | kafka | jangbu | : kafka |", self.texts["produce"])
-        self.assertIn("| produce 1 KiB, 1 part. | MB/s | 200 (100-300) | 130 (110-150) | **0.65** |", self.texts["produce"])
-        self.assertIn("| resident, MB | 1,000 (1,000-1,000) | 250 (250-250) | 0.25 |", self.texts["memory"])
+        self.assertIn("| Workload | Metric | kafka | jangbu | vs kafka | Broker CPU (s/GB) | RSS (MB) |", self.texts["produce"])
+        self.assertIn("| produce 1 KiB, 1 partition | MB/s | 200 (100-300) | 130 (110-150) | **0.65** |  | 1,000 / 250 |", self.texts["produce"])
+
+    def test_a_cost_cell_has_every_median_and_is_bold_where_jangbu_is_behind_any_side(self):
+        sides = ["kafka", "kafka-fsync", "jangbu"]
+        self.assertEqual(tables.cost("rss_mb", {"kafka": [9], "kafka-fsync": [1, 2, 6], "jangbu": [3]}, sides), "9 / 2 / **3**")
+        self.assertEqual(tables.cost("rss_mb", {"kafka": [9], "jangbu": [3]}, sides), "9 / - / 3")
+        self.assertEqual(tables.cost("rss_mb", {"nats": [9]}, sides), "")
+
+    def test_labels_are_reworded_for_display(self):
+        for raw, shown in (
+            ("produce 1 KiB, 1 part., 128 KiB batches", "produce 1 KiB, 1 partition, 128 KiB batches"),
+            ("latency 2000/s, 10000 part.", "2,000 records/s, 10,000 partitions"),
+            ("end to end, 100 part., 80 % of the peak", "80% of peak"),
+            ("leader gone by hang, 200/s", "leader hung (SIGSTOP)"),
+            ("produce-100b-none-one", "produce 100 B, uncompressed, one record per call"),
+        ):
+            self.assertEqual(tables.label(raw), shown)
+
+    def test_a_failed_client_is_reported_without_its_command_line(self):
+        why = 'produce 127.0.0.1:1 t exited with status 1: {"seconds": 300.011, "records": 6447}'
+        self.assertEqual(tables.reason(why), "the client exited with status 1 after 6,447 records in 300 s")
+        self.assertEqual(tables.reason("create 127.0.0.1:1 t ended with -9: "), "the client exited with status -9")
 
     def test_less_is_better_where_it_is_a_cost(self):
         self.assertEqual(tables.factor("p99_ms", [2], [1]), "**2**")
@@ -94,21 +114,21 @@ class Tables(unittest.TestCase):
     def test_a_table_for_one_side_holds_only_the_loads_it_took_part_in(self):
         more = [*ROWS, row("produce 1 KiB, 10 part.", "jangbu", mb_per_s=1)]
         texts, _ = tables.content(more)
-        self.assertNotIn("10 part.", texts["nats"])
-        self.assertIn("| produce 1 KiB, 1 part. | MB/s | 200 (100-300) | 50 | 130 (110-150) | **0.65** | 2.6 |", texts["nats"])
+        self.assertNotIn("10 partitions", texts["nats"])
+        self.assertIn("| produce 1 KiB, 1 partition | MB/s | 50 | 130 (110-150) | 2.6 |", texts["nats"])
 
     def test_what_was_not_measured_says_so_and_what_failed_is_shown(self):
         self.assertEqual(self.texts["cluster"], "Not measured in this run.")
-        self.assertIn("- idle-1000 on kafka failed: it hung", self.texts["produce"])
+        self.assertIn("- `idle-1000` failed on kafka: it hung", self.texts["produce"])
 
     def test_the_run_is_described(self):
         self.assertIn("2 CPUs (M)", self.texts["about"])
-        self.assertIn("64 KiB 0.2 ms (p99 0.5 ms)", self.texts["about"])
-        self.assertIn("3 rounds at a scale of 0.4", self.texts["about"])
+        self.assertIn("64 KiB: 0.2 / 0.5", self.texts["about"])
+        self.assertIn("| 3 | 0.4 |", self.texts["about"])
 
     def test_every_figure_and_chart_of_a_section_has_a_title(self):
         for section in tables.SECTIONS:
-            shown = {*section.shown, *(chart.figure for chart in section.charts)}
+            shown = {*section.shown, *section.costs, *(chart.figure for chart in section.charts)}
             self.assertLessEqual(shown, set(tables.FIGURES), section.name)
 
 

@@ -38,7 +38,7 @@ func (m *member) liveAsConsumer(topic string, settled *atomic.Int64, slot <-chan
 		case unknown, fenced: // It was not heard in time while thousands joined.
 			m.generation, changed, partitions, wait = 0, nil, 0, 0
 		default:
-			check(fmt.Errorf("a heartbeat was answered with %d", resp.ErrorCode))
+			check(fmt.Errorf("heartbeat failed with error code %d", resp.ErrorCode))
 		}
 		if resp.Assignment != nil {
 			changed, partitions, wait = []kmsg.ConsumerGroupHeartbeatRequestTopic{}, 0, 0

@@ -145,7 +145,7 @@ func (m *member) live(settled *atomic.Int64, slot <-chan struct{}, over <-chan s
 			m.settle()
 			settled.Add(1)
 		default:
-			check(fmt.Errorf("a heartbeat was answered with %d", code))
+			check(fmt.Errorf("heartbeat failed with error code %d", code))
 		}
 	}
 }
@@ -155,7 +155,7 @@ func idle(address, topic string, groups, members, seconds int, protocol string) 
 	var settled atomic.Int64
 	var living sync.WaitGroup
 	late := time.AfterFunc(patience, func() {
-		check(fmt.Errorf("%d of %d members have joined within %v", settled.Load(), groups*members, patience))
+		check(fmt.Errorf("only %d of %d members joined within %v", settled.Load(), groups*members, patience))
 	})
 	began, slots, over := time.Now(), make(chan struct{}, atOnce), make(chan struct{})
 	for g := range groups {

@@ -75,7 +75,7 @@ func commits(address, topic string, groups, ahead, seconds int) {
 			answer := func() int16 {
 				resp := m.receive(req).(*kmsg.OffsetCommitResponse)
 				if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-					check(fmt.Errorf("a commit of one partition was answered with %+v", resp))
+					check(fmt.Errorf("unexpected response to a single-partition commit: %+v", resp))
 				}
 				return resp.Topics[0].Partitions[0].ErrorCode
 			}
@@ -86,7 +86,7 @@ func commits(address, topic string, groups, ahead, seconds int) {
 					break
 				}
 				if time.Now().After(end) {
-					check(fmt.Errorf("a commit was answered with %d for %v", code, patience))
+					check(fmt.Errorf("commit failed with error code %d for %v", code, patience))
 				}
 			}
 			warm.Done()
@@ -102,7 +102,7 @@ func commits(address, topic string, groups, ahead, seconds int) {
 					break
 				}
 				if code := answer(); code != 0 {
-					check(fmt.Errorf("a commit was answered with %d", code))
+					check(fmt.Errorf("commit failed with error code %d", code))
 				}
 				mine = append(mine, time.Since(<-sent))
 			}
@@ -156,7 +156,7 @@ func join(address, topic string, members int, protocol string) {
 				return last
 			}
 		}
-		check(fmt.Errorf("not settled within %v", patience))
+		check(fmt.Errorf("group did not stabilize within %v", patience))
 		return 0
 	}
 	joined := settled(members)

@@ -108,7 +108,7 @@ func acknowledged(js jetstream.JetStream) {
 	select {
 	case <-js.PublishAsyncComplete():
 	case <-time.After(patience):
-		check(fmt.Errorf("%d records are without an acknowledgement after %v", js.PublishAsyncPending(), patience))
+		check(fmt.Errorf("%d records are unacknowledged after %v", js.PublishAsyncPending(), patience))
 	}
 }
 
@@ -174,7 +174,7 @@ func consume(ctx context.Context, js jetstream.JetStream, topic string, streams,
 	select {
 	case <-all:
 	case <-time.After(patience):
-		check(fmt.Errorf("%d of %d records were read within %v", got.Load(), count, patience))
+		check(fmt.Errorf("consumed only %d of %d records within %v", got.Load(), count, patience))
 	}
 	rate(began, before, count, int(bytes.Load()))
 }
@@ -201,6 +201,6 @@ func main() {
 	case verb == "consume" && len(n) == 2:
 		consume(ctx, js, topic, n[0], n[1])
 	default:
-		check(fmt.Errorf("%s %v: see the head of main.go", verb, os.Args[4:]))
+		check(fmt.Errorf("%s %v: see the comment at the top of main.go", verb, os.Args[4:]))
 	}
 }
