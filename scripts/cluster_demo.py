@@ -115,7 +115,7 @@ def run(trio, path):
 def main():
     if not play(Trio, run):
         return 1
-    print(f"The data lies in ./{HOME}/node1, node2 and node3. docs/operations.md tells how to run a cluster.")
+    print(f"The data lies in ./{HOME}/node1, node2 and node3. docs/cluster.md tells how to run a cluster.")
     return 0
 
 

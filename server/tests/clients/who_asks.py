@@ -31,7 +31,7 @@ SUITES = ["kcat", "librdkafka", "kafka-python", "kafka-python-old", "java", "too
 NAMES = {"java": "Java", "tools": "Kafka's tools", "kafkajs": "KafkaJS", "streams": "Streams", "connect": "Connect", "kafka-python-old": "kafka-python",
          "kcat": "librdkafka", "jangbu-client": "jangbu-client"}
 # What no suite behind the relay asks for: the first three are cluster-tools.sh's, the last is tools/tests/node.rs's.
-ELSEWHERE = {**dict.fromkeys((43, 45, 50), "Kafka's tools, of three nodes"), 10000: "`jangbu get`"}
+ELSEWHERE = {**dict.fromkeys((43, 45, 50), "Kafka's tools (three-node suite)"), 10000: "`jangbu get`"}
 CRATE = ["cargo", "test", "--release", "--locked", "-q", "-p", "jangbu-tools", "--test", "client"]
 
 
@@ -118,7 +118,7 @@ def rows(table, asked):
     for line in table.splitlines():
         *cells, told = line.strip("|").split("|")
         if cells[0].strip() == "Key":
-            last = " Clients of the tests, and the versions they ask for "
+            last = " Test clients and the versions they use "
         elif cells[0].startswith("--"):
             last = "---"
         else:

@@ -4,7 +4,7 @@ use clap::{Args, Subcommand, ValueEnum};
 
 use super::{Brokers, key_value};
 
-/// See and change the settings of topics, brokers and groups. docs/configs.md says what each does.
+/// See and change the settings of topics, brokers and groups. docs/configuration.md says what each does.
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 Examples:

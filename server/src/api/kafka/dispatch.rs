@@ -179,7 +179,7 @@ mod tests {
     /// The table of `docs/protocol.md`, made from [`APIS`].
     fn table() -> String {
         let mut table =
-            String::from("| Key | API | Versions answered | Advertised |\n|--:|---|---|---|\n");
+            String::from("| Key | API | Supported versions | Advertised |\n|--:|---|---|---|\n");
         let mut apis: Vec<&Api> = APIS.iter().collect();
         apis.sort_by_key(|api| api.key.number());
         for api in apis {

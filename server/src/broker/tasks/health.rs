@@ -1,4 +1,4 @@
-//! Who leads the partitions of this node, and where their replicas move (`docs/decisions/0008-the-cluster.md`).
+//! Who leads the partitions of this node, and where their replicas move (`docs/design.md`, "Replication").
 //!
 //! Groups of partitions have no clock of their own. One task a node watches which nodes live and stands for election
 //! where a leader is gone; it reports what this node leads, gives leadership back to preferred replicas, and carries

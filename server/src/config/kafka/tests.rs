@@ -1,4 +1,4 @@
-//! The tables agree with themselves, with Apache Kafka 4.3.0 and with `docs/configs.md`.
+//! The tables agree with themselves, with Apache Kafka 4.3.0 and with `docs/configuration.md`.
 //!
 //! The `.tsv` files beside this one were extracted from Kafka's own definitions and compared with
 //! what a started Kafka 4.3.0 broker answers to DescribeConfigs.
@@ -18,7 +18,7 @@ use super::{
 
 const KAFKA_TOPIC: &str = include_str!("kafka-4.3-topic-defaults.tsv");
 const KAFKA_BROKER: &str = include_str!("kafka-4.3-broker-defaults.tsv");
-const DOCS: &str = include_str!("../../../../docs/configs.md");
+const DOCS: &str = include_str!("../../../../docs/configuration.md");
 
 /// Kafka's default would be slower for the first, and untrue for the others: no JMX, no Java classes, no such groups.
 const BROKER_DIFFERS: [&str; 8] = [
@@ -164,17 +164,17 @@ fn every_topic_config_has_a_policy_and_is_in_the_docs_under_its_standing() {
     );
     for policy in topic_policies() {
         let heading = match policy.standing {
-            Standing::Acts => "## They act",
-            Standing::Stored => "## They are stored and reported, without effect yet",
-            Standing::NoMeaning => "## They have no meaning here",
+            Standing::Acts => "## Topic configs",
+            Standing::Stored => "## Tiered storage configs",
+            Standing::NoMeaning => "## Ignored topic configs",
         };
         let section = DOCS.split(heading).nth(1).expect(heading);
         let section = section.split("\n## ").next().unwrap();
         let cell = format!("`{}`", policy.name);
-        assert!(section.contains(&cell), "docs/configs.md: {cell} is not under {heading}");
+        assert!(section.contains(&cell), "docs/configuration.md: {cell} is not under {heading}");
     }
     for name in BROKER_DIFFERS.iter().chain(&BROKER_MORE) {
-        assert!(DOCS.contains(&format!("`{name}`")), "docs/configs.md: {name}");
+        assert!(DOCS.contains(&format!("`{name}`")), "docs/configuration.md: {name}");
     }
 }
 
