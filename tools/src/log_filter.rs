@@ -158,11 +158,7 @@ mod tests {
     #[test]
     fn every_alias_names_a_module() {
         for (_, module) in ALIASES {
-            let file = format!(
-                "{}/../server/src/{}.rs",
-                env!("CARGO_MANIFEST_DIR"),
-                module.replace("::", "/")
-            );
+            let file = format!("../server/src/{}.rs", module.replace("::", "/"));
             assert!(std::path::Path::new(&file).exists(), "{module}");
         }
     }
