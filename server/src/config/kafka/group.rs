@@ -20,9 +20,9 @@ pub(crate) const HEARTBEAT_INTERVAL: &str = "consumer.heartbeat.interval.ms";
 pub(crate) const SESSION_TIMEOUT: &str = "consumer.session.timeout.ms";
 
 static ROWS: &[ConfigDef] = rows! {
-    "consumer.assignment.interval.ms" Int "0" (min 0) rw "Shortest time between two assignments of partitions, in ms." => "group.consumer.assignment.interval.ms";
-    "consumer.heartbeat.interval.ms" Int "5000" (min 1) rw "Time between heartbeats of a member, in ms." => "group.consumer.heartbeat.interval.ms";
-    "consumer.session.timeout.ms" Int "45000" (min 1) rw "Silence after which a member is removed, in ms." => "group.consumer.session.timeout.ms";
+    "consumer.assignment.interval.ms" Int "0" (min 0) rw "Minimum interval between partition assignments, in ms." => "group.consumer.assignment.interval.ms";
+    "consumer.heartbeat.interval.ms" Int "5000" (min 1) rw "Interval between heartbeats of a member, in ms." => "group.consumer.heartbeat.interval.ms";
+    "consumer.session.timeout.ms" Int "45000" (min 1) rw "Session timeout of group members, in ms." => "group.consumer.session.timeout.ms";
 };
 
 /// The group config of that name.

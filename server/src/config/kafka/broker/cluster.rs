@@ -14,8 +14,8 @@ pub(crate) const LEADER_RATE: &str = "leader.replication.throttled.rate";
 pub(crate) const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";
 
 pub(super) static ROWS: &[ConfigDef] = rows! {
-    "follower.replication.throttled.rate" Long "9223372036854775807" (min 0) rw "Most bytes per second that replicas which are being added to the broker are sent, by all leaders together.";
-    "jangbu.draining" Boolean "false" () rw "Whether the broker is being emptied: it gets no new replicas and hands over what it leads.";
-    "jangbu.heal.after.ms" Long "600000" (min 0) ro "Time a broker stays dead before its replicas are rebuilt on others, in ms; 0 means never.";
-    "leader.replication.throttled.rate" Long "9223372036854775807" (min 0) rw "Most bytes per second that the broker sends to replicas which are being added.";
+    "follower.replication.throttled.rate" Long "9223372036854775807" (min 0) rw "Maximum rate at which all leaders combined send data to replicas being added to this broker, in bytes per second.";
+    "jangbu.draining" Boolean "false" () rw "Whether the broker is being drained: it receives no new replicas and transfers its leadership to other brokers.";
+    "jangbu.heal.after.ms" Long "600000" (min 0) ro "Time a broker must be dead before its replicas are re-replicated to other brokers, in ms; 0 disables this.";
+    "leader.replication.throttled.rate" Long "9223372036854775807" (min 0) rw "Maximum rate at which the broker sends data to replicas being added, in bytes per second.";
 };
