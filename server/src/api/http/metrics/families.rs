@@ -24,13 +24,18 @@ pub(super) struct Family {
 
 /// Every metric, in the order of the page.
 pub(super) static FAMILIES: &[Family] = &[
-    gauge("jangbu_build_info", "1; the version is a label.", |_, page| {
-        page.labelled(&[("version", env!("CARGO_PKG_VERSION"))], 1);
-    }),
+    gauge(
+        "jangbu_build_info",
+        "Always 1; the version label holds the jangbu version.",
+        |_, page| {
+            page.labelled(&[("version", env!("CARGO_PKG_VERSION"))], 1);
+        },
+    ),
     // Requests and connections.
     histogram(
         "jangbu_request_duration_seconds",
-        "From a whole request to its whole answer, by API; fetches that wait for records included.",
+        "Time from receiving a complete request to having its complete response, by API; \
+         includes the time fetches wait for records.",
         |from, page| {
             for api in APIS {
                 if let Some(Some(histogram)) = from.metrics.durations.get(index(api.key)) {
@@ -42,34 +47,34 @@ pub(super) static FAMILIES: &[Family] = &[
     ),
     counter(
         "jangbu_request_errors_total",
-        "Errors in answers, by API and Kafka's name of the error; one for each partition or topic.",
+        "Errors in responses, by API and Kafka error name; counted once per partition or topic.",
         request_errors,
     ),
     gauge(
         "jangbu_request_bytes",
-        "Bytes of requests taken in and not yet answered.",
+        "Bytes of requests received and awaiting a response.",
         |from, page| {
             page.value(from.broker.admission.taken_bytes() as u64);
         },
     ),
     gauge(
         "jangbu_request_limit_bytes",
-        "The bound of jangbu_request_bytes; sockets are not read beyond it.",
+        "Limit on jangbu_request_bytes; at the limit the broker stops reading from sockets.",
         |from, page| page.value(from.broker.admission.bytes_max() as u64),
     ),
     counter(
         "jangbu_requests_throttled_total",
-        "Requests that waited in their socket because that bound was reached.",
+        "Requests delayed because jangbu_request_limit_bytes was reached.",
         |from, page| page.value(from.metrics.throttled_requests.get()),
     ),
     counter(
         "jangbu_requests_throttled_seconds_total",
-        "Time that they waited, over all connections.",
+        "Time requests were delayed by jangbu_request_limit_bytes, summed over all connections.",
         |from, page| page.seconds(from.metrics.throttled_nanos.get()),
     ),
     counter(
         "jangbu_quota_throttled_total",
-        "Times that a client had taken more than its quota, by quota: produce, fetch, request.",
+        "Client quota violations, by quota: produce, fetch or request.",
         |from, page| {
             for (kind, label) in Quota::ALL {
                 page.labelled(&[("quota", label)], from.broker.quotas.throttled(kind).0);
@@ -78,7 +83,7 @@ pub(super) static FAMILIES: &[Family] = &[
     ),
     counter(
         "jangbu_quota_throttled_seconds_total",
-        "Time for which connections of such clients were not to be read, by quota.",
+        "Throttle time imposed on connections for quota violations, by quota.",
         |from, page| {
             for (kind, label) in Quota::ALL {
                 let nanos = from.broker.quotas.throttled(kind).1;
@@ -88,20 +93,21 @@ pub(super) static FAMILIES: &[Family] = &[
     ),
     gauge(
         "jangbu_answer_bytes",
-        "Bytes of records that fetches are reading, or have read and their clients have not taken.",
+        "Bytes of fetch response data being read from storage or waiting to be sent to clients.",
         |from, page| page.value(from.broker.answers.taken_bytes() as u64),
     ),
     gauge(
         "jangbu_answer_limit_bytes",
-        "The bound of jangbu_answer_bytes; fetches wait beyond it.",
+        "Limit on jangbu_answer_bytes; at the limit fetches wait.",
         |from, page| page.value(from.broker.answers.bytes_max() as u64),
     ),
-    gauge("jangbu_connections_open", "Client connections that are open.", |from, page| {
+    gauge("jangbu_connections_open", "Open client connections.", |from, page| {
         page.value(from.metrics.connections_open.get());
     }),
     gauge(
         "jangbu_connections_limit",
-        "Client connections allowed: connections_max, or what the open files limit leaves after storage and peers.",
+        "Maximum client connections: connections_max, or fewer if the open files limit leaves \
+         less after storage and peers.",
         |from, page| page.value(from.metrics.connections_limit.get()),
     ),
     counter("jangbu_connections_accepted_total", "Client connections accepted.", |from, page| {
@@ -109,13 +115,14 @@ pub(super) static FAMILIES: &[Family] = &[
     }),
     counter(
         "jangbu_connections_refused_total",
-        "Client connections closed at once, because jangbu_connections_limit was reached.",
+        "Client connections closed on accept because jangbu_connections_limit was reached.",
         |from, page| page.value(from.metrics.connections_refused.get()),
     ),
     counter(
         "jangbu_connections_failed_total",
-        "Connections that ended before their client closed them, by reason: lost, refused (no \
-         request, or one that is not supported), slow (a large request did not arrive, or an answer was not taken, in time).",
+        "Connections that ended before the client closed them, by reason: lost, refused \
+         (malformed or unsupported request) or slow (timeout receiving a large request or \
+         sending a response).",
         |from, page| {
             for (reason, counter) in [
                 ("lost", &from.metrics.connections_lost),
@@ -127,25 +134,36 @@ pub(super) static FAMILIES: &[Family] = &[
         },
     ),
     // What goes in and out.
-    counter("jangbu_produced_batches_total", "Record batches taken in.", |from, page| {
-        page.value(from.metrics.produced_batches.get());
-    }),
-    counter("jangbu_produced_records_total", "Records taken in.", |from, page| {
+    counter(
+        "jangbu_produced_batches_total",
+        "Record batches accepted from producers.",
+        |from, page| {
+            page.value(from.metrics.produced_batches.get());
+        },
+    ),
+    counter("jangbu_produced_records_total", "Records accepted from producers.", |from, page| {
         page.value(from.metrics.produced_records.get());
     }),
-    counter("jangbu_produced_bytes_total", "Bytes of record batches taken in.", |from, page| {
-        page.value(from.metrics.produced_bytes.get());
-    }),
+    counter(
+        "jangbu_produced_bytes_total",
+        "Bytes of record batches accepted from producers.",
+        |from, page| {
+            page.value(from.metrics.produced_bytes.get());
+        },
+    ),
     counter("jangbu_fetched_batches_total", "Record batches sent to consumers.", |from, page| {
         page.value(from.metrics.fetched_batches.get());
     }),
-    counter("jangbu_fetched_bytes_total", "Bytes of them.", |from, page| {
-        page.value(from.metrics.fetched_bytes.get());
-    }),
+    counter(
+        "jangbu_fetched_bytes_total",
+        "Bytes of record batches sent to consumers.",
+        |from, page| {
+            page.value(from.metrics.fetched_bytes.get());
+        },
+    ),
     counter(
         "jangbu_partition_reads_total",
-        "Reads of one partition for a consumer, by source: cache (the newest batches, in memory) \
-         or disk (RocksDB).",
+        "Partition reads for consumers, by source: cache (recent batches in memory) or disk (RocksDB).",
         |from, page| {
             page.labelled(&[("source", "cache")], from.metrics.cached_reads.get());
             page.labelled(&[("source", "disk")], from.metrics.disk_reads.get());
@@ -154,27 +172,29 @@ pub(super) static FAMILIES: &[Family] = &[
     // Compaction.
     gauge(
         "jangbu_compaction_dirty_ratio",
-        "Share of bytes that are not cleaned yet, 0 to 1, of the dirtiest compacted partition here; cleaning begins above min.cleanable.dirty.ratio.",
+        "Highest dirty ratio (0 to 1) among the compacted partitions on this node; compaction \
+         starts above min.cleanable.dirty.ratio.",
         |from, page| page.labelled(&[], from.broker.compaction.seen().dirty_ratio),
     ),
     gauge(
         "jangbu_compaction_dirty_bytes",
-        "Bytes of compacted partitions that are to be cleaned, at the last look.",
+        "Bytes awaiting compaction, as of the log cleaner's last scan.",
         |from, page| page.value(from.broker.compaction.seen().dirty_bytes),
     ),
     gauge(
         "jangbu_compaction_settled_bytes",
-        "Bytes of compacted partitions that were cleaned, at the last look.",
+        "Bytes already compacted, as of the log cleaner's last scan.",
         |from, page| page.value(from.broker.compaction.seen().settled_bytes),
     ),
     gauge(
         "jangbu_compaction_superseded_records",
-        "Records of those that have been superseded since, or are tombstones whose time has not come, at the last look.",
+        "Records in compacted data that have since been superseded or are unexpired \
+         tombstones, as of the log cleaner's last scan.",
         |from, page| page.value(from.broker.compaction.seen().superseded),
     ),
     gauge(
         "jangbu_compaction_oldest_dirty_seconds",
-        "Age of the oldest record that is to be cleaned; 0 when there is none.",
+        "Age of the oldest record awaiting compaction; 0 if there is none.",
         |from, page| {
             let oldest = from.broker.compaction.seen().oldest_dirty_ms;
             let age_ms = oldest.map_or(0, |at| now_ms().saturating_sub(at).max(0));
@@ -183,43 +203,43 @@ pub(super) static FAMILIES: &[Family] = &[
     ),
     counter(
         "jangbu_compaction_read_bytes_total",
-        "Bytes of batches and of the key index that cleaning read.",
+        "Bytes of record batches and key index read by compaction.",
         |from, page| {
             page.value(from.broker.compaction.counts().read_bytes);
         },
     ),
     counter(
         "jangbu_compaction_written_bytes_total",
-        "Bytes of batches that cleaning wrote; what it read beyond them is gone.",
+        "Bytes of record batches written by compaction.",
         |from, page| page.value(from.broker.compaction.counts().written_bytes),
     ),
     counter(
         "jangbu_compaction_removed_records_total",
-        "Records that cleaning took away.",
+        "Records removed by compaction.",
         |from, page| {
             page.value(from.broker.compaction.counts().removed);
         },
     ),
     counter(
         "jangbu_compaction_passes_total",
-        "Times that a partition was cleaned from end to end.",
+        "Completed compaction passes over a partition.",
         |from, page| {
             page.value(from.broker.compaction.counts().passes);
         },
     ),
     counter(
         "jangbu_compaction_errors_total",
-        "Times that a partition could not be cleaned; /readyz names it.",
+        "Failed compaction attempts; /readyz lists the affected partitions.",
         |from, page| page.value(from.broker.compaction.counts().errors),
     ),
     gauge(
         "jangbu_compaction_failing_partitions",
-        "Partitions that could not be cleaned when that was tried last; they keep everything that is written to them.",
+        "Partitions whose last compaction attempt failed; they retain all records until one succeeds.",
         |from, page| page.value(from.broker.compaction.counts().failing),
     ),
     gauge(
         "jangbu_compaction_last_pass_timestamp_seconds",
-        "When a partition was cleaned last, seconds since 1970; 0 when none was since the start.",
+        "Unix time of the last completed compaction pass; 0 if there has been none since startup.",
         |from, page| {
             let last_ms = from.broker.compaction.counts().last_ms.unwrap_or(0);
             page.seconds(u64::try_from(last_ms).unwrap_or(0).saturating_mul(1_000_000));
@@ -227,23 +247,24 @@ pub(super) static FAMILIES: &[Family] = &[
     ),
     counter(
         "jangbu_compaction_transferred_bytes_total",
-        "Bytes of cleaned batches sent to replicas that were added, or that lagged behind what the log still has entries of.",
+        "Bytes of compacted batches sent to new replicas or to replicas behind the start of the Raft log.",
         |from, page| page.value(from.broker.replicas.network().settled_bytes()),
     ),
     gauge(
         "jangbu_key_index_building_partitions",
-        "Partitions whose older records are being entered in their key index.",
+        "Partitions whose key index is being built from existing records.",
         |from, page| page.value(from.broker.compaction.counts().building),
     ),
-    gauge("jangbu_topics", "Topics of the cluster.", |from, page| {
+    gauge("jangbu_topics", "Topics in the cluster.", |from, page| {
         page.value(from.broker.controller.image().topics().count() as u64);
     }),
-    gauge("jangbu_partitions", "Partitions that run on this node.", |from, page| {
+    gauge("jangbu_partitions", "Partition replicas running on this node.", |from, page| {
         page.value(from.broker.replicas.count() as u64);
     }),
     gauge(
         "jangbu_groups",
-        "Raft groups of partitions by state; asleep: of one replica, which needs no Raft instance.",
+        "Partition Raft groups on this node, by state: awake or asleep (a quiesced \
+         single-replica group, which needs no Raft instance).",
         |from, page| {
             let all = from.broker.replicas.all();
             let asleep = all.iter().filter(|partition| partition.is_asleep()).count();
@@ -251,13 +272,13 @@ pub(super) static FAMILIES: &[Family] = &[
             page.labelled(&[("state", "awake")], all.len() - asleep);
         },
     ),
-    gauge("jangbu_partitions_led", "Partitions that this node leads.", |from, page| {
+    gauge("jangbu_partitions_led", "Partitions led by this node.", |from, page| {
         let led = from.broker.replicas.all().iter().filter(|partition| partition.leads()).count();
         page.value(led as u64);
     }),
     gauge(
         "jangbu_partitions_leaderless",
-        "Partitions of the cluster that nobody is known to lead, or only a dead broker.",
+        "Partitions in the cluster with no known leader or whose leader is a dead broker.",
         |from, page| {
             let broker = from.broker;
             let all: Vec<_> =
@@ -268,12 +289,12 @@ pub(super) static FAMILIES: &[Family] = &[
     ),
     gauge(
         "jangbu_partitions_under_replicated",
-        "Partitions that this node leads with replicas that are not in sync.",
+        "Partitions led by this node that have out-of-sync replicas.",
         |from, page| page.value(under_replicated(from.broker) as u64),
     ),
     gauge(
         "jangbu_partitions_moving",
-        "Partitions of the cluster whose replicas are moving; the same on every node.",
+        "Partitions in the cluster with a reassignment in progress; the same on every node.",
         |from, page| {
             let image = from.broker.controller.image();
             page.value(image.placements().filter(|placed| placed.is_moving()).count() as u64);
@@ -281,12 +302,12 @@ pub(super) static FAMILIES: &[Family] = &[
     ),
     gauge(
         "jangbu_metadata_voters",
-        "Brokers that vote on the cluster's metadata, as this node has heard.",
+        "Voters in the metadata quorum, as known to this node.",
         |from, page| page.value(from.broker.controller.voters().len() as u64),
     ),
     counter(
         "jangbu_key_lookups_total",
-        "Requests for keys, by what came of them: found, missing (deleted keys, too) or failed.",
+        "Key lookups, by result: found, missing (including deleted keys) or failed.",
         |from, page| {
             for (result, name) in LookupResult::ALL {
                 let count = from.metrics.key_lookups[result as usize].get();
@@ -296,195 +317,218 @@ pub(super) static FAMILIES: &[Family] = &[
     ),
     histogram(
         "jangbu_key_lookup_duration_seconds",
-        "From a request for keys to what was found, where the partition is led.",
+        "Key lookup latency on the partition leader.",
         |from, page| {
             page.histogram(&[], &from.metrics.key_lookup_durations.snapshot(), seconds);
         },
     ),
     counter(
         "jangbu_elections_total",
-        "Elections of partition leaders that this node stood for; a group may need several.",
+        "Partition leader elections started by this node; one failover may take several.",
         |from, page| page.value(from.metrics.elections.get()),
     ),
     counter(
         "jangbu_leader_transfers_total",
-        "Leaderships of partitions that this node has handed to others.",
+        "Partition leadership transfers from this node to other nodes.",
         |from, page| page.value(from.metrics.transfers.get()),
     ),
     counter(
         "jangbu_partition_moves_total",
-        "Moves of partitions that this node has carried out as their leader.",
+        "Partition reassignments completed by this node as partition leader.",
         |from, page| page.value(from.metrics.moves.get()),
     ),
     counter(
         "jangbu_partition_heals_total",
-        "Moves that this node has begun, as the controller, because a broker stayed dead or a replica is damaged.",
+        "Reassignments started by this node as controller to replace corrupt replicas or \
+         replicas on dead brokers.",
         |from, page| page.value(from.metrics.heals.get()),
     ),
     counter(
         "jangbu_catch_up_bytes_total",
-        "Bytes of batches that this node, as their leader, has sent to replicas that were being added.",
+        "Bytes of record batches sent by this node as leader to replicas being added.",
         |from, page| page.value(from.broker.catch_up.sent_bytes()),
     ),
     counter(
         "jangbu_catch_up_held_back_seconds_total",
-        "Time that they were held back by catch_up_rate_bytes, over all partitions.",
+        "Time that replication to replicas being added was throttled by catch_up_rate_bytes, \
+         summed over all partitions.",
         |from, page| page.seconds(from.broker.catch_up.waited_nanos()),
     ),
-    gauge(
-        "jangbu_fetch_sessions",
-        "Fetch sessions that are remembered (KIP-227).",
+    gauge("jangbu_fetch_sessions", "Cached fetch sessions (KIP-227).", |from, page| {
+        page.value(from.broker.sessions.stats().sessions as u64);
+    }),
+    // The engine's write path.
+    counter(
+        "jangbu_engine_appended_bytes_total",
+        "Payload bytes appended to the storage engine.",
         |from, page| {
-            page.value(from.broker.sessions.stats().sessions as u64);
+            page.value(from.engine.appended_bytes);
         },
     ),
-    // The engine's write path.
-    counter("jangbu_engine_appended_bytes_total", "Payload bytes appended.", |from, page| {
-        page.value(from.engine.appended_bytes);
-    }),
     histogram(
         "jangbu_engine_append_duration_seconds",
-        "From the acceptance of an append until it is durable.",
+        "Time from accepting an append until it is durable.",
         |from, page| page.histogram(&[], &from.engine.append, seconds),
     ),
     histogram(
         "jangbu_engine_queue_duration_seconds",
-        "From the acceptance of an append until the writer takes it.",
+        "Time an append waits in the queue before the writer picks it up.",
         |from, page| page.histogram(&[], &from.engine.queue_wait, seconds),
     ),
-    gauge("jangbu_engine_queue_bytes", "Bytes accepted and not yet durable.", |from, page| {
-        page.value(from.engine.queued_bytes as u64);
-    }),
+    gauge(
+        "jangbu_engine_queue_bytes",
+        "Bytes accepted by the storage engine and not yet durable.",
+        |from, page| {
+            page.value(from.engine.queued_bytes as u64);
+        },
+    ),
     gauge(
         "jangbu_engine_queue_limit_bytes",
-        "The bound of jangbu_engine_queue_bytes; appends wait beyond it.",
+        "Limit on jangbu_engine_queue_bytes; at the limit appends wait.",
         |from, page| page.value(from.engine.queue_bytes_max as u64),
     ),
     counter(
         "jangbu_engine_queue_full_seconds_total",
-        "Time that appends have waited because that bound was reached.",
+        "Time appends waited because jangbu_engine_queue_limit_bytes was reached.",
         |from, page| page.seconds(from.engine.queue_full_nanos),
     ),
     counter(
         "jangbu_engine_flush_wait_seconds_total",
-        "Time that the writer has waited for memtables to be flushed, their bound being reached.",
+        "Time the writer waited for memtable flushes because jangbu_engine_memtable_limit_bytes was reached.",
         |from, page| page.seconds(from.engine.flush_wait_nanos),
     ),
     counter(
         "jangbu_engine_read_wait_seconds_total",
-        "Time that reads of the disk have made way for syncs.",
+        "Time disk reads were delayed to give priority to write-ahead log syncs.",
         |from, page| page.seconds(from.engine.read_wait_nanos),
     ),
     histogram(
         "jangbu_engine_write_duration_seconds",
-        "Writing one group to RocksDB, without the sync.",
+        "Time to write one write group to RocksDB, excluding the sync.",
         |from, page| page.histogram(&[], &from.engine.group_write, seconds),
     ),
-    histogram("jangbu_engine_write_group_bytes", "Bytes of a write group.", |from, page| {
+    histogram("jangbu_engine_write_group_bytes", "Bytes per write group.", |from, page| {
         page.histogram(&[], &from.engine.group_bytes, plain);
     }),
     histogram(
         "jangbu_engine_write_group_commands",
-        "Appends and other changes of a write group.",
+        "Appends and other commands per write group.",
         |from, page| page.histogram(&[], &from.engine.group_commands, plain),
     ),
     histogram(
         "jangbu_engine_sync_duration_seconds",
-        "One sync of the write-ahead log, which serves all partitions.",
+        "Duration of one sync of the write-ahead log, which all partitions share.",
         |from, page| page.histogram(&[], &from.engine.sync, seconds),
     ),
     // What the engine holds.
-    gauge("jangbu_engine_cache_bytes", "Bytes of the newest batches in memory.", |from, page| {
-        page.value(from.engine.cache_bytes as u64);
-    }),
+    gauge(
+        "jangbu_engine_cache_bytes",
+        "Bytes of recent record batches cached in memory.",
+        |from, page| {
+            page.value(from.engine.cache_bytes as u64);
+        },
+    ),
     gauge(
         "jangbu_engine_cache_limit_bytes",
-        "The bound of jangbu_engine_cache_bytes.",
+        "Limit on jangbu_engine_cache_bytes.",
         |from, page| page.value(from.engine.cache_bytes_max as u64),
     ),
     gauge(
         "jangbu_log_bytes",
-        "Bytes of batches that can be read, over all partitions here.",
+        "Bytes of readable record batches in all partitions on this node.",
         |from, page| page.value(from.space.live_bytes),
     ),
     gauge(
         "jangbu_log_stored_bytes",
-        "Bytes of buckets, key indexes and compacted batches, in tables and in memory; what is above jangbu_log_bytes waits to be freed or is overhead.",
+        "Bytes of buckets, key indexes and compacted batches in SST files and memtables; the \
+         excess over jangbu_log_bytes is overhead or space not yet reclaimed.",
         |from, page| page.value(from.space.stored_bytes),
     ),
-    gauge("jangbu_disk_bytes", "Bytes of the data directory's file system.", |from, page| {
-        page.value(from.broker.disk.total_bytes());
-    }),
-    gauge("jangbu_disk_free_bytes", "Bytes of it that are free.", |from, page| {
-        page.value(from.broker.disk.free_bytes());
-    }),
+    gauge(
+        "jangbu_disk_bytes",
+        "Size of the file system that holds the data directory.",
+        |from, page| {
+            page.value(from.broker.disk.total_bytes());
+        },
+    ),
+    gauge(
+        "jangbu_disk_free_bytes",
+        "Free space on the file system that holds the data directory.",
+        |from, page| {
+            page.value(from.broker.disk.free_bytes());
+        },
+    ),
     gauge(
         "jangbu_disk_reserve_bytes",
-        "Below so many free bytes new records are refused.",
+        "Free space threshold below which writes are rejected.",
         |from, page| page.value(from.broker.disk.reserve_bytes()),
     ),
     gauge(
         "jangbu_disk_short",
-        "1 while new records are refused because the disk is nearly full.",
+        "1 while writes are rejected because the disk is nearly full, otherwise 0.",
         |from, page| page.value(u64::from(from.broker.disk.is_short())),
     ),
-    gauge("jangbu_engine_buckets", "Buckets that exist.", |from, page| {
-        page.value(from.engine.buckets as u64);
-    }),
+    gauge(
+        "jangbu_engine_buckets",
+        "Buckets (RocksDB column families that hold log entries).",
+        |from, page| {
+            page.value(from.engine.buckets as u64);
+        },
+    ),
     gauge(
         "jangbu_engine_level_bytes",
-        "Bytes of RocksDB's tables, by family (buckets, keys, compacted; meta: everything else) and level.",
+        "Bytes of SST files, by column family (buckets, keys, compacted, or meta for all others) and level.",
         |from, page| levels(from, page, |level| level.bytes),
     ),
-    gauge("jangbu_engine_level_files", "RocksDB's tables, by family and level.", |from, page| {
+    gauge("jangbu_engine_level_files", "SST files, by column family and level.", |from, page| {
         levels(from, page, |level| level.files)
     }),
     gauge(
         "jangbu_engine_wal_bytes",
-        "Bytes of the write-ahead log's files, those kept to be used again included.",
+        "Bytes of write-ahead log files, including files kept for reuse.",
         |from, page| page.value(from.store.as_ref().map_or(0, |store| store.wal_bytes)),
     ),
-    gauge("jangbu_engine_memtable_bytes", "Bytes of all memtables.", |from, page| {
+    gauge("jangbu_engine_memtable_bytes", "Bytes in all memtables.", |from, page| {
         page.value(from.store.as_ref().map_or(0, |store| store.memtable_bytes));
     }),
     gauge(
         "jangbu_engine_memtable_limit_bytes",
-        "The bound of jangbu_engine_memtable_bytes; the writer waits for flushes beyond it.",
+        "Limit on jangbu_engine_memtable_bytes; at the limit the writer waits for flushes.",
         |from, page| page.value(from.engine.memtables_bytes_max as u64),
     ),
     gauge(
         "jangbu_engine_memtables_unflushed",
-        "Memtables that are full and wait for their flush or are in it.",
+        "Immutable memtables that are waiting for a flush or being flushed.",
         |from, page| page.value(from.store.as_ref().map_or(0, |store| store.immutable_memtables)),
     ),
     gauge(
         "jangbu_engine_block_cache_bytes",
-        "Bytes of RocksDB's index blocks and meta rows in memory.",
+        "Bytes of index blocks and metadata rows in the RocksDB block cache.",
         |from, page| page.value(from.store.as_ref().map_or(0, |store| store.block_cache_bytes)),
     ),
     counter(
         "jangbu_engine_corrupt_reads_total",
-        "Reads that met damaged bytes; other than 0 is an alarm.",
+        "Reads that found corrupt data; alert on any nonzero value.",
         |from, page| page.value(from.engine.corrupt_reads),
     ),
     gauge(
         "jangbu_partitions_fenced",
-        "Partitions that cannot run because what is stored of them is damaged.",
+        "Partitions that are offline on this node because their stored data is corrupt.",
         |from, page| page.value(from.broker.replicas.fenced_count() as u64),
     ),
     gauge(
         "jangbu_engine_lost_changes",
-        "Changes that were acknowledged and missing at the start; other than 0 only with --accept-loss.",
+        "Acknowledged changes found missing at startup; nonzero only with --accept-loss.",
         |from, page| page.value(from.engine.lost_changes),
     ),
     gauge(
         "jangbu_engine_rocksdb_errors",
-        "Errors of RocksDB's flushes and compactions since the start; other than 0 is an alarm.",
+        "RocksDB background (flush and compaction) errors since startup; alert on any nonzero value.",
         |from, page| page.value(from.store.as_ref().map_or(0, |store| store.background_errors)),
     ),
     gauge(
         "jangbu_engine_rocksdb_stalled",
-        "Whether RocksDB slows or stops writes by itself; other than 0 is a fault of jangbu.",
+        "Whether RocksDB is delaying or stopping writes; a nonzero value indicates a bug in jangbu.",
         |from, page| {
             let stalls = |store: &jangbu_engine::StoreStats| {
                 store.writes_stopped || store.delayed_write_rate > 0
@@ -493,24 +537,32 @@ pub(super) static FAMILIES: &[Family] = &[
         },
     ),
     // The process, under the names that all Prometheus clients use.
-    counter("process_cpu_seconds_total", "User and system time of the process.", |from, page| {
-        page.seconds(from.process.cpu_nanos);
-    }),
-    gauge("process_resident_memory_bytes", "Resident memory.", |from, page| {
+    counter(
+        "process_cpu_seconds_total",
+        "User and system CPU time of the process.",
+        |from, page| {
+            page.seconds(from.process.cpu_nanos);
+        },
+    ),
+    gauge("process_resident_memory_bytes", "Resident memory size.", |from, page| {
         page.value(from.process.resident_bytes);
     }),
-    gauge("process_virtual_memory_bytes", "Virtual memory.", |from, page| {
+    gauge("process_virtual_memory_bytes", "Virtual memory size.", |from, page| {
         page.value(from.process.virtual_bytes);
     }),
-    gauge("process_open_fds", "Open files and connections.", |from, page| {
+    gauge("process_open_fds", "Open file descriptors.", |from, page| {
         page.value(from.process.open_fds);
     }),
-    gauge("process_max_fds", "Limit of open files and connections.", |_, page| {
+    gauge("process_max_fds", "Maximum number of open file descriptors.", |_, page| {
         page.value(jangbu_engine::open_files_limit() as u64);
     }),
-    gauge("process_start_time_seconds", "Start, since the epoch.", |from, page| {
-        page.seconds(from.process.start_nanos);
-    }),
+    gauge(
+        "process_start_time_seconds",
+        "Start time of the process, in seconds since the Unix epoch.",
+        |from, page| {
+            page.seconds(from.process.start_nanos);
+        },
+    ),
 ];
 
 type Collect = fn(&Sources<'_>, &mut Page);
