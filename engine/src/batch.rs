@@ -32,13 +32,13 @@ const CONTROL: i16 = 0x20;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Invalid {
     /// Fewer bytes than a header has.
-    #[error("{0} bytes are too few for a batch header")]
+    #[error("batch of {0} bytes is shorter than a batch header")]
     Short(usize),
     /// A message format that is not stored.
-    #[error("magic {0} is not 2")]
+    #[error("unsupported magic byte {0}; expected 2")]
     Magic(i8),
     /// The length in the header is not the length of the bytes.
-    #[error("batch states {stated} bytes and has {actual}")]
+    #[error("batch length mismatch: header says {stated} bytes, found {actual}")]
     Length {
         /// What the header says, with the bytes before the length field.
         stated: i64,
@@ -46,7 +46,7 @@ pub enum Invalid {
         actual: usize,
     },
     /// The record count contradicts the last offset delta.
-    #[error("batch states {count} records and last offset delta {last_offset_delta}")]
+    #[error("record count {count} does not match last offset delta {last_offset_delta}")]
     RecordCount {
         /// What the header says.
         count: i32,
@@ -54,7 +54,7 @@ pub enum Invalid {
         last_offset_delta: i32,
     },
     /// The checksum does not match the bytes.
-    #[error("batch checksum is {stated:08x}, its bytes have {actual:08x}")]
+    #[error("batch checksum mismatch: stored {stated:08x}, computed {actual:08x}")]
     Crc {
         /// What the header says.
         stated: u32,

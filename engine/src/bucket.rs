@@ -56,7 +56,10 @@ impl Buckets {
             match row.state {
                 BucketState::Dropping => batch.delete_cf(&db.meta(), keys::bucket(id)),
                 BucketState::Active | BucketState::Closed if !exists && options.accept_loss => {
-                    tracing::error!(bucket = id.family(), "all entries of a bucket are missing");
+                    tracing::error!(
+                        bucket = id.family(),
+                        "bucket is missing; all its entries are lost"
+                    );
                     db.create_bucket(id)?;
                 }
                 BucketState::Active | BucketState::Closed if !exists => {
@@ -229,10 +232,10 @@ fn read_rows(db: &Db, dir: &Path) -> Result<Vec<(BucketId, BucketRow)>> {
     let mode = IteratorMode::From(&start, rocksdb::Direction::Forward);
     let mut found = Vec::new();
     for item in db.raw().iterator_cf_opt(&db.meta(), options, mode) {
-        let (key, value) = item.map_err(failed("reading the buckets"))?;
+        let (key, value) = item.map_err(failed("reading bucket metadata"))?;
         match (keys::bucket_id(&key), rows::decode_bucket(&value)) {
             (Some(id), Some(row)) => found.push((id, row)),
-            _ => return Err(unusable(dir, "a bucket's row does not decode".to_owned())),
+            _ => return Err(unusable(dir, "cannot decode a bucket metadata row".to_owned())),
         }
     }
     Ok(found)

@@ -28,7 +28,7 @@ impl CorruptReads {
         if places.len() < PLACES_MAX && places.insert((*partition, *index)) {
             tracing::error!(
                 %partition, %index, what = %what,
-                "stored bytes are damaged; this range answers with an error, everything else goes on"
+                "stored data is corrupt; reads of this range fail, other data is unaffected"
             );
         }
     }

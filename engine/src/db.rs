@@ -113,9 +113,9 @@ impl Db {
         }
         let lost_changes = db.lost_changes;
         drop(db);
-        tracing::info!(buckets = wide.len(), "merging table files to fit the open files limit");
+        tracing::info!(buckets = wide.len(), "merging SST files to fit the open files limit");
         if let Err(error) = merge::wide_buckets(dir, options, budget, &wide) {
-            tracing::error!(%error, "merging table files failed; raise the open files limit");
+            tracing::error!(%error, "failed to merge SST files; raise the open files limit");
         }
         let (mut db, buckets) = Self::open_as_it_is(dir, options, budget)?;
         db.lost_changes += lost_changes;
@@ -129,9 +129,9 @@ impl Db {
     ) -> Result<(Self, Vec<BucketId>)> {
         let store = format::store(dir);
         let direct_io = options.direct_io && supports_direct_io(dir);
-        let kinds = Kinds::new(options).map_err(failed("reading options"))?;
-        let mut database_options =
-            database_options(direct_io, options, budget).map_err(failed("reading options"))?;
+        let kinds = Kinds::new(options).map_err(failed("building RocksDB options"))?;
+        let mut database_options = database_options(direct_io, options, budget)
+            .map_err(failed("building RocksDB options"))?;
         let memtables =
             WriteBufferManager::new_write_buffer_manager(options.memtables_bytes_max, false);
         database_options.set_write_buffer_manager(&memtables);
@@ -152,7 +152,7 @@ impl Db {
         let (watermark, lost_changes) = keep_watermark(dir, &inner, options.accept_loss)?;
         let trash = Trash::start(budget.trash).map_err(|error| Error::Directory {
             dir: dir.to_owned(),
-            reason: format!("starting a thread: {error}"),
+            reason: format!("cannot start a thread: {error}"),
         })?;
         let (watermark, trash) = (Some(watermark), Some(trash));
         let db = Self::new(inner, kinds, memtables, budget);
@@ -196,7 +196,7 @@ impl Db {
         }
         let reason = error.to_string();
         if let Err(error) = open(false) {
-            tracing::warn!(%error, "the log is repaired with the rest");
+            tracing::warn!(%error, "cannot flush the write-ahead log; it will be repaired with the rest of the store");
         }
         Ok(Refused::Yes(reason))
     }
@@ -205,7 +205,7 @@ impl Db {
     pub(crate) fn repair(dir: &Path) -> Result<()> {
         let budget = Budget::new(descriptors::default_share());
         let database = database_options(false, &Options::default(), budget);
-        let database = database.map_err(failed("reading options"))?;
+        let database = database.map_err(failed("building RocksDB options"))?;
         let repaired = DB::repair(&database, format::store(dir));
         repaired.map_err(|source| Error::Storage { operation: "repairing the store", source })
     }
@@ -213,7 +213,7 @@ impl Db {
     /// Opens RocksDB in `dir` to look at it: nothing is written, and a damaged file is no reason not to open.
     pub(crate) fn open_read_only(dir: &Path) -> Result<(Self, Vec<BucketId>)> {
         let (store, options) = (format::store(dir), Options::default());
-        let kinds = Kinds::new(&options).map_err(failed("reading options"))?;
+        let kinds = Kinds::new(&options).map_err(failed("building RocksDB options"))?;
         let bytes = options.memtables_bytes_max;
         let memtables = WriteBufferManager::new_write_buffer_manager(bytes, false);
         let list = || DB::list_cf(&rocksdb::Options::default(), &store);
@@ -289,7 +289,7 @@ impl Db {
         fail::fail_point!("engine-drop-before", |_| Err(injected("dropping a bucket")));
         let family = id.family();
         if let Some(trash) = &self.trash {
-            let tables = self.inner.live_files().map_err(failed("listing the tables"))?;
+            let tables = self.inner.live_files().map_err(failed("listing SST files"))?;
             for table in tables.iter().filter(|table| table.column_family_name == family) {
                 trash.take(&self.inner.path().join(table.name.trim_start_matches('/')));
             }
@@ -405,7 +405,7 @@ impl Db {
 
     /// Reads a row of `meta`.
     pub(crate) fn row(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
-        self.inner.get_cf(&self.meta(), key).map_err(failed("reading a row"))
+        self.inner.get_cf(&self.meta(), key).map_err(failed("reading a metadata row"))
     }
 
     /// Writes a batch, without a sync.
@@ -422,13 +422,13 @@ impl Db {
 
     /// Makes everything written durable.
     pub(crate) fn sync(&self) -> Result<()> {
-        fail::fail_point!("engine-sync-before", |_| Err(injected("syncing the log")));
+        fail::fail_point!("engine-sync-before", |_| Err(injected("syncing the write-ahead log")));
         let sequence = self.inner.latest_sequence_number();
-        self.inner.flush_wal(true).map_err(failed("syncing the log"))?;
+        self.inner.flush_wal(true).map_err(failed("syncing the write-ahead log"))?;
         if let Some(watermark) = &self.watermark {
             watermark.synced(sequence);
         }
-        fail::fail_point!("engine-sync-after", |_| Err(injected("syncing the log")));
+        fail::fail_point!("engine-sync-after", |_| Err(injected("syncing the write-ahead log")));
         Ok(())
     }
 }
@@ -440,7 +440,7 @@ fn keep_watermark(dir: &Path, db: &DB, accept_loss: bool) -> Result<(Watermark, 
         dir: dir.to_owned(),
         reason: format!("{}: {error}", watermark::path(dir).display()),
     };
-    let identity = db.get_db_identity().map_err(failed("reading the store's identity"))?;
+    let identity = db.get_db_identity().map_err(failed("reading the store ID"))?;
     let (store, latest) = (watermark::store_id(&identity), db.latest_sequence_number());
     let mut lost = 0;
     match watermark::read(dir).map_err(unusable)? {
@@ -455,18 +455,20 @@ fn keep_watermark(dir: &Path, db: &DB, accept_loss: bool) -> Result<(Watermark, 
         }
         Stated::Unreadable => tracing::error!(
             dir = %dir.display(),
-            "the watermark does not decode; whether the write-ahead log came back whole cannot be told"
+            "cannot decode the watermark file (durable sequence number); write-ahead log \
+             truncation cannot be detected"
         ),
         Stated::Nothing if latest > 0 => tracing::warn!(
             dir = %dir.display(),
-            "there is no watermark; whether the write-ahead log came back whole cannot be told"
+            "the watermark file (durable sequence number) is missing; write-ahead log \
+             truncation cannot be detected"
         ),
         Stated::Nothing => {}
     }
     // What recovery found in the log RocksDB has written to tables by now, and synced them; but a number whose change
     // left nothing behind (a family that was dropped since) is remembered nowhere. A row that stays makes it last.
     db.put(keys::node(OPENED), rows::opaque(&latest.to_be_bytes())).map_err(failed("writing"))?;
-    db.flush_wal(true).map_err(failed("syncing the log"))?;
+    db.flush_wal(true).map_err(failed("syncing the write-ahead log"))?;
     let watermark = Watermark::start(dir, store, db.latest_sequence_number()).map_err(unusable)?;
     Ok((watermark, lost))
 }

@@ -192,8 +192,10 @@ impl Engine {
     /// [`Error::Storage`], [`Error::Closed`].
     pub fn node_value(&self, key: &str) -> Result<Option<Vec<u8>>> {
         let db = self.handle.core.read()?;
-        let value =
-            db.raw().get_cf(&db.node(), keys::node(key)).map_err(failed("reading a node value"))?;
+        let value = db
+            .raw()
+            .get_cf(&db.node(), keys::node(key))
+            .map_err(failed("reading node metadata"))?;
         Ok(value.as_deref().and_then(rows::decode_opaque).map(<[u8]>::to_vec))
     }
 

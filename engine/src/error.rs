@@ -12,7 +12,7 @@ pub type Result<T> = std::result::Result<T, Error>;
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Error {
     /// The reader asked for records that are not there. Nothing is wrong with the log.
-    #[error("offset {requested} is outside {partition}, which holds [{start}, {end})")]
+    #[error("offset {requested} is out of range [{start}, {end}) for partition {partition}")]
     OffsetOutOfRange {
         /// The partition asked.
         partition: PartitionId,
@@ -24,7 +24,7 @@ pub enum Error {
         end: Offset,
     },
     /// The caller broke the order of appends, or handed in something that is no record batch.
-    #[error("append to {partition} refused: {reason}")]
+    #[error("append to partition {partition} rejected: {reason}")]
     InvalidAppend {
         /// The partition appended to.
         partition: PartitionId,
@@ -42,13 +42,13 @@ pub enum Error {
         what: Cow<'static, str>,
     },
     /// Another process has the data directory open.
-    #[error("{dir} is in use by another process; stop it, or give this node another data directory", dir = dir.display())]
+    #[error("{dir} is in use by another process; stop it or use a different data directory", dir = dir.display())]
     Locked {
         /// The data directory.
         dir: PathBuf,
     },
     /// The data directory cannot be created, read or written.
-    #[error("{dir} cannot be used: {reason}; check that it exists on a writable disk and belongs to this user", dir = dir.display())]
+    #[error("{dir} cannot be used: {reason}; check that it exists on a writable disk and is owned by this user", dir = dir.display())]
     Directory {
         /// The data directory.
         dir: PathBuf,
@@ -56,7 +56,7 @@ pub enum Error {
         reason: String,
     },
     /// The data directory was written by a version this one does not know.
-    #[error("{dir} has storage format {found}, this version reads {known}; start the jangbu version that wrote it", dir = dir.display())]
+    #[error("{dir} has storage format {found}, but this version supports {known}; use the jangbu version that wrote it", dir = dir.display())]
     UnknownFormat {
         /// The data directory.
         dir: PathBuf,
@@ -66,7 +66,9 @@ pub enum Error {
         known: u32,
     },
     /// The store does not hold what it had acknowledged; [`crate::Options::accept_loss`] opens it all the same.
-    #[error("acknowledged records are missing from {dir}: {reason}. Find out why (the disk, the file system, a copy that was put back), and look at what is left with `jangbu inspect verify {dir}`; `jangbu serve --accept-loss` goes on without what is missing", dir = dir.display())]
+    #[error("acknowledged records are missing from {dir}: {reason}; find the cause (disk, file system \
+         or a restored copy) and check the remaining data with `jangbu inspect verify {dir}`; to \
+         start without the missing records, run `jangbu serve --accept-loss`", dir = dir.display())]
     Lost {
         /// The data directory.
         dir: PathBuf,
@@ -74,7 +76,9 @@ pub enum Error {
         reason: String,
     },
     /// RocksDB cannot open the store, because a file that it needs for that is damaged; [`crate::inspect::repair`] sets it aside.
-    #[error("the store in {dir} is damaged where nothing can be read without: {reason}. A node of a cluster gets a new data directory, and its replicas are built anew there. Without other replicas: copy {dir}, then `jangbu inspect repair {dir}`", dir = dir.display())]
+    #[error("the store in {dir} is corrupt and cannot be opened: {reason}; in a cluster, give the \
+         node a new data directory so that its replicas are rebuilt; without other replicas, back \
+         up {dir} and run `jangbu inspect repair {dir}`", dir = dir.display())]
     Damaged {
         /// The data directory.
         dir: PathBuf,
@@ -90,7 +94,7 @@ pub enum Error {
         source: rocksdb::Error,
     },
     /// The engine has failed or has been closed; nothing more is taken.
-    #[error("the engine is closed")]
+    #[error("the storage engine is closed")]
     Closed,
     /// The partition was deleted.
     #[error("partition {0} has been deleted")]

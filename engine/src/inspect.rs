@@ -199,12 +199,12 @@ impl Store {
     /// What the watermark says is missing, or that it cannot say.
     fn lost(&self) -> Result<Option<String>> {
         let unreadable =
-            || "the watermark does not decode: whether the log is whole cannot be told";
-        let identity = self.db.raw().get_db_identity().map_err(failed("reading the identity"))?;
+            || "cannot decode the watermark file; write-ahead log truncation cannot be detected";
+        let identity = self.db.raw().get_db_identity().map_err(failed("reading the store ID"))?;
         let latest = self.db.raw().latest_sequence_number();
         Ok(match watermark::read(&self.dir) {
             Err(error) => Some(error.to_string()),
-            Ok(Stated::Nothing) => Some("there is no watermark".to_owned()),
+            Ok(Stated::Nothing) => Some("the watermark file is missing".to_owned()),
             Ok(Stated::Unreadable) => Some(unreadable().to_owned()),
             Ok(Stated::Mark(mark)) => {
                 watermark::loss(&mark, watermark::store_id(&identity), latest)
@@ -220,7 +220,7 @@ impl Store {
         let mode = IteratorMode::From(&start, Direction::Forward);
         let rows = self.db.raw().iterator_cf_opt(&self.db.meta(), options, mode);
         let id = |row: std::result::Result<(Box<[u8]>, _), rocksdb::Error>| {
-            let (key, _) = row.map_err(failed("reading the partitions"))?;
+            let (key, _) = row.map_err(failed("reading partition metadata"))?;
             Ok(keys::partition(&key))
         };
         rows.map(id).filter_map(Result::transpose).collect()
@@ -233,7 +233,7 @@ impl Store {
         let mode = IteratorMode::From(&start, Direction::Forward);
         let mut found = Vec::new();
         for item in self.db.raw().iterator_cf_opt(&self.db.meta(), options, mode) {
-            let (key, value) = item.map_err(failed("reading the buckets"))?;
+            let (key, value) = item.map_err(failed("reading bucket metadata"))?;
             if let Some(id) = keys::bucket_id(&key) {
                 found.push((id, rows::decode_bucket(&value)));
             }

@@ -125,14 +125,14 @@ impl PartitionLog {
         let settled = (table.settled > Offset(0)).then_some(table.settled_upto.index);
         let refused = |what| {
             let last = last.unwrap_or_default();
-            let reason = format!("index {last} {what} and cannot become the last");
+            let reason = format!("cannot truncate after index {last}: {what}");
             Err(Error::InvalidAppend { partition: self.id(), reason })
         };
         if last.is_some_and(|last| purged.is_some_and(|purged| last < purged)) {
-            return refused("has been purged");
+            return refused("it has been purged");
         }
         if settled.is_some_and(|settled| last.unwrap_or_default() < settled && settled >= first) {
-            return refused("is settled with entries behind it");
+            return refused("later entries are already compacted");
         }
         let last = last.filter(|last| *last >= first);
         let from = last.map_or(first, |last| Index(last.0.saturating_add(1)));
@@ -187,7 +187,7 @@ impl PartitionLog {
         done: Box<dyn FnOnce(Result<()>) + Send>,
     ) -> Result<()> {
         if next_offset < Offset(0) {
-            let reason = format!("{next_offset} is no offset to begin at");
+            let reason = format!("invalid start offset {next_offset}");
             return Err(Error::InvalidAppend { partition: self.id(), reason });
         }
         self.handle.core.submit(&self.partition, 0, Some(done), |state| {

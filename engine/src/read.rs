@@ -114,7 +114,7 @@ impl Walk<'_> {
         let mut at = start;
         for (segment, from, to) in self.partition.parts(start, end) {
             if from != at {
-                return Err(self.partition.corrupt(at, "directory (gap)"));
+                return Err(self.partition.corrupt(at, "segment directory (gap)"));
             }
             // In this order: a read that holds tables may wait at the gate again.
             let _tables = db.reserve_tables(segment.bucket)?;
@@ -124,7 +124,11 @@ impl Walk<'_> {
             }
             at = to;
         }
-        if at == end { Ok(Next::More) } else { Err(self.partition.corrupt(at, "directory (end)")) }
+        if at == end {
+            Ok(Next::More)
+        } else {
+            Err(self.partition.corrupt(at, "segment directory (incomplete)"))
+        }
     }
 
     fn segment(

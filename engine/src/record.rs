@@ -93,7 +93,7 @@ pub(crate) fn seal(id: PartitionId, head: &Head, leader_epoch: i32, value: &mut 
 /// Decodes the header of `value`, stored under (`id`, `index`), and checks what it covers.
 pub(crate) fn decode(id: PartitionId, index: Index, value: &[u8]) -> Result<Head, &'static str> {
     let (header, payload) =
-        value.split_first_chunk::<RECORD_HEADER_BYTES>().ok_or("entry header (short)")?;
+        value.split_first_chunk::<RECORD_HEADER_BYTES>().ok_or("entry header (truncated)")?;
     let [format, kind, ..] = *header;
     if format != FORMAT {
         return Err("entry format");

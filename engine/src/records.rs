@@ -66,21 +66,21 @@ pub fn walk(mut body: &[u8], count: i32, mut show: impl FnMut(i32, Head)) -> Res
     for index in 0..count {
         // Record lengths are 32 bits wide.
         let (length, rest) = zigzag_varint(body, 5)
-            .ok_or_else(|| format!("record {index} has no readable length"))?;
+            .ok_or_else(|| format!("record {index} has an invalid length field"))?;
         let length = usize::try_from(length).unwrap_or(usize::MAX);
         let (record, rest) = rest.split_at_checked(length).ok_or_else(|| {
-            format!("record {index} states {length} bytes, {} are left", rest.len())
+            format!("record {index} declares {length} bytes, but only {} remain", rest.len())
         })?;
         let (head, _) = head(record)
             .filter(|(_, rest)| is_filled(rest))
-            .ok_or_else(|| format!("record {index} is torn"))?;
+            .ok_or_else(|| format!("record {index} is malformed"))?;
         show(index, head);
         body = rest;
     }
     if body.is_empty() {
         Ok(())
     } else {
-        Err(format!("{} bytes follow the last record", body.len()))
+        Err(format!("{} trailing bytes after the last record", body.len()))
     }
 }
 

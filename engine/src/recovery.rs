@@ -42,7 +42,7 @@ pub(crate) fn partitions(db: &Db) -> Result<Vec<(PartitionId, RetentionClass, u3
     let mode = IteratorMode::From(&start, Direction::Forward);
     let mut found = Vec::new();
     for item in db.raw().iterator_cf_opt(&db.meta(), options, mode) {
-        let (key, value) = item.map_err(failed("reading the partitions"))?;
+        let (key, value) = item.map_err(failed("reading partition metadata"))?;
         let id = keys::partition(&key).unwrap_or_default();
         let (class, replica) =
             rows::decode_partition(&value).ok_or_else(|| corrupt(id, Index(0), "partition row"))?;
@@ -54,18 +54,18 @@ pub(crate) fn partitions(db: &Db) -> Result<Vec<(PartitionId, RetentionClass, u3
 /// Reads what is on disk of the log `id`.
 pub(crate) fn find(db: &Db, id: PartitionId) -> Result<Found> {
     let purged = match db.row(&keys::one(Tag::Purged, id))? {
-        Some(value) => {
-            Some(rows::decode_purged(&value).ok_or_else(|| corrupt(id, Index(0), "purged row"))?)
-        }
+        Some(value) => Some(
+            rows::decode_purged(&value)
+                .ok_or_else(|| corrupt(id, Index(0), "purge position row"))?,
+        ),
         None => None,
     };
     let log_start = match db.row(&keys::one(Tag::LogStart, id))? {
-        Some(value) => {
-            rows::decode_offset(&value).ok_or_else(|| corrupt(id, Index(0), "log start row"))?
-        }
+        Some(value) => rows::decode_offset(&value)
+            .ok_or_else(|| corrupt(id, Index(0), "log start offset row"))?,
         None => Offset(0),
     };
-    let epochs = rows_of(db, id, Tag::Epoch, "epoch row", |term, value| {
+    let epochs = rows_of(db, id, Tag::Epoch, "leader epoch row", |term, value| {
         rows::decode_epoch(Term(term), value)
     })?;
     let segments = segments(db, id)?;
@@ -97,17 +97,18 @@ fn table(db: &Db, id: PartitionId) -> Result<(Option<TableRow>, Option<Truncated
     let truncated = match db.row(&keys::one(Tag::Truncated, id))? {
         Some(value) => {
             let truncated = rows::decode_truncated(&value);
-            Some(truncated.ok_or_else(|| corrupt(id, Index(0), "truncated row"))?)
+            Some(truncated.ok_or_else(|| corrupt(id, Index(0), "truncation row"))?)
         }
         None => (!rows::is_early_table(&table)).then(Truncated::default),
     };
-    let table = rows::decode_table(&table).ok_or_else(|| corrupt(id, Index(0), "table row"))?;
+    let table =
+        rows::decode_table(&table).ok_or_else(|| corrupt(id, Index(0), "compaction state row"))?;
     Ok((Some(table), truncated))
 }
 
 /// The directory rows of a log.
 pub(crate) fn segments(db: &Db, id: PartitionId) -> Result<Vec<Segment>> {
-    rows_of(db, id, Tag::Directory, "directory row", |first, value| {
+    rows_of(db, id, Tag::Directory, "segment directory row", |first, value| {
         rows::decode_segment(Index(first), value)
     })
 }
@@ -132,7 +133,7 @@ fn rows_of<T>(
     let mode = IteratorMode::From(&start, Direction::Forward);
     let mut found = Vec::new();
     for item in db.raw().iterator_cf_opt(&db.meta(), options, mode) {
-        let (key, value) = item.map_err(failed("reading rows"))?;
+        let (key, value) = item.map_err(failed("reading metadata rows"))?;
         let row = keys::position(&key).and_then(|position| decode(position, &value));
         found.push(row.ok_or_else(|| corrupt(id, Index(0), what))?);
     }

@@ -264,7 +264,7 @@ pub(crate) fn live<T>(result: Result<T>) -> Result<Option<T>> {
         Ok(value) => Ok(Some(value)),
         Err(Error::Deleted(_)) => Ok(None),
         Err(error @ Error::Corrupt { .. }) => {
-            tracing::warn!(%error, "the space of a log cannot be told");
+            tracing::warn!(%error, "cannot determine the disk usage of a log");
             Ok(None)
         }
         Err(error) => Err(error),
@@ -312,10 +312,10 @@ fn named_buckets(db: &Db) -> Result<HashSet<BucketId>> {
     let mode = IteratorMode::From(&start, Direction::Forward);
     let mut named = HashSet::new();
     for item in db.raw().iterator_cf_opt(&db.meta(), options, mode) {
-        let (key, value) = item.map_err(failed("reading the directory"))?;
+        let (key, value) = item.map_err(failed("reading the segment directory"))?;
         let id = keys::partition(&key).unwrap_or_default();
         let corrupt =
-            Error::Corrupt { partition: id, index: Index(0), what: "directory row".into() };
+            Error::Corrupt { partition: id, index: Index(0), what: "segment directory row".into() };
         let segment = rows::decode_segment(Index(0), &value).ok_or(corrupt)?;
         named.insert(segment.bucket);
     }

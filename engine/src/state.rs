@@ -45,7 +45,8 @@ impl Prepared {
     /// Checks `new` and copies its payload behind room for the record's header; looks into a batch for the keys of its
     /// records if the log is `keyed`.
     pub(crate) fn new(new: NewEntry, keyed: bool) -> Result<Self, String> {
-        let leader_epoch = i32::try_from(new.term.0).map_err(|_| "the term is no leader epoch")?;
+        let leader_epoch =
+            i32::try_from(new.term.0).map_err(|_| "the term is out of range for a leader epoch")?;
         let (record_count, max_timestamp) = match new.kind {
             EntryKind::Batch => {
                 let header = Header::parse(&new.payload).map_err(|invalid| invalid.to_string())?;
@@ -319,7 +320,7 @@ impl State {
         entries: Vec<Prepared>,
     ) -> Result<Change, String> {
         self.check_order(&entries)?;
-        let mut totals = self.totals.ok_or("the log was truncated at the same time")?;
+        let mut totals = self.totals.ok_or("the log was truncated concurrently")?;
         let seq = self.next_seq();
         let mut records = Vec::with_capacity(entries.len());
         let (mut epochs, mut sparse, mut cached) = (Vec::new(), Vec::new(), 0);
@@ -357,11 +358,14 @@ impl State {
                 return Err(format!("index {index} does not follow the last entry"));
             }
             if entry.new.term < term {
-                return Err(format!("term {} is below the last entry's {term}", entry.new.term));
+                return Err(format!(
+                    "term {} is lower than the last entry's term {term}",
+                    entry.new.term
+                ));
             }
             term = entry.new.term;
-            next = Some(Index(index.0.checked_add(1).ok_or("no index is left")?));
-            end = end.checked_add(i64::from(entry.record_count)).ok_or("no offset is left")?;
+            next = Some(Index(index.0.checked_add(1).ok_or("log index overflow")?));
+            end = end.checked_add(i64::from(entry.record_count)).ok_or("offset overflow")?;
         }
         Ok(())
     }

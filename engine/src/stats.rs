@@ -183,7 +183,7 @@ pub(crate) fn store(db: &Db, buckets: &[BucketId]) -> Result<StoreStats> {
 fn levels(db: &Db) -> Result<Vec<LevelStats>> {
     let empty = |family| LevelStats { family, ..LevelStats::default() };
     let mut levels = ["buckets", "meta", "keys", "compacted"].map(empty).to_vec();
-    for file in db.raw().live_files().map_err(failed("listing the tables"))? {
+    for file in db.raw().live_files().map_err(failed("listing SST files"))? {
         let bucket = BucketId::from_family(&file.column_family_name).is_some();
         let family = match file.column_family_name.as_str() {
             "keys" => "keys",

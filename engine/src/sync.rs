@@ -45,6 +45,6 @@ pub(crate) fn complete(core: &Core, commands: Vec<Command>, result: &Result<()>)
 /// Calls a completion. A caller's panic must not take every other partition's acknowledgements with it.
 pub(crate) fn call(done: Done, result: &Result<()>) {
     if catch_unwind(AssertUnwindSafe(|| done(result.clone()))).is_err() {
-        tracing::error!("a completion of the engine panicked");
+        tracing::error!("a storage engine completion callback panicked");
     }
 }

@@ -119,13 +119,14 @@ pub(crate) fn loss(stated: &Mark, store: [u8; STORE_BYTES], latest: u64) -> Opti
     let Mark { sequence, at_ms, .. } = *stated;
     if stated.store != store {
         return Some(format!(
-            "the store is another one than at {at_ms} ms since the epoch, when {sequence} changes were on disk"
+            "the store has been replaced since Unix time {at_ms} ms, when {sequence} changes were durable"
         ));
     }
     (latest < sequence).then(|| {
         format!(
-            "the write-ahead log came back shorter than what was acknowledged: at {at_ms} ms since the epoch \
-             change {sequence} was on disk, now change {latest} is the last, so at least {} are missing",
+            "the write-ahead log is shorter than what was acknowledged: sequence number \
+             {sequence} was durable at Unix time {at_ms} ms, but the log ends at {latest}, so \
+             at least {} changes are missing",
             sequence - latest
         )
     })
@@ -198,7 +199,7 @@ impl Drop for Watermark {
         self.shared.closing.store(true, Ordering::Release);
         self.wake();
         if self.thread.take().is_some_and(|thread| thread.join().is_err()) {
-            tracing::error!("the thread that keeps the watermark panicked");
+            tracing::error!("the watermark writer thread panicked");
         }
     }
 }
@@ -210,7 +211,7 @@ impl Shared {
             let closing = self.closing.load(Ordering::Acquire);
             if let Err(error) = self.mark() {
                 // It only detects; the log's own syncs tell whether the disk still works.
-                tracing::error!(%error, "the watermark could not be written");
+                tracing::error!(%error, "failed to write the watermark file (durable sequence number)");
             }
             if closing {
                 return;
@@ -317,7 +318,7 @@ mod tests {
         let store = store_id(b"store");
         assert_eq!(loss(&mark(0, 10), store, 10), None);
         assert_eq!(loss(&mark(0, 10), store, 11), None);
-        assert!(loss(&mark(0, 10), store, 9).unwrap().contains("at least 1 are missing"));
+        assert!(loss(&mark(0, 10), store, 9).unwrap().contains("at least 1 changes are missing"));
         assert!(loss(&mark(0, 10), store_id(b"other"), 11).is_some());
     }
 

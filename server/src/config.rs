@@ -215,8 +215,8 @@ impl Config {
     /// contradicts itself.
     pub fn validate(&self) -> Result<(), Error> {
         let node = self.node.unwrap_or(1);
-        check(node >= 1, "node", &node, "1 or more")?;
-        check(self.connections_max >= 1, "connections_max", &self.connections_max, "1 or more")?;
+        check(node >= 1, "node", &node, "at least 1")?;
+        check(self.connections_max >= 1, "connections_max", &self.connections_max, "at least 1")?;
         let request_bytes = (1 << 20)..=(1 << 30);
         check(
             request_bytes.contains(&self.request_bytes_max),
@@ -269,7 +269,7 @@ impl Config {
             (1..=86_400_000).contains(&self.retention_check_ms),
             "retention_check_ms",
             &self.retention_check_ms,
-            "between 1 ms and 1 d",
+            "between 1 ms and 1 day",
         )?;
         self.validate_moving()?;
         for (key, value) in

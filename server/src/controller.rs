@@ -57,25 +57,25 @@ const ENTRIES_KEPT: u64 = 256;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Error {
     /// A topic of this name exists.
-    #[error("a topic of this name already exists")]
+    #[error("a topic with this name already exists")]
     TopicExists,
     /// No such topic (any more).
-    #[error("there is no such topic")]
+    #[error("the topic does not exist")]
     UnknownTopic,
     /// What the command changes was changed while it was on its way; look again and retry.
-    #[error("somebody else changed the same thing at the same time")]
+    #[error("conflict with a concurrent change; retry")]
     Stale,
     /// Ids have run out.
-    #[error("no ids are left")]
+    #[error("no more IDs are available")]
     Exhausted,
     /// No such broker (any more).
-    #[error("there is no such broker")]
+    #[error("the broker is not registered")]
     UnknownBroker,
     /// The broker holds replicas, or is to hold some.
-    #[error("the broker still holds replicas; move them to other brokers first")]
+    #[error("the broker still holds replicas; reassign them to other brokers first")]
     InUse,
     /// The broker id stands for another data directory.
-    #[error("the broker id belongs to another data directory")]
+    #[error("the broker ID is registered with a different data directory")]
     OtherDirectory,
     /// The partition is not being reassigned, or not by that reassignment.
     #[error("the partition is not being reassigned")]
@@ -380,7 +380,7 @@ impl Controller {
         let able = voters.filter(|v| v.broker() != self.broker && lives(v.broker()));
         let Some(to) = able.max_by_key(|v| replication.get(v).copied().flatten()) else { return };
         if let Err(error) = self.group.transfer(to, timeout).await {
-            tracing::debug!(%error, to = to.broker(), "the metadata group was not handed over");
+            tracing::debug!(%error, to = to.broker(), "failed to transfer leadership of the metadata quorum");
         }
     }
 

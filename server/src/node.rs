@@ -64,7 +64,7 @@ impl Node {
     /// [`Error`], each with what to do about it.
     pub async fn start(config: Config) -> Result<Self, Error> {
         let started = Self::start_until(config, std::future::pending()).await?;
-        started.ok_or_else(|| Error::Start("the node was stopped while it started".to_owned()))
+        started.ok_or_else(|| Error::Start("the node was stopped during startup".to_owned()))
     }
 
     /// Starts a node unless `stop` resolves before it serves clients; then it ends in order, and there is none.
@@ -81,7 +81,7 @@ impl Node {
             started = Self::serve(&opened, ports) => started.map(Some),
             () = stop => Ok(None),
             () = opened.failed.cancelled() => {
-                Err(Error::Start("the disk has failed; the log tells how".to_owned()))
+                Err(Error::Start("disk failure; see the log for details".to_owned()))
             }
         };
         if !matches!(started, Ok(Some(_))) {
@@ -240,7 +240,7 @@ async fn keep_level(broker: Arc<Broker>, failed: CancellationToken) {
             Ok(done) => done,
             Err(_) if broker.draining.is_cancelled() => return,
             Err(error) => {
-                tracing::error!(%error, "the node cannot go on");
+                tracing::error!(%error, "unrecoverable error; exiting");
                 failed.cancel();
                 return;
             }

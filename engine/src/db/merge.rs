@@ -48,7 +48,7 @@ impl Db {
     /// down the levels without rewriting it, so keys that only grow would leave one file for each flush.
     pub(crate) fn merge_small_tables(&self, small_bytes: u64) -> Result<()> {
         let mut levels: BTreeMap<(String, i32), Vec<LiveFile>> = BTreeMap::new();
-        for table in self.inner.live_files().map_err(failed("listing the tables"))? {
+        for table in self.inner.live_files().map_err(failed("listing SST files"))? {
             if table.level > 0 {
                 let level = (table.column_family_name.clone(), table.level);
                 levels.entry(level).or_default().push(table);

@@ -49,17 +49,17 @@ impl Db {
 
 /// Refuses a store with a missing or truncated table. RocksDB notices that only in the few tables that it opens at the start.
 pub(super) fn check_present(dir: &Path, db: &DB) -> Result<()> {
-    for table in db.live_files().map_err(failed("listing the tables"))? {
+    for table in db.live_files().map_err(failed("listing SST files"))? {
         let path = db.path().join(table.name.trim_start_matches('/'));
         let problem = match fs::metadata(&path) {
             Ok(found) if found.len() >= table.size as u64 => continue,
-            Ok(found) => format!("has {} bytes instead of {}", found.len(), table.size),
+            Ok(found) => format!("has {} bytes, expected {}", found.len(), table.size),
             Err(error) => format!("cannot be read: {error}"),
         };
         // A compaction may have replaced it since it was listed.
-        let live = db.live_files().map_err(failed("listing the tables"))?;
+        let live = db.live_files().map_err(failed("listing SST files"))?;
         if live.iter().any(|other| other.name == table.name) {
-            let reason = format!("table {} {problem}", path.display());
+            let reason = format!("SST file {} {problem}", path.display());
             return Err(Error::Damaged { dir: dir.to_owned(), reason });
         }
     }

@@ -43,7 +43,7 @@ impl Trash {
             for (file, since) in taken {
                 let is_within = |time| since.elapsed() < time && !closed.load(Ordering::Relaxed);
                 if let Err(error) = empty(&file, is_within) {
-                    tracing::debug!(%error, "a dropped table is freed at once");
+                    tracing::debug!(%error, "cannot free a dropped SST file gradually; freeing it at once");
                 }
             }
         })?;
@@ -54,7 +54,7 @@ impl Trash {
     pub(super) fn take(&self, path: &Path) {
         let file = File::options().write(true).open(path);
         if !file.is_ok_and(|file| self.files.try_send((file, Instant::now())).is_ok()) {
-            tracing::debug!(?path, "a dropped table is freed at once");
+            tracing::debug!(?path, "cannot free a dropped SST file gradually; freeing it at once");
         }
     }
 }

@@ -135,7 +135,7 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
                 Ok((key, value)) => {
                     let known = key.first() == Some(&(Tag::Node as u8));
                     if !known || rows::decode_opaque(&value).is_none() {
-                        self.report.add(row_name("default", &key), "does not decode");
+                        self.report.add(row_name("default", &key), "cannot be decoded");
                     }
                 }
                 Err(error) => self.report.add("default", error.to_string()),
@@ -150,7 +150,7 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
             match item {
                 Ok((key, value)) => {
                     if self.meta_row(&key, &value).is_none() {
-                        self.report.add(row_name("meta", &key), "does not decode");
+                        self.report.add(row_name("meta", &key), "cannot be decoded");
                     }
                 }
                 Err(error) => self.report.add("meta", error.to_string()),
@@ -160,7 +160,7 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
         let orphans: Vec<_> =
             self.rows.iter().filter(|(_, rows)| !rows.exists).map(|(id, _)| *id).collect();
         for id in orphans {
-            self.report.add(format!("partition {id}"), "has rows but does not exist");
+            self.report.add(format!("partition {id}"), "has metadata rows but does not exist");
         }
     }
 
@@ -207,7 +207,7 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
         for (id, row) in &rows {
             let dropping = row.is_some_and(|row| row.state == rows::BucketState::Dropping);
             if !dropping && !self.store.families.contains(id) {
-                self.report.add(id.family(), "has a row but no column family");
+                self.report.add(id.family(), "has a metadata row but no column family");
             }
         }
         let named: Vec<_> = self
@@ -246,7 +246,7 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
             }
             let Err(error) = iterator.status() else { return Ok(()) };
             let place = at.map_or(bucket.family(), |(id, index)| {
-                format!("{}, behind partition {id}, index {index}", bucket.family())
+                format!("{}, after partition {id}, index {index}", bucket.family())
             });
             self.report.add(place, error.to_string());
             if !self.skip(bucket, &mut at, &mut iterator) {
@@ -284,7 +284,7 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
         value: &[u8],
     ) -> Option<(PartitionId, Index)> {
         let Some((id, index)) = split(key) else {
-            self.report.add(row_name(&bucket.family(), key), "is no key of an entry");
+            self.report.add(row_name(&bucket.family(), key), "invalid entry key");
             return None;
         };
         let place = || format!("partition {id}, index {index}, {}", bucket.family());
@@ -331,7 +331,8 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
             && let Some(offset) = rows.sparse.remove(&head.index)
             && offset != head.base_offset.0
         {
-            let what = format!("offset {}, the sparse index says {offset}", head.base_offset);
+            let what =
+                format!("entry has offset {}, but the sparse index has {offset}", head.base_offset);
             self.report.add(place, what);
         }
         let run = Run { first: head, last: head, broken: false };
@@ -364,8 +365,10 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
             if let (Some(purged), Some(run)) = (rows.purged, first)
                 && run.first.index.0 != purged.purged.index.0 + 1
             {
-                let what =
-                    format!("the log begins here, but is purged up to {}", purged.purged.index);
+                let what = format!(
+                    "the log starts here, but was purged up to index {}",
+                    purged.purged.index
+                );
                 self.report.add(place(run.first.index), what);
             }
             // Rows that no entry took away: below the first entry they may stay, behind it they lead nowhere.
@@ -373,14 +376,15 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
                 // Cleaning leaves one for the entry that comes next.
                 let next = last.is_some_and(|run| run.last.index.0 + 1 == index.0);
                 if first.is_some_and(|run| !run.broken && run.first.index < *index) && !next {
-                    let what =
-                        format!("the sparse index names offset {offset} here, no entry does");
+                    let what = format!(
+                        "the sparse index has offset {offset} here, but no entry matches it"
+                    );
                     self.report.add(place(*index), what);
                 }
             }
             for pair in rows.epochs.windows(2) {
                 if pair[0].first_index >= pair[1].first_index {
-                    self.report.add(place(pair[1].first_index), "the epochs are out of order");
+                    self.report.add(place(pair[1].first_index), "leader epochs are out of order");
                 }
             }
         }
@@ -389,12 +393,17 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
 
 fn broken_chain(before: &Head, next: &Head) -> Option<String> {
     if next.index.0 != before.index.0 + 1 {
-        return Some(format!("follows index {}", before.index));
+        return Some(format!("index gap: the previous entry has index {}", before.index));
     }
     if next.base_offset != before.next_offset() {
-        return Some(format!("offset {} follows {}", next.base_offset, before.next_offset()));
+        return Some(format!(
+            "offset mismatch: found {}, expected {}",
+            next.base_offset,
+            before.next_offset()
+        ));
     }
-    (next.term < before.term).then(|| format!("term {} follows term {}", next.term, before.term))
+    (next.term < before.term)
+        .then(|| format!("term {} is lower than the previous term {}", next.term, before.term))
 }
 
 fn split(key: &[u8]) -> Option<(PartitionId, Index)> {

@@ -66,14 +66,14 @@ pub fn decompress(codec: u8, body: &[u8]) -> Result<Cow<'_, [u8]>, String> {
         2 => snappy(body).map(Cow::Owned),
         3 => read(&mut lz4::Decoder::new(body).map_err(|e| e.to_string())?),
         4 => read(&mut zstd::stream::read::Decoder::with_buffer(body).map_err(|e| e.to_string())?),
-        _ => Err(format!("compression codec {codec} is not known")),
+        _ => Err(format!("unknown compression codec {codec}")),
     }
 }
 
 fn read<'a>(reader: &mut dyn Read) -> Result<Cow<'a, [u8]>, String> {
     let mut bytes = Vec::new();
     let read = reader.take(DECOMPRESSED_BYTES_MAX).read_to_end(&mut bytes);
-    let count = read.map_err(|e| format!("the records do not decompress: {e}"))? as u64;
+    let count = read.map_err(|e| format!("cannot decompress the records: {e}"))? as u64;
     if count < DECOMPRESSED_BYTES_MAX { Ok(Cow::Owned(bytes)) } else { Err(too_large()) }
 }
 
@@ -85,7 +85,7 @@ fn snappy(body: &[u8]) -> Result<Vec<u8>, String> {
     if !body.starts_with(XERIAL_MAGIC) {
         return snappy_block(body);
     }
-    let torn = || "a snappy block is longer than the records".to_owned();
+    let torn = || "a snappy block extends past the end of the batch".to_owned();
     let mut blocks = body.get(XERIAL_HEADER_BYTES..).ok_or_else(torn)?;
     let mut bytes = Vec::new();
     while let Some((length, rest)) = blocks.split_first_chunk::<4>() {
@@ -101,7 +101,7 @@ fn snappy(body: &[u8]) -> Result<Vec<u8>, String> {
 }
 
 fn snappy_block(block: &[u8]) -> Result<Vec<u8>, String> {
-    let failed = |e: snap::Error| format!("the records do not decompress: {e}");
+    let failed = |e: snap::Error| format!("cannot decompress the records: {e}");
     if snap::raw::decompress_len(block).map_err(failed)? as u64 >= DECOMPRESSED_BYTES_MAX {
         return Err(too_large());
     }

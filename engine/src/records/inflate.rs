@@ -78,7 +78,7 @@ impl<'a> Inflater<'a> {
                 None => Decoder::Lz4Frame(lz4::Decoder::new(body)?),
             },
             4 => Decoder::Zstd(body),
-            _ => return Err(io::Error::other(format!("compression codec {codec} is not known"))),
+            _ => return Err(io::Error::other(format!("unknown compression codec {codec}"))),
         };
         let mut scratch = POOL.lock().pop().unwrap_or_default();
         grow(&mut scratch.buffer, CHUNK_BYTES);
@@ -122,7 +122,11 @@ impl<'a> Inflater<'a> {
             },
             _ => &[],
         };
-        if rest.is_empty() { Ok(()) } else { Err(io::Error::other("bytes follow the lz4 frame")) }
+        if rest.is_empty() {
+            Ok(())
+        } else {
+            Err(io::Error::other("trailing bytes after the lz4 frame"))
+        }
     }
 }
 
@@ -176,13 +180,13 @@ fn grow(buffer: &mut Vec<u8>, bytes: usize) {
 fn snappy_block(block: &[u8], buffer: &mut Vec<u8>, budget: u64) -> io::Result<usize> {
     let bytes = snap::raw::decompress_len(block)?;
     if bytes > block.len().saturating_mul(SNAPPY_RATIO_MAX) {
-        return Err(io::Error::other("a snappy block states more bytes than it can hold"));
+        return Err(io::Error::other("a snappy block declares an impossible uncompressed size"));
     }
     if bytes as u64 > budget {
         return Err(too_large());
     }
     if bytes as u64 >= DECOMPRESSED_BYTES_MAX {
-        let text = format!("a snappy block holds {DECOMPRESSED_BYTES_MAX} bytes or more");
+        let text = format!("a snappy block decompresses to {DECOMPRESSED_BYTES_MAX} bytes or more");
         return Err(io::Error::other(text));
     }
     grow(buffer, bytes);
@@ -198,7 +202,7 @@ fn lz4_block(rest: &mut &[u8], buffer: &mut [u8]) -> io::Result<(usize, bool)> {
     }
     let block = take(rest, length & !STORED)?;
     if block.len() > LZ4_KAFKA_BLOCK_BYTES {
-        return Err(io::Error::other("an lz4 block is larger than its frame allows"));
+        return Err(io::Error::other("an lz4 block exceeds the maximum block size of its frame"));
     }
     if length & STORED != 0 {
         buffer[..block.len()].copy_from_slice(block);

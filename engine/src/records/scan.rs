@@ -82,10 +82,12 @@ pub fn scan(
             Fault::Stream(error) if error.kind() == io::ErrorKind::FileTooLarge => {
                 return ScanError::TooLarge(bytes_max);
             }
-            Fault::Stream(error) => format!("the records do not decompress: {error}"),
-            Fault::Missing(index) => format!("the batch states {count} records and has {index}"),
+            Fault::Stream(error) => format!("cannot decompress the records: {error}"),
+            Fault::Missing(index) => {
+                format!("the batch declares {count} records but contains {index}")
+            }
             Fault::Torn(index) => format!("record {index} is malformed"),
-            Fault::Trailing => format!("the batch states {count} records and has more data"),
+            Fault::Trailing => format!("the batch declares {count} records but contains more data"),
         })
     })
 }

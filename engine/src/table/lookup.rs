@@ -99,7 +99,7 @@ impl PartitionLog {
                 return Ok(found);
             }
         }
-        Err(self.partition.corrupt(Index(0), "key index: its records are not there"))
+        Err(self.partition.corrupt(Index(0), "key index (refers to missing records)"))
     }
 
     /// `None` when the log changed under it.

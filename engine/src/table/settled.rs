@@ -114,7 +114,7 @@ impl<'db> Batches<'db> {
         let corrupt = |what: &'static str| Error::Corrupt {
             partition: self.id,
             index: Index(0),
-            what: format!("settled batch ({what}), key {}", key.escape_ascii()).into(),
+            what: format!("compacted batch ({what}), key {}", key.escape_ascii()).into(),
         };
         let last = keys::settled_offset(key).ok_or_else(|| corrupt("key"))?;
         let head = record::decode(self.id, place(last), value).map_err(corrupt)?;

@@ -48,7 +48,7 @@ impl PartitionLog {
         let bytes = rows.iter().map(RowChange::bytes).sum();
         self.handle.core.submit(&self.partition, bytes, Some(done), |state| {
             if !begin && !state.table.staging {
-                return Err(self.refused("nothing was begun"));
+                return Err(self.refused("no transfer is in progress"));
             }
             let table = &mut state.table;
             if begin {
@@ -76,10 +76,10 @@ impl PartitionLog {
         let last = header.base_offset.0.checked_add(i64::from(header.last_offset_delta));
         let term = u64::try_from(header.leader_epoch).ok();
         let (Some(last), Some(term)) = (last.filter(|_| header.base_offset.0 >= 0), term) else {
-            return Err(self.refused("a batch without a place"));
+            return Err(self.refused("a batch has an invalid offset or leader epoch"));
         };
         if complete.is_some_and(|complete| last >= complete.0) {
-            return Err(self.refused("a batch behind the end"));
+            return Err(self.refused("a batch extends past the end offset"));
         }
         let key = area.settled(Offset(last));
         let value = settled::value(self.id(), &header, Term(term), batch);
@@ -87,7 +87,7 @@ impl PartitionLog {
     }
 
     fn refused(&self, reason: &str) -> Error {
-        let reason = format!("staging: {reason}");
+        let reason = format!("staging compacted batches: {reason}");
         Error::InvalidAppend { partition: self.id(), reason }
     }
 

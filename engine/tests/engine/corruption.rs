@@ -133,7 +133,7 @@ fn refused_until_accepted(dir: &Path) {
     for _ in 0..2 {
         let error = reopen(dir, false).unwrap_err();
         assert!(matches!(&error, Error::Lost { dir: named, .. } if named == dir), "{error}");
-        assert!(error.to_string().contains("came back shorter"), "{error}");
+        assert!(error.to_string().contains("is shorter than what was acknowledged"), "{error}");
     }
     let engine = reopen(dir, true).unwrap();
     assert!(engine.stats().lost_changes > 0);
@@ -172,7 +172,7 @@ fn a_store_that_was_replaced_is_refused() {
     fill_wal(dir.path());
     std::fs::remove_dir_all(dir.path().join("store")).unwrap();
     let error = reopen(dir.path(), false).unwrap_err();
-    assert!(error.to_string().contains("another one"), "{error}");
+    assert!(error.to_string().contains("has been replaced"), "{error}");
 }
 
 #[test]

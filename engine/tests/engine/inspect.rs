@@ -126,7 +126,10 @@ fn a_damaged_log_is_a_problem() {
     bytes[50_000] ^= 1;
     std::fs::write(&file, bytes).unwrap();
     let report = verify(dir.path());
-    assert!(report.problems.iter().any(|p| p.what.contains("came back shorter")), "{report:?}");
+    assert!(
+        report.problems.iter().any(|p| p.what.contains("is shorter than what was acknowledged")),
+        "{report:?}"
+    );
 }
 
 #[test]

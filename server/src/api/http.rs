@@ -38,7 +38,7 @@ pub(crate) async fn run(status: Arc<Status>, listener: TcpListener, draining: Ca
     let clients = Clients::new(listener);
     let serving = axum::serve(clients, routes).with_graceful_shutdown(draining.cancelled_owned());
     if let Err(error) = serving.await {
-        tracing::error!(%error, "the HTTP port has failed");
+        tracing::error!(%error, "the HTTP server failed");
     }
 }
 
@@ -68,7 +68,7 @@ async fn show_metrics(State(shared): State<Shared>) -> impl IntoResponse {
     match page {
         Ok(page) => (StatusCode::OK, content_type, page),
         Err(error) => {
-            tracing::error!(%error, "the metrics could not be collected");
+            tracing::error!(%error, "failed to collect metrics");
             (StatusCode::INTERNAL_SERVER_ERROR, content_type, String::new())
         }
     }

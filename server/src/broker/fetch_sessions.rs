@@ -71,13 +71,13 @@ pub(crate) struct Stats {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum SessionError {
     /// The session was closed or evicted, or has outgrown the limits.
-    #[error("there is no fetch session {0}")]
+    #[error("fetch session {0} not found")]
     NotFound(i32),
     /// Another request of the session came in between, or one was lost.
-    #[error("the fetch session expects epoch {expected}, not {given}")]
+    #[error("invalid fetch session epoch {given}; expected {expected}")]
     Epoch { expected: i32, given: i32 },
     /// The session names topics by id and the request by name, or the other way round.
-    #[error("the fetch session and its request name topics in different ways")]
+    #[error("the fetch session and the request disagree on the use of topic IDs")]
     TopicIds,
 }
 

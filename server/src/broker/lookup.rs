@@ -72,7 +72,7 @@ fn refuse(code: ResponseError, message: impl Into<String>) -> Refusal {
 }
 
 fn building() -> Refusal {
-    let text = "the key index is still being built; try again";
+    let text = "the key index is still being built; retry";
     refuse(ResponseError::CoordinatorLoadInProgress, text)
 }
 
@@ -85,7 +85,7 @@ pub(crate) async fn answer(broker: &Broker, request: GetRequest) -> GetResponse 
 async fn look_up_in_time(broker: &Broker, request: GetRequest) -> Result<Found, Refusal> {
     let found = tokio::time::timeout(TIME_MAX, look_up(broker, request)).await;
     found.unwrap_or_else(|_| {
-        let text = "the key has too many records to look for that time; ask for an offset instead";
+        let text = "the lookup by time timed out because the key has too many records; look up by offset instead";
         Err(refuse(ResponseError::RequestTimedOut, text))
     })
 }
@@ -129,18 +129,20 @@ pub(crate) async fn answer_or_ask(broker: &Broker, request: GetRequest) -> GetRe
         Ok(Response::Got(got)) if peer::bounded_keys(&got.response) => {
             GetResponse::decode(got.response).map_err(|error| error.to_string())
         }
-        Ok(_) => Err("its answer does not decode".to_owned()),
+        Ok(_) => Err("its response cannot be decoded".to_owned()),
         Err(error) => Err(error.to_string()),
     };
     // The partition exists in this node's metadata, so one of the two nodes lags.
     let unknown = i32::from(ResponseError::UnknownTopicOrPartition.code());
     let told = told.and_then(|told| match told.error == unknown {
-        true => Err("it does not know the partition".to_owned()),
+        true => Err("it has no metadata for the partition".to_owned()),
         false => Ok(told),
     });
     told.unwrap_or_else(|why| {
         let (topic, index) = place;
-        failed(format!("broker {leader} leads {topic}-{index}, but {why}; try again"))
+        failed(format!(
+            "broker {leader} is the leader of {topic}-{index}, but the lookup failed: {why}; retry"
+        ))
     })
 }
 
@@ -194,11 +196,11 @@ fn find(broker: &Broker, request: &GetRequest) -> Result<(Arc<Topic>, Arc<Partit
     let (name, index) = (&request.topic, request.partition);
     let unknown = |text| refuse(ResponseError::UnknownTopicOrPartition, text);
     let topic = broker.topic(name);
-    let topic = topic.ok_or_else(|| unknown(format!("the topic {name} does not exist")))?;
+    let topic = topic.ok_or_else(|| unknown(format!("topic {name} does not exist")))?;
     match broker.partition(&topic, index) {
         Lookup::Here(partition) => Ok((topic, partition)),
         Lookup::Fenced => {
-            let text = "what is stored of the partition is damaged";
+            let text = "the partition's stored data is corrupt";
             Err(refuse(ResponseError::KafkaStorageError, text))
         }
         Lookup::Elsewhere => {
@@ -207,7 +209,9 @@ fn find(broker: &Broker, request: &GetRequest) -> Result<(Arc<Topic>, Arc<Partit
         }
         Lookup::Unknown => {
             let count = topic.partitions.len();
-            Err(unknown(format!("the topic {name} has no partition {index}; it has {count}")))
+            Err(unknown(format!(
+                "topic {name} has no partition {index}; its partition count is {count}"
+            )))
         }
     }
 }
@@ -220,7 +224,7 @@ fn check_index(topic: &Topic, partition: &Partition) -> Result<(), Refusal> {
         KeyIndex::Off if topic.settings.keyed() => Err(building()),
         KeyIndex::Off => {
             let text = format!(
-                "the topic {} has no key index: set jangbu.key.index=true, or cleanup.policy=compact",
+                "topic {} has no key index; set jangbu.key.index=true or cleanup.policy=compact",
                 topic.name
             );
             Err(refuse(ResponseError::InvalidConfig, text))
@@ -231,19 +235,22 @@ fn check_index(topic: &Topic, partition: &Partition) -> Result<(), Refusal> {
 /// What is asked for, once it makes sense.
 fn check(request: &GetRequest) -> Result<(Asked, Wanted), Refusal> {
     let invalid = |text: &str| refuse(ResponseError::InvalidRequest, text);
-    let asked = request.wanted.clone().ok_or_else(|| invalid("neither key nor prefix is given"))?;
+    let asked =
+        request.wanted.clone().ok_or_else(|| invalid("either a key or a prefix is required"))?;
     let default = match &asked {
         Asked::Key(_) if request.after.is_some() => {
-            return Err(invalid("only a prefix has keys behind another one"));
+            return Err(invalid("`after` can be used only with a prefix"));
         }
         Asked::Key(_) => 1,
         Asked::Prefix(_) if request.at_time_ms.is_some() => {
-            return Err(invalid("a prefix cannot be asked for at a time; ask for an offset"));
+            return Err(invalid(
+                "a prefix lookup does not support a timestamp; use an offset instead",
+            ));
         }
         Asked::Prefix(_) => KEYS_DEFAULT,
     };
     let below = match request.at_offset {
-        Some(offset) if offset < 0 => return Err(invalid("an offset is not negative")),
+        Some(offset) if offset < 0 => return Err(invalid("the offset must not be negative")),
         Some(offset) => Offset(offset.saturating_add(1)),
         None => Offset(i64::MAX),
     };

@@ -163,7 +163,7 @@ impl Replicas {
                     leftovers = self.leftovers(&wanted);
                 }
                 Err(error) => {
-                    tracing::debug!(%error, "partitions that are placed here no longer wait to be deleted");
+                    tracing::debug!(%error, "cannot confirm the metadata with the controller; deferring deletion of unassigned replicas");
                     leftovers.unplaced.clear();
                     done = false;
                 }
@@ -173,7 +173,7 @@ impl Replicas {
             self.delete(*id).await?;
         }
         for id in &leftovers.unknown {
-            tracing::debug!(partition = %id, "the metadata here is older than the replica; it starts later");
+            tracing::debug!(partition = %id, "the local metadata is older than the replica; deferring its start");
         }
         self.start_missing(wanted, &leftovers.unknown).await?;
         self.version.send_modify(|version| *version += 1);
@@ -219,7 +219,7 @@ impl Replicas {
         for (partition, wanted) in running {
             partition.set_durability(wanted.durability);
             if let Err(error) = partition.set_keyed(wanted.keyed).await {
-                tracing::debug!(%error, partition = %partition.id(), "the key index is as it was");
+                tracing::debug!(%error, partition = %partition.id(), "failed to enable or disable the key index");
             }
         }
     }
@@ -254,7 +254,9 @@ impl Replicas {
         if let Err(error) = self.start(wanted).await {
             tracing::error!(
                 %error, partition = %id,
-                "the partition answers KAFKA_STORAGE_ERROR until the node is started again, or it is rebuilt from another replica; the others go on"
+                "the partition is offline and returns KAFKA_STORAGE_ERROR until the node \
+                 restarts or it is rebuilt from another replica; other partitions are \
+                 unaffected"
             );
             self.fenced.write().insert(id, replica);
         }
@@ -263,7 +265,7 @@ impl Replicas {
 
     async fn start(&self, wanted: Wanted) -> Result<(), String> {
         let id = wanted.partition.group;
-        let failed = |why: String| format!("partition {id} could not be started: {why}");
+        let failed = |why: String| format!("failed to start partition {id}: {why}");
         let log = self.engine.log_of(id, wanted.class, wanted.replica.epoch());
         let log = log.map_err(|e| failed(e.to_string()))?;
         // Before anything can be appended: each record is entered with its batch.
@@ -302,7 +304,7 @@ impl Replicas {
         let engine = self.engine.clone();
         let deleting = tokio::task::spawn_blocking(move || engine.delete(id));
         let deleted = deleting.await.map_err(|e| e.to_string())?;
-        deleted.map_err(|e| format!("partition {id} could not be deleted: {e}"))
+        deleted.map_err(|e| format!("failed to delete partition {id}: {e}"))
     }
 
     /// Waits until every partition that runs here has a leader. False after `timeout`.

@@ -40,7 +40,7 @@ impl From<controller::Error> for Refusal {
 /// Sees what other brokers have acknowledged before now. A node that is cut off goes by what it knows.
 pub(crate) async fn catch_up(broker: &Broker) {
     if let Err(error) = broker.controller.linearize().await {
-        tracing::debug!(%error, "the metadata may be old");
+        tracing::debug!(%error, "failed to sync with the controller; metadata may be stale");
     }
 }
 
@@ -63,8 +63,8 @@ pub(crate) fn is_valid_name(name: &str) -> bool {
 pub(crate) fn check_name(broker: &Broker, name: &str) -> Result<(), Refusal> {
     if !is_valid_name(name) {
         let rule = format!(
-            "topic name '{name}' is not allowed: 1 to {NAME_BYTES_MAX} of the characters a-z, A-Z, \
-             0-9, '.', '_' and '-', and not '.' or '..'"
+            "topic name '{name}' is invalid: it must be 1 to {NAME_BYTES_MAX} characters from \
+             a-z, A-Z, 0-9, '.', '_' and '-', and must not be '.' or '..'"
         );
         return Err(Refusal::new(ResponseError::InvalidTopicException, rule));
     }
@@ -181,8 +181,8 @@ fn check_lists(
         let usable = list.iter().filter(|id| known(id).is_some_and(|c| c.usable)).count();
         if usable <= list.len() / 2 {
             return Err(format!(
-                "{of} the brokers {list:?} for a partition that prefers {first} as leader, but only {usable} of them \
-                 are alive and not draining; a majority must be."
+                "{of} the brokers {list:?} for a partition with preferred leader {first}, but \
+                 only {usable} of them are alive and not draining; a majority is required."
             ));
         }
     }

@@ -55,11 +55,14 @@ impl Config {
         match (&self.cluster, &self.join) {
             (None, None) => Ok(Role::Alone),
             (Some(_), Some(_)) => refuse(
-                "--cluster forms a cluster and --join joins one: give one of the two".to_owned(),
+                "--cluster and --join are mutually exclusive; use --cluster to form a cluster \
+                 or --join to join one"
+                    .to_owned(),
             ),
-            (None, Some(_)) if self.node.is_some() => {
-                refuse("with --join the cluster gives the node its id: leave --node out".to_owned())
-            }
+            (None, Some(_)) if self.node.is_some() => refuse(
+                "--node cannot be used with --join, because the cluster assigns the node ID"
+                    .to_owned(),
+            ),
             (None, Some(address)) if parse_host_port(address).is_none() => {
                 refuse(format!("--join is {address:?}, but must be HOST:PORT"))
             }
@@ -69,8 +72,8 @@ impl Config {
                     .map_err(|why| Error::Cluster(format!("--cluster {text}: {why}")))?;
                 match self.node {
                     Some(node) if !nodes.contains_key(&node) => refuse(format!(
-                        "node {node} is not among the nodes of --cluster {text}: add it there, or \
-                         start it with --join and without --node"
+                        "node {node} is not listed in --cluster {text}; add it to the list, \
+                         or start it with --join and without --node"
                     )),
                     _ => Ok(Role::Member(nodes)),
                 }
@@ -91,12 +94,10 @@ pub(crate) fn parse_nodes(text: &str) -> Result<BTreeMap<i32, String>, String> {
             parse_host_port(address).map(|_| (id, address.to_owned()))
         });
         let Some((id, address)) = parsed else {
-            return Err(format!(
-                "{entry:?} is not ID@HOST:PORT, for instance 1@node1.example:9093"
-            ));
+            return Err(format!("{entry:?} is not ID@HOST:PORT, for example 1@node1.example:9093"));
         };
         if nodes.insert(id, address).is_some() {
-            return Err(format!("two nodes have the id {id}"));
+            return Err(format!("duplicate node ID {id}"));
         }
     }
     Ok(nodes)
@@ -107,7 +108,7 @@ fn parse_list(text: &str) -> Result<BTreeMap<i32, String>, String> {
     let nodes = parse_nodes(text)?;
     let mut places = BTreeSet::new();
     match nodes.values().find(|address| !places.insert(*address)) {
-        Some(address) => Err(format!("two nodes have the address {address}")),
+        Some(address) => Err(format!("duplicate node address {address}")),
         None => Ok(nodes),
     }
 }
@@ -141,8 +142,8 @@ mod tests {
             ("a:1", "ID@HOST:PORT"),
             ("0@a:1", "ID@HOST:PORT"),
             ("1@a", "ID@HOST:PORT"),
-            ("1@a:1,1@b:1", "the id 1"),
-            ("1@a:1,2@a:1", "the address a:1"),
+            ("1@a:1,1@b:1", "duplicate node ID 1"),
+            ("1@a:1,2@a:1", "duplicate node address a:1"),
         ] {
             assert!(refusal(&config(wrong, None)).contains(why), "{wrong}");
         }
@@ -164,9 +165,9 @@ mod tests {
         let joins = Config { join: Some("a:1".into()), ..Config::default() };
         assert!(joins.validate().is_ok());
         let both = Config { cluster: Some("1@a:1".into()), ..joins.clone() };
-        assert!(refusal(&both).contains("one of the two"));
+        assert!(refusal(&both).contains("mutually exclusive"));
         let with_id = Config { node: Some(4), ..joins };
-        assert!(refusal(&with_id).contains("leave --node out"));
+        assert!(refusal(&with_id).contains("--node cannot be used with --join"));
         let nowhere = Config { join: Some("a".into()), ..Config::default() };
         assert!(refusal(&nowhere).contains("HOST:PORT"));
     }

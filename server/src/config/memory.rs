@@ -108,7 +108,7 @@ impl Sizes {
             answers = mib(self.answers),
             blocks = mib(2 * self.block_cache),
             keys = mib(self.key_cache),
-            "memory"
+            "memory budget"
         );
     }
 }

@@ -11,10 +11,10 @@ pub fn parse_bytes(text: &str) -> Result<usize, String> {
         "k" | "kib" => 10,
         "m" | "mib" => 20,
         "g" | "gib" => 30,
-        _ => return Err(format!("`{unit}` is no unit of bytes; there are KiB, MiB and GiB")),
+        _ => return Err(format!("unknown size unit `{unit}`; use KiB, MiB or GiB")),
     };
-    let number: usize = digits.parse().map_err(|_| format!("`{text}` is no number of bytes"))?;
-    number.checked_mul(1 << shift).ok_or_else(|| format!("`{text}` is too much"))
+    let number: usize = digits.parse().map_err(|_| format!("`{text}` is not a valid size"))?;
+    number.checked_mul(1 << shift).ok_or_else(|| format!("`{text}` is too large"))
 }
 
 /// A duration in ms: a number with a unit (`500ms`, `30s`, `10m`, `2h`, `1d`), or `0`.
@@ -23,18 +23,18 @@ pub fn parse_bytes(text: &str) -> Result<usize, String> {
 /// What is wrong with the text.
 pub fn parse_duration_ms(text: &str) -> Result<u64, String> {
     let (digits, unit) = split(text);
-    let number: u64 = digits.parse().map_err(|_| format!("`{text}` is no duration"))?;
+    let number: u64 = digits.parse().map_err(|_| format!("`{text}` is not a valid duration"))?;
     let factor = match unit {
         "" if number == 0 => 1,
-        "" => return Err(format!("`{text}` has no unit; there are ms, s, m, h and d")),
+        "" => return Err(format!("`{text}` has no unit; use ms, s, m, h or d")),
         "ms" => 1,
         "s" => 1_000,
         "m" | "min" => 60_000,
         "h" => 3_600_000,
         "d" => 86_400_000,
-        _ => return Err(format!("`{unit}` is no unit of time; there are ms, s, m, h and d")),
+        _ => return Err(format!("unknown time unit `{unit}`; use ms, s, m, h or d")),
     };
-    number.checked_mul(factor).ok_or_else(|| format!("`{text}` is too much"))
+    number.checked_mul(factor).ok_or_else(|| format!("`{text}` is too large"))
 }
 
 /// The number and the unit behind it.

@@ -70,7 +70,7 @@ impl Controller {
             Some(Step::AddLearner(replica)) => self.group.add_learner(replica).await,
             Some(Step::ChangeVoters(voters)) => {
                 let brokers: Vec<i32> = voters.iter().map(|voter| voter.broker()).collect();
-                tracing::info!(?brokers, "other brokers vote on the metadata");
+                tracing::info!(?brokers, "changing the metadata quorum voters");
                 self.group.change_members(&voters).await
             }
             Some(Step::RemoveLearner(replica)) => self.group.remove_learner(replica).await,

@@ -39,7 +39,7 @@ pub fn topic_names(store: &Store) -> BTreeMap<PartitionId, (String, usize)> {
         true
     });
     if let Err(error) = read {
-        tracing::warn!(%error, "the metadata group's log cannot be read to its end");
+        tracing::warn!(%error, "failed to read the metadata log to its end");
     }
     let image = image.read();
     let named = |topic: &Arc<super::image::Topic>| {

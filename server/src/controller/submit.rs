@@ -117,7 +117,7 @@ impl Controller {
                 Err(Missed::Unknown)
             }
             Err(peer::Error::Refused { reason, .. }) => {
-                tracing::debug!(leader, reason, "the leader of the metadata group refuses");
+                tracing::debug!(leader, reason, "the controller rejected a forwarded command");
                 Err(Missed::Unknown)
             }
         }
@@ -156,7 +156,7 @@ impl Controller {
             }
             Ok(Err(Missed::NotDone)) => Ok(Forwarded { not_leader: true, ..Forwarded::default() }),
             Ok(Err(Missed::Unknown | Missed::Stopped)) | Err(_) => {
-                Err("whether the command is carried out is not known".to_owned())
+                Err("the outcome of the command is unknown".to_owned())
             }
         }
     }

@@ -133,7 +133,7 @@ impl Cluster {
                 _ => self.join(nodes.values().cloned().collect()).await,
             },
             // Its directory says all there is to say.
-            Role::Alone => Err(Error::Start("a node that is alone forms no cluster".to_owned())),
+            Role::Alone => Err(Error::Start("a standalone node cannot form a cluster".to_owned())),
         }
     }
 
@@ -169,7 +169,9 @@ impl Cluster {
         if let Some(broker) = self.broker.get().and_then(Weak::upgrade)
             && health::is_led_by_another(&broker, group, incoming.from, term).await
         {
-            return incoming.reply.send(Err(format!("the leader of group {group} answers")));
+            return incoming.reply.send(Err(format!(
+                "pre-vote rejected: the leader of Raft group {group} is alive"
+            )));
         }
         self.network.router().serve(incoming);
     }
@@ -229,7 +231,7 @@ impl Cluster {
         F: Future<Output = Result<Response, String>> + Send + 'static,
     {
         let Ok(permit) = Arc::clone(permits).try_acquire_owned() else {
-            incoming.reply.send(Err("as many requests as it takes are under way".to_owned()));
+            incoming.reply.send(Err("too many requests in progress".to_owned()));
             return;
         };
         let answer = answer(Arc::clone(self));

@@ -13,7 +13,8 @@ pub enum Error {
     Engine(#[from] jangbu_engine::Error),
     /// An address cannot be listened on.
     #[error(
-        "cannot listen on {address} ({flag}): {source}; is another node running? choose another port with {flag}"
+        "cannot listen on {address} ({flag}): {source}; check whether another node is \
+         running, or choose another port with {flag}"
     )]
     Listen {
         /// The address.
@@ -25,7 +26,8 @@ pub enum Error {
     },
     /// The data directory belongs to another node.
     #[error(
-        "the data directory belongs to node {stored}, but this node is {given}; start it with --node {stored}, or give it another data directory"
+        "the data directory belongs to node {stored}, but this node is {given}; start it with \
+         --node {stored} or use a different data directory"
     )]
     OtherNode {
         /// The node id in the data directory.
@@ -35,12 +37,15 @@ pub enum Error {
     },
     /// The data directory is in use by a cluster of one, which does not become part of another cluster.
     #[error(
-        "the data directory holds a cluster of one, which cannot become part of another: to form or join a cluster give the node an empty data directory, or let new nodes join this one, which needs --peer-listen here and --join there"
+        "the data directory belongs to a single-node cluster, which cannot become part of \
+         another cluster; use an empty data directory to form or join a cluster, or expand \
+         this one by starting this node with --peer-listen and new nodes with --join"
     )]
     OneNode,
     /// The data directory belongs to a cluster of several nodes, and the node was started as if alone.
     #[error(
-        "the data directory belongs to node {node} of a cluster ({nodes}): start it with --cluster or --join as before, or with --peer-listen"
+        "the data directory belongs to node {node} of a cluster ({nodes}); start it with its \
+         original --cluster or --join flag, or with --peer-listen"
     )]
     NotAlone {
         /// The node id in the data directory.
@@ -50,7 +55,8 @@ pub enum Error {
     },
     /// The data directory says another cluster than the metadata.
     #[error(
-        "the data directory belongs to cluster {stored}, but its metadata to cluster {found}: a part of it was copied from another node; restore all of it"
+        "the data directory belongs to cluster {stored}, but its metadata belongs to cluster \
+         {found}; part of it was copied from another node, so restore the whole directory"
     )]
     OtherCluster {
         /// The cluster in the data directory.
@@ -60,7 +66,9 @@ pub enum Error {
     },
     /// The cluster knows this node's id with another data directory.
     #[error(
-        "the cluster knows node {node} with another data directory: a node whose disk was lost has lost its votes and cannot come back under its id; start it with --join HOST:PORT, without --node and --cluster, and with an empty data directory"
+        "node {node} is registered with a different data directory; a node that lost its disk \
+         has lost its Raft votes and cannot reuse its ID: start it with an empty data \
+         directory and --join HOST:PORT, without --node and --cluster"
     )]
     OtherDirectory {
         /// The node's id.
@@ -68,7 +76,8 @@ pub enum Error {
     },
     /// The node was removed from the cluster.
     #[error(
-        "node {node} was removed from the cluster: start it with --join HOST:PORT, without --node, and with an empty data directory to bring it back as a new node"
+        "node {node} was removed from the cluster; to add it as a new node, start it with an \
+         empty data directory and --join HOST:PORT, without --node"
     )]
     Removed {
         /// The node's id.

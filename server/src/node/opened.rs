@@ -187,7 +187,7 @@ impl Opened {
             if controller.wait_for_leader(METADATA_TIMEOUT).await {
                 return Ok(());
             }
-            let text = format!("the metadata group has no leader after {METADATA_TIMEOUT:?}");
+            let text = format!("the metadata quorum has no leader after {METADATA_TIMEOUT:?}");
             return Err(Error::Start(text));
         }
         loop {
@@ -200,7 +200,7 @@ impl Opened {
             }
             let missing = self.cluster.missing();
             self.status.wait_for(match missing.as_str() {
-                "" => "the metadata group to elect its leader".to_owned(),
+                "" => "the metadata quorum to elect a leader".to_owned(),
                 _ => missing,
             });
         }
@@ -258,7 +258,7 @@ impl Opened {
             Ok(()) => Ok(()),
             Err(controller::Error::Consensus(consensus::Error::Stopped)) => Err(stopped()),
             Err(controller::Error::Consensus(_)) => {
-                self.status.wait_for("the metadata group to elect its leader".to_owned());
+                self.status.wait_for("the metadata quorum to elect a leader".to_owned());
                 Ok(())
             }
             Err(error) => Err(Error::Start(error.to_string())),
@@ -280,20 +280,20 @@ impl Opened {
 }
 
 fn stopped() -> Error {
-    Error::Start("the metadata group has stopped; the log tells why".to_owned())
+    Error::Start("the metadata quorum replica has stopped; see the log for details".to_owned())
 }
 
 /// Flushes and closes the engine.
 pub(super) async fn close(engine: Engine) {
     let closing = move || {
         if let Err(error) = engine.flush() {
-            tracing::warn!(%error, "the next start will take longer");
+            tracing::warn!(%error, "failed to flush the storage engine; the next startup will take longer");
         }
         engine.close()
     };
     match tokio::task::spawn_blocking(closing).await {
         Ok(Ok(())) => tracing::info!("stopped"),
-        Ok(Err(error)) => tracing::error!(%error, "the engine did not close cleanly"),
-        Err(error) => tracing::error!(%error, "the engine could not be closed"),
+        Ok(Err(error)) => tracing::error!(%error, "the storage engine did not close cleanly"),
+        Err(error) => tracing::error!(%error, "failed to close the storage engine"),
     }
 }

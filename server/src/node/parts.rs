@@ -83,7 +83,7 @@ pub(super) async fn open_engine(
 ) -> Result<Engine, Error> {
     let dir = config.data.clone();
     let on_failure = Arc::new(move |error: &jangbu_engine::Error| {
-        tracing::error!(%error, "the disk has failed; the node ends");
+        tracing::error!(%error, "disk failure; exiting");
         failed.cancel();
     });
     let opening = tokio::task::spawn_blocking(move || Engine::open(&dir, options, on_failure));
@@ -155,7 +155,7 @@ pub(super) fn broker_values(
     ];
     for (name, value) in pairs {
         if let Err(error) = values.set(name, value) {
-            tracing::warn!(%error, "a broker config cannot be shown by DescribeConfigs");
+            tracing::warn!(%error, "cannot report a broker config through DescribeConfigs");
         }
     }
     values

@@ -23,10 +23,10 @@ const FRAME_BYTES_MIN: usize = 8;
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
     /// The length is one that no request has.
-    #[error("a frame claims {length} bytes, allowed are {FRAME_BYTES_MIN} to {max}")]
+    #[error("invalid frame length {length}; must be between {FRAME_BYTES_MIN} and {max} bytes")]
     Length { length: i64, max: usize },
     /// The peer went away in the middle of a frame.
-    #[error("the connection ended inside a frame")]
+    #[error("the connection closed in the middle of a frame")]
     Truncated,
     /// The socket failed.
     #[error(transparent)]

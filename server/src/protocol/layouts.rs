@@ -42,27 +42,27 @@ pub(crate) struct Malformed {
 /// What is wrong with a field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 enum Fault {
-    #[error("the request ends before it does")]
+    #[error("the request is truncated")]
     Truncated,
-    #[error("it must not be null")]
+    #[error("must not be null")]
     Null,
-    #[error("its length is negative")]
+    #[error("negative length")]
     Negative,
-    #[error("a variable-length integer has more than 32 bits")]
+    #[error("varint exceeds 32 bits")]
     LongVarint,
-    #[error("it is not UTF-8")]
+    #[error("invalid UTF-8")]
     NotUtf8,
-    #[error("its first byte says neither that it is there nor that it is not")]
+    #[error("invalid presence byte for a nullable struct")]
     Presence,
     #[error("the request has more than {ELEMENTS_MAX} array elements")]
     TooManyElements,
     #[error("the request has more than {TAGS_MAX} tagged fields")]
     TooManyTags,
-    #[error("this version has no tag {0}")]
+    #[error("tag {0} is not valid in this version")]
     UnknownTag(u32),
-    #[error("its content and its size differ")]
+    #[error("tagged field size does not match its content")]
     TagSize,
-    #[error("this version has no layout")]
+    #[error("no schema for this version")]
     UnknownVersion,
 }
 

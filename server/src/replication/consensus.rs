@@ -177,15 +177,15 @@ pub(crate) struct Leadership {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Error {
     /// Another replica leads, or none does: the client refreshes its metadata.
-    #[error("this replica does not lead the partition")]
+    #[error("this replica is not the partition leader")]
     NotLeader,
     /// The group is stopping or has failed.
-    #[error("the partition's replica has stopped")]
+    #[error("the partition replica has stopped")]
     Stopped,
     /// Too few of the other replicas answered in time; whether it happens yet is unknown.
-    #[error("too few replicas answered in time")]
+    #[error("timed out waiting for a majority of replicas")]
     Timeout,
     /// Members cannot change that way, or another change is under way.
-    #[error("the members cannot change now: {0}")]
+    #[error("cannot change Raft membership: {0}")]
     Members(String),
 }

@@ -53,22 +53,22 @@ const FOLLOWING: Duration = Duration::from_secs(1);
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
     /// What is stored of the partition is damaged where its group needs it.
-    #[error("what is stored of the partition is damaged")]
+    #[error("the partition's stored data is corrupt")]
     Broken,
     /// Another replica leads, or none does.
-    #[error("this broker does not lead the partition")]
+    #[error("this broker is not the partition leader")]
     NotLeader,
     /// This replica leads as far as it knows, but no majority has confirmed that in time. Nothing was proposed.
-    #[error("a majority of the replicas does not answer the leader")]
+    #[error("the leader cannot reach a majority of the replicas")]
     NoQuorum,
     /// The batch that this one must follow may not be in the log. Nothing was proposed.
     #[error("an earlier batch on this connection was not stored; retry in order")]
     Interrupted,
     /// The caller knows an older leader epoch than this replica.
-    #[error("the leader epoch {given} is older than the current one, {current}")]
+    #[error("leader epoch {given} is older than the current epoch {current}")]
     FencedEpoch { given: i32, current: i32 },
     /// The caller knows a newer leader epoch than this replica.
-    #[error("the leader epoch {given} is newer than the current one, {current}")]
+    #[error("leader epoch {given} is newer than the current epoch {current}")]
     UnknownEpoch { given: i32, current: i32 },
     /// The producer's batch is not the next one.
     #[error(transparent)]
@@ -80,10 +80,10 @@ pub(crate) enum Error {
     #[error("the partition is stopping")]
     Stopped,
     /// Too few of the other replicas answered in time; whether it happens yet is unknown.
-    #[error("too few replicas answered in time")]
+    #[error("timed out waiting for a majority of replicas")]
     Timeout,
     /// Members cannot change that way, or another change is under way.
-    #[error("the members cannot change now: {0}")]
+    #[error("cannot change Raft membership: {0}")]
     Members(String),
 }
 
@@ -316,7 +316,7 @@ impl<L: Log> Partition<L> {
     async fn sleep(&self) {
         if self.group.sleep().await {
             self.begin_anew();
-            tracing::debug!(partition = %self.id, "asleep");
+            tracing::debug!(partition = %self.id, "Raft group quiesced");
         }
     }
 
@@ -643,7 +643,7 @@ impl<L: Log> Partition<L> {
         self.group.shutdown().await;
         // Whoever waits for more learns that there will be none here.
         self.progress.waiters.notify_all();
-        tracing::debug!(partition = %self.id, "stopped");
+        tracing::debug!(partition = %self.id, "partition stopped");
     }
 }
 

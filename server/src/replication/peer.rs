@@ -79,13 +79,13 @@ pub(crate) struct PeerState {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Error {
     /// Nothing was carried out, or nobody knows whether it was.
-    #[error("node {node} cannot be reached: {reason}")]
+    #[error("node {node} is unreachable: {reason}")]
     Unreachable { node: i32, reason: String },
     /// It did not answer in time; whether it will is unknown.
-    #[error("node {node} did not answer in time")]
+    #[error("request to node {node} timed out")]
     Timeout { node: i32 },
     /// It answered that it will not, or the request is one that cannot be sent at all.
-    #[error("node {node} refused: {reason}")]
+    #[error("node {node} rejected the request: {reason}")]
     Refused { node: i32, reason: String },
 }
 
@@ -206,7 +206,7 @@ impl Peers {
         timeout: Duration,
     ) -> Result<Response, Error> {
         let Some(peer) = self.book.peer(to) else {
-            let reason = "its address is not known".to_owned();
+            let reason = "the peer address is unknown".to_owned();
             return Err(Error::Unreachable { node: to, reason });
         };
         let _turn = match request {

@@ -39,10 +39,12 @@ pub(crate) enum Verdict {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Refused {
     /// A batch before it is missing, or it is older than what is remembered.
-    #[error("producer {producer_id} sent sequence {sequence}, but the last one was {last}")]
+    #[error(
+        "producer {producer_id} sent out-of-order sequence {sequence}; the last sequence was {last}"
+    )]
     OutOfOrder { producer_id: i64, sequence: i32, last: i32 },
     /// A newer instance of the producer has taken over.
-    #[error("producer {producer_id} has epoch {current}, the batch has {epoch}")]
+    #[error("producer {producer_id} sent stale epoch {epoch}; the current epoch is {current}")]
     StaleEpoch { producer_id: i64, epoch: i16, current: i16 },
 }
 

@@ -4,6 +4,6 @@
 pub(crate) fn make_way(nice: i32) {
     // The system call is of the thread alone, whatever its manual says.
     if let Err(error) = rustix::process::nice(nice) {
-        tracing::warn!(%error, "what can wait runs as an equal of everything else");
+        tracing::warn!(%error, "failed to lower the priority of a background thread");
     }
 }

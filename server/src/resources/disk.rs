@@ -62,7 +62,7 @@ impl Disk {
         let (total, free) = match volume(&self.dir) {
             Ok(found) => found,
             Err(error) => {
-                tracing::warn!(%error, "the free space of the data directory cannot be told");
+                tracing::warn!(%error, "cannot determine the free space in the data directory");
                 return;
             }
         };
@@ -78,9 +78,9 @@ impl Disk {
         if self.short.swap(short, Ordering::Relaxed) != short {
             let reserve = self.reserve_bytes;
             if short {
-                tracing::warn!(free, reserve, "the disk is nearly full: new records are refused");
+                tracing::warn!(free, reserve, "the disk is nearly full; rejecting writes");
             } else {
-                tracing::info!(free, reserve, "the disk has room again: new records are taken");
+                tracing::info!(free, reserve, "disk space recovered; accepting writes");
             }
         }
     }
@@ -95,7 +95,7 @@ impl Disk {
             return Ok(());
         }
         let reserve = self.reserve_bytes >> 20;
-        Err(format!("the broker's disk is nearly full: less than {reserve} MiB are free"))
+        Err(format!("the broker's disk is nearly full: less than {reserve} MiB free"))
     }
 
     /// Whether records are refused.

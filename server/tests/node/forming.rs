@@ -213,7 +213,7 @@ async fn a_node_that_lost_its_data_is_not_let_in_under_its_id() {
     nodes.pop().unwrap().shutdown().await;
     plan.dirs[2] = tempdir().unwrap();
     let wiped = plan.start(3);
-    plan.waits_for(3, "another data directory").await;
+    plan.waits_for(3, "a different data directory").await;
     assert!(!wiped.is_finished());
     wiped.abort();
     stop_all(nodes).await;
@@ -227,8 +227,8 @@ async fn different_lists_form_no_cluster_and_both_sides_say_so() {
     let [other] = free_addresses();
     let list = format!("{},4@{other}", short.join(","));
     let second = start(Config { cluster: Some(list), ..plan.config(2) });
-    plan.waits_for(1, "with another --cluster").await;
-    plan.waits_for(2, "with another --cluster").await;
+    plan.waits_for(1, "with a different --cluster").await;
+    plan.waits_for(2, "with a different --cluster").await;
     assert!(!first.is_finished() && !second.is_finished());
     first.abort();
     second.abort();
@@ -251,7 +251,7 @@ async fn a_cluster_of_one_takes_nodes_in_and_becomes_part_of_no_other() {
     let dir = tempdir().unwrap();
     started(start(config(dir.path()))).await.shutdown().await;
     let refused = Node::start(Config { data: dir.path().to_owned(), ..joins }).await.unwrap_err();
-    assert!(refused.to_string().contains("holds a cluster of one"), "{refused}");
+    assert!(refused.to_string().contains("belongs to a single-node cluster"), "{refused}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -171,7 +171,7 @@ async fn three_nodes_search_each_other_and_an_unavailable_partition_is_never_tak
 
     let found = http(&nodes[0], &format!("/topics/t/keys/{here}"), "").await;
     assert_eq!((found.status, &*found.body), (200, "v"));
-    assert!(found.header(WARNING).contains("did not answer"), "{found:?}");
+    assert!(found.header(WARNING).contains("did not respond"), "{found:?}");
     let search = client.search("t", &KeyQuery::key(here.clone())).await.unwrap();
     assert!(search.unavailable.iter().any(|(number, _)| *number == on(3)), "{search:?}");
     let config = ClientConfig::for_brokers(&nodes[0].kafka_addr().to_string());

@@ -166,7 +166,7 @@ async fn what_is_not_there_is_404_with_the_high_watermark_and_a_deleted_key_says
     let _client = filled(&node).await;
     let missing = http(&node, "/topics/t/keys/none", "").await;
     assert_eq!((missing.status, missing.header("x-jangbu-high-watermark")), (404, "7"));
-    assert!(missing.body.contains("no such key in t-0, up to offset 7"), "{missing:?}");
+    assert!(missing.body.contains("key not found in t-0 up to offset 7"), "{missing:?}");
     let deleted = http(&node, "/topics/t/keys/a", "").await;
     assert_eq!((deleted.status, deleted.header("x-jangbu-high-watermark")), (404, "7"));
     assert_eq!((deleted.header("x-jangbu-tombstone"), deleted.header("etag")), ("true", "none"));
@@ -287,7 +287,7 @@ async fn a_topic_without_an_index_says_how_to_get_one_and_has_it_until_it_is_tur
     set(&mut client, TOPIC, "t", "retention.ms", "-1").await;
     let refused = http(&node, "/topics/t/keys/a", "").await;
     assert_eq!(refused.status, 409, "{refused:?}");
-    assert!(refused.body.contains("set jangbu.key.index=true, or cleanup.policy=compact"));
+    assert!(refused.body.contains("set jangbu.key.index=true or cleanup.policy=compact"));
     let asking = key_client(&node).await;
     let error = asking.get("t", "a").await.unwrap_err();
     assert_eq!(error.code().map(|code| code.code()), Some(INVALID_CONFIG));

@@ -116,11 +116,13 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
                 if settled && let Some(place) = stored.get_mut(INDEX_AT) {
                     place.copy_from_slice(&value[INDEX_AT]);
                 }
-                (stored != value).then_some("the key index says something else of the record")
+                (stored != value).then_some("the key index row does not match the record")
             }
-            Ok(None) if settled => Some("the record has neither a row nor a mark"),
+            Ok(None) if settled => {
+                Some("the record has neither a key index row nor a compaction marker")
+            }
             Ok(None) => Some("the record has no row in the key index"),
-            Err(_) => Some("the row of the record cannot be read"),
+            Err(_) => Some("cannot read the record's key index row"),
         }
     }
 
@@ -162,7 +164,10 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
         for (id, rows) in self.rows.iter().filter(|(_, rows)| rows.exists) {
             let bytes = seen.get(id).map_or(0, |seen: &Seen| seen.bytes);
             if bytes != rows.table.bytes {
-                let what = format!("{bytes} bytes are settled, {} are stated", rows.table.bytes);
+                let what = format!(
+                    "found {bytes} bytes of compacted batches, but the metadata says {}",
+                    rows.table.bytes
+                );
                 problems.push((format!("partition {id}"), what));
             }
         }
@@ -175,15 +180,15 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
         value: &[u8],
         seen: &mut HashMap<PartitionId, Seen>,
     ) -> Result<(), String> {
-        let area = Area::of(key).ok_or("is no key of a settled batch")?;
-        let last = keys::settled_offset(key).ok_or("is no key of a settled batch")?;
+        let area = Area::of(key).ok_or("invalid compacted batch key")?;
+        let last = keys::settled_offset(key).ok_or("invalid compacted batch key")?;
         let rows = self.rows.get(&area.id).filter(|rows| rows.exists);
-        let rows = rows.ok_or("belongs to no partition")?;
+        let rows = rows.ok_or("belongs to an unknown partition")?;
         if rows.table.staging && area.number == rows.table.area.wrapping_add(1) {
             return Ok(());
         }
         if area != rows.area(area.id) {
-            return Err("belongs to a table that is no more".to_owned());
+            return Err("belongs to an obsolete generation of compacted data".to_owned());
         }
         let head = record::decode(area.id, Index(last.0.cast_unsigned()), value)?;
         let payload = value.get(RECORD_HEADER_BYTES..).unwrap_or_default();
@@ -191,7 +196,10 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
             .and_then(|header| header.verify_crc(payload))
             .map_err(|invalid| format!("batch: {invalid}"))?;
         if head.next_offset() > rows.table.settled {
-            return Err(format!("ends behind {}, which is not settled", rows.table.settled));
+            return Err(format!(
+                "extends past the end of the compacted range at offset {}",
+                rows.table.settled
+            ));
         }
         let seen = seen.entry(area.id).or_default();
         let overlaps = head.base_offset.0 < seen.end;
@@ -199,7 +207,7 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
         seen.bytes += payload.len() as u64;
         let superseded = self.superseded(area, &head);
         self.keys_of(area.id, &head, payload, Some(&superseded));
-        if overlaps { Err("overlaps the batch before it".to_owned()) } else { Ok(()) }
+        if overlaps { Err("overlaps the previous batch".to_owned()) } else { Ok(()) }
     }
 
     /// Counts the rows of all key indexes, once all records were looked at.
@@ -224,7 +232,7 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
         for (id, rows) in self.rows.iter().filter(|(_, rows)| rows.table.keyed) {
             let counted = counted.get(id).copied().unwrap_or(0);
             if counted != rows.entered {
-                let what = format!("its key index has {counted} rows for {} records", rows.entered);
+                let what = format!("the key index has {counted} rows for {} records", rows.entered);
                 problems.push((format!("partition {id}"), what));
             }
         }
@@ -238,16 +246,17 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
         value: &[u8],
         of: &mut Key,
     ) -> Result<Option<PartitionId>, &'static str> {
-        let area = Area::of(key).ok_or("is no key of a row")?;
+        let area = Area::of(key).ok_or("invalid key index row key")?;
         let rows = self.rows.get(&area.id).filter(|rows| rows.exists);
-        let rows = rows.ok_or("belongs to no partition")?;
+        let rows = rows.ok_or("belongs to an unknown partition")?;
         if area != rows.area(area.id) {
-            return Err("belongs to a table that is no more");
+            return Err("belongs to an obsolete generation of compacted data");
         }
         if row::marked_offset(key).is_some() {
-            return Mark::decode(value).map(|_| None).ok_or("does not decode");
+            return Mark::decode(value).map(|_| None).ok_or("cannot be decoded");
         }
-        let (at, _) = RowKey::decode(key).zip(RowValue::decode(value)).ok_or("does not decode")?;
+        let (at, _) =
+            RowKey::decode(key).zip(RowValue::decode(value)).ok_or("cannot be decoded")?;
         // Others are below the log start, or entered twice while the index is being built.
         let counts = of.counts(&at, &rows.table);
         Ok((counts && rows.has_row(at.offset)).then_some(area.id))

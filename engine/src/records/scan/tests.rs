@@ -115,7 +115,7 @@ fn the_limit_on_decompressed_bytes_is_exact() {
 #[test]
 fn a_snappy_block_that_overstates_its_size_is_refused_before_allocating() {
     let refused = outlines(2, &[0xff, 0xff, 0xff, 0x1f, 0], 1, SCANNED_BYTES_MAX).unwrap_err();
-    assert!(refused.to_string().contains("more bytes than it can hold"), "{refused}");
+    assert!(refused.to_string().contains("impossible uncompressed size"), "{refused}");
 }
 
 #[test]

@@ -36,7 +36,10 @@ impl Ahead<'_> {
         // Unless it was purged meanwhile.
         let first = batches.first().filter(|batch| batch.index == start);
         if behind_gone.zip(first).is_some_and(|(row, first)| first.base_offset != row.offset) {
-            return Err(self.log.partition.corrupt(start, "offset index row (another batch's)"));
+            return Err(self
+                .log
+                .partition
+                .corrupt(start, "offset index row (points to a different batch)"));
         }
         Ok(Next { behind_gone, batches })
     }

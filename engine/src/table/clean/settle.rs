@@ -220,7 +220,7 @@ impl<'a> Settling<'a> {
     fn newest(&self, key: &[u8], offset: Offset, rows: &mut Rows<'_>) -> Result<Offset> {
         let found = rows.newest(key, self.view.until)?;
         found.filter(|found| *found >= offset).ok_or_else(|| {
-            let what = format!("key index: no row of offset {offset}");
+            let what = format!("key index (no row for offset {offset})");
             self.log.partition.corrupt(Index(0), what)
         })
     }
@@ -256,7 +256,7 @@ impl<'a> Settling<'a> {
             true
         });
         let (left, removed) = filtered.map_err(|what| {
-            self.log.partition.corrupt(batch.index, format!("batch to be cleaned ({what})"))
+            self.log.partition.corrupt(batch.index, format!("batch being compacted ({what})"))
         })?;
         self.done.removed += removed;
         match left {

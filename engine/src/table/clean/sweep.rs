@@ -87,13 +87,15 @@ impl PartitionLog {
             if marks.len() >= MARKS_MAX {
                 return Ok((marks, false));
             }
-            let corrupt =
-                || self.partition.corrupt(Index(0), format!("mark {}", key.escape_ascii()));
+            let corrupt = || {
+                self.partition
+                    .corrupt(Index(0), format!("compaction marker {}", key.escape_ascii()))
+            };
             let at = row::marked_offset(key).ok_or_else(corrupt)?;
             marks.push((at, Mark::decode(value).ok_or_else(corrupt)?));
             iterator.next();
         }
-        iterator.status().map_err(failed("reading marks"))?;
+        iterator.status().map_err(failed("reading compaction markers"))?;
         Ok((marks, true))
     }
 }
@@ -165,7 +167,7 @@ impl Sweeping<'_> {
         }
         let corrupt = |what: String| self.log.partition.corrupt(Index(0), what);
         let unpacked = Unpacked::of(payload)
-            .ok_or_else(|| corrupt("settled batch (its records cannot be read)".to_owned()))?;
+            .ok_or_else(|| corrupt("compacted batch (unreadable records)".to_owned()))?;
         let last = unpacked.last();
         let keep = self.rules.keeps(last);
         if was_empty && keep && due.is_empty() {
@@ -177,7 +179,7 @@ impl Sweeping<'_> {
         let is_due = |at: Offset| due.binary_search_by_key(&at, |(at, _)| *at).is_ok();
         let (left, removed) = unpacked
             .filter(keep, |at, _| !is_due(at))
-            .map_err(|what| corrupt(format!("settled batch ({what})")))?;
+            .map_err(|what| corrupt(format!("compacted batch ({what})")))?;
         self.done.removed += removed;
         let old = u64::try_from(payload.len()).unwrap_or(0);
         self.done.read_bytes += old;

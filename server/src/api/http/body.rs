@@ -70,7 +70,7 @@ async fn send_from_memory(
         if broker.answers.is_wanted() {
             match spill(broker, &rest).await {
                 Ok(extent) => return Ok(Some((extent, rest.len()))),
-                Err(error) => tracing::debug!(%error, "could not spill an HTTP response"),
+                Err(error) => tracing::debug!(%error, "failed to spill an HTTP response to disk"),
             }
         }
         if watched.is_some_and(|(_, unsent)| holds_up(broker, unsent - rest.len())) {

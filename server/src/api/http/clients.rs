@@ -40,12 +40,12 @@ impl Listener for Clients {
         loop {
             let (stream, peer) = Listener::accept(&mut self.listener).await;
             let Ok(slot) = Arc::clone(&self.slots).try_acquire_owned() else {
-                tracing::warn!(%peer, "refused: {} HTTP connections are open", self.slots_max);
+                tracing::warn!(%peer, "connection refused: the limit of {} HTTP connections is reached", self.slots_max);
                 continue;
             };
             // Answers are written whole; waiting to fill a segment would only delay them.
             if let Err(error) = stream.set_nodelay(true) {
-                tracing::debug!(%peer, %error, "TCP_NODELAY could not be set");
+                tracing::debug!(%peer, %error, "failed to set TCP_NODELAY");
             }
             return (Client::new(stream, slot), peer);
         }

@@ -127,8 +127,7 @@ fn broker(shared: &Shared) -> Result<Arc<Broker>, Problem> {
 }
 
 fn find_topic(broker: &Broker, name: &str) -> Result<Arc<Topic>, Problem> {
-    let missing =
-        || Problem::new(StatusCode::NOT_FOUND, format!("the topic {name} does not exist"));
+    let missing = || Problem::new(StatusCode::NOT_FOUND, format!("topic {name} does not exist"));
     broker.topic(name).ok_or_else(missing)
 }
 
@@ -315,10 +314,8 @@ impl Place {
     fn missing(&self, found: &Searched) -> Response {
         let (Self { topic, partition, .. }, high_watermark) = (self, found.high_watermark);
         let text = match found.answered {
-            1 => format!(
-                "there is no such key in {topic}-{partition}, up to offset {high_watermark}\n"
-            ),
-            count => format!("there is no such key in any of the {count} partitions of {topic}\n"),
+            1 => format!("key not found in {topic}-{partition} up to offset {high_watermark}\n"),
+            count => format!("key not found in any of the {count} partitions of {topic}\n"),
         };
         let mut response = with_body(StatusCode::NOT_FOUND, text.into(), TEXT);
         self.describe(&mut response, None, high_watermark);

@@ -24,13 +24,13 @@ const SMALL_BODY_BYTES: usize = 128;
 /// Why a request ends its connection: it cannot be answered, not even with an error.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Refused {
-    #[error("a request header does not decode: {0}")]
+    #[error("cannot decode the request header: {0}")]
     Header(String),
     #[error("API key {key} version {version} is not supported")]
     Unsupported { key: i16, version: i16 },
-    #[error("a {key:?} request of version {version} does not decode: {reason}")]
+    #[error("cannot decode {key:?} request version {version}: {reason}")]
     Body { key: Key, version: i16, reason: String },
-    #[error("the answer to {key:?} version {version} could not be encoded: {reason}")]
+    #[error("cannot encode {key:?} response version {version}: {reason}")]
     Answer { key: Key, version: i16, reason: String },
 }
 

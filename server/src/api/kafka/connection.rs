@@ -59,19 +59,19 @@ enum Error {
     Frame(#[from] frame::Error),
     #[error(transparent)]
     Refused(#[from] Refused),
-    #[error("a request of {bytes} bytes had not arrived in time")]
+    #[error("slow client: a request of {bytes} bytes did not arrive before the timeout")]
     Slow { bytes: usize },
     #[error(
-        "fewer than {bytes} bytes of an answer were taken in time, and others wait for its room"
+        "slow client: read fewer than {bytes} bytes before the timeout while response memory was exhausted"
     )]
     Stuck { bytes: usize },
-    #[error("nothing of an answer was taken for as long as a connection may be idle")]
+    #[error("slow client: read no response data within the connection idle timeout")]
     Deaf,
-    #[error("a request with acks=0 failed, which nothing but the end of its connection can tell")]
+    #[error("a produce request with acks=0 failed; closing the connection to notify the client")]
     Untold,
-    #[error("the spill file failed: {0}")]
+    #[error("spill file I/O failed: {0}")]
     Spill(std::io::Error),
-    #[error("writing failed: {0}")]
+    #[error("write failed: {0}")]
     Write(#[from] std::io::Error),
 }
 
@@ -127,7 +127,7 @@ pub(crate) async fn serve(
 ) {
     // Answers are written whole; waiting to fill a segment would only delay them.
     if let Err(error) = stream.set_nodelay(true) {
-        tracing::debug!(%peer, %error, "TCP_NODELAY could not be set");
+        tracing::debug!(%peer, %error, "failed to set TCP_NODELAY");
     }
     let (input, output) = stream.into_split();
     let frames = FrameReader::new(input, broker.config.request_bytes_max);
@@ -169,7 +169,7 @@ impl Connection {
         tokio::pin!(sent_away, looks_idle);
         loop {
             if self.order.is_closing() {
-                tracing::debug!(host = %self.host, "closing a connection to keep its batches in order");
+                tracing::debug!(host = %self.host, "closing a connection to preserve batch order");
                 return self.close().await;
             }
             self.review_fences();

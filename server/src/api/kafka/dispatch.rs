@@ -123,7 +123,7 @@ pub(crate) static APIS: &[Api] = &[
 /// [`Refused::Header`], [`Refused::Unsupported`].
 pub(super) fn format_of(frame: &[u8]) -> Result<Format, Refused> {
     let word = |at: usize| frame.get(at..at + 2).map(|b| i16::from_be_bytes([b[0], b[1]]));
-    let too_short = || Refused::Header("it is too short".to_owned());
+    let too_short = || Refused::Header("too short".to_owned());
     let (raw_key, version) = (word(0).ok_or_else(too_short)?, word(2).ok_or_else(too_short)?);
     let unsupported = Refused::Unsupported { key: raw_key, version };
     let Some(key) = Key::find(raw_key) else { return Err(unsupported) };

@@ -74,7 +74,7 @@ pub(crate) async fn run(
         match accepted {
             Ok((stream, peer)) => acceptor.admit(stream, peer),
             Err(error) => {
-                tracing::warn!(%error, "a connection could not be accepted");
+                tracing::warn!(%error, "failed to accept a connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }
@@ -105,7 +105,10 @@ impl Acceptor {
         let open = self.open.lock();
         for close in open.values().rev().take(open.len().saturating_sub(bound)) {
             if !close.is_cancelled() {
-                tracing::warn!(bound, "closing a client connection: storage needs its descriptor");
+                tracing::warn!(
+                    bound,
+                    "closing a client connection to free a file descriptor for storage"
+                );
                 close.cancel();
             }
         }
@@ -117,7 +120,7 @@ impl Acceptor {
             broker.metrics.connections_refused.add(1);
             if self.warned.is_none_or(|at| at.elapsed() >= WARN_EVERY) {
                 self.warned = Some(Instant::now());
-                tracing::warn!(%peer, "refused: {bound} connections are open");
+                tracing::warn!(%peer, "connection refused: the limit of {bound} client connections is reached");
             }
             return;
         }

@@ -49,14 +49,14 @@ impl Searched {
         let mut reasons = Vec::new();
         if !self.others.is_empty() {
             reasons.push(format!(
-                "the key is also in {}; the record of partition {} was chosen by timestamp",
+                "the key also exists in {}; the record from partition {} was chosen by timestamp",
                 named(&self.others),
                 self.partition
             ));
         }
         if !self.unavailable.is_empty() {
             let named = named(&self.unavailable);
-            reasons.push(format!("{named} did not answer and may hold a newer record"));
+            reasons.push(format!("{named} did not respond and may hold a newer record"));
         }
         (!reasons.is_empty()).then(|| reasons.join("; "))
     }
@@ -144,7 +144,7 @@ pub(crate) async fn search_all(
         ..GetResponse::default()
     });
     let named = named(&searched.unavailable);
-    refusal.message = format!("{named} did not answer and may hold the key: {}", refusal.message);
+    refusal.message = format!("{named} did not respond and may hold the key: {}", refusal.message);
     Err(refusal)
 }
 

@@ -162,11 +162,11 @@ impl Report {
             // A string takes what is written to it.
             let _ = writeln!(
                 text,
-                "cleaning {name} failed {attempts} times and keeps {bytes} bytes: {error}"
+                "compaction of {name} failed {attempts} times, leaving {bytes} bytes uncompacted: {error}"
             );
         }
         if let Some(more) = all.len().checked_sub(NAMED_MAX).filter(|more| *more > 0) {
-            let _ = writeln!(text, "cleaning failed for {more} more partitions");
+            let _ = writeln!(text, "compaction failed for {more} more partitions");
         }
         text
     }
@@ -186,7 +186,10 @@ mod tests {
         assert_eq!((fail(), fail(), fail()), (15, 30, 60));
         assert!(report.waits(ONE));
         let text = report.warnings();
-        assert_eq!(text, "cleaning orders-0 failed 3 times and keeps 0 bytes: corrupt row\n");
+        assert_eq!(
+            text,
+            "compaction of orders-0 failed 3 times, leaving 0 bytes uncompacted: corrupt row\n"
+        );
         tokio::time::sleep(Duration::from_secs(61)).await;
         assert!(!report.waits(ONE));
         assert_eq!((0..20).map(|_| fail()).max(), Some(600));
@@ -204,7 +207,7 @@ mod tests {
         }
         let text = report.warnings();
         assert_eq!(text.lines().count(), NAMED_MAX + 1);
-        assert!(text.ends_with("cleaning failed for 3 more partitions\n"), "{text}");
+        assert!(text.ends_with("compaction failed for 3 more partitions\n"), "{text}");
         report.retain(|id| id == ONE);
         assert_eq!(report.counts().failing, 1);
     }

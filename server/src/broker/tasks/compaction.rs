@@ -134,14 +134,14 @@ fn is_passing(error: &Error) -> bool {
 
 fn failed(broker: &Broker, name: &str, id: PartitionId, error: &Error) {
     if is_passing(error) {
-        return tracing::debug!(partition = name, %error, "cleaning goes on later");
+        return tracing::debug!(partition = name, %error, "compaction interrupted; will retry");
     }
     let retry = broker.compaction.failed(id, name, error.to_string());
     tracing::error!(
         partition = name,
         %error,
         retry_seconds = retry.as_secs(),
-        "a partition cannot be cleaned: it keeps all that was written to it until this is mended"
+        "compaction failed; the partition retains all records until the error is fixed"
     );
 }
 
@@ -251,7 +251,7 @@ async fn clean(broker: &Broker, dirt: &Dirt, tracking: &mut Tracking) -> Result<
         // Another replica is being sent what is settled: it goes on in a later round.
         let Some(step) = dirt.partition.clean_step(rules).await? else { return Ok(()) };
         broker.compaction.stepped(&step);
-        tracing::debug!(partition = dirt.name, ?step, took = ?work.took(), "cleaned");
+        tracing::debug!(partition = dirt.name, ?step, took = ?work.took(), "compaction step completed");
         let bytes = step.read_bytes + step.index_bytes + step.written_bytes;
         if step.is_finished {
             tracking.entry(id).or_default().pass = Some(dirt.seen);

@@ -44,7 +44,7 @@ async fn pass(broker: &Broker) {
         tracing::debug!(%error, "metadata log purge failed; retrying at the next pass");
     }
     if let Err(error) = reclaim(broker).await {
-        tracing::warn!(%error, "space could not be given back; the next pass tries again");
+        tracing::warn!(%error, "failed to reclaim disk space; retrying at the next pass");
     }
     broker.disk.look();
 }
@@ -79,11 +79,11 @@ async fn expire_partition(partition: &Partition, limits: Limits, slack_ms: i64) 
     .await;
     match moved {
         Ok(Some(start)) => {
-            tracing::debug!(partition = %partition.id(), %start, "retention moved the log start");
+            tracing::debug!(partition = %partition.id(), %start, "retention advanced the log start offset");
         }
         Ok(None) => {}
         Err(error) => {
-            tracing::debug!(partition = %partition.id(), %error, "retention is tried again");
+            tracing::debug!(partition = %partition.id(), %error, "retention failed; will retry");
         }
     }
 }
@@ -100,7 +100,7 @@ async fn reclaim(broker: &Broker) -> Result<(), jangbu_engine::Error> {
         }
         tasks.spawn(async move {
             if let Err(error) = partition.forget(upto, pressed).await {
-                tracing::debug!(partition = %id, %error, "purging is tried again");
+                tracing::debug!(partition = %id, %error, "log purge failed; will retry");
             }
         });
     }

@@ -71,7 +71,7 @@ async fn save_checkpoints(broker: &Arc<Broker>, seen: &mut Seen) {
         partitions.iter().for_each(|partition| partition.save_checkpoint());
     });
     if let Err(error) = saving.await {
-        tracing::error!(%error, "no checkpoints; the next start applies more");
+        tracing::error!(%error, "failed to save checkpoints; the next startup will replay more entries");
     }
 }
 
@@ -86,9 +86,9 @@ async fn rest(broker: &Arc<Broker>, seen: &mut Seen, idle: Duration) {
     }
     let engine = broker.engine.clone();
     match tokio::task::spawn_blocking(move || engine.release_memory()).await {
-        Ok(Ok(())) => tracing::debug!("the engine has given its memory back"),
-        Ok(Err(error)) => tracing::debug!(%error, "the engine keeps its memory"),
-        Err(error) => tracing::warn!(%error, "the engine could not give its memory back"),
+        Ok(Ok(())) => tracing::debug!("released storage engine memory while idle"),
+        Ok(Err(error)) => tracing::debug!(%error, "failed to release storage engine memory"),
+        Err(error) => tracing::warn!(%error, "the task that releases storage engine memory failed"),
     }
     seen.rested = true;
 }

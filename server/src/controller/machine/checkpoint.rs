@@ -72,13 +72,13 @@ pub(super) fn decode(bytes: &[u8], holder: &Holder) -> Result<Data, String> {
     data.last_term = Term(stored.last_term);
     for broker in stored.brokers {
         let broker = Broker::from_proto(broker)
-            .ok_or("a broker's port is out of range, or its directory id has not 16 bytes")?;
+            .ok_or("a broker's port is out of range or its directory ID is not 16 bytes")?;
         data.last_broker = data.last_broker.max(broker.id);
         data.brokers.insert(broker.id, broker);
     }
     let mut table = Table::default();
     for quota in stored.quotas {
-        quotas::set(&mut table, quota).ok_or("a client quota makes no sense")?;
+        quotas::set(&mut table, quota).ok_or("invalid client quota")?;
     }
     data.quotas = Arc::new(table);
     for topic in stored.topics {

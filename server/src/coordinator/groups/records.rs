@@ -142,15 +142,15 @@ impl Record {
                 let (Some(group), Some(topic), Some(partition)) =
                     (key.string(false), key.string(false), key.i32())
                 else {
-                    return Err("key of an offset");
+                    return Err("offset commit key");
                 };
-                let decode = |value| decode_offset(value).ok_or("value of an offset");
+                let decode = |value| decode_offset(value).ok_or("offset commit value");
                 let value = value.map(decode).transpose()?;
                 Ok(Self::Offset { group, topic, partition, value })
             }
             2 => {
-                let group = key.string(false).ok_or("key of a group")?;
-                let decode = |value| decode_group(value).ok_or("value of a group");
+                let group = key.string(false).ok_or("group metadata key")?;
+                let decode = |value| decode_group(value).ok_or("group metadata value");
                 Ok(Self::Group { group, value: value.map(decode).transpose()? })
             }
             kind if KEYS.contains(&kind) => {

@@ -78,7 +78,7 @@ pub(crate) fn decode(
     let body = codec::decompress(header.codec(), batch.get(HEADER_BYTES..).unwrap_or_default())?;
     let mut rest: &[u8] = &body;
     for index in 0..header.record_count {
-        let torn = || format!("record {index} is torn");
+        let torn = || format!("record {index} is malformed");
         let (record, next) = record(rest).ok_or_else(torn)?;
         rest = next;
         let (key, value) = pair(record).ok_or_else(torn)?;

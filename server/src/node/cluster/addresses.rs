@@ -28,7 +28,7 @@ pub(crate) async fn keep(
             (merged(&known, &image), image.removed.contains(&own))
         };
         if removed {
-            tracing::error!("this node was removed from its cluster; the node ends");
+            tracing::error!("this node was removed from the cluster; exiting");
             failed.cancel();
             return;
         }
@@ -36,7 +36,7 @@ pub(crate) async fn keep(
             cluster.nodes.lock().clone_from(&nodes);
             cluster.peers.set_addresses(nodes.clone());
             if let Err(error) = store(&cluster, nodes.clone()).await {
-                tracing::warn!(%error, "where the other nodes are could not be stored");
+                tracing::warn!(%error, "failed to store peer addresses");
             }
             known = nodes;
         }

@@ -90,7 +90,7 @@ impl Cluster {
                 let others = voters.iter().copied().filter(|id| *id != self.own.node);
                 let round = self.ask_all(others, nodes, "", "").await;
                 self.status.wait_for(match round.is_fine() {
-                    true => "the first node of the list to form the cluster".to_owned(),
+                    true => "the first node in --cluster to form the cluster".to_owned(),
                     false => round.text(),
                 });
                 tokio::time::sleep(PAUSE).await;
@@ -134,7 +134,9 @@ impl Cluster {
                         .extend(objection.map(|why| format!("node {id} ({address}){why}")));
                 }
                 Err(peer::Error::Refused { reason, .. }) => {
-                    round.problems.push(format!("node {id} ({address}), which refuses: {reason}"));
+                    round.problems.push(format!(
+                        "node {id} ({address}), which rejected the request: {reason}"
+                    ));
                 }
                 Ok(_) | Err(peer::Error::Unreachable { .. } | peer::Error::Timeout { .. }) => {
                     round.missing.insert(id, address);
@@ -194,19 +196,20 @@ fn objection(listed: &[i32], given: &str, own: &str, answer: &Formed) -> Option<
     }
     if !answer.cluster_id.is_empty() && answer.cluster_id != own {
         return Some(format!(
-            ": it belongs to cluster {} already, and this node's data directory is empty; if it was lost, the node \
-             cannot come back under its id: start it with --join HOST:PORT, without --node and --cluster",
+            ": it already belongs to cluster {}, but this node's data directory is empty; a \
+             node that lost its data cannot reuse its ID: start it with --join HOST:PORT, \
+             without --node and --cluster",
             answer.cluster_id
         ));
     }
     if answer.nodes != listed {
         return Some(format!(
-            ": it was started with another --cluster, with nodes {:?} instead of {listed:?}; give all nodes the same list",
+            ": it was started with a different --cluster (nodes {:?} instead of {listed:?}); \
+             use the same list on all nodes",
             answer.nodes
         ));
     }
-    (!given.is_empty() && answer.cluster_id != given)
-        .then(|| " to become part of the cluster".to_owned())
+    (!given.is_empty() && answer.cluster_id != given).then(|| " to join the cluster".to_owned())
 }
 
 #[cfg(test)]

@@ -82,11 +82,11 @@ impl Healing {
                     broker.metrics.heals.add(1);
                     tracing::info!(
                         partition = %group, to = ?target, ?then,
-                        "lost or damaged replicas are rebuilt"
+                        "re-replicating lost or corrupt replicas"
                     );
                 }
                 Err(error) => {
-                    tracing::debug!(%error, partition = %group, "lost or damaged replicas are rebuilt later");
+                    tracing::debug!(%error, partition = %group, "failed to start re-replication; will retry");
                 }
             }
         }
@@ -100,20 +100,22 @@ impl Healing {
         let (lost, before) = (&said.0, &self.said.0);
         let after = self.after.unwrap_or_default();
         for id in lost.difference(before) {
-            tracing::warn!(broker = id, "dead for {after:?}: its replicas are rebuilt on others");
+            tracing::warn!(
+                broker = id,
+                "broker has been dead for {after:?}; re-replicating its replicas to other brokers"
+            );
         }
         if plan.without_room > 0 && plan.without_room != self.said.2 {
             tracing::warn!(
                 partitions = plan.without_room,
-                "no live broker is free for lost or damaged replicas, so that they are not rebuilt: start the dead \
-                 brokers {lost:?}, or let another node join"
+                "cannot re-replicate lost or corrupt replicas because no live broker is \
+                 available; start the dead brokers {lost:?} or add a node"
             );
         }
         if plan.without_majority > 0 && plan.without_majority != self.said.1 {
             tracing::error!(
                 partitions = plan.without_majority,
-                "partitions have lost most of their replicas and can do nothing before these are \
-                 back: start the dead brokers"
+                "partitions have lost a majority of their replicas and are offline; start the dead brokers"
             );
         }
         self.said = said;

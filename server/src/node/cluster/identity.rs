@@ -95,7 +95,7 @@ impl Directory {
             Role::Member(nodes) if !nodes.contains_key(&node) => {
                 let listed = write_nodes(nodes);
                 let text = format!(
-                    "this is node {node}, which is not among the nodes of --cluster {listed}: give --node"
+                    "node {node} is not listed in --cluster {listed}; set --node to one of the listed IDs"
                 );
                 Err(Error::Config(config::Error::Cluster(text)))
             }
@@ -210,7 +210,7 @@ impl Directory {
 
 fn undecodable(key: &str) -> Error {
     Error::Start(format!(
-        "the data directory's {key} does not decode: restore the directory from a copy"
+        "cannot decode {key} in the data directory; restore the directory from a backup"
     ))
 }
 

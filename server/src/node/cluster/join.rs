@@ -39,13 +39,14 @@ impl Cluster {
                     let new = others.into_iter().filter(|other| !addresses.contains(other));
                     let new: Vec<_> = new.take(ADDRESSES_MAX - addresses.len()).collect();
                     addresses.extend(new);
-                    "the cluster has no leader that answers".to_owned()
+                    "the cluster has no reachable controller".to_owned()
                 }
                 Err(problem) => problem,
             };
             if next % addresses.len() == 0 {
-                self.status
-                    .wait_for(format!("a place in the cluster, asked for at {address}: {problem}"));
+                self.status.wait_for(format!(
+                    "the cluster to accept the join request sent to {address}: {problem}"
+                ));
                 tokio::time::sleep(PAUSE).await;
             }
         }
@@ -62,7 +63,7 @@ impl Cluster {
         let answer = self.peers.ask(address, Request::Join(join), ANSWER_MAX).await;
         let joined = match answer.map_err(|error| error.to_string())? {
             Response::Joined(joined) => joined,
-            _ => return Err("its answer is none".to_owned()),
+            _ => return Err("unexpected response type".to_owned()),
         };
         if joined.not_leader {
             return Ok(Asked::Elsewhere(joined.peers.into_values().collect()));
@@ -70,7 +71,7 @@ impl Cluster {
         let own = self.own.node;
         if joined.node < 1 || (own != 0 && joined.node != own) || joined.cluster_id.is_empty() {
             return Err(format!(
-                "it says that this is node {} of {:?}",
+                "invalid join response: node ID {}, cluster ID {:?}",
                 joined.node, joined.cluster_id
             ));
         }
@@ -94,14 +95,14 @@ impl Cluster {
         }
         if controller.is_voter(join.node) {
             return Err(format!(
-                "node {} votes on the cluster's metadata and cannot come with an empty data directory: start it with \
-                 --join, without --node and --cluster",
+                "node {} is a metadata voter and cannot rejoin with an empty data directory; \
+                 start it with --join, without --node and --cluster",
                 join.node
             ));
         }
         let broker = broker(join)?;
         let node = controller.register_broker(&broker).await.map_err(|error| error.to_string())?;
-        tracing::info!(node, peer = broker.peer, "a node joins");
+        tracing::info!(node, peer = broker.peer, "node is joining the cluster");
         let mut peers = self.nodes();
         peers.insert(node, broker.peer);
         Ok(Joined { not_leader: false, node, cluster_id, peers })
@@ -117,14 +118,14 @@ enum Asked {
 
 /// The broker that asks; what it says is checked.
 fn broker(join: Join) -> Result<Broker, String> {
-    let wrong = |what: &str| format!("a node cannot join with the {what} it says");
+    let wrong = |what: &str| format!("join request rejected: invalid {what}");
     let too_long = |text: &String| text.len() > ADDRESS_BYTES_MAX;
     if [&join.listen, &join.peer_listen, &join.rack].into_iter().any(too_long) {
         return Err(wrong("addresses"));
     }
-    let (host, port) = parse_host_port(&join.listen).ok_or_else(|| wrong("address for clients"))?;
-    parse_host_port(&join.peer_listen).ok_or_else(|| wrong("address for other nodes"))?;
-    let directory = join.directory.as_ref().try_into().map_err(|_| wrong("directory id"))?;
+    let (host, port) = parse_host_port(&join.listen).ok_or_else(|| wrong("client address"))?;
+    parse_host_port(&join.peer_listen).ok_or_else(|| wrong("peer address"))?;
+    let directory = join.directory.as_ref().try_into().map_err(|_| wrong("directory ID"))?;
     if join.node < 0 || directory == [0; 16] {
         return Err(wrong("id"));
     }

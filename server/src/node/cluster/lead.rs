@@ -44,8 +44,12 @@ pub(crate) async fn run(
             let lost = healing.lost(now);
             match tokio::time::timeout(CHANGE_MAX, controller.level_members(&seen, &lost)).await {
                 Ok(Ok(())) => {}
-                Ok(Err(error)) => tracing::debug!(%error, "the metadata's members change later"),
-                Err(_) => tracing::debug!("the metadata's members change later: no majority"),
+                Ok(Err(error)) => {
+                    tracing::debug!(%error, "metadata quorum membership change failed; will retry")
+                }
+                Err(_) => tracing::debug!(
+                    "metadata quorum membership change timed out waiting for a majority; will retry"
+                ),
             }
         } else {
             healing.look(&controller.image(), Instant::now());
@@ -73,10 +77,10 @@ async fn tell_liveness(
             continue;
         }
         match controller.set_liveness(broker, dead).await {
-            Ok(()) if dead => tracing::warn!(broker, "a broker does not answer; it counts as dead"),
-            Ok(()) => tracing::info!(broker, "a broker answers again"),
+            Ok(()) if dead => tracing::warn!(broker, "broker is not responding; marked as dead"),
+            Ok(()) => tracing::info!(broker, "broker is responding again; marked as alive"),
             Err(error) => {
-                tracing::debug!(%error, broker, "whether a broker lives is told later");
+                tracing::debug!(%error, broker, "failed to update broker liveness; will retry");
                 return;
             }
         }

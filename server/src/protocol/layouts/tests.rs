@@ -235,7 +235,7 @@ fn elements_and_tags_have_a_limit_over_all_arrays() {
 #[test]
 fn an_error_says_where_and_what() {
     let refused = check(ApiKey::Metadata, 1, &0x7fff_ffff_u32.to_be_bytes()).unwrap_err();
-    assert_eq!(refused.to_string(), "topics at byte 4: the request ends before it does");
+    assert_eq!(refused.to_string(), "topics at byte 4: the request is truncated");
 }
 
 proptest! {

@@ -105,7 +105,7 @@ impl<M: StateMachine> Replica<M> {
             }
             let committed = codec::encode_log_id(&head.log_id);
             if let Err(error) = replica.applier.log().save_committed(committed) {
-                tracing::debug!(%error, "the log has ended");
+                tracing::debug!(%error, "failed to save the commit index");
             }
             let _ = answer.send(replica.applier.apply_committed(head));
         });

@@ -45,7 +45,7 @@ impl Appends {
     pub(super) fn put(&self, request: AppendEntriesRequest<Types>, reply: Reply) {
         if let Err(error) = self.queue.try_send((request, reply)) {
             let (_, reply) = error.into_inner();
-            reply.send(Err("too many appends wait for this replica; send it again".to_owned()));
+            reply.send(Err("the append queue of this replica is full; retry".to_owned()));
         }
     }
 }
@@ -85,7 +85,7 @@ impl Pipeline {
 impl Drop for Pipeline {
     fn drop(&mut self) {
         for reply in self.waiting.drain(..) {
-            reply.send(Err("an append before it was not taken in; send it again".to_owned()));
+            reply.send(Err("a preceding append was not accepted; retry".to_owned()));
         }
     }
 }
@@ -94,7 +94,7 @@ async fn run(group: u32, remote: Arc<dyn Remote>, mut appends: mpsc::Receiver<Ap
     while let Some(first) = appends.recv().await {
         match Pipeline::begin(&*remote) {
             Some(pipeline) => feed(pipeline, first, &mut appends).await,
-            None => first.1.send(Err(format!("group {group} does not run on this node"))),
+            None => first.1.send(Err(format!("Raft group {group} is not running on this node"))),
         }
     }
 }

@@ -52,7 +52,7 @@ impl Network {
         let request = Request::Behind(Behind { groups });
         let asked = self.transport.call(node, Lane::Control, request, Vec::new(), TIMEOUT).await;
         if let Err(error) = asked {
-            tracing::debug!(%error, node, "a leader does not tell what is committed");
+            tracing::debug!(%error, node, "failed to request the commit index from a leader");
         }
     }
 }

@@ -30,7 +30,7 @@ impl Boundary {
         let next = Index(index.0.saturating_add(1));
         let entries = log.entries(index, next, 1, PayloadPart::Header).map_err(to_io)?;
         let entry = entries.first().ok_or_else(|| {
-            io::Error::other(format!("{} holds no entry {index} to purge up to", log.id()))
+            io::Error::other(format!("cannot purge log {}: entry {index} not found", log.id()))
         })?;
         let id = log_id(EngineLogId { term: entry.term, index: entry.index });
         Ok(Self { id, next_offset: entry.next_offset() })

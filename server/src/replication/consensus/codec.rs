@@ -15,7 +15,7 @@ use crate::protocol::proto::consensus as proto;
 
 /// An `io::Error` that says which stored value does not decode.
 pub(crate) fn invalid(what: &str, why: impl std::fmt::Display) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("stored {what} does not decode: {why}"))
+    io::Error::new(io::ErrorKind::InvalidData, format!("cannot decode stored {what}: {why}"))
 }
 
 pub(crate) fn engine_log_id(id: &LogId) -> EngineLogId {
@@ -51,7 +51,7 @@ pub(crate) fn encode_log_id(id: &LogId) -> Bytes {
 }
 
 pub(crate) fn decode_log_id(bytes: &[u8]) -> io::Result<LogId> {
-    proto::LogId::decode(bytes).map(from_proto_log_id).map_err(|e| invalid("log id", e))
+    proto::LogId::decode(bytes).map(from_proto_log_id).map_err(|e| invalid("log ID", e))
 }
 
 fn proto_membership(membership: &Membership) -> proto::Membership {

@@ -26,7 +26,10 @@ impl<M: StateMachine> Group<M> {
         let Some(raft) = self.running() else { return };
         let elected = raft.call(|core| async move { core.trigger().elect(true).await });
         if elected.await.is_err() {
-            tracing::debug!(replica = self.replica.id.0, "no election: the replica has stopped");
+            tracing::debug!(
+                replica = self.replica.id.0,
+                "election skipped: the replica has stopped"
+            );
         }
     }
 
@@ -43,7 +46,10 @@ impl<M: StateMachine> Group<M> {
         let word = TransferLeaderRequest::new(vote, leader, None);
         let handed = raft.call(|core| async move { core.handle_transfer_leader(word).await });
         if handed.await.is_err() {
-            tracing::debug!(replica = self.replica.id.0, "the replica has stopped");
+            tracing::debug!(
+                replica = self.replica.id.0,
+                "leader lease not released: the replica has stopped"
+            );
         }
     }
 
@@ -61,7 +67,7 @@ impl<M: StateMachine> Group<M> {
             return Ok(());
         }
         if !self.members().voters.contains(&to) {
-            return Err(Error::Members(format!("{:#x} is no voter", to.0)));
+            return Err(Error::Members(format!("replica {:#x} is not a voter", to.0)));
         }
         let deadline = tokio::time::Instant::now() + timeout;
         let able = tokio::time::timeout_at(deadline, self.lets_catch_up(to)).await;

@@ -226,7 +226,7 @@ fn payload_bytes(request: &AppendEntriesRequest<Types>) -> usize {
 
 /// Reads an answer that must be of one kind and make sense.
 fn read<A, T>(answer: Option<A>, read: impl FnOnce(A) -> Result<T, String>) -> Result<T, Refused> {
-    let answer = answer.ok_or_else(|| "the answer is one to something else".to_owned());
+    let answer = answer.ok_or_else(|| "unexpected response type".to_owned());
     let understood = answer.and_then(read);
     understood.map_err(|why| RPCError::Network(NetworkError::from_string(why)))
 }

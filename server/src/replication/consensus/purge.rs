@@ -110,7 +110,7 @@ impl<M: StateMachine> Group<M> {
         match moved {
             Ok(Ok(())) => Ok(()),
             Ok(Err(error)) => {
-                tracing::error!(log = %self.log().id(), %error, "the log cannot be purged");
+                tracing::error!(log = %self.log().id(), %error, "failed to purge the log");
                 Err(Error::Stopped)
             }
             Err(_) => Err(Error::Stopped),

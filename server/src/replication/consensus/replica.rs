@@ -92,13 +92,13 @@ impl<M: StateMachine> Replica<M> {
 
     /// A replica that sleeps is the only voter of its group: nobody has anything to ask of it.
     fn asked(&self) -> Result<Instance<M>, String> {
-        self.running().ok_or_else(|| format!("replica {:#x} does not run", self.id.0))
+        self.running().ok_or_else(|| format!("replica {:#x} is not running", self.id.0))
     }
 }
 
 fn tell(saved: io::Result<()>) {
     if let Err(error) = saved {
-        tracing::debug!(%error, "no checkpoint; the next start applies a little more");
+        tracing::debug!(%error, "failed to save a checkpoint; the next startup will replay more entries");
     }
 }
 
@@ -163,7 +163,9 @@ impl<M: StateMachine> Remote for Replica<M> {
             let held =
                 meta.last_log_id.is_some_and(|id| log::holds(log, codec::engine_log_id(&id)));
             if staged && !held && log.staged() != Some(next_offset) {
-                return Err(format!("not all is staged up to {next_offset}"));
+                return Err(format!(
+                    "compacted data is not fully staged up to offset {next_offset}"
+                ));
             }
             let snapshot = Snapshot { meta, snapshot: data };
             let raft = self.asked()?;

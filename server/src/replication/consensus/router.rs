@@ -121,9 +121,11 @@ impl Router {
             Some(running) if running.replica == ReplicaId(replica) => Ok(running.clone()),
             Some(running) => {
                 let own = running.replica.0;
-                Err(format!("this node's replica of group {group} is {own:#x}, not {replica:#x}"))
+                Err(format!(
+                    "this node's replica of Raft group {group} is {own:#x}, not {replica:#x}"
+                ))
             }
-            None => Err(format!("group {group} does not run on this node")),
+            None => Err(format!("Raft group {group} is not running on this node")),
         }
     }
 
@@ -139,7 +141,7 @@ impl Router {
             Request::Snapshot(snapshot) => self.snapshot(snapshot, reply),
             Request::Transfer(transfer) => self.transfer(transfer, reply),
             Request::Behind(behind) => self.behind(&behind, reply),
-            _ => reply.send(Err("this is no request of a replica".to_owned())),
+            _ => reply.send(Err("not a Raft request".to_owned())),
         }
     }
 
@@ -169,7 +171,7 @@ impl Router {
         let found = self.find(beat.group, beat.replica);
         let understood = found.and_then(|running| {
             if !beat.entries.is_empty() {
-                return Err("a heartbeat with entries".to_owned());
+                return Err("a heartbeat must not contain entries".to_owned());
             }
             wire::append(beat, Vec::new()).map(|request| (running.remote, request))
         });
@@ -226,7 +228,9 @@ impl Router {
     /// Groups that do not run here are passed over: whoever asks will hear who leads them.
     fn behind(&self, behind: &proto::Behind, reply: Reply) {
         if behind.groups.len() > GROUPS_MAX {
-            return reply.send(Err(format!("more than {GROUPS_MAX} groups: ask in parts")));
+            return reply.send(Err(format!(
+                "the request has more than {GROUPS_MAX} Raft groups; split it"
+            )));
         }
         let running = self.running.read();
         let asked = behind.groups.iter().filter_map(|group| running.get(group));
@@ -235,7 +239,7 @@ impl Router {
         tokio::spawn(async move {
             for remote in remotes {
                 if let Err(why) = remote.tell().await {
-                    tracing::debug!(why, "a group does not tell what is committed");
+                    tracing::debug!(why, "failed to send the commit index to followers");
                 }
             }
             reply.send(Ok(Response::Told(proto::Told {})));

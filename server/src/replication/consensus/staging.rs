@@ -80,17 +80,18 @@ impl Progress {
     fn admit(&self, piece: &Piece) -> Result<bool, String> {
         let id = (piece.vote.leader_id().term, piece.stream);
         match self.stream {
-            Some(known) if known.id > id => Err("a later stream has begun".to_owned()),
+            Some(known) if known.id > id => Err("a newer snapshot stream has started".to_owned()),
             Some(known) if known.id == id && known.next_offset != piece.next_offset => {
-                Err("the stream is one up to another offset".to_owned())
+                Err("the snapshot stream has a different end offset".to_owned())
             }
             Some(known) if known.id == id && piece.number + 1 == known.next => Ok(false),
             Some(known) if known.id == id && piece.number == known.next => Ok(true),
-            Some(known) if known.id == id => {
-                Err(format!("piece {} has no place where {} is next", piece.number, known.next))
-            }
+            Some(known) if known.id == id => Err(format!(
+                "snapshot chunk {} is out of order; expected {}",
+                piece.number, known.next
+            )),
             _ if piece.number == 0 => Ok(true),
-            _ => Err("its stream has not begun here".to_owned()),
+            _ => Err("unknown snapshot stream".to_owned()),
         }
     }
 }
@@ -106,7 +107,7 @@ pub(super) async fn take<L: Log>(
 ) -> Result<(), String> {
     let Piece { vote, stream, number, next_offset, complete, batches, .. } = piece.clone();
     if piece.number == u64::MAX {
-        return Err("no stream has so many pieces".to_owned());
+        return Err("snapshot chunk number is out of range".to_owned());
     }
     if !progress.admit(&piece)? {
         return Ok(());

@@ -193,7 +193,10 @@ pub(super) fn check_snapshot(meta: &SnapshotMeta, data: &[u8]) -> Result<Offset,
         || held.membership != meta.last_membership
         || held.next_offset < 0
     {
-        return Err(format!("a snapshot up to {:?} holds something else", meta.last_log_id));
+        return Err(format!(
+            "the snapshot up to {:?} does not match its metadata",
+            meta.last_log_id
+        ));
     }
     Ok(Offset(held.next_offset))
 }
@@ -413,7 +416,7 @@ impl<M: StateMachine> RaftSnapshotBuilder<Types> for Applier<M> {
             self.log.save_checkpoint(stored, Some(done))
         })
         .await?;
-        let snapshot = snapshot.ok_or_else(|| io::Error::other("no snapshot was taken"))?;
+        let snapshot = snapshot.ok_or_else(|| io::Error::other("no snapshot was created"))?;
         if !M::IDEMPOTENT {
             let (meta, bytes) = (snapshot.meta.clone(), snapshot.snapshot.clone());
             self.shared.lock().snapshot = Some((meta, bytes));

@@ -45,7 +45,7 @@ fn optional(id: Option<&LogId>) -> Option<proto::LogId> {
 
 fn log_id(id: proto::LogId) -> Result<LogId, String> {
     if id.term > TERM_MAX || id.index == u64::MAX {
-        return Err(format!("no log can have an entry {}-{}", id.term, id.index));
+        return Err(format!("invalid log ID {}-{}", id.term, id.index));
     }
     Ok(LogId::new_term_index(id.term, id.index))
 }
@@ -60,9 +60,9 @@ pub(super) fn to_vote(vote: &Vote) -> proto::RaftVote {
 }
 
 fn vote(vote: Option<proto::RaftVote>) -> Result<Vote, String> {
-    let vote = vote.ok_or("a message without a vote")?;
+    let vote = vote.ok_or("the message has no vote")?;
     if vote.term > TERM_MAX {
-        return Err(format!("there is no term {}", vote.term));
+        return Err(format!("term {} is out of range", vote.term));
     }
     Ok(if vote.committed {
         Vote::new_committed(vote.term, vote.replica)
@@ -74,7 +74,11 @@ fn vote(vote: Option<proto::RaftVote>) -> Result<Vote, String> {
 /// The vote of a replica that was elected: only such a one may change logs.
 fn leaders_vote(given: Option<proto::RaftVote>) -> Result<Vote, String> {
     let vote = vote(given)?;
-    if vote.is_committed() { Ok(vote) } else { Err(format!("{vote} was not elected")) }
+    if vote.is_committed() {
+        Ok(vote)
+    } else {
+        Err(format!("vote {vote} is not from an elected leader"))
+    }
 }
 
 fn kind_number(kind: EntryKind) -> u32 {
@@ -105,7 +109,7 @@ fn to_entry(entry: Entry) -> (proto::Entry, Bytes) {
 
 fn entry(entry: proto::Entry, payload: Bytes) -> Result<Entry, String> {
     if usize::try_from(entry.payload_bytes) != Ok(payload.len()) {
-        return Err(format!("entry {} has a payload of another size", entry.index));
+        return Err(format!("payload size mismatch in entry {}", entry.index));
     }
     let normal = |kind| EntryPayload::Normal(Payload::new(kind, payload.clone()));
     let decoded = match entry.kind {
@@ -115,7 +119,7 @@ fn entry(entry: proto::Entry, payload: Bytes) -> Result<Entry, String> {
             .map(EntryPayload::Membership)
             .map_err(|e| e.to_string()),
         4 => Ok(normal(EntryKind::Command)),
-        kind => Err(format!("no entry has kind {kind} and such a payload")),
+        kind => Err(format!("invalid entry kind {kind} or invalid payload for that kind")),
     };
     let payload = decoded.map_err(|why| format!("entry {}: {why}", entry.index))?;
     let log_id = log_id(proto::LogId { term: entry.term, index: entry.index })?;
@@ -130,7 +134,11 @@ fn entries(
     term: u64,
 ) -> Result<Vec<Entry>, String> {
     if sent.len() != payloads.len() {
-        return Err(format!("{} entries with {} payloads", sent.len(), payloads.len()));
+        return Err(format!(
+            "entry count {} does not match payload count {}",
+            sent.len(),
+            payloads.len()
+        ));
     }
     let mut last = previous.map(to_log_id);
     let mut entries = Vec::with_capacity(sent.len());
@@ -171,7 +179,7 @@ pub(super) fn append(
     let term = vote.leader_id().term;
     let known = [&prev_log_id, &leader_commit];
     if known.into_iter().flatten().any(|id| id.committed_leader_id().term > term) {
-        return Err(format!("the leader of term {term} knows entries of a later one"));
+        return Err(format!("the leader of term {term} refers to entries of a later term"));
     }
     let entries = entries(sent.entries, payloads, prev_log_id.as_ref(), term)?;
     Ok(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit })
@@ -208,18 +216,21 @@ pub(super) fn appended(
         Ok(proto::appended::Result::Success | proto::appended::Result::Partial) => {
             let matching = optional_log_id(answer.matching)?;
             if matching > last {
-                return Err(format!("{matching:?} is said to match after {last:?} was sent"));
+                return Err(format!(
+                    "the follower reported match {matching:?}, but the last entry sent was {last:?}"
+                ));
             }
             Ok(Ok(matching))
         }
         Ok(proto::appended::Result::Conflict) => {
-            let previous = previous.ok_or("the beginning of a log is in conflict with nothing")?;
+            let previous =
+                previous.ok_or("the follower reported a conflict at the start of the log")?;
             Ok(Err(StreamAppendError::Conflict(previous)))
         }
         Ok(proto::appended::Result::HigherVote) => {
             Ok(Err(StreamAppendError::HigherVote(vote(answer.vote)?)))
         }
-        Err(_) => Err(format!("an append is not answered with {}", answer.result)),
+        Err(_) => Err(format!("unknown append result {}", answer.result)),
     }
 }
 
@@ -236,7 +247,7 @@ pub(super) fn to_vote_request(to: To, request: &VoteRequest<Types>) -> proto::Vo
 pub(super) fn vote_request(sent: proto::Vote) -> Result<VoteRequest<Types>, String> {
     let vote = vote(sent.vote)?;
     if vote.is_committed() {
-        return Err(format!("{vote} asks for votes and was elected before"));
+        return Err(format!("the vote request carries the already committed vote {vote}"));
     }
     let mut request = VoteRequest::new(vote, optional_log_id(sent.last)?);
     request.leadership_transfer = sent.leadership_transfer;
@@ -278,10 +289,10 @@ pub(super) fn to_snapshot(
 /// A snapshot, with the vote of the leader that sends it.
 pub(super) fn snapshot(sent: proto::Snapshot) -> Result<(Vote, SnapshotMeta, Bytes), String> {
     let vote = leaders_vote(sent.vote)?;
-    let last = log_id(sent.last.ok_or("a snapshot of nothing")?)?;
+    let last = log_id(sent.last.ok_or("the snapshot has no last log ID")?)?;
     let membership_id = optional_log_id(sent.membership_id)?;
     if last.committed_leader_id().term > vote.leader_id().term || membership_id > Some(last) {
-        return Err(format!("{vote} cannot send a snapshot up to {last}"));
+        return Err(format!("the snapshot up to {last} is invalid for vote {vote}"));
     }
     let membership = codec::decode_membership(&sent.membership).map_err(|e| e.to_string())?;
     let last_membership = StoredMembership::new(membership_id, membership);

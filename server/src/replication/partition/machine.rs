@@ -205,15 +205,15 @@ impl<L: Log> PartitionMachine<L> {
             Ok(Some(proto::command::Command::SetLogStart(asked))) => {
                 self.move_start(Offset(asked.offset).min(next_offset));
             }
-            Ok(None) => tracing::warn!("a command of a newer version was passed over"),
-            Err(error) => tracing::error!(%error, "a committed command does not decode"),
+            Ok(None) => tracing::warn!("skipping a command from a newer version"),
+            Err(error) => tracing::error!(%error, "cannot decode a committed command"),
         }
     }
 
     fn move_start(&self, start: Offset) {
         // A log that is closed or deleted meanwhile has nobody left to see its start.
         if let Err(error) = self.log.set_log_start(start) {
-            tracing::debug!(%error, "the log start did not move");
+            tracing::debug!(%error, "failed to advance the log start offset");
         }
         self.progress.waiters.notify_all();
     }
@@ -251,7 +251,7 @@ impl<L: Log> StateMachine for PartitionMachine<L> {
                 tables.forget_settled(header.producer_id);
             }
             Ok(_) => {}
-            Err(error) => tracing::error!(%error, "a committed batch has no readable header"),
+            Err(error) => tracing::error!(%error, "cannot decode the header of a committed batch"),
         }
         self.move_owed_start(entry.next_offset);
         self.progress.advance(entry.next_offset);

@@ -59,7 +59,7 @@ impl Partition {
     /// Lets new batches go to the buckets of `class`.
     pub(crate) fn set_class(&self, class: RetentionClass) {
         if let Err(error) = self.log.set_class(class) {
-            tracing::debug!(%error, "the retention class did not change");
+            tracing::debug!(%error, "failed to change the retention class");
         }
     }
 

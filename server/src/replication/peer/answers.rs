@@ -161,21 +161,23 @@ impl Reply {
         let frame = encode(self.sequence, response);
         match frame.or_else(|reason| encode(self.sequence, Err(reason))) {
             Ok(frame) => self.answers.push(frame, self.request_bytes),
-            Err(error) => tracing::error!(%error, "a request of another node stays unanswered"),
+            Err(error) => {
+                tracing::error!(%error, "failed to encode the response to a peer request")
+            }
         }
     }
 }
 
 impl Drop for Reply {
     fn drop(&mut self) {
-        self.answer(Err("the request was dropped without an answer".to_owned()));
+        self.answer(Err("the request was dropped without a response".to_owned()));
     }
 }
 
 fn encode(sequence: u64, response: Result<response::Body, String>) -> Result<Frame, String> {
     let (error, body) = match response {
         Ok(body) => (String::new(), Some(body)),
-        Err(reason) if reason.is_empty() => ("it gave no reason".to_owned(), None),
+        Err(reason) if reason.is_empty() => ("no reason given".to_owned(), None),
         Err(reason) => (reason, None),
     };
     frame::encode(&Response { sequence, error, body }, Vec::new())

@@ -50,18 +50,14 @@ impl Core {
     /// A node has answered.
     pub(super) fn found(&self, peer: &Peer, incarnation: u64) {
         if self.change(peer, |_| PeerState { alive: true, incarnation, steps_back: false }) {
-            tracing::info!(node = peer.node, incarnation, "the node is there");
+            tracing::info!(node = peer.node, incarnation, "peer connected");
         }
     }
 
     /// A node has said whether others should lead what it could.
     pub(super) fn told(&self, peer: &Peer, steps_back: bool) {
         if self.change(peer, |state| PeerState { steps_back, ..state }) {
-            tracing::info!(
-                node = peer.node,
-                steps_back,
-                "the node steps back as a leader, or no more"
-            );
+            tracing::info!(node = peer.node, steps_back, "peer changed its leadership preference");
         }
     }
 
@@ -69,7 +65,7 @@ impl Core {
     pub(super) fn lost(&self, peer: &Peer) {
         if self.change(peer, |state| PeerState { alive: false, ..state }) {
             self.lost.lock().insert(peer.node, Instant::now());
-            tracing::warn!(node = peer.node, "the node does not answer any more");
+            tracing::warn!(node = peer.node, "peer stopped responding");
         }
     }
 
@@ -135,7 +131,7 @@ impl Book {
         let given_up = std::mem::take(&mut *peers);
         let addresses = given_up.values().map(|peer| (peer.node, peer.address.clone())).collect();
         for peer in given_up.values() {
-            peer.stop("this node has another identity now");
+            peer.stop("this node's identity changed");
         }
         self.replace(&mut peers, addresses);
     }
@@ -152,7 +148,7 @@ impl Book {
             if same {
                 peer.retry();
             } else {
-                peer.stop("it is not at this address any more");
+                peer.stop("the peer's address changed");
             }
             same
         });
@@ -176,7 +172,7 @@ impl Book {
 impl Drop for Book {
     fn drop(&mut self) {
         for peer in self.peers.get_mut().values() {
-            peer.stop("this node stops");
+            peer.stop("this node is stopping");
         }
     }
 }

@@ -107,7 +107,7 @@ impl Peer {
         if causes.len() < CAUSES_MAX && !causes.iter().any(|known| known == cause) {
             causes.push(cause.to_owned());
             let Self { node, address, .. } = self;
-            tracing::warn!(node, address, "cannot reach the node, and go on trying: {cause}");
+            tracing::warn!(node, address, "cannot reach peer; retrying: {cause}");
         }
     }
 }
@@ -122,7 +122,7 @@ impl Keeper {
     async fn run(self) {
         self.peer.stop.run_until_cancelled(self.keep()).await;
         // Whoever stopped it has closed the link too, but it may have been opened again since.
-        self.link().close("its connection is given up");
+        self.link().close("the connection was abandoned");
     }
 
     fn link(&self) -> &Link {
@@ -178,10 +178,10 @@ impl Keeper {
                 biased;
                 connected = &mut attempt => return match connected {
                     Ok(connected) => connected,
-                    Err(_) => Err(format!("it did not answer within {:?}", settings.connect_max)),
+                    Err(_) => Err(format!("connection timed out after {:?}", settings.connect_max)),
                 },
                 () = &mut patience, if waiting => {
-                    self.link().close("it has not answered yet");
+                    self.link().close("the connection is not established yet");
                     waiting = false;
                 }
                 () = &mut silence, if listening => {
@@ -219,15 +219,15 @@ impl Keeper {
         }
         let reason = tokio::select! {
             reason = self.read(&mut input) => reason,
-            error = writer::run(&output, self.link()) => format!("writing failed: {error}"),
+            error = writer::run(&output, self.link()) => format!("write failed: {error}"),
             () = self.listen() => {
                 self.silent();
-                format!("it has not answered for {:?}", self.core.settings.silence_max)
+                format!("no response for {:?}", self.core.settings.silence_max)
             }
-            () = abort => "it does not answer".to_owned(),
+            () = abort => "the peer is not responding".to_owned(),
         };
         self.link().close(&reason);
-        tracing::debug!(node = self.peer.node, lane = ?self.lane, reason, "connection ended");
+        tracing::debug!(node = self.peer.node, lane = ?self.lane, reason, "peer connection closed");
     }
 
     /// Takes answers until the connection ends; why it did.
@@ -236,12 +236,12 @@ impl Keeper {
             match input.response().await {
                 Ok(Some((sequence, answer))) => {
                     if !self.link().answered(sequence, answer) {
-                        let reason = format!("it answered request {sequence}, which is not open");
+                        let reason = format!("received a response to unknown request {sequence}");
                         self.peer.log_once(&reason);
                         return reason;
                     }
                 }
-                Ok(None) => return "it closed the connection".to_owned(),
+                Ok(None) => return "the peer closed the connection".to_owned(),
                 Err(error) => {
                     if matches!(error, frame::Error::Malformed(_)) {
                         self.peer.log_once(&error.to_string());
@@ -355,7 +355,9 @@ pub(super) async fn ask(core: &Core, address: &str, request: Request) -> Result<
     sent.map_err(|error| unreachable(error.to_string()))?;
     match input.response().await {
         Ok(Some((_, answer))) => answer.map_err(|reason| Error::Refused { node, reason }),
-        Ok(None) => Err(unreachable("it closed the connection without an answer".to_owned())),
+        Ok(None) => {
+            Err(unreachable("the peer closed the connection without a response".to_owned()))
+        }
         Err(error) => Err(unreachable(error.to_string())),
     }
 }

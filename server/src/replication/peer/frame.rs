@@ -49,7 +49,7 @@ pub(super) enum Error {
     #[error("the connection was lost: {0}")]
     Lost(#[from] io::Error),
     /// What it said is no frame of this protocol.
-    #[error("bytes that are no frame: {0}")]
+    #[error("malformed frame: {0}")]
     Malformed(String),
 }
 
@@ -91,7 +91,9 @@ pub(super) fn encode(message: &impl Message, payloads: Vec<Bytes>) -> Result<Fra
     let bytes = (LENGTH_BYTES + HEAD_BYTES + message_bytes).saturating_add(payload_bytes);
     let number = |bytes| {
         let number = u32::try_from(bytes).ok().filter(|_| bytes <= FRAME_BYTES_MAX);
-        number.ok_or_else(|| format!("a frame of {bytes} bytes is larger than {FRAME_BYTES_MAX}"))
+        number.ok_or_else(|| {
+            format!("a frame of {bytes} bytes exceeds the limit of {FRAME_BYTES_MAX}")
+        })
     };
     let length = number(bytes)? - 4;
     let mut head = BytesMut::with_capacity(LENGTH_BYTES + HEAD_BYTES + message_bytes);
@@ -119,13 +121,15 @@ pub(super) fn encode_request(
     let (entries, elements) = match &body {
         request::Body::Append(append) => (append.entries.as_slice(), append.entries.len()),
         request::Body::Heartbeats(all) if has_entries(&all.appends) => {
-            return Err("entries are sent with an append and not with heartbeats".to_owned());
+            return Err("heartbeats must not contain entries; use an append request".to_owned());
         }
         request::Body::Heartbeats(all) => (&[][..], all.appends.len()),
         _ => (&[][..], 0),
     };
     if elements > ELEMENTS_MAX {
-        return Err(format!("{elements} elements are more than {ELEMENTS_MAX}: send it in parts"));
+        return Err(format!(
+            "{elements} elements exceed the limit of {ELEMENTS_MAX}; split the request"
+        ));
     }
     let lengths = entries.iter().map(|entry| entry.payload_bytes as usize);
     let fits = match &body {
@@ -136,7 +140,7 @@ pub(super) fn encode_request(
         _ => lengths.eq(payloads.iter().map(Bytes::len)),
     };
     if !fits {
-        return Err("its payloads are not those of its entries".to_owned());
+        return Err("the payloads do not match the entries".to_owned());
     }
     encode(&Request { sequence, body: Some(body) }, payloads)
 }
@@ -176,7 +180,10 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         if (HEAD_BYTES..=self.bytes_max - LENGTH_BYTES).contains(&length) {
             return Ok(Some(length));
         }
-        let reason = format!("a frame of {length} bytes, allowed are up to {}", self.bytes_max);
+        let reason = format!(
+            "a frame of {length} bytes exceeds the limit of {} or is shorter than its header",
+            self.bytes_max
+        );
         Err(Error::Malformed(reason))
     }
 
@@ -224,7 +231,8 @@ impl<R: AsyncRead + Unpin> Reader<R> {
 }
 
 fn ended() -> Error {
-    io::Error::new(io::ErrorKind::UnexpectedEof, "it ended inside a frame").into()
+    io::Error::new(io::ErrorKind::UnexpectedEof, "the connection closed in the middle of a frame")
+        .into()
 }
 
 /// What a response says: its body, or why the request was not carried out.
@@ -235,7 +243,7 @@ fn decode_response(body: Bytes) -> Result<(u64, Answer), Error> {
     let answer = match response.body {
         _ if !response.error.is_empty() => Err(response.error),
         Some(body) => Ok(body),
-        None => Err("its answer is none that this version knows".to_owned()),
+        None => Err("the response type is unknown to this version".to_owned()),
     };
     Ok((response.sequence, answer))
 }
@@ -253,10 +261,10 @@ pub(super) fn decode_request(
         Some(request::Body::Append(append)) => cut(append, payloads)?,
         Some(request::Body::Stage(stage)) => whole(stage, payloads)?,
         Some(request::Body::Heartbeats(all)) if has_entries(&all.appends) => {
-            return Err(Error::malformed("entries in heartbeats"));
+            return Err(Error::malformed("heartbeats contain entries"));
         }
         _ if payloads.is_empty() => Vec::new(),
-        _ => return Err(Error::malformed("payloads that belong to no entry")),
+        _ => return Err(Error::malformed("unexpected payload without an entry")),
     };
     Ok((request.sequence, request.body, payloads))
 }
@@ -269,7 +277,10 @@ fn has_entries(appends: &[Append]) -> bool {
 fn cut(append: &Append, mut payloads: Bytes) -> Result<Vec<Bytes>, Error> {
     let claimed: u64 = append.entries.iter().map(|entry| u64::from(entry.payload_bytes)).sum();
     if claimed != payloads.len() as u64 {
-        let reason = format!("{} bytes of payloads, its entries say {claimed}", payloads.len());
+        let reason = format!(
+            "the payloads total {} bytes, but the entries declare {claimed}",
+            payloads.len()
+        );
         return Err(Error::Malformed(reason));
     }
     let entries = append.entries.iter();
@@ -282,20 +293,23 @@ fn whole(stage: &Stage, payloads: Bytes) -> Result<Vec<Bytes>, Error> {
         return Ok(vec![payloads]);
     }
     let claimed = stage.payload_bytes;
-    Err(Error::Malformed(format!("{} bytes of batches, it says {claimed}", payloads.len())))
+    Err(Error::Malformed(format!(
+        "the batches total {} bytes, but the request declares {claimed}",
+        payloads.len()
+    )))
 }
 
 fn decode<M: Message + Default>(body: Bytes, repeated: &[&[u32]]) -> Result<M, Error> {
     let (message, payloads) = open(body)?;
     if !payloads.is_empty() {
-        return Err(Error::malformed("payloads that belong to no entry"));
+        return Err(Error::malformed("unexpected payload without an entry"));
     }
     decode_message(message, repeated)
 }
 
 fn decode_message<M: Message + Default>(message: Bytes, repeated: &[&[u32]]) -> Result<M, Error> {
     if !elements::bounded(&message, repeated) {
-        return Err(Error::malformed("a message with too many elements, or none at all"));
+        return Err(Error::malformed("the message is invalid or has too many elements"));
     }
     M::decode(message).map_err(Error::malformed)
 }
@@ -303,15 +317,15 @@ fn decode_message<M: Message + Default>(message: Bytes, repeated: &[&[u32]]) -> 
 /// The message and the payloads of a frame's body, if the checksum fits.
 fn open(mut body: Bytes) -> Result<(Bytes, Bytes), Error> {
     if body.len() < HEAD_BYTES {
-        return Err(Error::malformed("a body without a head"));
+        return Err(Error::malformed("the frame is shorter than its header"));
     }
     let checksum = body.get_u32();
     if crc32c::crc32c(&body) != checksum {
-        return Err(Error::malformed("its checksum is another"));
+        return Err(Error::malformed("checksum mismatch"));
     }
     let message_bytes = body.get_u32() as usize;
     if message_bytes > body.len() {
-        return Err(Error::malformed("a message longer than its frame"));
+        return Err(Error::malformed("the message is longer than its frame"));
     }
     let message = body.split_to(message_bytes);
     Ok((message, body))

@@ -98,19 +98,22 @@ pub(super) fn judge(
     if hello.version != VERSION {
         let version = hello.version;
         return Err(format!(
-            "node {} speaks version {version} of the protocol between nodes, node {} speaks \
-             {VERSION}: run the same release on all nodes",
+            "node {} uses peer protocol version {version}, but node {} uses version \
+             {VERSION}; run the same release on all nodes",
             hello.node, identity.node
         ));
     }
     if hello.lane > ONCE {
-        return Err(format!("there is no lane {}", hello.lane));
+        return Err(format!("unknown connection lane {}", hello.lane));
     }
     if hello.to != 0 && hello.to != identity.node {
         return Err(meant(hello.to, identity.node));
     }
     if hello.node != 0 && hello.node == identity.node && hello.directory != identity.directory[..] {
-        return Err(format!("two nodes have the id {}: give one of them another", hello.node));
+        return Err(format!(
+            "two nodes have the ID {}; assign a different ID to one of them",
+            hello.node
+        ));
     }
     let other = other(hello.node, &hello.cluster_id, &hello.directory, hello.incarnation)?;
     check(&other, identity, known)?;
@@ -141,19 +144,19 @@ pub(super) fn judge_welcome(
 
 fn meant(to: i32, node: i32) -> String {
     let there = match node {
-        0 => "a node without an id".to_owned(),
+        0 => "a node without an ID".to_owned(),
         node => format!("node {node}"),
     };
-    format!("node {to} was meant, but {there} listens there: check the addresses of the peers")
+    format!("expected node {to} at this address, but found {there}; check the peer addresses")
 }
 
 fn other(node: i32, cluster_id: &str, directory: &[u8], incarnation: u64) -> Result<Other, String> {
     let Ok(directory) = directory.try_into() else {
         let bytes = directory.len();
-        return Err(format!("the directory id of node {node} has {bytes} bytes and not 16"));
+        return Err(format!("the directory ID of node {node} is {bytes} bytes, expected 16"));
     };
     if node < 0 || (node == 0 && !cluster_id.is_empty()) {
-        return Err(format!("{node} is no id of a node that belongs to a cluster"));
+        return Err(format!("{node} is not a valid node ID for a cluster member"));
     }
     Ok(Other { node, cluster_id: cluster_id.to_owned(), directory, incarnation })
 }
@@ -162,15 +165,15 @@ fn check(other: &Other, identity: &Identity, known: Option<[u8; 16]>) -> Result<
     let node = other.node;
     if terms(&other.cluster_id, &identity.cluster_id) == Terms::Nothing {
         return Err(format!(
-            "node {node} is of cluster {:?}, node {} of cluster {:?}: one of them has the address \
-             or the data directory of another cluster",
+            "node {node} belongs to cluster {:?}, but node {} belongs to cluster {:?}; one of \
+             them uses an address or data directory of the wrong cluster",
             other.cluster_id, identity.node, identity.cluster_id
         ));
     }
     if known.is_some_and(|known| known != other.directory) {
         return Err(format!(
-            "node {node} has another data directory than the cluster knows: a node that has lost \
-             its disk must join under a new id"
+            "node {node} is registered with a different data directory; a node that lost its \
+             disk must join with a new ID"
         ));
     }
     Ok(())
@@ -194,7 +197,7 @@ pub(super) async fn receive<M: Message + Default>(
 ) -> Result<M, String> {
     match input.message().await {
         Ok(Some(message)) => Ok(message),
-        Ok(None) => Err("the connection was closed before it was used".to_owned()),
+        Ok(None) => Err("the connection was closed during the handshake".to_owned()),
         Err(error) => Err(error.to_string()),
     }
 }

@@ -125,7 +125,7 @@ impl Link {
         let _forget = Forget { link: self, sequence };
         match tokio::time::timeout(timeout, answer).await {
             Ok(Ok(answer)) => answer,
-            Ok(Err(_)) => Err(self.unreachable("its connection was given up".to_owned())),
+            Ok(Err(_)) => Err(self.unreachable("the connection was abandoned".to_owned())),
             Err(_) => Err(Error::Timeout { node: self.node }),
         }
     }
@@ -142,7 +142,9 @@ impl Link {
         }
         if inner.waiting.len() >= self.bounds.waiting {
             let waiting = inner.waiting.len();
-            return Err(self.unreachable(format!("{waiting} requests wait for it already")));
+            return Err(
+                self.unreachable(format!("{waiting} requests to this peer are already pending"))
+            );
         }
         inner.sequence += 1;
         Ok(inner.sequence)

@@ -88,13 +88,13 @@ pub(crate) async fn serve(
         let (stream, address) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
-                tracing::warn!(%error, "a connection of another node could not be accepted");
+                tracing::warn!(%error, "failed to accept a peer connection");
                 sleep(ACCEPT_PAUSE).await;
                 continue;
             }
         };
         let Ok(slot) = Arc::clone(&slots).try_acquire_owned() else {
-            host.log_once(address, &format!("{count} connections of other nodes are open"));
+            host.log_once(address, &format!("the limit of {count} peer connections is reached"));
             continue;
         };
         let host = Arc::clone(&host);
@@ -115,20 +115,20 @@ impl Host {
             refusals.clear();
         }
         if refusals.insert(cause.to_owned()) {
-            tracing::warn!(%address, "refused a connection of another node: {cause}");
+            tracing::warn!(%address, "refused a peer connection: {cause}");
         }
     }
 
     async fn connection(&self, stream: TcpStream, address: SocketAddr) {
         if let Err(error) = stream.set_nodelay(true) {
-            tracing::debug!(%address, %error, "TCP_NODELAY could not be set");
+            tracing::debug!(%address, %error, "failed to set TCP_NODELAY");
         }
         let (input, output) = stream.into_split();
         let mut input = Reader::new(input, frame::HANDSHAKE_BYTES_MAX);
         let handshake = timeout(self.core.settings.connect_max, self.greet(&mut input, &output));
         let greeted = match self.draining.run_until_cancelled(handshake).await {
             Some(Ok(greeted)) => greeted,
-            Some(Err(_)) => Err("its first message did not come in time".to_owned()),
+            Some(Err(_)) => Err("the handshake timed out".to_owned()),
             None => return,
         };
         let (other, place) = match greeted {
@@ -140,9 +140,9 @@ impl Host {
         match ended {
             Err(Closed::Refused(reason)) => self.log_once(address, &reason),
             Err(Closed::Frame(error @ frame::Error::Malformed(_))) => {
-                tracing::warn!(node = other.node, %address, %error, "connection closed");
+                tracing::warn!(node = other.node, %address, %error, "closed a peer connection after a protocol error");
             }
-            ended => tracing::debug!(node = other.node, %address, ?ended, "connection ended"),
+            ended => tracing::debug!(node = other.node, %address, ?ended, "peer connection closed"),
         }
     }
 
@@ -233,7 +233,7 @@ impl Host {
             let (sequence, request, payloads) = frame::decode_request(input.body(length).await?)?;
             let reply = room.reply(sequence);
             let Some(request) = request else {
-                reply.send(Err("this version does not know the request".to_owned()));
+                reply.send(Err("the request type is unknown to this version".to_owned()));
                 continue;
             };
             self.take(other, request, payloads, reply)?;
@@ -264,12 +264,12 @@ impl Host {
             _ if terms == Terms::Nothing => {
                 let (from, cluster) = (other.node, &other.cluster_id);
                 return Err(Closed::Refused(format!(
-                    "node {from} is of cluster {cluster:?}, to which node {node} does not belong"
+                    "node {from} belongs to cluster {cluster:?}, but node {node} does not"
                 )));
             }
             _ => reply.send(Err(format!(
-                "node {} or node {node} belongs to no cluster yet: only joining and forming one \
-                 is possible",
+                "node {} or node {node} does not belong to a cluster yet; only requests to \
+                 join or form a cluster are allowed",
                 other.node
             ))),
         }

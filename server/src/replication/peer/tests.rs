@@ -254,7 +254,7 @@ async fn a_request_that_was_dropped_is_answered_with_an_error() {
     let (one, mut two) = pair(settings()).await;
     let call = begin(one.call(2, Lane::Control, 1)).await;
     drop(two.next().await);
-    let reason = "the request was dropped without an answer".to_owned();
+    let reason = "the request was dropped without a response".to_owned();
     assert_eq!(call.await, Err(Error::Refused { node: 2, reason }));
 }
 

@@ -81,8 +81,8 @@ impl Listed {
     /// Why a listed value may not be the newest of its key.
     pub(super) fn warning(&self) -> Option<&'static str> {
         self.is_spread.then_some(
-            "some keys are in several partitions, so a listed value may be outdated or deleted; \
-             get a key by itself for its newest value",
+            "some keys are in several partitions, so a listed value may be outdated or \
+             deleted; look up a key individually to get its latest value",
         )
     }
 

@@ -68,13 +68,16 @@ impl Params {
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             if !known.contains(&name) {
-                return Err(format!("{name} is no parameter here; there are {}", known.join(", ")));
+                return Err(format!(
+                    "unknown parameter {name}; supported parameters: {}",
+                    known.join(", ")
+                ));
             }
             // In a query, unlike in a path, a plus stands for a blank.
             params.set(name, &decode(&value.replace('+', "%20"))?)?;
         }
         if params.partition.is_some() && params.partitioner.is_some() {
-            return Err("give either partition or partitioner, not both".to_owned());
+            return Err("partition and partitioner are mutually exclusive".to_owned());
         }
         Ok(params)
     }
@@ -98,11 +101,11 @@ impl Params {
                 self.stale_ok = match &value[..] {
                     b"" | b"true" => true,
                     b"false" => false,
-                    _ => return Err("stale-ok is true or false".to_owned()),
+                    _ => return Err("stale-ok must be true or false".to_owned()),
                 }
             }
             _ => {
-                let format = Format::find(value).ok_or("format is raw, json or base64")?;
+                let format = Format::find(value).ok_or("format must be raw, json or base64")?;
                 self.format = Some(format);
             }
         }
@@ -118,7 +121,7 @@ impl Params {
 
 fn number<T: std::str::FromStr>(name: &str, value: &[u8]) -> Result<T, String> {
     let text = String::from_utf8_lossy(value);
-    text.parse().map_err(|_| format!("{name} is a number, not '{text}'"))
+    text.parse().map_err(|_| format!("{name} must be a number, not '{text}'"))
 }
 
 /// Topic and key of `/topics/{topic}/keys/{key}`, the key being there or not.
@@ -126,13 +129,13 @@ fn number<T: std::str::FromStr>(name: &str, value: &[u8]) -> Result<T, String> {
 /// # Errors
 /// What is wrong, as a sentence for the client.
 pub(super) fn parse_path(path: &str) -> Result<(String, Option<Bytes>), String> {
-    let not_found = || format!("{path} is not /topics/TOPIC/keys/KEY");
+    let not_found = || format!("invalid path {path}; expected /topics/TOPIC/keys/KEY");
     let rest = path.strip_prefix("/topics/").ok_or_else(not_found)?;
     let (topic, rest) = rest.split_once('/').ok_or_else(not_found)?;
     let rest = rest.strip_prefix("keys").ok_or_else(not_found)?;
     let key = rest.strip_prefix('/').map(decode).transpose()?;
     let topic = String::from_utf8(decode(topic)?.to_vec());
-    Ok((topic.map_err(|_| "the topic's name is not UTF-8".to_owned())?, key))
+    Ok((topic.map_err(|_| "the topic name is not valid UTF-8".to_owned())?, key))
 }
 
 /// Percent-decodes.
@@ -151,7 +154,11 @@ fn decode(text: &str) -> Result<Bytes, String> {
             let is_hex = text.bytes().all(|digit| digit.is_ascii_hexdigit());
             u8::from_str_radix(text, 16).ok().filter(|_| is_hex)
         });
-        let wrong = || format!("'{text}' has a % that no two hexadecimal digits follow");
+        let wrong = || {
+            format!(
+                "invalid percent-encoding in '{text}': % must be followed by two hexadecimal digits"
+            )
+        };
         bytes.push(digits.ok_or_else(wrong)?);
     }
     Ok(bytes.into())
@@ -205,10 +212,14 @@ mod tests {
         assert_eq!(listed.prefix.as_deref(), Some(&b"a b+"[..]));
         assert_eq!((listed.after.as_deref(), listed.limit), (Some(&b"\0"[..]), Some(5)));
         let wrong = Params::parse("offset=9", OF_KEY).unwrap_err();
-        assert!(wrong.starts_with("offset is no parameter here; there are partition, at-offset"));
+        assert!(
+            wrong.starts_with(
+                "unknown parameter offset; supported parameters: partition, at-offset"
+            )
+        );
         assert_eq!(
             Params::parse("at-time=now", OF_KEY),
-            Err("at-time is a number, not 'now'".into())
+            Err("at-time must be a number, not 'now'".into())
         );
         assert!(Params::parse("prefix=a", OF_KEY).is_err());
     }

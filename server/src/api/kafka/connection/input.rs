@@ -95,7 +95,7 @@ impl Arrival {
             }
             match broker.spill.allocate(&broker.config.data, &broker.disk, self.bytes).await {
                 Ok(extent) => return Ok(Some(extent)),
-                Err(error) => tracing::debug!(%error, "could not spill a request"),
+                Err(error) => tracing::debug!(%error, "failed to spill a request to disk"),
             }
             let filling = tokio::time::timeout(PACE_TIME, self.fill(frames, self.bytes));
             if let Ok(filled) = filling.await {

@@ -176,7 +176,7 @@ impl Large {
         if broker.answers.is_wanted() {
             match self.spill(broker).await {
                 Ok(spilled) => return Ok(Some(spilled)),
-                Err(error) => tracing::debug!(%error, "could not spill a response"),
+                Err(error) => tracing::debug!(%error, "failed to spill a response to disk"),
             }
         }
         if self.watched.is_some_and(|(_, taken)| holds_up(broker, taken)) {

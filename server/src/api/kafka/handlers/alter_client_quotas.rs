@@ -68,19 +68,21 @@ fn entity(parts: &[request::EntityData]) -> Result<Entity, Refusal> {
         let place = match kind {
             USER => &mut entity.user,
             CLIENT => &mut entity.client,
-            IP => return Err(invalid("quotas of ip addresses are not supported".into())),
+            IP => return Err(invalid("IP address quotas are not supported".into())),
             other => return Err(invalid(format!("Unhandled client quota entity type: {other}"))),
         };
         let name = match part.entity_name.as_deref() {
             None => Name::Default,
             Some("") => return Err(invalid(format!("Empty {kind} not supported"))),
             Some(name) if name.len() > NAME_BYTES_MAX => {
-                return Err(invalid(format!("a {kind} may have {NAME_BYTES_MAX} bytes")));
+                return Err(invalid(format!(
+                    "the {kind} name must be at most {NAME_BYTES_MAX} bytes"
+                )));
             }
             Some(name) => Name::Is(name.to_owned()),
         };
         if place.replace(name).is_some() {
-            return Err(invalid(format!("the {kind} is there more than once")));
+            return Err(invalid(format!("entity type {kind} appears more than once")));
         }
     }
     match entity == Entity::default() {
@@ -93,7 +95,7 @@ fn entity(parts: &[request::EntityData]) -> Result<Entity, Refusal> {
 fn change(op: &request::OpData) -> Result<(Kind, Option<f64>), Refusal> {
     let key = op.key.as_str();
     if NOT_KEPT.contains(&key) {
-        return Err(invalid(format!("the quota {key} is not supported")));
+        return Err(invalid(format!("quota {key} is not supported")));
     }
     let kind =
         Kind::of_key(key).ok_or_else(|| invalid(format!("Invalid configuration key {key}")))?;

@@ -87,7 +87,7 @@ async fn change(
             done => return Ok(done?),
         }
     }
-    let text = "the configs were changed by others all the time";
+    let text = "the update repeatedly conflicted with concurrent config changes; retry";
     Err(Refusal::new(ResponseError::RequestTimedOut, text))
 }
 
@@ -130,7 +130,9 @@ async fn change_broker(
 ) -> Result<Result<(), Error>, Refusal> {
     let id = match wish.name {
         "" if wish.names(DRAINING) => {
-            let text = format!("{DRAINING} is a config of one broker");
+            let text = format!(
+                "{DRAINING} must be set on a specific broker, not as a cluster-wide default"
+            );
             return Err(Refusal::new(ResponseError::InvalidRequest, text));
         }
         "" => None,
@@ -192,7 +194,7 @@ pub(super) fn named_group(name: &str) -> Result<&str, Refusal> {
             "Default group resources are not allowed.",
         )),
         name if name.len() > STRING_BYTES_MAX => {
-            let text = format!("The name of a group may have {STRING_BYTES_MAX} bytes.");
+            let text = format!("The group name must be at most {STRING_BYTES_MAX} bytes.");
             Err(Refusal::new(ResponseError::InvalidRequest, text))
         }
         name => Ok(name),
@@ -285,7 +287,7 @@ pub(super) fn existing_topic(broker: &Broker, name: &str) -> Result<Arc<Topic>, 
             Err(Refusal::new(ResponseError::UnknownTopicOrPartition, text))
         }
         None => {
-            let text = format!("'{name}' cannot be a topic's name");
+            let text = format!("'{name}' is not a valid topic name");
             Err(Refusal::new(ResponseError::InvalidTopicException, text))
         }
     }
@@ -316,14 +318,14 @@ fn own_id(broker: &Broker, name: &str, what: &str, or: &str) -> Result<i32, Refu
 /// The id of any broker of the cluster: a broker that is dead is emptied too, and cannot be asked itself.
 fn any_id(broker: &Broker, name: &str) -> Result<i32, Refusal> {
     let id = name.parse().ok().filter(|id| broker.controller.image().brokers.contains_key(id));
-    let text = || format!("there is no broker {name}");
+    let text = || format!("broker {name} is not registered");
     id.ok_or_else(|| Refusal::new(ResponseError::InvalidRequest, text()))
 }
 
 /// The refusal of a resource that has no configs here.
 pub(super) fn no_configs(resource_type: i8) -> Refusal {
     let text = format!(
-        "resource type {resource_type} has no configs here; topics (2), brokers (4) and groups (32) do"
+        "resource type {resource_type} is not supported; supported types are topic (2), broker (4) and group (32)"
     );
     Refusal::new(ResponseError::InvalidRequest, text)
 }

@@ -101,7 +101,7 @@ fn check(
     let named = [&request.instance_id, &request.rack_id, &request.server_assignor];
     let named = named.into_iter().flatten().map(|name| name.len());
     if ids.into_iter().chain(named).any(|bytes| bytes > ID_BYTES_MAX) {
-        return invalid("Ids and names may have 1024 bytes.");
+        return invalid("IDs and names must be at most 1024 bytes.");
     }
     match epoch {
         0 => check_joining(request)?,
@@ -111,7 +111,7 @@ fn check(
     }
     let names = request.subscribed_topic_names.iter().flatten();
     if names.map(|name| name.len() + 2).sum::<usize>() > NAMES_BYTES_MAX {
-        return invalid("The names of subscribed topics may have 256 KiB.");
+        return invalid("Subscribed topic names must total at most 256 KiB.");
     }
     check_assignor(request.server_assignor.as_deref(), limits)
 }

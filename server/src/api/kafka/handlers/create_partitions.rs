@@ -47,7 +47,7 @@ async fn add(
 ) -> Result<(), Refusal> {
     let missing = || {
         let code = ResponseError::UnknownTopicOrPartition;
-        Refusal::new(code, format!("there is no topic {}", asked.name.as_str()))
+        Refusal::new(code, format!("topic {} does not exist", asked.name.as_str()))
     };
     let topic = broker.topic(&asked.name).ok_or_else(missing)?;
     let existing = topic.partitions.len();
@@ -81,7 +81,7 @@ fn new_partitions(
         )));
     }
     if asked.count.unsigned_abs() > PARTITIONS_MAX {
-        return Err(invalid(format!("a topic may have {PARTITIONS_MAX} partitions")));
+        return Err(invalid(format!("a topic can have at most {PARTITIONS_MAX} partitions")));
     }
     let factor = topic.partitions.first().map_or(1, |p| p.brokers.len());
     let Some(assignments) = &asked.assignments else {

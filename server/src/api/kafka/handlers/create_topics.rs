@@ -139,7 +139,8 @@ fn check_count(count: u32) -> Result<(), Refusal> {
     if count <= PARTITIONS_MAX {
         return Ok(());
     }
-    let text = format!("{count} partitions asked for, a topic may have {PARTITIONS_MAX}");
+    let text =
+        format!("requested {count} partitions, but a topic can have at most {PARTITIONS_MAX}");
     Err(Refusal::new(ResponseError::InvalidPartitions, text))
 }
 

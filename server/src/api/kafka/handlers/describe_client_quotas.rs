@@ -95,7 +95,7 @@ fn wanted(component: &ComponentData) -> Result<Wanted, Refusal> {
             "Request specified MATCH_TYPE_EXACT, but set the match string to null.".into(),
         )),
         (MATCH_DEFAULT | MATCH_ANY, Some(_)) => {
-            let text = "Request specified a match string beside a match type that has none.";
+            let text = "Request specified a match string with a match type that does not take one.";
             Err(invalid(text.into()))
         }
         (other, _) => Err(invalid(format!("Unknown match type {other}"))),

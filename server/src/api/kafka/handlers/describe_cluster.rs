@@ -29,7 +29,7 @@ pub(crate) async fn handle(
     request: DescribeClusterRequest,
 ) -> DescribeClusterResponse {
     if call.version >= 1 && request.endpoint_type != ENDPOINT_BROKERS {
-        let message = "this port answers for brokers only (endpoint type 1)";
+        let message = "this listener supports only broker endpoints (endpoint type 1)";
         return DescribeClusterResponse::default()
             .with_error_code(ResponseError::MismatchedEndpointType.code())
             .with_error_message(Some(StrBytes::from_static_str(message)))

@@ -33,7 +33,7 @@ pub(crate) async fn handle(
         return unknown(request);
     }
     let Some(state) = broker.controller.quorum().await else {
-        let message = "no leader of the metadata group answers";
+        let message = "the metadata quorum has no reachable leader";
         let refused = DescribeQuorumResponse::default()
             .with_error_code(ResponseError::RequestTimedOut.code());
         return if call.version >= 2 {

@@ -109,8 +109,7 @@ async fn elect(
     if broker.leader_of(placed.group).is_some() {
         return Err(not_needed());
     }
-    let text =
-        "a majority of the replicas must be alive; the partition then elects a leader by itself";
+    let text = "a majority of the replicas must be alive; the partition then elects a leader automatically";
     Err(Refusal::new(ResponseError::EligibleLeadersNotAvailable, text))
 }
 
@@ -156,7 +155,7 @@ async fn prefer(broker: &Broker, placed: &TopicPartition, leader: Option<i32>) -
         Ok(Response::Preferred(preferred)) => preferred.result(),
         Ok(_) => Preference::NotLeader,
         Err(error) => {
-            tracing::debug!(%error, partition = %placed.group, "the leader could not be asked to hand over");
+            tracing::debug!(%error, partition = %placed.group, "failed to request a leadership transfer");
             Preference::NotLeader
         }
     }

@@ -363,7 +363,7 @@ fn failed_here(fetch: &PartitionFetch, partition: &Partition, error: &Error) -> 
         // The engine logs damage, once for each place: a consumer asks again and again.
         Error::Log(LogError::OffsetOutOfRange { .. } | LogError::Corrupt { .. }) => data,
         Error::Log(error) => {
-            tracing::error!(%error, partition = %partition.id(), "a fetch failed");
+            tracing::error!(%error, partition = %partition.id(), "fetch failed");
             data
         }
         Error::Refused(_)

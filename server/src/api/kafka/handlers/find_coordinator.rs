@@ -64,14 +64,14 @@ async fn find(
 ) -> Result<controller::Broker, (ResponseError, &'static str)> {
     let not_available = ResponseError::CoordinatorNotAvailable;
     if key_type != GROUP {
-        let why = "transactions and share groups are not available on this node yet";
+        let why = "transactions and share groups are not supported";
         return Err((ResponseError::InvalidRequest, why));
     }
     let topic = find_or_create(broker).await;
-    let topic = topic.map_err(|code| (code, "the topic for groups cannot be created yet"))?;
+    let topic = topic.map_err(|code| (code, "the offsets topic cannot be created yet; retry"))?;
     let leader = topic.partitions.get(partition_of(key, topic.partitions.len()));
     let leader = leader.and_then(|placed| broker.leader_of(placed.group));
     let found =
         leader.and_then(|leader| broker.controller.image().brokers.get(&leader.broker).cloned());
-    found.ok_or((not_available, "the group's partition has no leader at the moment"))
+    found.ok_or((not_available, "the group's offsets topic partition has no leader; retry"))
 }

@@ -121,7 +121,7 @@ fn check_request(request: &ProduceRequest) -> Option<Refusal> {
         return Some(Refusal::new(ResponseError::InvalidRequiredAcks, "acks must be 0, 1 or -1"));
     }
     if request.transactional_id.as_ref().is_some_and(|id| !id.is_empty()) {
-        let text = "transactions are not supported yet";
+        let text = "transactions are not supported";
         return Some(Refusal::new(ResponseError::InvalidTxnState, text));
     }
     None

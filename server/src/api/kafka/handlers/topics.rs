@@ -60,7 +60,7 @@ pub(crate) async fn auto_create(broker: &Broker, name: &str) -> Result<Arc<Topic
     }
     let missing = || {
         let code = ResponseError::UnknownTopicOrPartition;
-        Refusal::new(code, "the topic was deleted at the same time")
+        Refusal::new(code, "the topic was deleted concurrently")
     };
     broker.topic(name).ok_or_else(missing)
 }

@@ -25,14 +25,15 @@ pub(crate) async fn handle(
     };
     let dead = broker.controller.image().brokers.get(&id).map(|known| known.dead);
     if dead == Some(false) {
-        let message = format!("broker {id} is alive; stop it first, for good");
+        let message = format!("broker {id} is still alive; shut it down permanently first");
         return refuse(ResponseError::InvalidRequest, message);
     }
     match broker.controller.remove_broker(id).await {
         Ok(()) => UnregisterBrokerResponse::default(),
         Err(error @ controller::Error::InUse) => {
-            let message =
-                format!("broker {id} still holds replicas; `jangbu cluster drain {id}` moves them");
+            let message = format!(
+                "broker {id} still holds replicas; run `jangbu cluster drain {id}` to reassign them"
+            );
             refuse(controller_code(&error), message)
         }
         Err(error @ controller::Error::UnknownBroker) => {

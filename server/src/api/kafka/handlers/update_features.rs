@@ -70,7 +70,8 @@ fn refused(code: ResponseError, message: String) -> UpdateFeaturesResponse {
 
 fn reason(broker: &Broker, update: &FeatureUpdateKey) -> String {
     format!(
-        "Invalid update version {} for feature {}. Broker {} does not support changing this feature: the versions of features go with that of jangbu.",
+        "Invalid update version {} for feature {}. Broker {} does not support changing this \
+         feature: feature versions are fixed by the jangbu version.",
         update.max_version_level,
         update.feature.as_str(),
         broker.id()

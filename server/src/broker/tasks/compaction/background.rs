@@ -32,7 +32,7 @@ pub(crate) async fn run(broker: Arc<Broker>) {
         // Nothing is ever sent: it has ended.
         Ok(_) => drop(end.await),
         Err(error) => {
-            tracing::warn!(%error, "the cleaner has no thread of its own");
+            tracing::warn!(%error, "failed to start the log cleaner thread; running compaction on the shared runtime");
             super::run(broker).await;
         }
     }

@@ -28,14 +28,16 @@ pub(super) async fn run(broker: &Arc<Broker>) {
             for (id, replica, stopped) in some {
                 tracing::warn!(
                     partition = %id, %stopped, epoch = replica.epoch(),
-                    "the replica here is damaged: it is out of sync until it is rebuilt from another one"
+                    "the local replica is corrupt; it is out of sync until it is rebuilt from another replica"
                 );
             }
             let telling = broker.controller.report_damaged(some);
             match tokio::time::timeout(TIMEOUT, telling).await {
                 Ok(Ok(())) => {}
-                Ok(Err(error)) => tracing::debug!(%error, "what is damaged is told again"),
-                Err(_) => tracing::debug!("what is damaged is told again"),
+                Ok(Err(error)) => {
+                    tracing::debug!(%error, "failed to report corrupt replicas; retrying")
+                }
+                Err(_) => tracing::debug!("timed out reporting corrupt replicas; retrying"),
             }
         }
     }

@@ -130,7 +130,7 @@ async fn ask(
         Ok(Response::Led(led)) => Some(led.groups.into_iter().map(PartitionId).collect()),
         Ok(_) => None,
         Err(error) => {
-            tracing::debug!(%error, node, "a node does not tell what it leads");
+            tracing::debug!(%error, node, "failed to ask a node which partitions it leads");
             None
         }
     }

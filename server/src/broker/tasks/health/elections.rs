@@ -168,7 +168,8 @@ pub(super) async fn run(broker: &Arc<Broker>, doubts: &Doubts) {
         let hears = hears_voters(broker, &nodes) || (heard && waits_for_stalled(broker));
         if heard && !hears {
             tracing::warn!(
-                "most nodes that vote on the metadata do not answer: clients are sent to look for others"
+                "a majority of metadata voters is unreachable; disconnecting clients so that \
+                 they try other brokers"
             );
             broker.send_clients_away();
         }

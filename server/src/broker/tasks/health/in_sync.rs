@@ -153,9 +153,9 @@ fn look(broker: &Broker, led: &mut HashMap<PartitionId, Led>) {
         tracing::warn!(
             broker = id,
             partitions = count,
-            "its replicas are behind and not in sync any more"
+            "the broker's replicas are lagging and no longer in sync"
         );
-        tracing::debug!(broker = id, ?partitions, "behind");
+        tracing::debug!(broker = id, ?partitions, "lagging replicas");
     }
     *broker.in_sync.0.write() = behind;
 }
@@ -194,7 +194,7 @@ async fn tell(broker: &Broker, led: &HashMap<PartitionId, Led>) {
         match tokio::time::timeout(TIMEOUT, telling).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
-                tracing::debug!(%error, "who is in sync is told again");
+                tracing::debug!(%error, "ISR update failed; retrying");
                 return;
             }
             Err(_) => return,

@@ -114,7 +114,7 @@ async fn transfer(broker: &Broker, partition: &Partition, to: ReplicaId) -> bool
             true
         }
         Err(error) => {
-            tracing::debug!(%error, partition = %partition.id(), to = to.broker(), "leadership stays");
+            tracing::debug!(%error, partition = %partition.id(), to = to.broker(), "leadership transfer failed");
             false
         }
     }
@@ -215,9 +215,11 @@ pub(crate) async fn hand_over(broker: &Arc<Broker>, timeout: Duration) {
     };
     match tokio::time::timeout(timeout, handing).await {
         Ok(0) => return,
-        Ok(given) => tracing::info!(partitions = given, "other nodes lead what this one has led"),
+        Ok(given) => {
+            tracing::info!(partitions = given, "transferred partition leadership to other nodes")
+        }
         Err(_) => {
-            tracing::warn!("not everything that this node leads could be handed over in time");
+            tracing::warn!("timed out before all leadership was transferred");
         }
     }
     // Most clients ask at once who leads when they connect, and after a refusal only a quarter of a second later.

@@ -164,19 +164,21 @@ fn warn(broker: &Broker, partition: &Partition, placed: &TopicPartition) {
     let dead: Vec<i32> = placed.target.iter().copied().filter(|id| !image.lives(*id)).collect();
     let to_do = match lacks(partition, placed) {
         _ if !dead.is_empty() => format!(
-            "brokers {dead:?} do not answer: start them, or turn the move back with kafka-reassign-partitions --cancel"
+            "brokers {dead:?} are not responding; start them, or cancel the reassignment with \
+             kafka-reassign-partitions --cancel"
         ),
-        0 => "its members change once most of its replicas answer".to_owned(),
+        0 => "the membership change is waiting for a majority of replicas to respond".to_owned(),
         lacks => format!(
-            "its new replicas lack {lacks} entries, and it is written to as fast as it is copied: raise \
-             leader.replication.throttled.rate of broker {}, which is {} bytes a second, and \
-             follower.replication.throttled.rate of {:?} if it is set, or write less",
+            "the new replicas are {lacks} entries behind and replication is not outpacing \
+             writes; raise leader.replication.throttled.rate on broker {} (currently {} \
+             bytes/s) and, if set, follower.replication.throttled.rate on brokers {:?}, or \
+             reduce the write rate",
             broker.id(),
             image.own_configs().leader_rate(),
             placed.target,
         ),
     };
-    tracing::warn!(partition = name, to = ?placed.target, "the move makes no headway: {to_do}");
+    tracing::warn!(partition = name, to = ?placed.target, "reassignment is stalled: {to_do}");
 }
 
 async fn step(
@@ -189,10 +191,12 @@ async fn step(
     match go_on(broker, partition, placed, before).await {
         Ok(true) => {
             broker.metrics.moves.add(1);
-            tracing::info!(partition = %id, to = ?placed.target, "the partition has moved");
+            tracing::info!(partition = %id, to = ?placed.target, "reassignment completed");
         }
         Ok(false) => {}
-        Err(error) => tracing::debug!(%error, partition = %id, "a move is taken on again"),
+        Err(error) => {
+            tracing::debug!(%error, partition = %id, "reassignment step failed; will retry")
+        }
     }
 }
 
@@ -202,7 +206,7 @@ async fn in_time<E: std::fmt::Display>(
 ) -> Result<(), String> {
     match tokio::time::timeout(TIMEOUT, change).await {
         Ok(changed) => changed.map_err(|e| e.to_string()),
-        Err(_) => Err("it takes its time".to_owned()),
+        Err(_) => Err("timed out".to_owned()),
     }
 }
 
@@ -239,7 +243,7 @@ async fn go_on(
             };
             able.min_by_key(|replica| back(replica)).copied()
         };
-        let next = next.ok_or("nobody of the target can lead yet")?;
+        let next = next.ok_or("no target replica can become leader yet")?;
         return pass_on(partition, &target, next).await.map(|()| false);
     }
     // Also when they are the members already: only an answer says that this is committed.
@@ -249,7 +253,7 @@ async fn go_on(
     let members = partition.members();
     let set = |replicas: &[ReplicaId]| replicas.iter().copied().collect::<BTreeSet<_>>();
     if set(&members.voters) != set(&target) || !members.learners.is_empty() {
-        return Err(format!("the group has other members: {members:?}"));
+        return Err(format!("the Raft group has unexpected members: {members:?}"));
     }
     in_time(broker.controller.finish_reassignment(placed.group, placed.reassignment)).await?;
     Ok(true)

@@ -43,9 +43,9 @@ async fn report(broker: &Broker) -> bool {
         let told =
             tokio::time::timeout(TIMEOUT, broker.controller.report_leaders(led.to_vec())).await;
         match told {
-            Ok(Ok(())) => tracing::debug!(count, "told the metadata which partitions are led here"),
+            Ok(Ok(())) => tracing::debug!(count, "reported partition leadership to the controller"),
             Ok(Err(error)) => {
-                tracing::debug!(%error, count, "which partitions are led here is told again");
+                tracing::debug!(%error, count, "failed to report partition leadership; retrying");
                 return false;
             }
             Err(_) => return false,

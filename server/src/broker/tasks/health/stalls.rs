@@ -97,10 +97,10 @@ async fn probe(broker: Arc<Broker>, node: i32) -> i32 {
     let Some(other) = known else { return node };
     let reason = tokio::select! {
         reason = unreachable(&other.peer) => reason,
-        () = names_newer_leader(&broker, &other) => "it has a newer leader",
-        () = sleep(STALL_MAX) => "it has been silent for too long",
+        () = names_newer_leader(&broker, &other) => "it reports a newer leader",
+        () = sleep(STALL_MAX) => "it has been unresponsive for too long",
     };
-    tracing::debug!(node, reason, "the silent node does not count as stalled");
+    tracing::debug!(node, reason, "treating the unresponsive node as failed rather than stalled");
     node
 }
 

@@ -44,7 +44,7 @@ impl Machine {
         tracing::info!(
             group = id,
             generation = classic.generation,
-            "follows the consumer protocol"
+            "upgraded the group to the consumer protocol"
         );
         self.forget(id);
         self.consumers.insert(id.to_owned(), group);
@@ -101,7 +101,7 @@ impl Machine {
             tracing::info!(
                 group = id,
                 generation = classic.generation,
-                "follows the classic protocol"
+                "downgraded the group to the classic protocol"
             );
             for member in classic.members.values_mut() {
                 member.heard(now.ms);

@@ -77,7 +77,7 @@ impl Machine {
             }
             None if beat.epoch != 0 => return not_found(format!("Group {id} not found.")),
             None if self.is_full() => {
-                let text = "This coordinator has as many groups as it can have.";
+                let text = "The coordinator has reached its maximum number of groups.";
                 return Err(Refusal::new(ResponseError::GroupMaxSizeReached, text));
             }
             _ => {}
@@ -123,7 +123,7 @@ impl Machine {
         group.looked_at = None;
         let gone = group.expire(&context);
         if !gone.is_empty() {
-            tracing::debug!(group = id, members = ?gone, "were not heard in time");
+            tracing::debug!(group = id, members = ?gone, "removed group members that timed out");
         }
         self.settle_consumers(id, table, &context, fx);
         self.schedule(id);

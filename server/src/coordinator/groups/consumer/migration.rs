@@ -170,7 +170,7 @@ fn check_upgrade(classic: &Classic, context: &Context<'_>) -> Result<(), Refusal
         return Err(refusal(classic, "the group size exceeds the consumer group maximum size."));
     }
     if classic.members.values().any(|member| is_too_large(&member.protocols)) {
-        return Err(refusal(classic, "a member says more of itself than can be stored."));
+        return Err(refusal(classic, "a member's metadata is too large to store."));
     }
     Ok(())
 }

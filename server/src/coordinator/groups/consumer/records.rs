@@ -150,9 +150,9 @@ impl Piece {
         mut key: Reader<'_>,
         value: Option<&[u8]>,
     ) -> Result<(String, Self), &'static str> {
-        let group = key.string(false).ok_or("key of a consumer group")?;
+        let group = key.string(false).ok_or("consumer group key")?;
         let of = match kind {
-            5 | 7 | 8 | 16 => key.string(false).ok_or("key of a part of a consumer group")?,
+            5 | 7 | 8 | 16 => key.string(false).ok_or("consumer group member or regex key")?,
             _ => String::new(),
         };
         let piece = match (kind, value) {
@@ -165,7 +165,7 @@ impl Piece {
             (16, value) => read(value, regex).map(|value| Self::Regex(of, value)),
             _ => None,
         };
-        Ok((group, piece.ok_or("value of a consumer group")?))
+        Ok((group, piece.ok_or("consumer group value")?))
     }
 }
 

@@ -20,7 +20,7 @@ use tikv_jemalloc_ctl::{Result, raw};
 static ARENA: LazyLock<Option<c_uint>> = LazyLock::new(|| {
     let made = make();
     if let Err(error) = &made {
-        tracing::debug!(%error, "Raft instances have no arena of their own and may take more memory");
+        tracing::debug!(%error, "failed to create a jemalloc arena for Raft instances; memory usage may be higher");
     }
     made.ok()
 });
@@ -48,7 +48,7 @@ impl Drop for Before {
     fn drop(&mut self) {
         // SAFETY: as above.
         if let Err(error) = unsafe { raw::write(b"thread.arena\0", self.0) } {
-            tracing::debug!(%error, "a thread stays in the arena of Raft instances");
+            tracing::debug!(%error, "failed to restore a thread's jemalloc arena");
         }
     }
 }

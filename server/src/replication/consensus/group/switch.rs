@@ -63,7 +63,7 @@ impl<M: StateMachine> Switch<M> {
             Seat::Stopped => return Err(Error::Stopped),
             Seat::Asleep(before) => *before,
         };
-        let failed = |reason: &str| self.failed("a group cannot wake", reason);
+        let failed = |reason: &str| self.failed("failed to resume a quiesced Raft group", reason);
         self.replica.end_alone().await.map_err(|error| failed(&error.to_string()))?;
         let raft = self.instance(true).await.map_err(|e| failed(&e))?;
         // Only a sole voter sleeps. Where it leads already this does nothing.
@@ -72,11 +72,11 @@ impl<M: StateMachine> Switch<M> {
         if !leads(&raft, WAKE_TIMEOUT).await {
             // It must not stay behind: the next proposal starts another one on the log.
             raft.shutdown().await;
-            return Err(failed("it does not lead"));
+            return Err(failed("the replica did not become leader"));
         }
         let term = raft.server_metrics().borrow_watched().vote.leader_id().term;
         if before.term != Term(term) {
-            tracing::warn!(log = %self.log().id(), term, "a group woke in another term");
+            tracing::warn!(log = %self.log().id(), term, "quiesced Raft group resumed in a different term");
         }
         *self.replica.seat.write() = Seat::Awake(raft.clone());
         Ok(raft)
@@ -88,7 +88,7 @@ impl<M: StateMachine> Switch<M> {
         let Some(before) = self.replica.running() else { return Ok(()) };
         // Whatever waits for the old one is answered that it has stopped.
         before.shutdown().await;
-        let failed = |reason: &str| self.failed("a group cannot begin anew", reason);
+        let failed = |reason: &str| self.failed("failed to restart a Raft group", reason);
         // The new one takes all of the log for durable.
         if let Some(vote) = self.log().vote() {
             let synced = durably(|done| self.log().save_vote(vote, done)).await;
@@ -141,12 +141,12 @@ impl<M: StateMachine> Switch<M> {
         let running = self.replica.running();
         *self.replica.seat.write() = Seat::Stopped;
         if let Err(error) = self.replica.end_alone().await {
-            tracing::debug!(%error, "the next start applies what was written last");
+            tracing::debug!(%error, "failed to apply the last writes; they will be applied at the next startup");
         }
         if let Some(raft) = running
             && !raft.shutdown().await
         {
-            tracing::debug!(replica = self.replica.id.0, "raft task had already ended");
+            tracing::debug!(replica = self.replica.id.0, "Raft task had already stopped");
         }
         self.replica.save_checkpoint();
     }

@@ -78,7 +78,7 @@ impl Way {
             let answer = self.bring_piece(&piece).await?;
             if piece.complete || answer.held || answer.vote > *vote {
                 let (to, group) = (self.to.replica.0, self.to.group);
-                tracing::info!(group, to, sent_bytes, "a replica was sent what is settled");
+                tracing::info!(group, to, sent_bytes, "sent compacted data to a replica");
                 return Ok(answer);
             }
             let batches = self.source.batches(from, next_offset).await.map_err(unreadable)?;

@@ -33,9 +33,9 @@ pub(in crate::replication::consensus) fn piece(
     payloads: Vec<Bytes>,
 ) -> Result<Piece, String> {
     let vote = leaders_vote(sent.vote)?;
-    let last = log_id(sent.last.ok_or("batches below no snapshot")?)?;
+    let last = log_id(sent.last.ok_or("the snapshot chunk has no last log ID")?)?;
     if last.committed_leader_id().term > vote.leader_id().term || sent.next_offset < 0 {
-        return Err(format!("{vote} cannot send a snapshot up to {last}"));
+        return Err(format!("the snapshot up to {last} is invalid for vote {vote}"));
     }
     let next_offset = Offset(sent.next_offset);
     let batches = batches(payloads, next_offset)?;
@@ -49,13 +49,16 @@ fn batches(payloads: Vec<Bytes>, until: Offset) -> Result<Vec<Bytes>, String> {
     let mut end = Offset(0);
     for mut rest in payloads {
         while !rest.is_empty() {
-            let batch = first(&mut rest).ok_or("bytes that are no batch")?;
+            let batch = first(&mut rest).ok_or("invalid record batch in a snapshot chunk")?;
             let header = Header::parse_stored(&batch).map_err(|e| e.to_string())?;
             header.verify_crc(&batch).map_err(|e| e.to_string())?;
             let next = header.base_offset.0.checked_add(header.offset_count().into());
-            let next = next.ok_or("a batch behind all offsets")?;
+            let next = next.ok_or("batch offset overflow")?;
             if header.base_offset < end || next > until.0 {
-                return Err(format!("a batch at {} is out of place", header.base_offset));
+                return Err(format!(
+                    "the batch at offset {} is out of order or out of range",
+                    header.base_offset
+                ));
             }
             end = Offset(next);
             found.push(batch);

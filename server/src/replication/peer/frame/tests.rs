@@ -207,7 +207,7 @@ fn payloads_and_entries_that_do_not_fit_are_refused_by_both_ends() {
 fn what_no_frame_can_hold_is_not_sent() {
     let payloads = vec![Bytes::from(vec![0; 1 << 20]); FRAME_BYTES_MAX >> 20];
     let reason = encode_request(9, request::Body::Append(append(&payloads)), payloads.clone());
-    assert!(reason.unwrap_err().contains(&format!("is larger than {FRAME_BYTES_MAX}")));
+    assert!(reason.unwrap_err().contains(&format!("exceeds the limit of {FRAME_BYTES_MAX}")));
     let fewer = payloads[..(BATCH_BYTES_MAX >> 20) + 2].to_vec();
     assert!(encode_request(9, request::Body::Append(append(&fewer)), fewer).is_ok());
     let many = Append { entries: vec![Entry::default(); ELEMENTS_MAX + 1], ..Append::default() };

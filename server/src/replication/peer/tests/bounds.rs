@@ -90,7 +90,7 @@ async fn too_many_that_wait_are_turned_away() {
         calls.push(begin(one.call(2, Lane::Append, number)).await);
     }
     let turned_away = one.call(2, Lane::Append, 11).await;
-    let reason = "10 requests wait for it already".to_owned();
+    let reason = "10 requests to this peer are already pending".to_owned();
     assert_eq!(turned_away, Err(Error::Unreachable { node: 2, reason }));
     drop(first);
 }

@@ -119,7 +119,7 @@ async fn a_node_is_known_as_long_as_it_has_an_address() {
     assert!(matches!(waiting.await, Err(Error::Unreachable { node: 3, .. })));
     assert!(one.peers.states().borrow()[&2].alive, "the other one stays connected");
     let gone = one.call(3, Lane::Control, 1).await;
-    let reason = "its address is not known".to_owned();
+    let reason = "the peer address is unknown".to_owned();
     assert_eq!(gone, Err(Error::Unreachable { node: 3, reason }));
 }
 

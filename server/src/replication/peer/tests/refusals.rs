@@ -37,14 +37,17 @@ async fn a_hello_that_does_not_fit_is_refused_in_words() {
     assert_eq!(connect(&two, &good).await.welcome.refused, "");
     let wrong = [
         (Hello { version: VERSION + 1, ..good.clone() }, "run the same release"),
-        (Hello { cluster_id: "peas".to_owned(), ..good.clone() }, "is of cluster \"peas\""),
-        (Hello { to: 3, ..good.clone() }, "node 3 was meant, but node 2 listens there"),
-        (Hello { node: 2, ..good.clone() }, "two nodes have the id 2"),
-        (Hello { node: 0, ..good.clone() }, "0 is no id"),
-        (Hello { node: -4, ..good.clone() }, "-4 is no id"),
-        (Hello { directory: Bytes::from(vec![9; 16]), ..good.clone() }, "another data directory"),
-        (Hello { directory: Bytes::from(vec![1; 15]), ..good.clone() }, "15 bytes and not 16"),
-        (Hello { lane: ONCE + 1, ..good.clone() }, "there is no lane 4"),
+        (Hello { cluster_id: "peas".to_owned(), ..good.clone() }, "belongs to cluster \"peas\""),
+        (Hello { to: 3, ..good.clone() }, "expected node 3 at this address, but found node 2"),
+        (Hello { node: 2, ..good.clone() }, "two nodes have the ID 2"),
+        (Hello { node: 0, ..good.clone() }, "0 is not a valid node ID"),
+        (Hello { node: -4, ..good.clone() }, "-4 is not a valid node ID"),
+        (
+            Hello { directory: Bytes::from(vec![9; 16]), ..good.clone() },
+            "a different data directory",
+        ),
+        (Hello { directory: Bytes::from(vec![1; 15]), ..good.clone() }, "15 bytes, expected 16"),
+        (Hello { lane: ONCE + 1, ..good.clone() }, "unknown connection lane 4"),
     ];
     for (hello, reason) in wrong {
         let mut raw = connect(&two, &hello).await;
@@ -64,7 +67,7 @@ async fn a_call_to_a_node_of_another_cluster_says_so() {
     let Err(Error::Unreachable { node: 2, reason }) = one.call(2, Lane::Append, 1).await else {
         panic!("it was let in");
     };
-    assert!(reason.contains("is of cluster \"beans\""), "{reason}");
+    assert!(reason.contains("belongs to cluster \"beans\""), "{reason}");
 }
 
 #[tokio::test]
@@ -77,7 +80,7 @@ async fn a_node_that_came_back_with_an_empty_disk_is_not_used() {
     let Err(Error::Unreachable { node: 2, reason }) = one.call(2, Lane::Append, 1).await else {
         panic!("it was used");
     };
-    assert!(reason.contains("must join under a new id"), "{reason}");
+    assert!(reason.contains("must join with a new ID"), "{reason}");
 }
 
 #[tokio::test]
@@ -87,7 +90,7 @@ async fn a_node_at_the_address_of_another_is_not_used() {
     let Err(Error::Unreachable { node: 3, reason }) = one.call(3, Lane::Append, 1).await else {
         panic!("it was used");
     };
-    assert!(reason.contains("node 3 was meant, but node 2 listens there"), "{reason}");
+    assert!(reason.contains("expected node 3 at this address, but found node 2"), "{reason}");
 }
 
 #[tokio::test]
@@ -99,7 +102,7 @@ async fn nodes_of_no_cluster_only_form_one() {
     one.sees(2, true).await;
     let refused = one.call(2, Lane::Control, 1).await;
     assert!(matches!(&refused, Err(Error::Refused { node: 2, reason })
-        if reason.contains("belongs to no cluster yet")));
+        if reason.contains("does not belong to a cluster yet")));
     let form = Request::Form(Form { nodes: vec![1, 2], cluster_id: String::new() });
     let call = begin(one.peers.call(2, Lane::Control, form.clone(), Vec::new(), LONG)).await;
     let incoming = two.next().await;

@@ -22,7 +22,7 @@ const VERSION_ENDPOINTS: i16 = 16;
 /// Why a response cannot be encoded.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
-    #[error("a length does not fit")]
+    #[error("a length exceeds the range of its field")]
     Length,
     #[error("{0}")]
     Protocol(String),

@@ -155,7 +155,7 @@ impl Context<'_> {
             if !was_dropped || batch.is_idempotent() || !self.may_wait(batch) {
                 return Err(rejection(&error));
             }
-            tracing::debug!(partition = %batch.partition.id(), "proposing a dropped batch again");
+            tracing::debug!(partition = %batch.partition.id(), "retrying a dropped batch proposal");
             appending = self.append(batch, epoch, previous.as_deref()).await?;
             in_flight.set_stage(Stage::Proposed(appending.round()));
         }
@@ -173,8 +173,7 @@ impl Context<'_> {
                 return Err(rejection(&Error::NoQuorum));
             }
             if Instant::now() >= self.deadline_of(batch) {
-                let text =
-                    "the batch was not durable on a majority in time; it may still become so";
+                let text = "timed out waiting for a majority of replicas to persist the batch; it may still be committed";
                 return Err(Rejection::new(ResponseError::RequestTimedOut, text));
             }
         }
@@ -222,7 +221,8 @@ impl Context<'_> {
         if wanted <= in_sync {
             return Ok(());
         }
-        let text = format!("min.insync.replicas is {wanted}, but {in_sync} replica(s) are in sync");
+        let text =
+            format!("min.insync.replicas is {wanted}, but only {in_sync} replica(s) are in sync");
         Err(Rejection::new(ResponseError::NotEnoughReplicas, text))
     }
 }

@@ -101,9 +101,13 @@ pub(super) fn check_size(bytes: usize, settings: &TopicSettings) -> Result<(), R
         return Ok(());
     }
     let text = if bytes > bytes_max {
-        format!("the batch has {bytes} bytes, max.message.bytes of the topic is {bytes_max}")
+        format!(
+            "the batch is {bytes} bytes, which exceeds the topic's max.message.bytes of {bytes_max}"
+        )
     } else {
-        format!("the batch has {bytes} bytes, {BATCH_BYTES_MAX} are the most that is replicated")
+        format!(
+            "the batch is {bytes} bytes, which exceeds the replication limit of {BATCH_BYTES_MAX} bytes"
+        )
     };
     Err(Rejection::new(ResponseError::MessageTooLarge, text))
 }
@@ -115,7 +119,8 @@ fn check_attributes(
 ) -> Result<(), Rejection> {
     let codec = header.codec();
     if codec > CODEC_ZSTD || (codec == CODEC_ZSTD && version < VERSION_ZSTD) {
-        let text = format!("compression codec {codec} is not known in Produce version {version}");
+        let text =
+            format!("compression codec {codec} is not supported in Produce version {version}");
         return Err(Rejection::new(ResponseError::UnsupportedCompressionType, text));
     }
     if header.is_control() {
@@ -123,11 +128,11 @@ fn check_attributes(
         return Err(Rejection::new(ResponseError::InvalidRecord, text));
     }
     if header.is_transactional() {
-        let text = "transactions are not supported yet";
+        let text = "transactions are not supported";
         return Err(Rejection::new(ResponseError::InvalidTxnState, text));
     }
     if header.producer_id >= 0 && (header.base_sequence < 0 || header.producer_epoch < 0) {
-        let text = "an idempotent batch needs a producer epoch and a sequence";
+        let text = "an idempotent batch requires a producer epoch and a sequence number";
         return Err(Rejection::new(ResponseError::InvalidRecord, text));
     }
     // In a topic with CreateTime Kafka lets the bit pass, and clears it.

@@ -25,9 +25,15 @@ pub(super) fn check(codec: u8, body: &[u8]) -> Result<(), String> {
         SNAPPY => ("snappy", is_snappy(body)),
         LZ4 => ("lz4", body.starts_with(LZ4_MAGIC)),
         ZSTD => ("zstd", body.starts_with(ZSTD_MAGIC)),
-        _ => return Err(format!("compression codec {codec} is not known")),
+        _ => return Err(format!("unknown compression codec {codec}")),
     };
-    if sound { Ok(()) } else { Err(format!("the batch says {name}, but its records are not")) }
+    if sound {
+        Ok(())
+    } else {
+        Err(format!(
+            "the batch declares {name} compression, but its records are not in that format"
+        ))
+    }
 }
 
 fn is_snappy(body: &[u8]) -> bool {
