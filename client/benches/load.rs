@@ -59,7 +59,7 @@ async fn main() -> Result<()> {
             consume(broker, &load, config, batches).await
         }
         _ => {
-            println!("usage: see the head of load.rs");
+            println!("usage: see the comment at the top of load.rs");
             Ok(())
         }
     }
@@ -74,7 +74,7 @@ struct Load<'a> {
 }
 
 fn number<T: std::str::FromStr>(text: &str) -> Result<T> {
-    text.parse().map_err(|_| Error::Invalid(format!("{text} is no number")))
+    text.parse().map_err(|_| Error::Invalid(format!("{text} is not a number")))
 }
 
 async fn produce(

@@ -34,7 +34,7 @@ pub(crate) async fn run(brokers: &str, topic: &str) -> Result<usize> {
         for received in consumer.poll(Duration::from_secs(1)).await? {
             if count < 5 {
                 println!(
-                    "{} at {}: {:?}",
+                    "partition {}, offset {}: {:?}",
                     received.partition, received.offset, received.record.value
                 );
             }

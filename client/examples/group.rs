@@ -59,7 +59,10 @@ pub(crate) async fn run(brokers: &str, topic: &str, group: &str, count: usize) -
         let mut records = pin!(consumer.records().take(count));
         while let Some(received) = records.next().await {
             let received = received?;
-            println!("{} at {}: {:?}", received.partition, received.offset, received.record.value);
+            println!(
+                "partition {}, offset {}: {:?}",
+                received.partition, received.offset, received.record.value
+            );
         }
     }
     consumer.commit().await?;

@@ -34,7 +34,7 @@ pub(crate) async fn run(brokers: &str, topic: &str) -> Result<u64> {
         (0..1000).map(|number| Record::new(None::<&str>, number.to_string())).collect();
     for part in producer.send_batch(topic, None, &numbers).await?.await? {
         println!(
-            "{} records: partition {}, from {:?}",
+            "{} records: partition {}, first offset {:?}",
             part.count, part.partition, part.first_offset
         );
     }

@@ -94,7 +94,7 @@ fn tells_controller(connection: &Connection) -> bool {
 }
 
 fn move_of(topic: &str, partition: i32) -> About {
-    About::of("move of", topic, Some(partition))
+    About::of("reassignment of", topic, Some(partition))
 }
 
 /// The replicas that a move ends with: all but those that leave.
@@ -111,7 +111,7 @@ impl Client {
     /// Those of the connection.
     pub async fn describe_cluster(&self) -> Result<ClusterDescription> {
         let all = DescribeClusterRequest::default().with_include_fenced_brokers(true);
-        let about = || "the cluster";
+        let about = || "describe cluster";
         let (answer, is_told) = self
             .retry(about, async || {
                 let connection = self.cluster().any().await?;
@@ -168,7 +168,7 @@ impl Client {
             .with_topics(topics);
         let about = || match moves {
             [one] => move_of(&one.topic, one.partition),
-            _ => "moving partitions".into(),
+            _ => "reassign partitions".into(),
         };
         self.retry(about, async || {
             let answer = self.cluster().controller().await?.call(&request).await?;
@@ -193,7 +193,7 @@ impl Client {
         let request = ListPartitionReassignmentsRequest::default()
             .with_timeout_ms(millis(self.cluster().config.request_timeout))
             .with_topics(None);
-        let about = || "moves under way";
+        let about = || "list reassignments";
         let answer = self
             .retry(about, async || {
                 let answer = self.cluster().controller().await?.call(&request).await?;
@@ -224,7 +224,7 @@ impl Client {
         let request = ElectLeadersRequest::default()
             .with_topic_partitions(None)
             .with_timeout_ms(millis(self.cluster().config.request_timeout));
-        let about = || "electing leaders";
+        let about = || "elect preferred leaders";
         self.retry(about, async || {
             let answer = self.cluster().controller().await?.call(&request).await?;
             Error::check(answer.error_code, None, about)
@@ -268,7 +268,7 @@ impl Client {
     /// [`Error::Broker`] with the reason.
     pub async fn remove_broker(&self, broker: BrokerId) -> Result<()> {
         let request = UnregisterBrokerRequest::default().with_broker_id(broker.0.into());
-        let about = || format!("removing broker {}", broker.0);
+        let about = || format!("remove broker {}", broker.0);
         self.retry(about, async || {
             let answer = self.cluster().controller().await?.call(&request).await?;
             Error::check(answer.error_code, answer.error_message.as_deref(), about)

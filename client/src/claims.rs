@@ -31,11 +31,11 @@ pub(crate) struct Malformed {
 /// What is wrong with a field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 enum Fault {
-    #[error("the response ends before it does")]
+    #[error("the response is truncated")]
     Truncated,
-    #[error("its length is negative")]
+    #[error("negative length")]
     Negative,
-    #[error("a variable-length integer has more than 32 bits")]
+    #[error("varint exceeds 32 bits")]
     LongVarint,
     #[error("the response has more than {TAGS_MAX} tagged fields")]
     TooManyTags,

@@ -99,7 +99,7 @@ impl Client {
     /// # Errors
     /// Those of the connection.
     pub async fn list_topics(&self) -> Result<Vec<Arc<Topic>>> {
-        self.retry(|| "all topics", async || self.cluster.refresh(Scope::All).await).await?;
+        self.retry(|| "list topics", async || self.cluster.refresh(Scope::All).await).await?;
         Ok(self.cluster.topics())
     }
 
@@ -133,7 +133,7 @@ impl Client {
 
     /// A new topic or partition takes a moment to reach every broker, in which it looks unknown or has no leader.
     pub(crate) async fn await_leaders(&self, name: &str, count: usize) -> Result<()> {
-        let about = || About::of("leaders of", name, None);
+        let about = || About::of("wait for leaders of", name, None);
         let not_yet = || Error::refused(about(), ErrorCode::LeaderNotAvailable);
         self.retry(about, async || {
             match self.cluster.refresh(Scope::Existing(name)).await {
@@ -230,9 +230,8 @@ impl Client {
         let connection = self.cluster.connection(leader).await?;
         let answer = connection.call(&offsets_request(topic, partition, at, isolation)).await?;
         let found = answer.topics.iter().flat_map(|topic| &topic.partitions).next();
-        let found = found.ok_or_else(|| {
-            Error::malformed("a response", format!("offsets of {place} are missing"))
-        })?;
+        let found = found
+            .ok_or_else(|| Error::malformed("a response", format!("no offsets for {place}")))?;
         Error::check(found.error_code, None, || offsets_of(place))?;
         Ok(found.offset)
     }
@@ -255,7 +254,7 @@ impl Client {
                     if Instant::now() + pause >= deadline {
                         return Err(error.asking(about));
                     }
-                    tracing::debug!(%error, ?pause, "trying again");
+                    tracing::debug!(%error, ?pause, "request failed; retrying");
                     tokio::time::sleep(pause).await;
                     // Another broker may have taken over from one that is gone; without any there is no hope.
                     if let Err(Error::Unreachable { .. }) = self.cluster.refresh(Scope::All).await {
@@ -270,7 +269,7 @@ impl Client {
 }
 
 fn offsets_of(place: &TopicPartition) -> About {
-    About::of("offsets of", &place.topic, Some(place.partition))
+    About::of("list offsets for", &place.topic, Some(place.partition))
 }
 
 pub(crate) fn topic_name(name: &str) -> TopicName {

@@ -192,7 +192,7 @@ impl Cluster {
     /// The topic, from the cache or from a broker.
     pub(crate) async fn topic(&self, scope: Scope<'_>) -> Result<Arc<Topic>> {
         let (Scope::OrCreate(name) | Scope::Existing(name)) = scope else {
-            return Err(Error::Invalid("a topic must be named".into()));
+            return Err(Error::Invalid("a topic name is required".into()));
         };
         if let Some(topic) = self.cached(name) {
             return Ok(topic);
@@ -292,7 +292,7 @@ impl Cluster {
         let address = address.ok_or_else(|| Error::Unreachable {
             about: None,
             brokers: format!("broker {}", broker.0),
-            reason: "the cluster does not list it".into(),
+            reason: "not in the cluster metadata".into(),
         })?;
         Connection::open(&address, &self.config).await
     }
@@ -332,7 +332,7 @@ impl Cluster {
     }
 
     async fn bootstrap(&self) -> Result<Arc<Connection>> {
-        let mut reason = "no address was given".to_owned();
+        let mut reason = "no bootstrap address configured".to_owned();
         let mut refused = None;
         for address in &self.config.bootstrap {
             match Connection::open(address, &self.config).await {
@@ -396,7 +396,10 @@ fn read_topic(topic: MetadataResponseTopic) -> Result<Topic> {
         .collect();
     let complete = (0..).zip(&partitions).all(|(number, partition)| partition.number == number);
     if !complete || partitions.is_empty() {
-        return Err(Error::malformed("metadata", format!("{name} lacks partitions")));
+        return Err(Error::malformed(
+            "metadata",
+            format!("incomplete partition list for topic {name}"),
+        ));
     }
     Ok(Topic { name, id, internal: topic.is_internal, partitions, leader_epochs })
 }

@@ -80,12 +80,12 @@ impl Compression {
             Self::Lz4 => decompress::lz4(&packed).map_err(|error| error.to_string()),
             Self::Zstd => decompress::zstandard(&packed).map_err(|error| error.to_string()),
         };
-        done.map_err(|error| format!("{self} data does not decompress: {error}"))
+        done.map_err(|error| format!("cannot decompress {self} data: {error}"))
     }
 }
 
 fn cannot(error: impl fmt::Display) -> Error {
-    Error::Invalid(format!("records cannot be compressed: {error:#}"))
+    Error::Invalid(format!("cannot compress records: {error:#}"))
 }
 
 fn gzip(plain: &[u8], level: Option<i32>) -> io::Result<Bytes> {
@@ -150,7 +150,9 @@ impl FromStr for Compression {
     fn from_str(text: &str) -> Result<Self> {
         let found = Self::ALL.iter().find(|(_, name)| name.eq_ignore_ascii_case(text));
         found.map(|(codec, _)| *codec).ok_or_else(|| {
-            Error::Invalid(format!("unknown codec {text}; known are none, gzip, snappy, lz4, zstd"))
+            Error::Invalid(format!(
+                "unknown compression codec {text}; expected none, gzip, snappy, lz4 or zstd"
+            ))
         })
     }
 }

@@ -116,7 +116,7 @@ impl Connection {
             Err(Error::Unreachable {
                 about: None,
                 brokers: address.to_owned(),
-                reason: format!("no answer within {} ms", config.connect_timeout.as_millis()),
+                reason: format!("no response within {} ms", config.connect_timeout.as_millis()),
             })
         });
         let what = if opened.is_ok() { Count::Connections } else { Count::ConnectionsFailed };
@@ -152,7 +152,9 @@ impl Connection {
             let bytes = self.submit_version(&request, 0, self.request_timeout)?.bytes().await?;
             answer = decode_api_versions(bytes, 0)?;
         }
-        Error::check(answer.error_code, None, || format!("versions of {}", self.shared.broker))?;
+        Error::check(answer.error_code, None, || {
+            format!("API versions of {}", self.shared.broker)
+        })?;
         let ranges =
             answer.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version)));
         self.versions = ranges.collect();
@@ -259,7 +261,7 @@ impl Connection {
         // Behind the correlation id stand the tagged fields, of which there are none.
         match bytes.get(4) {
             Some(0) => Ok(bytes.slice(5..)),
-            _ => Err(Error::malformed("a response header", "it has tagged fields")),
+            _ => Err(Error::malformed("a response header", "unexpected tagged fields")),
         }
     }
 
@@ -307,7 +309,7 @@ impl Connection {
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        self.shared.die("the client closed it");
+        self.shared.die("closed by the client");
         for task in &self.tasks {
             task.abort();
         }
@@ -345,7 +347,7 @@ impl Shared {
     }
 
     fn disconnected(&self, state: &State) -> Error {
-        let reason = state.death.clone().unwrap_or_else(|| Arc::from("it is being closed"));
+        let reason = state.death.clone().unwrap_or_else(|| Arc::from("the connection is closing"));
         Error::Disconnected { about: None, broker: self.broker.clone(), reason }
     }
 
@@ -353,7 +355,7 @@ impl Shared {
     fn complete(&self, body: Bytes) -> std::result::Result<(), &'static str> {
         let mut id = &body[..4];
         let waiter = self.lock().waiting.remove(&id.get_i32());
-        let waiter = waiter.ok_or("it answered a request that was not sent")?;
+        let waiter = waiter.ok_or("response has an unknown correlation id")?;
         let _ = waiter.send(Ok(body));
         Ok(())
     }
@@ -370,10 +372,10 @@ impl<R: Api> Pending<R> {
             tracing::debug_span!("request", api = what, version, broker = %self.shared.broker);
         let mut bytes = self.bytes().instrument(span).await?;
         claims::check(R::RESPONSE, version, &bytes)
-            .map_err(|error| Error::malformed("a response", format!("to {what}: {error}")))?;
+            .map_err(|error| Error::malformed("a response", format!("{what}: {error}")))?;
         decode_header(&mut bytes, R::Response::header_version(version))?;
         let answer = R::Response::decode(&mut bytes, version);
-        answer.map_err(|error| Error::malformed("a response", format!("to {what}: {error:#}")))
+        answer.map_err(|error| Error::malformed("a response", format!("{what}: {error:#}")))
     }
 }
 
@@ -398,7 +400,7 @@ impl<R> Pending<R> {
             Ok(Err(_)) => Err(self.shared.disconnected(&self.shared.lock())),
             Err(_) => {
                 let after = self.timeout;
-                self.shared.lose(&format!("no answer within {} ms", after.as_millis()));
+                self.shared.lose(&format!("no response within {} ms", after.as_millis()));
                 Err(Error::Timeout { about: None, what: self.what, after })
             }
         }
@@ -414,7 +416,7 @@ async fn read_answers(reader: OwnedReadHalf, shared: Arc<Shared>, frame_bytes_ma
                     break reason.to_owned();
                 }
             }
-            Ok(None) => break "the broker closed it".to_owned(),
+            Ok(None) => break "closed by the broker".to_owned(),
             Err(error) => break error.to_string(),
         }
     };
@@ -477,7 +479,7 @@ fn encode<R: Request>(request: &R, version: i16, id: i32, client_id: &StrBytes) 
     header
         .encode(&mut bytes, R::header_version(version))
         .and_then(|()| request.encode(&mut bytes, version))
-        .map_err(|error| Error::Invalid(format!("the request cannot be encoded: {error:#}")))?;
+        .map_err(|error| Error::Invalid(format!("cannot encode request: {error:#}")))?;
     with_length(bytes)
 }
 
@@ -492,7 +494,7 @@ fn encode_pieces<R: Request>(
     bytes.put_i32(0);
     header(R::KEY, version, id, client_id)
         .encode(&mut bytes, R::header_version(version))
-        .map_err(|error| Error::Invalid(format!("the request cannot be encoded: {error:#}")))?;
+        .map_err(|error| Error::Invalid(format!("cannot encode request: {error:#}")))?;
     let length = bytes.len() - 4 + body.iter().map(Bytes::len).sum::<usize>();
     put_length(&mut bytes, length)?;
     Ok(std::iter::once(bytes.freeze()).chain(body).collect())
@@ -504,7 +506,7 @@ fn encode_own(key: i16, id: i32, client_id: &StrBytes, body: &[u8]) -> Result<By
     bytes.put_i32(0);
     header(key, 0, id, client_id)
         .encode(&mut bytes, FLEXIBLE_HEADER)
-        .map_err(|error| Error::Invalid(format!("the request cannot be encoded: {error:#}")))?;
+        .map_err(|error| Error::Invalid(format!("cannot encode request: {error:#}")))?;
     bytes.put_slice(body);
     with_length(bytes)
 }
@@ -526,7 +528,7 @@ fn with_length(mut bytes: BytesMut) -> Result<Bytes> {
 
 fn put_length(bytes: &mut BytesMut, length: usize) -> Result<()> {
     let length = i32::try_from(length)
-        .map_err(|_| Error::Invalid(format!("a request of {length} bytes is too large")))?;
+        .map_err(|_| Error::Invalid(format!("request of {length} bytes is too large")))?;
     bytes[..4].copy_from_slice(&length.to_be_bytes());
     Ok(())
 }
@@ -541,7 +543,7 @@ fn decode_header(bytes: &mut Bytes, header_version: i16) -> Result<()> {
 fn decode_api_versions(mut bytes: Bytes, asked: i16) -> Result<ApiVersionsResponse> {
     let refused = bytes.get(4..6) == Some(&UNSUPPORTED_VERSION.to_be_bytes());
     let version = if refused { 0 } else { asked };
-    let malformed = |reason: String| Error::malformed("the list of versions", reason);
+    let malformed = |reason: String| Error::malformed("the ApiVersions response", reason);
     claims::check(&layouts::API_VERSIONS, version, &bytes).map_err(|e| malformed(e.to_string()))?;
     decode_header(&mut bytes, 0)?;
     ApiVersionsResponse::decode(&mut bytes, version).map_err(|e| malformed(format!("{e:#}")))

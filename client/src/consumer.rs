@@ -414,7 +414,7 @@ impl Consumer {
             // What an assignment that counts no more was looked up for.
             Err(error) if error.is_cancelled() => return Ok(()),
             done => {
-                done.map_err(|error| Error::Invalid(format!("a task of the consumer: {error}")))?
+                done.map_err(|error| Error::Invalid(format!("consumer task failed: {error}")))?
             }
         };
         match done {

@@ -25,12 +25,12 @@ pub type Result<T> = std::result::Result<T, Error>;
 ///     }
 /// }
 /// let error = jangbu_client::Error::UnknownTopic { topic: "orders".into() };
-/// assert_eq!(explain(&error), "look at orders: the topic orders does not exist");
+/// assert_eq!(explain(&error), "look at orders: topic orders does not exist");
 /// ```
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Error {
     /// No broker could be reached, whatever was asked for. Start one, or correct the address.
-    #[error("no broker answers at {brokers}: {reason}")]
+    #[error("cannot connect to {brokers}: {reason}")]
     Unreachable {
         /// What was asked, where that is known.
         about: Option<Box<About>>,
@@ -40,7 +40,7 @@ pub enum Error {
         reason: String,
     },
     /// A connection was lost, so what the broker did with the request is unknown. Ask again.
-    #[error("{}the connection to {broker} was lost: {reason}", prefix(about))]
+    #[error("{}connection to {broker} lost: {reason}", prefix(about))]
     Disconnected {
         /// What was asked, where that is known.
         about: Option<Box<About>>,
@@ -50,7 +50,7 @@ pub enum Error {
         reason: Arc<str>,
     },
     /// The broker did not answer in time. Ask again, or allow more time.
-    #[error("{}no answer to {what} within {} ms", prefix(about), after.as_millis())]
+    #[error("{}timed out after {} ms waiting for {what}", prefix(about), after.as_millis())]
     Timeout {
         /// What was asked, where that is known.
         about: Option<Box<About>>,
@@ -60,7 +60,7 @@ pub enum Error {
         after: Duration,
     },
     /// The broker answered with an error code. [`Error::is_retriable`] tells whether asking again can help.
-    #[error("{about}: {}{}", message.as_deref().unwrap_or("the broker answered "), code_suffix(message, code))]
+    #[error("{about}: {}{}", message.as_deref().unwrap_or("broker returned "), code_suffix(message, code))]
     Broker {
         /// What was asked of it.
         about: Box<About>,
@@ -70,14 +70,14 @@ pub enum Error {
         message: Option<String>,
     },
     /// The topic does not exist and is not to be created by asking for it.
-    #[error("the topic {topic} does not exist")]
+    #[error("topic {topic} does not exist")]
     UnknownTopic {
         /// Its name.
         topic: String,
     },
     /// The topic has no partition of that number.
     #[error(
-        "the topic {topic} has no partition {partition}; it has {count} partitions, counted from 0"
+        "topic {topic} has no partition {partition}; it has {count} partitions, numbered from 0"
     )]
     UnknownPartition {
         /// The topic.
@@ -88,7 +88,7 @@ pub enum Error {
         count: usize,
     },
     /// The offset asked for is not in the partition. Start again from its earliest or latest offset.
-    #[error("offset {offset} of {topic}-{partition} does not exist")]
+    #[error("offset {offset} is out of range for {topic}-{partition}")]
     OffsetOutOfRange {
         /// The topic.
         topic: String,
@@ -98,7 +98,7 @@ pub enum Error {
         offset: i64,
     },
     /// Broker and client share no version of a request.
-    #[error("{}{broker} does not support {api} in a version this client knows", prefix(about))]
+    #[error("{}{broker} does not support {api} in any version this client supports", prefix(about))]
     Unsupported {
         /// What was asked, where that is known.
         about: Option<Box<About>>,
@@ -108,7 +108,7 @@ pub enum Error {
         api: &'static str,
     },
     /// Bytes from the broker do not decode. Whatever answered is no Kafka broker, or is broken.
-    #[error("{}{what} does not decode: {reason}", prefix(about))]
+    #[error("{}cannot decode {what}: {reason}", prefix(about))]
     Malformed {
         /// What was asked, where that is known.
         about: Option<Box<About>>,
@@ -130,7 +130,7 @@ pub enum Error {
         reason: String,
     },
     /// The record is larger than the client may send.
-    #[error("a record of {bytes} bytes for {topic} is larger than the limit of {limit} bytes")]
+    #[error("record of {bytes} bytes for topic {topic} exceeds the limit of {limit} bytes")]
     RecordTooLarge {
         /// The topic it was for.
         topic: String,
@@ -144,9 +144,9 @@ pub enum Error {
     /// The record was not acknowledged in the time allowed. It may or may not be in the log if `in_doubt`; otherwise it is not,
     /// and can be sent again.
     #[error(
-        "a record for {topic}-{partition} was not acknowledged within {} s{}: {last}",
+        "record for {topic}-{partition} was not acknowledged within {} s{}: {last}",
         after.as_secs(),
-        if *in_doubt { " and may or may not be in the log" } else { "" }
+        if *in_doubt { " and may or may not have been written" } else { "" }
     )]
     Undelivered {
         /// The topic.

@@ -28,11 +28,11 @@ fn body_bytes(prefix: [u8; 4], max: usize) -> Result<usize> {
     match usize::try_from(claimed) {
         Ok(bytes) if (4..=max).contains(&bytes) => Ok(bytes),
         _ if prefix[..2] == TLS_ALERT => {
-            let reason = "it is one of TLS, which this client does not speak";
+            let reason = "the listener uses TLS, which this client does not support";
             Err(Error::malformed("a response frame", reason))
         }
         _ => {
-            let reason = format!("its length is {claimed}, outside 4 to {max} bytes");
+            let reason = format!("length {claimed} is outside the range of 4 to {max} bytes");
             Err(Error::malformed("a response frame", reason))
         }
     }
@@ -69,7 +69,7 @@ impl<R: AsyncRead + Unpin> Frames<R> {
                 body.reserve((wanted - body.len()).min(body.len().max(FIRST_BYTES)));
             }
             if rest.read_buf(&mut body).await.map_err(lost)? == 0 {
-                let reason = format!("it ends after {} of {wanted} bytes", body.len());
+                let reason = format!("truncated after {} of {wanted} bytes", body.len());
                 return Err(Error::malformed("a response frame", reason));
             }
         }

@@ -224,7 +224,7 @@ impl Client {
         on_unavailable: OnUnavailable,
     ) -> Result<KeySearch> {
         if query.is_prefix && query.partition.is_none() {
-            let text = "keys with the same beginning are asked for partition by partition";
+            let text = "a prefix query requires a partition";
             return Err(Error::Invalid(text.into()));
         }
         if query.partition.is_none() && query.partitioner.is_none() {
@@ -318,7 +318,7 @@ impl Client {
 }
 
 fn about(topic: &str, partition: Option<i32>) -> About {
-    About::of("keys of", topic, partition)
+    About::of("key lookup in", topic, partition)
 }
 
 fn received(topic: Arc<str>, partition: i32, found: KeyRecord) -> Received {

@@ -66,7 +66,7 @@ impl Client {
                 continue;
             }
             let answer = self.cluster().connection(broker).await?.call(&request).await?;
-            let place = || format!("sizes on broker {}", broker.0);
+            let place = || format!("log sizes on broker {}", broker.0);
             Error::check(answer.error_code, None, place)?;
             for dir in answer.results {
                 Error::check(dir.error_code, None, place)?;
@@ -104,7 +104,7 @@ impl Client {
     ) -> Result<BTreeMap<(String, i32), ReplicaSize>> {
         let request = DescribeLogDirsRequest::default().with_topics(None);
         let answer = self.cluster().connection(broker).await?.call(&request).await?;
-        let place = || format!("sizes on broker {}", broker.0);
+        let place = || format!("log sizes on broker {}", broker.0);
         Error::check(answer.error_code, None, place)?;
         let mut sizes = BTreeMap::new();
         for topic in answer.results.iter().flat_map(|dir| &dir.topics) {

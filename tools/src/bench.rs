@@ -70,7 +70,7 @@ pub(crate) async fn run(command: &BenchCommand, json: bool) -> anyhow::Result<()
         for at in order {
             let side = &sides[at];
             let done = run::measure(&load, side).await.map_err(|error| {
-                error.context(format!("measuring {} in round {}", side.name, round + 1))
+                error.context(format!("benchmark of {} failed in round {}", side.name, round + 1))
             })?;
             output::note(&format!(
                 "round {} of {}, {}: {}",
@@ -86,7 +86,7 @@ pub(crate) async fn run(command: &BenchCommand, json: bool) -> anyhow::Result<()
     summary.print(json)?;
     if let Some(file) = &args.report {
         std::fs::write(file, report::page(&summary, &runs))?;
-        output::note(&format!("{} has the charts", file.display()));
+        output::note(&format!("report written to {}", file.display()));
     }
     Ok(())
 }

@@ -28,15 +28,15 @@ pub(crate) use topic::{CreateArgs, GrowArgs, TopicCommand, TrimArgs};
 
 const EXIT_CODES: &str = "\
 Exit codes:
-  0  done
-  1  a broker refused, or something failed
-  2  the command line is wrong
-  3  no broker answers
-  4  the input has a bad row
-  5  what was named does not exist: a topic, partition, group, key, broker or cluster
-  6  a broker did not answer or acknowledge in time
+  0  success
+  1  a broker rejected the request, or another error occurred
+  2  invalid command line
+  3  no broker is reachable
+  4  invalid row in the input
+  5  topic, partition, group, key, broker or cluster not found
+  6  timed out waiting for a response or acknowledgement
 
-Clusters can have names, in ~/.config/jangbu/clusters.toml (or the file in JANGBU_CLUSTERS):
+Named clusters are defined in ~/.config/jangbu/clusters.toml (or the file named by JANGBU_CLUSTERS):
   default = \"local\"
   [clusters.local]
   brokers = \"127.0.0.1:9092\"
@@ -53,14 +53,14 @@ Examples:
   jangbu group describe billing --watch
   jangbu --cluster prod topic list";
 
-/// A durable, distributed commit log that speaks the Kafka protocol.
+/// A durable, distributed commit log compatible with the Kafka protocol.
 #[derive(Debug, Parser)]
 #[command(name = "jangbu", version, after_help = EXIT_CODES)]
 pub(crate) struct Cli {
-    /// Print JSON, for scripts.
+    /// Print machine-readable JSON.
     #[arg(long, global = true)]
     pub json: bool,
-    /// Talk to a cluster of ~/.config/jangbu/clusters.toml, by name.
+    /// Use a named cluster from ~/.config/jangbu/clusters.toml.
     #[arg(long, id = "cluster", global = true, value_name = "NAME")]
     pub cluster: Option<String>,
     /// What to do.
@@ -76,44 +76,44 @@ pub(crate) enum Command {
     /// Create, list, describe, grow, trim and delete topics.
     #[command(subcommand)]
     Topic(TopicCommand),
-    /// See and change the settings of topics, brokers and groups.
+    /// Show and change topic, broker and group configs.
     #[command(subcommand)]
     Config(config::ConfigCommand),
-    /// See who is in the cluster, and move partitions between brokers.
+    /// List brokers and reassign partitions.
     #[command(subcommand)]
     Cluster(ClusterCommand),
-    /// See how far consumer groups are, and change that.
+    /// List, describe and delete consumer groups, and reset their offsets.
     #[command(subcommand)]
     Group(group::GroupCommand),
-    /// See what brokers, topics and groups do, as it happens.
+    /// Monitor brokers, topics and groups in real time.
     Top(top::TopArgs),
-    /// Write records from a file or from standard input.
+    /// Produce records from a file or standard input.
     Produce(ProduceArgs),
-    /// Read records to standard output.
+    /// Consume records to standard output or a file.
     Consume(ConsumeArgs),
-    /// Print the value of a key.
+    /// Look up the value of a key.
     Get(GetArgs),
-    /// Measure a broker, two brokers beside each other, or the storage engine alone.
+    /// Benchmark a broker, compare two brokers, or benchmark the storage engine.
     #[command(subcommand)]
     Bench(BenchCommand),
-    /// Print what a shell needs to complete commands and flags.
+    /// Print a shell completion script.
     #[command(after_help = "\
 Examples:
   jangbu completions bash > /etc/bash_completion.d/jangbu
   jangbu completions zsh > ~/.zfunc/_jangbu")]
     Completions {
-        /// The shell
+        /// Shell to generate completions for
         #[arg(value_enum)]
         shell: clap_complete::Shell,
     },
-    /// Write the manual pages of all commands into a directory.
+    /// Write man pages for all commands to a directory.
     #[command(after_help = "Examples:\n  jangbu man /usr/local/share/man/man1")]
     Man {
-        /// The directory
+        /// Output directory
         #[arg(value_name = "DIR")]
         dir: PathBuf,
     },
-    /// Look into the data directory of a node that is stopped.
+    /// Inspect or repair the data directory of a stopped node.
     #[command(subcommand)]
     Inspect(InspectCommand),
 }
@@ -134,11 +134,11 @@ impl Command {
 /// The brokers a client command talks to.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Brokers {
-    /// Brokers to start from, separated by commas [env: JANGBU_BROKERS=] [default: the named cluster's, else
+    /// Comma-separated bootstrap brokers [env: JANGBU_BROKERS=] [default: those of the named cluster, otherwise
     /// 127.0.0.1:9092]
     #[arg(long, value_name = "HOST:PORT,...", conflicts_with = "cluster")]
     pub brokers: Option<String>,
-    /// A cluster of ~/.config/jangbu/clusters.toml, by name [default: the file's default]
+    /// Named cluster from ~/.config/jangbu/clusters.toml [default: the file's `default` entry]
     #[arg(long, id = "cluster", value_name = "NAME")]
     pub cluster: Option<String>,
 }
@@ -146,7 +146,7 @@ pub(crate) struct Brokers {
 fn key_value(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
-        _ => Err("expected KEY=VALUE, for instance retention.ms=60000".into()),
+        _ => Err("expected KEY=VALUE, for example retention.ms=60000".into()),
     }
 }
 

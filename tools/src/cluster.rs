@@ -46,7 +46,9 @@ async fn add(args: &BrokerArgs, json: bool) -> anyhow::Result<()> {
     }
     let moves = plan::rebalance(&view.cluster.brokers, &view.placed, Some(id));
     carry_out(&client, &moves).await?;
-    done(json, "moved", moves.len(), &format!("broker {} holds its share now", id.0))
+    let moved = moves.len();
+    let text = format!("moved {moved} partitions; broker {} has its share of the replicas", id.0);
+    done(json, "moved", moved, &text)
 }
 
 async fn drain(args: &BrokerArgs, json: bool) -> anyhow::Result<()> {
@@ -54,7 +56,7 @@ async fn drain(args: &BrokerArgs, json: bool) -> anyhow::Result<()> {
     let id = BrokerId(args.broker);
     let moved = empty(&client, id).await?;
     let next = format!(
-        "broker {} holds nothing any more; stop it, then `jangbu cluster remove {}`",
+        "moved {moved} partitions; broker {} is drained; stop it, then run `jangbu cluster remove {}`",
         id.0, id.0
     );
     done(json, "moved", moved, &next)
@@ -69,7 +71,7 @@ async fn empty(client: &Client, id: BrokerId) -> anyhow::Result<usize> {
     if !draining {
         match client.set_draining(id, true).await {
             Err(Error::Unsupported { .. }) => output::note(&format!(
-                "this is not jangbu: new topics may still be placed on broker {}, until it is stopped",
+                "not a jangbu cluster: new topics may still be assigned to broker {} until it is stopped",
                 id.0
             )),
             done => done?,
@@ -93,7 +95,7 @@ async fn cancel(args: &BrokerArgs, json: bool) -> anyhow::Result<()> {
     let client = connect(&args.brokers).await?;
     client.set_draining(BrokerId(args.broker), false).await?;
     let next = format!(
-        "broker {} gets replicas and leads again; `jangbu cluster add {}` gives it its share",
+        "cancelled the drain of broker {}; run `jangbu cluster add {}` to move replicas back to it",
         args.broker, args.broker
     );
     done(json, "cancelled", 1, &next)
@@ -109,7 +111,7 @@ async fn remove(args: &BrokerArgs, json: bool) -> anyhow::Result<()> {
     match (alive, view.replicas_on(id)) {
         (Some(true), held @ 1..) => {
             bail!(
-                "broker {} is alive and holds {held} replicas; `jangbu cluster drain {}` moves them",
+                "broker {} is running and holds {held} replicas; run `jangbu cluster drain {}` first",
                 id.0,
                 id.0
             )
@@ -120,9 +122,9 @@ async fn remove(args: &BrokerArgs, json: bool) -> anyhow::Result<()> {
     client.remove_broker(id).await?;
     let rebuilt = match moved {
         0 => String::new(),
-        moved => format!("; {moved} of its partitions have new replicas on others"),
+        moved => format!("; re-replicated {moved} of its partitions to other brokers"),
     };
-    let text = format!("broker {} is no longer part of the cluster{rebuilt}", id.0);
+    let text = format!("removed broker {} from the cluster{rebuilt}", id.0);
     done(json, "removed", 1, &text)
 }
 
@@ -132,14 +134,17 @@ async fn rebalance(brokers: &Brokers, json: bool) -> anyhow::Result<()> {
     let moves = plan::rebalance(&view.cluster.brokers, &view.placed, None);
     carry_out(&client, &moves).await?;
     client.elect_preferred_leaders().await?;
-    done(json, "moved", moves.len(), "every broker holds its share, and preferred leaders lead")
+    let moved = moves.len();
+    let text =
+        format!("moved {moved} partitions; replicas are balanced and preferred leaders elected");
+    done(json, "moved", moved, &text)
 }
 
 fn done(json: bool, what: &str, count: usize, text: &str) -> anyhow::Result<()> {
     if json {
         output::json_line(&json!({ what: count }))?;
     } else {
-        output::line(&format!("{what} {count}; {text}"))?;
+        output::line(text)?;
     }
     Ok(())
 }

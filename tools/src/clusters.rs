@@ -53,7 +53,7 @@ impl Cluster {
 /// When the file cannot be read or understood, or has no cluster of that name.
 pub(crate) fn meant(flags: &Brokers) -> anyhow::Result<Cluster> {
     if flags.brokers.is_some() && flags.cluster.is_some() {
-        bail!(BadUsage("name either --brokers or a --cluster"));
+        bail!(BadUsage("--brokers and --cluster cannot be used together"));
     }
     let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
     let brokers = flags.brokers.clone().or_else(|| match flags.cluster {
@@ -68,18 +68,18 @@ pub(crate) fn meant(flags: &Brokers) -> anyhow::Result<Cluster> {
         let config = variable("XDG_CONFIG_HOME").map(PathBuf::from).or_else(home)?;
         Some(config.join("jangbu/clusters.toml"))
     });
-    let Some(file) = file else { bail!("there is no HOME, so no file that names clusters") };
+    let Some(file) = file else { bail!("cannot locate clusters.toml: HOME is not set") };
     let text = match std::fs::read_to_string(&file) {
         Ok(text) => text,
         // Without a file no cluster has a name.
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
         Err(error) => {
             return Err(error)
-                .with_context(|| format!("cannot read the clusters in {}", file.display()));
+                .with_context(|| format!("cannot read cluster file {}", file.display()));
         }
     };
     named(&text, flags.cluster.as_deref())
-        .with_context(|| format!("clusters in {}", file.display()))
+        .with_context(|| format!("in cluster file {}", file.display()))
 }
 
 /// The cluster of this name, the default if there is none, or this machine if there is no default either.
@@ -93,7 +93,7 @@ fn named(text: &str, name: Option<&str>) -> anyhow::Result<Cluster> {
     }
     let known: Vec<_> = all.clusters.keys().map(String::as_str).collect();
     let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
-    bail!(NotFound(format!("there is no cluster {name}; named are: {known}")))
+    bail!(NotFound(format!("unknown cluster {name}; defined clusters: {known}")))
 }
 
 #[cfg(test)]

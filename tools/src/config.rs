@@ -36,13 +36,24 @@ async fn resource(client: &Client, of: &Of) -> anyhow::Result<ConfigResource> {
             match brokers.iter().find(|broker| named(broker)) {
                 Some(broker) => ConfigResource::Broker(broker.id),
                 None => bail!(NotFound(format!(
-                    "there is no broker {name}: name an id that `jangbu cluster status` shows, or `every`"
+                    "broker {name} does not exist; use an id from `jangbu cluster status`, or `every`"
                 ))),
             }
         }
     })
 }
 
+/// The source as the table shows it.
+fn source_label(entry: &ConfigEntry) -> &'static str {
+    match entry.source {
+        ConfigSource::Own => "override",
+        ConfigSource::EveryBroker => "cluster default",
+        ConfigSource::Static => "static",
+        _ => source(entry),
+    }
+}
+
+/// The source as `--json` reports it. Scripts depend on these values.
 fn source(entry: &ConfigEntry) -> &'static str {
     match entry.source {
         ConfigSource::Own => "own",
@@ -71,16 +82,16 @@ async fn describe(args: &DescribeArgs, json: bool) -> anyhow::Result<()> {
         return Ok(());
     }
     if configs.is_empty() {
-        output::note("nobody has set anything; --all shows the defaults");
+        output::note("no overrides are set; use --all to show defaults");
         return Ok(());
     }
     let row = |entry: &ConfigEntry| {
         let value = entry.value.clone().unwrap_or_else(|| "(hidden)".to_owned());
-        let fixed = if entry.is_read_only { "not at run time" } else { "" };
-        vec![entry.name.clone(), value, source(entry).to_owned(), fixed.to_owned()]
+        let fixed = if entry.is_read_only { "yes" } else { "" };
+        vec![entry.name.clone(), value, source_label(entry).to_owned(), fixed.to_owned()]
     };
     let rows: Vec<_> = configs.iter().map(row).collect();
-    Ok(output::table(&["NAME", "VALUE", "FROM", "CHANGES"], &rows)?)
+    Ok(output::table(&["NAME", "VALUE", "SOURCE", "READ-ONLY"], &rows)?)
 }
 
 async fn change(
@@ -102,8 +113,8 @@ async fn change(
             continue;
         }
         output::line(&match value {
-            Some(value) => format!("{name} is now {value}"),
-            None => format!("{name} has no value of its own any more"),
+            Some(value) => format!("set {name} to {value}"),
+            None => format!("removed the override of {name}"),
         })?;
     }
     Ok(())

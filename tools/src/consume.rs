@@ -98,11 +98,11 @@ pub(crate) async fn run(args: &ConsumeArgs, json: bool) -> anyhow::Result<()> {
     if left == 0 && !args.follow {
         out.finish()?;
         output::note(if args.resume {
-            "there is nothing new"
+            "no new records"
         } else if args.from_beginning {
-            "there are no records"
+            "no records to consume"
         } else {
-            "there is nothing after the start; add --from-beginning, or --follow to wait for more"
+            "no records after the start position; add --from-beginning, or --follow to wait for new records"
         });
         return Ok(());
     }
@@ -214,7 +214,7 @@ impl Run<'_> {
             return Err(error.into());
         }
         output::note(&format!(
-            "partition {partition}: the records from offset {next} to {first} had been deleted and are missing"
+            "partition {partition}: records from offset {next} up to {first} were deleted before they could be read"
         ));
         Ok(())
     }

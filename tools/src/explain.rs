@@ -90,36 +90,36 @@ fn code(error: &anyhow::Error) -> u8 {
 /// What to do next, where that is known.
 fn hint(error: &anyhow::Error) -> Option<&'static str> {
     match client_error(error)? {
-        Error::Unreachable { .. } => {
-            Some("start a node with `jangbu serve`, or name a running one with --brokers HOST:PORT")
-        }
-        Error::UnknownTopic { .. } => {
-            Some("`jangbu topic list` shows all topics, `jangbu topic create NAME` makes one")
-        }
+        Error::Unreachable { .. } => Some(
+            "start a node with `jangbu serve`, or specify a running broker with --brokers HOST:PORT",
+        ),
+        Error::UnknownTopic { .. } => Some(
+            "list topics with `jangbu topic list`, or create one with `jangbu topic create NAME`",
+        ),
         Error::OffsetOutOfRange { .. } => {
-            Some("`jangbu topic describe NAME` shows the offsets there are")
+            Some("run `jangbu topic describe NAME` to see the available offsets")
         }
         Error::Malformed { .. } => {
-            Some("check that the address is that of a Kafka listener, not of an HTTP port")
+            Some("check that the address is a Kafka listener, not an HTTP port")
         }
         Error::Undelivered { .. } => {
-            Some("see whether the broker runs; its log tells why it does not acknowledge")
+            Some("check that the broker is running, and look in its log for the cause")
         }
         Error::Disconnected { .. } => Some(
-            "if it happens every time, the listener may want a password (SASL), which jangbu's commands do not have yet",
+            "if this persists, the listener may require SASL authentication, which jangbu's commands do not support",
         ),
         Error::Unsupported { api: "GetKeys", .. } => Some(
-            "only jangbu has an index of keys; elsewhere read the topic, for instance with `jangbu consume`",
+            "key lookups require a jangbu broker; with other brokers, read the topic with `jangbu consume`",
         ),
         Error::Unsupported { api: "jangbu.draining", .. } => {
-            Some("only jangbu marks brokers that are being emptied, so there is nothing to cancel")
+            Some("only jangbu brokers have a draining state, so there is nothing to cancel")
         }
-        Error::RecordTooLarge { .. } => Some("split it, or keep large values elsewhere"),
-        Error::Broker { code: ErrorCode::MessageTooLarge, .. } => Some(
-            "the topic's max.message.bytes is smaller than the record; raise it for this topic",
-        ),
+        Error::RecordTooLarge { .. } => Some("split the record, or store large values elsewhere"),
+        Error::Broker { code: ErrorCode::MessageTooLarge, .. } => {
+            Some("the record exceeds the topic's max.message.bytes; raise that config")
+        }
         Error::Broker { code: ErrorCode::TopicAlreadyExists, .. } => {
-            Some("choose another name, or delete it first with `jangbu topic delete NAME`")
+            Some("choose another name, or delete the topic first with `jangbu topic delete NAME`")
         }
         _ => None,
     }

@@ -18,13 +18,13 @@ const PAGE: u32 = 500;
 /// Why nothing is printed: the key is not there.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Missing {
-    #[error("the key {key} is not in {topic}-{partition}, up to offset {high_watermark}")]
+    #[error("key {key} not found in {topic}-{partition} up to offset {high_watermark}")]
     Key { key: String, topic: String, partition: i32, high_watermark: i64 },
-    #[error("the key {key} is not in any of the {count} partitions of {topic}")]
+    #[error("key {key} not found in any of the {count} partitions of {topic}")]
     Everywhere { key: String, topic: String, count: usize },
-    #[error("the key {key} was deleted by the tombstone at offset {offset} of {topic}-{partition}")]
+    #[error("key {key} was deleted by the tombstone at offset {offset} of {topic}-{partition}")]
     Deleted { key: String, topic: String, partition: i32, offset: i64 },
-    #[error("no key of {topic} begins with {prefix}")]
+    #[error("no key in {topic} starts with {prefix}")]
     Prefix { prefix: String, topic: String },
 }
 

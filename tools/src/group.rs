@@ -46,7 +46,7 @@ async fn list(brokers: &Brokers, json: bool) -> anyhow::Result<()> {
         return Ok(());
     }
     if groups.is_empty() {
-        output::note("there are no groups yet; a consumer with a group.id makes one");
+        output::note("no groups found; a group is created when a consumer with a group.id starts");
         return Ok(());
     }
     let row = |group: &jangbu_client::GroupListing| {
@@ -83,7 +83,7 @@ async fn delete_one(
     } else {
         let done = client.delete_offsets(group, partitions).await;
         done.map_err(|error| explained(error, group))?;
-        format!("{group} has forgotten its offsets of {} partitions", partitions.len())
+        format!("deleted the offsets of group {group} for {} partitions", partitions.len())
     };
     if json {
         let topics: Vec<&String> = args.topics.iter().map(|topic| &topic.topic).collect();
@@ -98,11 +98,11 @@ async fn delete_one(
 fn explained(error: jangbu_client::Error, group: &str) -> anyhow::Error {
     let context = match error.code() {
         Some(ErrorCode::NonEmptyGroup | ErrorCode::UnknownMemberId) => format!(
-            "somebody is in the group {group}; stop its members first, `jangbu group describe {group}` shows them"
+            "group {group} has active members; stop them first (`jangbu group describe {group}` lists them)"
         ),
         Some(ErrorCode::GroupIdNotFound) => missing(group).to_string(),
         Some(ErrorCode::GroupSubscribedToTopic) => {
-            format!("a member of {group} reads that topic; stop it first")
+            format!("a member of group {group} is subscribed to the topic; stop it first")
         }
         _ => return error.into(),
     };
@@ -112,7 +112,7 @@ fn explained(error: jangbu_client::Error, group: &str) -> anyhow::Error {
 /// The list may have one of that name: Kafka has groups of other kinds, too.
 fn missing(group: &str) -> NotFound {
     NotFound(format!(
-        "there is no consumer group {group}; `jangbu group list` shows all groups, and of which type they are"
+        "consumer group {group} does not exist; run `jangbu group list` to see all groups and their types"
     ))
 }
 

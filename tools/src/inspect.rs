@@ -32,7 +32,7 @@ pub(crate) fn run(command: &InspectCommand, json: bool) -> anyhow::Result<()> {
 }
 
 fn repair(dir: &Path, json: bool) -> anyhow::Result<()> {
-    let what = format!("reading all tables of {}", dir.display());
+    let what = format!("reading all SST files in {}", dir.display());
     let done = progress::during(&what, || inspect::repair(dir))?;
     if json {
         return Ok(output::json_line(&match done {
@@ -43,15 +43,17 @@ fn repair(dir: &Path, json: bool) -> anyhow::Result<()> {
         })?);
     }
     let Repair::Done { reason, lost } = done else {
-        return Ok(output::line("the store opens: nothing was changed")?);
+        return Ok(output::line("no repair needed: the store opens and was not modified")?);
     };
-    output::line(&format!("RocksDB had refused it: {reason}"))?;
+    output::line(&format!("RocksDB could not open the store: {reason}"))?;
     for file in lost {
-        output::line(&format!("  set aside: {}", file.display()))?;
+        output::line(&format!("  quarantined: {}", file.display()))?;
     }
     let dir = dir.display();
-    output::line(&format!("see what is missing:  jangbu inspect verify {dir}"))?;
-    Ok(output::line(&format!("start without it:     jangbu serve --data {dir} --accept-loss"))?)
+    output::line(&format!("to list the missing data:  jangbu inspect verify {dir}"))?;
+    Ok(output::line(&format!(
+        "to start without it:       jangbu serve --data {dir} --accept-loss"
+    ))?)
 }
 
 fn verify(store: &Store, json: bool) -> anyhow::Result<()> {
@@ -72,8 +74,8 @@ fn verify(store: &Store, json: bool) -> anyhow::Result<()> {
     }
     match report.problem_count {
         0 => Ok(()),
-        1 => bail!("1 problem"),
-        count => bail!("{} problems", output::grouped(count)),
+        1 => bail!("found 1 problem"),
+        count => bail!("found {} problems", output::grouped(count)),
     }
 }
 
@@ -91,10 +93,10 @@ fn tell(report: &Report) -> std::io::Result<()> {
     }
     let more = report.problem_count.saturating_sub(SHOWN_MAX as u64);
     if more > 0 {
-        output::line(&format!("  and {} more; --json tells up to 200", output::grouped(more)))?;
+        output::line(&format!("  and {} more; --json lists up to 200", output::grouped(more)))?;
     }
     if report.problem_count == 0 {
-        output::line("every checksum, chain, index and row agrees")?;
+        output::line("no problems found in checksums, entry chains, indexes or rows")?;
     }
     Ok(())
 }
@@ -193,12 +195,12 @@ fn dump(store: &Store, args: &DumpArgs, json: bool) -> anyhow::Result<()> {
             match names.iter().find(|(_, name)| **name == wanted) {
                 Some((id, _)) => *id,
                 None => bail!(
-                    "there is no partition {topic}-{}; `jangbu inspect partitions` lists all, and --id takes the id of one",
+                    "partition {topic}-{} not found; list partitions with `jangbu inspect partitions` and select one with --id",
                     args.partition
                 ),
             }
         }
-        (None, None) => bail!("say which partition, with --topic and --partition or with --id"),
+        (None, None) => bail!("specify a partition with --topic and --partition, or with --id"),
     };
     let (mut printed, mut damage, mut closed) = (0, 0, Ok(()));
     store.dump(id, |entry| {
@@ -222,7 +224,7 @@ fn dump(store: &Store, args: &DumpArgs, json: bool) -> anyhow::Result<()> {
     })?;
     closed?;
     if damage > 0 {
-        bail!("{damage} places are damaged");
+        bail!("found corruption in {damage} places");
     }
     Ok(())
 }
@@ -255,7 +257,7 @@ fn entry_line(entry: &Entry, header: Option<&Header>, json: bool) -> String {
     }
     let start = format!("index {index} term {term} {kind}");
     let Some(h) = header else { return format!("{start} {bytes} bytes") };
-    let crc = if h.verify_crc(&entry.payload).is_ok() { "" } else { " CRC DOES NOT MATCH" };
+    let crc = if h.verify_crc(&entry.payload).is_ok() { "" } else { " CRC MISMATCH" };
     let producer = if h.producer_id < 0 {
         String::new()
     } else {

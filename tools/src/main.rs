@@ -48,7 +48,9 @@ fn main() -> ExitCode {
 
 async fn run(cli: &Cli) -> anyhow::Result<()> {
     if cli.cluster.is_some() && !cli.command.asks_a_cluster() {
-        anyhow::bail!(BadUsage("this command asks no cluster, so --cluster does not belong to it"));
+        anyhow::bail!(BadUsage(
+            "--cluster does not apply: this command does not connect to a cluster"
+        ));
     }
     match &cli.command {
         Command::Serve(args) => serve::run(args, cli.json).await,

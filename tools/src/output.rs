@@ -16,7 +16,7 @@ pub(crate) fn log_to_stderr(command: &Command) {
     };
     let filter = EnvFilter::builder().parse(log_filter::expand(filter)).unwrap_or_else(|error| {
         note(&format!(
-            "warning: the log filter {filter:?} is not understood ({error}); using info"
+            "warning: invalid log filter {filter:?} ({error}); using info"
         ));
         EnvFilter::new("info,openraft=error")
     });
@@ -103,7 +103,7 @@ pub(crate) fn error(text: &str, hint: Option<&str>, as_json: bool) {
     }
     note(&format!("error: {text}"));
     if let Some(hint) = hint {
-        note(&format!("  try: {hint}"));
+        note(&format!("  hint: {hint}"));
     }
 }
 

@@ -19,11 +19,11 @@ pub(crate) fn completions(shell: clap_complete::Shell) -> anyhow::Result<()> {
 
 /// Writes a page for each command: `jangbu.1`, `jangbu-topic-create.1`, ...
 pub(crate) fn manual(dir: &Path, json: bool) -> anyhow::Result<()> {
-    std::fs::create_dir_all(dir).with_context(|| format!("making {}", dir.display()))?;
+    std::fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
     clap_mangen::generate_to(Cli::command(), dir)
-        .with_context(|| format!("writing pages into {}", dir.display()))?;
+        .with_context(|| format!("cannot write man pages to {}", dir.display()))?;
     if json {
         return Ok(output::json_line(&json!({ "written": dir }))?);
     }
-    Ok(output::line(&format!("the pages are in {}", dir.display()))?)
+    Ok(output::line(&format!("man pages written to {}", dir.display()))?)
 }

@@ -95,7 +95,7 @@ impl Progress {
 /// Does what nobody knows the progress of, and tells how long it has taken so far.
 pub(crate) fn during<T>(what: &str, work: impl FnOnce() -> T) -> T {
     if std::io::stderr().is_terminal() {
-        let style = ProgressStyle::with_template("{spinner} {msg}, {elapsed} so far");
+        let style = ProgressStyle::with_template("{spinner} {msg}, {elapsed} elapsed");
         let style = style.expect("the template is well formed");
         let spinner = ProgressBar::new_spinner().with_style(style).with_message(what.to_owned());
         spinner.enable_steady_tick(TICK);
@@ -108,7 +108,7 @@ pub(crate) fn during<T>(what: &str, work: impl FnOnce() -> T) -> T {
         scope.spawn(move || {
             let started = Instant::now();
             while ended.recv_timeout(INTERVAL) == Err(RecvTimeoutError::Timeout) {
-                output::note(&format!("{what}, {} s so far", started.elapsed().as_secs()));
+                output::note(&format!("{what}, {} s elapsed", started.elapsed().as_secs()));
             }
         });
         let result = work();

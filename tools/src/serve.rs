@@ -23,24 +23,26 @@ const STOP_TIMEOUT: Duration =
 pub(crate) async fn run(args: &ServeArgs, json: bool) -> anyhow::Result<()> {
     let config = configure(args)?;
     let data = std::path::absolute(&config.data).unwrap_or_else(|_| config.data.clone());
-    let mut terminate = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;
-    let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for SIGINT")?;
+    let mut terminate =
+        signal(SignalKind::terminate()).context("cannot install the SIGTERM handler")?;
+    let mut interrupt =
+        signal(SignalKind::interrupt()).context("cannot install the SIGINT handler")?;
     raise_file_limit();
     return_memory_when_idle();
     let mut signalled = async || {
         tokio::select! {
-            _ = terminate.recv() => tracing::info!("SIGTERM, draining"),
-            _ = interrupt.recv() => tracing::info!("SIGINT, draining"),
+            _ = terminate.recv() => tracing::info!("received SIGTERM; shutting down"),
+            _ = interrupt.recv() => tracing::info!("received SIGINT; shutting down"),
         }
     };
     let Some(node) = Node::start_until(config, signalled()).await? else { return Ok(()) };
     banner(&node, &data, json)?;
     tokio::select! {
         () = signalled() => {}
-        _ = node.failed() => bail!("the node has stopped because of a fatal error; its log tells which"),
+        _ = node.failed() => bail!("the node stopped after a fatal error; see the log for the cause"),
     }
     if tokio::time::timeout(STOP_TIMEOUT, node.shutdown()).await.is_err() {
-        tracing::warn!("still busy after {} s, ending anyway", STOP_TIMEOUT.as_secs());
+        tracing::warn!("shutdown did not finish within {} s; exiting", STOP_TIMEOUT.as_secs());
     }
     Ok(())
 }
@@ -49,7 +51,7 @@ pub(crate) async fn run(args: &ServeArgs, json: bool) -> anyhow::Result<()> {
 /// allows, as a JVM does. The node divides what it gets, and warns if that is too little.
 fn raise_file_limit() {
     if let Err(error) = rlimit::increase_nofile_limit(u64::MAX) {
-        tracing::warn!(%error, "the limit of open files could not be raised");
+        tracing::warn!(%error, "cannot raise the open file limit");
     }
 }
 
@@ -57,7 +59,7 @@ fn raise_file_limit() {
 /// of its own does it instead.
 fn return_memory_when_idle() {
     if let Err(error) = tikv_jemalloc_ctl::background_thread::write(true) {
-        tracing::debug!(%error, "freed memory is given back late: jemalloc has no background thread");
+        tracing::debug!(%error, "cannot enable jemalloc's background thread; freed memory is released with a delay");
     }
 }
 

@@ -14,10 +14,11 @@ impl FromStr for Timestamp {
             return if ms >= 0 {
                 Ok(Self(ms))
             } else {
-                Err("times before 1970 are not kept".into())
+                Err("timestamps before 1970 are not supported".into())
             };
         }
-        let expected = "expected milliseconds since 1970 or a time like 2026-01-31T12:00:00Z";
+        let expected =
+            "expected milliseconds since the Unix epoch or a time such as 2026-01-31T12:00:00Z";
         parse_rfc3339(text).map(Self).ok_or_else(|| expected.into())
     }
 }

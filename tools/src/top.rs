@@ -53,7 +53,7 @@ pub(crate) async fn run(args: &TopArgs, json: bool) -> anyhow::Result<()> {
     let is_terminal = stdin().is_terminal() && stdout().is_terminal();
     if !args.once && (json || !is_terminal) {
         bail!(BadUsage(
-            "jangbu top needs a terminal; `jangbu top --once` prints what it would show"
+            "jangbu top requires a terminal; use `jangbu top --once` to print a snapshot"
         ));
     }
     let client = connect(&args.brokers).await?;
@@ -74,7 +74,7 @@ async fn look(client: &Client, http: &[String]) -> Result<Look, String> {
     match timeout(PATIENCE, Look::at(client, http)).await {
         Ok(Ok(look)) => Ok(look),
         Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err(format!("the cluster did not answer within {} s", PATIENCE.as_secs())),
+        Err(_) => Err(format!("the cluster did not respond within {} s", PATIENCE.as_secs())),
     }
 }
 
@@ -150,13 +150,13 @@ async fn show(
             look = looks.recv() => match look {
                 Some(Ok(look)) => app.saw(look),
                 Some(Err(reason)) => app.failed(reason),
-                None => bail!("the task that asks the cluster has ended"),
+                None => bail!("the cluster polling task stopped"),
             },
             event = events.recv() => match event {
                 Some(Event::Key(key)) if key.is_press() => app.press(key),
                 // A new size, for instance: the screen is drawn again.
                 Some(_) => {}
-                None => bail!("the terminal is gone"),
+                None => bail!("the terminal was closed"),
             },
         }
     }

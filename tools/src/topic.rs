@@ -72,7 +72,7 @@ async fn list(brokers: &Brokers, json: bool) -> anyhow::Result<()> {
         return Ok(());
     }
     if topics.is_empty() {
-        output::note("there are no topics yet; `jangbu topic create NAME` makes one");
+        output::note("no topics found; create one with `jangbu topic create NAME`");
         return Ok(());
     }
     let row = |topic: &jangbu_client::Topic| {
@@ -104,7 +104,7 @@ async fn sizes(brokers: &Brokers, json: bool) -> anyhow::Result<()> {
         [vec![topic.clone(), size.partitions.to_string()], bytes.to_vec()].concat()
     };
     let rows: Vec<_> = sizes.iter().map(row).collect();
-    output::table(&["TOPIC", "PARTITIONS", "LOGICAL", "ON DISK", "TO BE FREED"], &rows)?;
+    output::table(&["TOPIC", "PARTITIONS", "LOGICAL", "ON DISK", "RECLAIMABLE"], &rows)?;
     Ok(())
 }
 
@@ -164,7 +164,7 @@ fn describe_text(name: &str, extents: &[Extent], configs: &[ConfigEntry]) -> any
     let records: i64 =
         extents.iter().filter_map(|extent| Some(extent.end? - extent.earliest?)).sum();
     let records = output::grouped(u64::try_from(records).unwrap_or(0));
-    output::line(&format!("{name}: {} partitions, {records} offsets in use", extents.len()))?;
+    output::line(&format!("{name}: {} partitions, {records} offsets retained", extents.len()))?;
     for config in configs {
         let value = config.value.as_deref().unwrap_or("(hidden)");
         output::line(&format!("  {} = {value}", config.name))?;
@@ -185,6 +185,6 @@ fn describe_text(name: &str, extents: &[Extent], configs: &[ConfigEntry]) -> any
         ]
     };
     let rows: Vec<_> = extents.iter().map(row).collect();
-    output::table(&["PARTITION", "LEADER", "REPLICAS", "IN SYNC", "EARLIEST", "END"], &rows)?;
+    output::table(&["PARTITION", "LEADER", "REPLICAS", "ISR", "EARLIEST", "END"], &rows)?;
     Ok(())
 }

@@ -98,7 +98,7 @@ impl ConfigResource {
         match self {
             Self::Topic(name) => About::from(format!("configs of topic {name}")).topic(name),
             Self::Broker(broker) => About::from(format!("configs of broker {}", broker.0)),
-            Self::EveryBroker => About::from("configs of every broker".to_owned()),
+            Self::EveryBroker => About::from("cluster-wide broker configs".to_owned()),
             Self::Group(name) => About::from(format!("configs of group {name}")).group(name),
         }
     }

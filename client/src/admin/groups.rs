@@ -223,7 +223,7 @@ async fn describe_classic(
     let request = DescribeGroupsRequest::default().with_groups(vec![group_id(group)]);
     let answer = connection.call(&request).await?;
     let found = answer.groups.into_iter().next();
-    let found = found.ok_or_else(|| Error::malformed("a response", "it has no group"))?;
+    let found = found.ok_or_else(|| Error::malformed("a response", "no group in the response"))?;
     let code = ErrorCode::try_from_code(found.error_code);
     if code != Some(ErrorCode::GroupIdNotFound) {
         let message = found.error_message.as_deref();

@@ -94,7 +94,7 @@ impl Client {
             .with_group_id(group_id(group))
             .with_generation_id_or_member_epoch(OUTSIDE)
             .with_topics(topics);
-        let about = || About::all("commit of", offsets.keys()).group(group);
+        let about = || About::all("commit offsets for", offsets.keys()).group(group);
         self.retry(about, async || {
             let answer = self.coordinator(group).await?.1.call(&request).await?;
             answer.topics.iter().try_for_each(|topic| {
@@ -127,7 +127,7 @@ impl Client {
         }
         let request =
             OffsetDeleteRequest::default().with_group_id(group_id(group)).with_topics(topics);
-        let about = || About::all("delete the commit of", of.iter()).group(group);
+        let about = || About::all("delete committed offsets for", of.iter()).group(group);
         self.retry(about, async || {
             let answer = self.coordinator(group).await?.1.call(&request).await?;
             Error::check(answer.error_code, None, about)?;
@@ -151,7 +151,7 @@ impl Client {
         of: &[TopicPartition],
         at: Position,
     ) -> Result<BTreeMap<TopicPartition, i64>> {
-        let about = || About::all("offsets of", of.iter());
+        let about = || About::all("list offsets for", of.iter());
         let ask = async |at| self.retry(about, async || self.offsets_once(of, at).await).await;
         if !matches!(at, Position::Timestamp(_)) {
             return ask(at).await;
@@ -188,7 +188,8 @@ impl Client {
                         // It was deleted just now.
                         Some(ErrorCode::UnknownTopicOrPartition) => {}
                         _ => {
-                            let what = || About::of("offsets of", &at.topic, Some(at.partition));
+                            let what =
+                                || About::of("list offsets for", &at.topic, Some(at.partition));
                             Error::check(partition.error_code, None, what)?;
                             found.insert(at, partition.offset);
                         }
@@ -201,7 +202,7 @@ impl Client {
 }
 
 fn commit_of(group: &str, topic: &str, partition: i32) -> About {
-    let what = format!("offset of group {group} in {topic}-{partition}");
+    let what = format!("committed offset of group {group} for {topic}-{partition}");
     About::from(what).place(topic, partition).group(group)
 }
 

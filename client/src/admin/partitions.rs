@@ -32,7 +32,7 @@ impl Client {
         let request = CreatePartitionsRequest::default()
             .with_topics(vec![wanted])
             .with_timeout_ms(millis(self.cluster().config.request_timeout));
-        let about = || About::of("more partitions of", topic, None);
+        let about = || About::of("add partitions to", topic, None);
         self.retry(about, async || {
             let answer = self.cluster().controller().await?.call(&request).await?;
             answer.results.iter().try_for_each(|result| {
@@ -52,7 +52,7 @@ impl Client {
         &self,
         before: &BTreeMap<TopicPartition, Option<i64>>,
     ) -> Result<BTreeMap<TopicPartition, i64>> {
-        let about = || About::all("delete records of", before.keys());
+        let about = || About::all("delete records from", before.keys());
         self.retry(about, async || {
             let mut begin = BTreeMap::new();
             for (leader, topics) in self.by_leader(before).await? {
@@ -114,5 +114,5 @@ impl Client {
 }
 
 fn deletion(place: &TopicPartition) -> About {
-    About::of("delete records of", &place.topic, Some(place.partition))
+    About::of("delete records from", &place.topic, Some(place.partition))
 }

@@ -45,7 +45,7 @@ pub(crate) fn next_batch(from: &mut Bytes) -> Result<Option<Batch>, Reason> {
         .ok()
         .and_then(|after_prefix| after_prefix.checked_add(PREFIX_BYTES))
         .filter(|bytes| *bytes >= HEADER_BYTES)
-        .ok_or_else(|| format!("a batch claims a length of {claimed}"))?;
+        .ok_or_else(|| format!("invalid batch length {claimed}"))?;
     if from.len() < bytes {
         return Ok(None);
     }
@@ -57,7 +57,9 @@ impl Batch {
     fn parse(bytes: Bytes) -> Result<Self, Reason> {
         let magic = bytes[16];
         if magic != MAGIC {
-            return Err(format!("message format {magic} is not supported, only {MAGIC} is"));
+            return Err(format!(
+                "unsupported message format {magic}; only format {MAGIC} is supported"
+            ));
         }
         let mut header = &bytes[..HEADER_BYTES];
         let base_offset = header.get_i64();
@@ -67,7 +69,7 @@ impl Batch {
         let crc = header.get_u32();
         let actual = crc32c::crc32c(&bytes[CRC_START..]);
         if crc != actual {
-            return Err(format!("the checksum is {actual:08x}, the batch says {crc:08x}"));
+            return Err(format!("CRC mismatch: computed {actual:08x}, stored {crc:08x}"));
         }
         let attributes = header.get_i16();
         let last_delta = header.get_i32();
@@ -80,7 +82,7 @@ impl Batch {
             .checked_add(i64::from(last_delta))
             .and_then(|last| last.checked_add(1))
             .filter(|end| base_offset >= 0 && last_delta >= 0 && *end > base_offset)
-            .ok_or_else(|| format!("the batch at {base_offset} ends {last_delta} later"))?;
+            .ok_or_else(|| format!("invalid batch offsets: base offset {base_offset}, last offset delta {last_delta}"))?;
         Ok(Self {
             base_offset,
             end_offset,
@@ -101,20 +103,23 @@ impl Batch {
         if self.is_control() || self.aborted {
             return Ok(());
         }
-        let codec = Compression::from_attributes(self.attributes)
-            .ok_or_else(|| format!("unknown codec in attributes {:#x}", self.attributes))?;
+        let codec = Compression::from_attributes(self.attributes).ok_or_else(|| {
+            format!("unknown compression codec in attributes {:#x}", self.attributes)
+        })?;
         let plain = codec.decompress(self.bytes.slice(HEADER_BYTES..))?;
         let count = usize::try_from(self.count)
             .ok()
             .filter(|count| *count <= plain.len() / RECORD_BYTES_MIN)
-            .ok_or_else(|| format!("{} records in {} bytes", self.count, plain.len()))?;
+            .ok_or_else(|| {
+                format!("invalid record count {} for {} bytes of records", self.count, plain.len())
+            })?;
         let mut rest = &plain[..];
         for _ in 0..count {
             let (offset, record) = self.record(&plain, &mut rest)?;
             take(offset, record);
         }
         if !rest.is_empty() {
-            return Err(format!("{} bytes are left after {count} records", rest.len()));
+            return Err(format!("{} trailing bytes after {count} records", rest.len()));
         }
         Ok(())
     }
@@ -151,21 +156,24 @@ impl Batch {
 
     /// Takes the next record off `from`, which is a part of `plain`. Its key and values are slices of that.
     fn record(&self, plain: &Bytes, from: &mut &[u8]) -> Result<(i64, Record), Reason> {
-        let mut body = field(from)?.ok_or("a record of negative length")?;
-        body = body.get(1..).ok_or("an empty record")?;
+        let mut body = field(from)?.ok_or("negative record length")?;
+        body = body.get(1..).ok_or("empty record")?;
         let timestamp_delta = varint(&mut body)?;
         let offset_delta = varint(&mut body)?;
         let offset = self.base_offset.checked_add(offset_delta);
         let offset = offset
             .filter(|offset| (self.base_offset..self.end_offset).contains(offset))
             .ok_or_else(|| {
-            format!("a record {offset_delta} after offset {}", self.base_offset)
+            format!(
+                "offset delta {offset_delta} is outside the batch at offset {}",
+                self.base_offset
+            )
         })?;
         let key = field(&mut body)?.map(|key| plain.slice_ref(key));
         let value = field(&mut body)?.map(|value| plain.slice_ref(value));
         let headers = headers(plain, &mut body)?;
         if !body.is_empty() {
-            return Err(format!("{} bytes are left in the record at {offset}", body.len()));
+            return Err(format!("{} trailing bytes in the record at offset {offset}", body.len()));
         }
         let timestamp_ms = Some(self.timestamp(timestamp_delta));
         Ok((offset, Record { key, value, headers, timestamp_ms }))
@@ -184,10 +192,12 @@ fn headers(plain: &Bytes, from: &mut &[u8]) -> Result<Vec<Header>, Reason> {
     let claimed = varint(from)?;
     // A header takes two bytes at least.
     let count = usize::try_from(claimed).ok().filter(|count| *count <= from.len() / 2);
-    let count = count.ok_or_else(|| format!("{claimed} headers in {} bytes", from.len()))?;
+    let count = count.ok_or_else(|| {
+        format!("invalid header count {claimed} with {} bytes remaining", from.len())
+    })?;
     let mut headers = Vec::with_capacity(count);
     for _ in 0..count {
-        let name = field(from)?.ok_or("a header without a name")?;
+        let name = field(from)?.ok_or("null header name")?;
         let name = String::from_utf8_lossy(name).into_owned();
         let value = field(from)?.map(|value| plain.slice_ref(value));
         headers.push(Header { name, value });
@@ -202,8 +212,9 @@ fn field<'a>(from: &mut &'a [u8]) -> Result<Option<&'a [u8]>, Reason> {
         return Ok(None);
     }
     let found = usize::try_from(claimed).ok().and_then(|bytes| from.split_at_checked(bytes));
-    let (found, rest) =
-        found.ok_or_else(|| format!("a field of {claimed} in {} bytes", from.len()))?;
+    let (found, rest) = found.ok_or_else(|| {
+        format!("invalid field length {claimed} with {} bytes remaining", from.len())
+    })?;
     *from = rest;
     Ok(Some(found))
 }
@@ -224,12 +235,12 @@ fn varint(from: &mut &[u8]) -> Result<i64, Reason> {
 fn long_varint(from: &mut &[u8]) -> Result<i64, Reason> {
     let mut value = 0_u64;
     for shift in (0..64).step_by(7) {
-        let (byte, rest) = from.split_first().ok_or("a number is cut off")?;
+        let (byte, rest) = from.split_first().ok_or("truncated varint")?;
         *from = rest;
         value |= u64::from(byte & 0x7f) << shift;
         if byte & 0x80 == 0 {
             return Ok((value >> 1).cast_signed() ^ -(value & 1).cast_signed());
         }
     }
-    Err("a number is longer than ten bytes".into())
+    Err("varint is longer than 10 bytes".into())
 }

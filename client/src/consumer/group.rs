@@ -187,7 +187,8 @@ impl Consumer {
     /// error of the next poll.
     pub fn subscribe_pattern(&mut self, pattern: &str) -> Result<()> {
         if !self.group.as_ref().ok_or_else(no_group)?.is_modern() {
-            let what = "patterns need a group with `protocol: GroupProtocol::Consumer`";
+            let what =
+                "pattern subscriptions require a group with `protocol: GroupProtocol::Consumer`";
             return Err(Error::Invalid(what.into()));
         }
         self.want(BTreeSet::new(), Some(Arc::from(pattern)))

@@ -56,14 +56,15 @@ impl KeySearch {
         let mut reasons = Vec::new();
         if !self.other_partitions.is_empty() {
             reasons.push(format!(
-                "the key is also in {}; the record of partition {} was chosen by timestamp",
+                "the key also exists in {}; the record from partition {} was chosen by timestamp",
                 named(&self.other_partitions),
                 self.answer.partition
             ));
         }
         if !self.unavailable.is_empty() {
             let numbers: Vec<i32> = self.unavailable.iter().map(|(number, _)| *number).collect();
-            reasons.push(format!("{} did not answer and may hold a newer record", named(&numbers)));
+            reasons
+                .push(format!("{} did not respond and may hold a newer record", named(&numbers)));
         }
         (!reasons.is_empty()).then(|| reasons.join("; "))
     }

@@ -89,14 +89,14 @@ pub(super) struct Header {
 /// # Errors
 /// [`Error::Malformed`].
 pub(super) fn decode(bytes: Bytes) -> Result<GetResponse> {
-    let malformed = |reason: String| Error::malformed("an answer about keys", reason);
+    let malformed = |reason: String| Error::malformed("the GetKeys response", reason);
     match elements(&bytes) {
         Some(count) if count <= ELEMENTS_MAX => {}
         Some(count) => {
-            let text = format!("it has {count} records and headers, more than {ELEMENTS_MAX}");
+            let text = format!("{count} records and headers exceed the limit of {ELEMENTS_MAX}");
             return Err(malformed(text));
         }
-        None => return Err(malformed("it is no message".to_owned())),
+        None => return Err(malformed("invalid protobuf message".to_owned())),
     }
     GetResponse::decode(bytes).map_err(|error| malformed(error.to_string()))
 }

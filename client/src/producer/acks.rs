@@ -49,7 +49,7 @@ impl FromStr for Acks {
             "all" | "-1" => Ok(Self::All),
             "1" => Ok(Self::Leader),
             "0" => Ok(Self::None),
-            _ => Err(Error::Invalid(format!("acks is all, 1 or 0, and not {text}"))),
+            _ => Err(Error::Invalid(format!("acks must be all, 1 or 0, not {text}"))),
         }
     }
 }

@@ -169,7 +169,7 @@ impl Batch {
         }
         match &self.content {
             Content::Sealed(sealed) => Ok(sealed.stamp(identity, sequence)),
-            _ => Err(Error::Invalid("a batch that is being compressed cannot be sent".into())),
+            _ => Err(Error::Invalid("cannot send a batch while it is being compressed".into())),
         }
     }
 

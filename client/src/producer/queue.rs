@@ -330,7 +330,7 @@ impl Queue {
         }
         let why = Error::Timeout {
             about: None,
-            what: "a place in a request",
+            what: "a slot in a produce request",
             after: limits.delivery_timeout,
         };
         let mut expired: Vec<Batch> = self.failed.extract_if(.., |batch| late(batch)).collect();
@@ -367,7 +367,7 @@ impl Queue {
     pub(super) fn close_gap(&mut self, after: Duration, outcome: &mut Outcome) {
         let Some(gap) = self.gap.take() else { return };
         self.settle();
-        let lost = Error::Invalid("a batch before it was given up".into());
+        let lost = Error::Invalid("an earlier batch for this partition failed".into());
         for mut batch in std::mem::take(&mut self.ready) {
             if batch.in_doubt && gap == Gap::InDoubt {
                 let error = self.undelivered(&batch, true, after, &lost);

@@ -174,7 +174,11 @@ pub(super) fn read_answer(response: &ProduceResponse, topic: &str, partition: i3
         .find(|answer| answer.index == partition);
     match found {
         Some(found) => judge(found, topic),
-        None => failed(Error::malformed("a response", "it is missing"), topic, partition),
+        None => failed(
+            Error::malformed("a response", "the partition is missing from the response"),
+            topic,
+            partition,
+        ),
     }
 }
 

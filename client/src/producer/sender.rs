@@ -344,7 +344,7 @@ impl Sender {
         match event {
             Event::Connected { broker, result } => {
                 if let Err(error) = &result {
-                    tracing::warn!(broker = broker.0, %error, "cannot connect, will try again");
+                    tracing::warn!(broker = broker.0, %error, "connection failed; retrying");
                     self.mark_all_stale(broker);
                 } else if self.shared.config.acks == Acks::None {
                     // A broker closes the connection instead of an answer that it does not lead.
@@ -355,7 +355,7 @@ impl Sender {
             }
             Event::Identified(result) => {
                 if let Err(error) = &result {
-                    tracing::warn!(%error, "no producer id, will try again");
+                    tracing::warn!(%error, "cannot obtain a producer id; retrying");
                 }
                 self.identifying.ended(result.is_ok(), &cluster);
                 if let Ok(identity) = result {
@@ -414,7 +414,7 @@ impl Sender {
     /// Files the answer to one request.
     fn produced(&mut self, batches: &[Sent], result: Result<Option<ProduceResponse>>) {
         if let Err(error) = &result {
-            tracing::warn!(%error, batches = batches.len(), "a produce request failed");
+            tracing::warn!(%error, batches = batches.len(), "produce request failed");
         }
         let shared = Arc::clone(&self.shared);
         let mut queues = shared.queues();
@@ -471,10 +471,7 @@ impl Drop for Sender {
         let mut queues = self.shared.queues();
         let lost = queues.unanswered();
         if lost > 0 {
-            tracing::error!(
-                records = lost,
-                "the runtime ended before these records were acknowledged"
-            );
+            tracing::error!(records = lost, "the runtime shut down with unacknowledged records");
         }
         queues.close();
         drop(queues);
@@ -489,7 +486,7 @@ async fn identify(cluster: &Cluster) -> Result<Identity> {
         .with_producer_id((-1).into())
         .with_producer_epoch(-1);
     let answer = cluster.any().await?.call(&request).await?;
-    Error::check(answer.error_code, None, || "a producer id")?;
+    Error::check(answer.error_code, None, || "init producer id")?;
     Ok(Identity { producer_id: answer.producer_id.0, epoch: answer.producer_epoch })
 }
 

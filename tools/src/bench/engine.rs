@@ -50,7 +50,8 @@ pub(super) async fn run(args: &EngineArgs, json: bool) -> anyhow::Result<()> {
     let stopped = stop::noted();
     for round in 1..=args.rounds {
         let done = tokio::task::block_in_place(|| one_round(args, &stopped))?;
-        let told = done.iter().map(|pass| format!("{} {:.0} MB/s", pass.what, pass.mb_per_s));
+        let told =
+            done.iter().map(|pass| format!("{} {:.0} MB/s", label(pass.what), pass.mb_per_s));
         output::note(&format!(
             "round {round} of {}: {}",
             args.rounds,
@@ -70,9 +71,24 @@ pub(super) async fn run(args: &EngineArgs, json: bool) -> anyhow::Result<()> {
     }
     if let Some(file) = &args.report {
         std::fs::write(file, page(&all, &load))?;
-        output::note(&format!("{} has the charts", file.display()));
+        output::note(&format!("report written to {}", file.display()));
     }
     Ok(())
+}
+
+// Pass names in `--json` output. Scripts depend on these values.
+const SCAN_DIRECT: &str = "scan past the cache";
+const SCAN_COLD: &str = "scan into the cache";
+const SCAN_WARM: &str = "scan from the cache";
+
+/// The name of a pass in tables, charts and progress lines.
+fn label(what: &'static str) -> &'static str {
+    match what {
+        SCAN_DIRECT => "scan, direct I/O",
+        SCAN_COLD => "scan, cold page cache",
+        SCAN_WARM => "scan, warm page cache",
+        other => other,
+    }
 }
 
 /// The columns of the table.
@@ -103,28 +119,28 @@ impl Passes {
     fn row(&self) -> Vec<String> {
         let figures = [&self.mb_per_s, &self.cpu_s_per_gb, &self.written_per_byte];
         let cells = figures.into_iter().map(|values| spread(values));
-        std::iter::once(self.what.to_owned()).chain(cells).collect()
+        std::iter::once(label(self.what).to_owned()).chain(cells).collect()
     }
 }
 
 fn page(all: &[Passes], load: &Value) -> String {
     let chart = |of: fn(&Passes) -> &Vec<f64>| {
         let bar = |passes: &Passes| Bar {
-            name: passes.what.to_owned(),
+            name: label(passes.what).to_owned(),
             side: 0,
             values: of(passes).clone(),
         };
         bars(&all.iter().map(bar).collect::<Vec<_>>())
     };
     let charts = [
-        ("MB in a second", chart(|passes| &passes.mb_per_s)),
-        ("Seconds of CPU for each GB", chart(|passes| &passes.cpu_s_per_gb)),
+        ("Throughput (MB/s)", chart(|passes| &passes.mb_per_s)),
+        ("CPU time (seconds per GB)", chart(|passes| &passes.cpu_s_per_gb)),
     ];
     report::write(&Page {
         title: "jangbu bench engine".to_owned(),
         header: HEADER.map(str::to_owned).to_vec(),
         rows: all.iter().map(Passes::row).collect(),
-        how: "Medians of all rounds, with the least and the greatest in brackets.",
+        how: "Values are medians over all rounds, with the minimum and maximum in parentheses.",
         charts: charts.into_iter().filter_map(|(told, chart)| Some((told, chart?))).collect(),
         load,
     })
@@ -133,18 +149,14 @@ fn page(all: &[Passes], load: &Value) -> String {
 fn one_round(args: &EngineArgs, stopped: &AtomicBool) -> anyhow::Result<Vec<Pass>> {
     let dir = Scratch::under(&args.dir)?;
     let appended = append(&dir.0, args, stopped)?;
-    let scans = [
-        ("scan past the cache", true),
-        ("scan into the cache", false),
-        ("scan from the cache", false),
-    ];
+    let scans = [(SCAN_DIRECT, true), (SCAN_COLD, false), (SCAN_WARM, false)];
     let scans = scans.into_iter().map(|(what, direct)| scan(&dir.0, args, direct, what, stopped));
     std::iter::once(Ok(appended)).chain(scans).collect()
 }
 
 /// Ends the round, and with it the directory, when the process was asked to stop.
 fn go_on(stopped: &AtomicBool) -> anyhow::Result<()> {
-    anyhow::ensure!(!stopped.load(Ordering::Relaxed), "stopped before the end");
+    anyhow::ensure!(!stopped.load(Ordering::Relaxed), "benchmark interrupted");
     Ok(())
 }
 
@@ -162,7 +174,7 @@ impl Scratch {
 impl Drop for Scratch {
     fn drop(&mut self) {
         if let Err(error) = std::fs::remove_dir_all(&self.0) {
-            output::note(&format!("warning: {} is left behind: {error}", self.0.display()));
+            output::note(&format!("warning: cannot remove {}: {error}", self.0.display()));
         }
     }
 }
@@ -224,9 +236,7 @@ fn scan(
         while from < end {
             go_on(stopped)?;
             let read = log.read(from, end, READ_BYTES)?;
-            let Some(last) = read.last() else {
-                anyhow::bail!("nothing is stored at offset {from:?}")
-            };
+            let Some(last) = read.last() else { anyhow::bail!("no data at offset {from:?}") };
             from = last.next_offset();
             bytes += read.iter().map(|entry| entry.payload.len()).sum::<usize>();
         }

@@ -36,8 +36,8 @@ pub(crate) fn page(summary: &Summary, runs: &[Vec<Run>]) -> String {
         title: format!("jangbu bench {what}: {}", summary.sides.join(" and ")),
         header: summary.header(),
         rows: summary.rows(),
-        how: "Medians of all runs, with the least and the greatest in brackets; a ratio is that of runs which came one after the other. \
-              Latencies count from the time a record was due. Charts have a line for each run.",
+        how: "Values are medians over all runs, with the minimum and maximum in parentheses. Ratios compare consecutive \
+         runs. Latency is measured from each record's scheduled send time. Line charts show one line per run.",
         charts: charts(summary, runs),
         load: &summary.load,
     })
@@ -56,9 +56,9 @@ pub(crate) fn write(told: &Page<'_>) -> String {
     for (heading, chart) in &told.charts {
         page += &format!("<h2>{heading}</h2>\n{chart}\n");
     }
-    page += "<h2>The load</h2>\n";
+    page += "<h2>Workload</h2>\n";
     let load = told.load.as_object().into_iter().flatten();
-    let rows = load.map(|(key, value)| vec![key.replace('_', " "), setting(value)]);
+    let rows = load.map(|(key, value)| vec![label(key), setting(value)]);
     let rows: Vec<Vec<String>> = rows.filter(|row| !row[1].is_empty()).collect();
     page += &table(&["setting".into(), "value".into()], &rows);
     page + "</html>\n"
@@ -72,7 +72,16 @@ fn origin() -> String {
     let day = now.split('T').next().unwrap_or_default();
     let cpus = std::thread::available_parallelism().map_or(1, usize::from);
     let version = env!("CARGO_PKG_VERSION");
-    format!("Measured on {day} by jangbu {version}. CPUs of its machine: {cpus}.")
+    format!("Measured on {day} with jangbu {version}. CPUs on the client machine: {cpus}.")
+}
+
+/// The row heading for a JSON key of the workload.
+fn label(key: &str) -> String {
+    match key {
+        "what" => "benchmark".to_owned(),
+        "past_the_page_cache" => "direct I/O".to_owned(),
+        key => key.replace('_', " "),
+    }
 }
 
 /// A value of the load as people write it; nothing for what is not set.
@@ -95,19 +104,18 @@ fn charts(summary: &Summary, runs: &[Vec<Run>]) -> Vec<(&'static str, String)> {
         .collect()
     };
     let seconds = Axes { x: ("seconds", short), y: "MB/s", logarithmic: false };
-    let percent =
-        Axes { x: ("percent of the records", percentile), y: "at most, ms", logarithmic: true };
+    let percent = Axes { x: ("percentile", percentile), y: "latency, ms", logarithmic: true };
     let all = [
         ("Throughput over time", lines(&seconds, &sides(&|run| Some(run.points.clone())))),
         (
-            "Time until a record is acknowledged",
+            "Acknowledgement latency",
             lines(&percent, &sides(&|run| Some(run.acknowledged.as_ref()?.curve()))),
         ),
         (
-            "Time until a record is read",
+            "End-to-end latency",
             lines(&percent, &sides(&|run| Some(run.end_to_end.as_ref()?.curve()))),
         ),
-        ("Seconds of CPU for each GB", bars(&cpu_bars(summary))),
+        ("CPU time (seconds per GB)", bars(&cpu_bars(summary))),
     ];
     all.into_iter().filter_map(|(heading, chart)| Some((heading, chart?))).collect()
 }

@@ -67,11 +67,12 @@ impl Run {
     pub(crate) fn in_a_line(&self) -> String {
         let mut line =
             format!("{:.1} MB/s, {:.0} records/s", self.mb_per_second(), self.records_per_second());
-        for (latencies, what) in [(&self.acknowledged, "acknowledged"), (&self.end_to_end, "read")]
+        for (latencies, what) in
+            [(&self.acknowledged, "ack latency"), (&self.end_to_end, "end-to-end latency")]
         {
             let Some(latencies) = latencies else { continue };
             if let (Some(p50), Some(p99)) = (latencies.at(50.0), latencies.at(99.0)) {
-                line += &format!(", {what} after {p50:.2} ms (p50), {p99:.2} ms (p99)");
+                line += &format!(", {what} p50 {p50:.2} ms, p99 {p99:.2} ms");
             }
         }
         line
@@ -140,7 +141,7 @@ impl<'a> Meter<'a> {
     pub(crate) fn end(self, records: u64) -> anyhow::Result<Run> {
         let seconds = self.began.elapsed().as_secs_f64();
         let records = records - self.first;
-        anyhow::ensure!(records > 0, "no record was acknowledged in {seconds:.0} s");
+        anyhow::ensure!(records > 0, "no records were acknowledged in {seconds:.0} s");
         let broker = match (self.side.pid, self.broker) {
             (Some(pid), Some(before)) => Some(Usage::of(pid)?.since(&before)),
             _ => None,
@@ -176,7 +177,7 @@ pub(crate) async fn measure(load: &Load, side: &Side) -> anyhow::Result<Run> {
     };
     let done = tokio::select! {
         done = measuring => done,
-        () = stop::asked() => Err(anyhow::anyhow!("stopped before the end")),
+        () = stop::asked() => Err(anyhow::anyhow!("benchmark interrupted")),
     };
     // Records on their way to a topic that is gone would make it anew.
     let closing = join_all(producers.iter().map(Producer::close));

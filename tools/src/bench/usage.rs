@@ -22,7 +22,8 @@ impl Usage {
     /// A process by id, or `self`.
     pub(crate) fn of(process: impl Display) -> anyhow::Result<Self> {
         let read = |file: &str| std::fs::read_to_string(format!("/proc/{process}/{file}"));
-        let stat = read("stat").with_context(|| format!("looking at process {process}"))?;
+        let stat =
+            read("stat").with_context(|| format!("cannot read statistics of process {process}"))?;
         // The command's name may hold spaces; fields count from what follows it.
         let fields: Vec<&str> =
             stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();

@@ -8,9 +8,9 @@ use jangbu_client::{Acks, Compression};
 use super::{Brokers, key_value};
 
 const EXAMPLES: &str = "\
-Every run has a topic of its own, which is deleted afterwards, also when Ctrl-C stops it; a second Ctrl-C ends it at once.
-With --against, two brokers are measured in turns in one run, and what is told is the ratio: on a busy machine it says more
-than a rate does.
+Each run creates a temporary topic and deletes it afterwards, even on Ctrl-C; a second Ctrl-C exits immediately.
+With --against, runs alternate between two brokers and the ratio is reported. On a busy machine the ratio is more
+reliable than the absolute rates.
 
 Examples:
   jangbu bench produce
@@ -20,36 +20,36 @@ Examples:
   jangbu bench mixed --rate 50000 --compression lz4
   jangbu bench engine /var/tmp --partitions 1000 --batch 16KiB";
 
-/// Measure any broker of the Kafka protocol, two of them against each other, or the storage engine alone.
+/// Benchmark any Kafka-compatible broker, compare two brokers, or benchmark the storage engine.
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(crate) enum BenchCommand {
-    /// Write as fast as it goes, or at a rate; the time is that until records are acknowledged.
+    /// Produce at maximum speed or at a fixed rate, measured up to the acknowledgement.
     #[command(after_help = "\
 Examples:
   jangbu bench produce --size 100 --seconds 30
   jangbu bench produce --partitions 100 --against 127.0.0.1:9192 --rounds 5")]
     Produce(LoadArgs),
-    /// Fill a topic, then read all of it.
+    /// Fill a topic, then measure how fast it is consumed.
     #[command(after_help = "\
 Examples:
   jangbu bench consume --bytes 1GiB --partitions 100")]
     Consume(LoadArgs),
-    /// Write at a rate far below what is possible, without linger, and read it at once: the latencies.
+    /// Measure latency: produce at a low fixed rate without linger while consuming.
     ///
-    /// A record's time begins when it was due, not when it was sent: waiting behind others counts (no coordinated
+    /// Latency is measured from each record's scheduled send time, so it includes queueing delay (no coordinated
     /// omission).
     #[command(after_help = "\
 Examples:
   jangbu bench latency --rate 2000 --partitions 100
   jangbu bench latency --rate 20000 --against 127.0.0.1:9192 --report latency.html")]
     Latency(LoadArgs),
-    /// Write and read at the same time.
+    /// Produce and consume concurrently.
     #[command(after_help = "\
 Examples:
   jangbu bench mixed --rate 50000 --seconds 60")]
     Mixed(LoadArgs),
-    /// Append to the storage engine in this process, synced, and read it back: no network, no replication.
+    /// Benchmark the storage engine in-process: append with fsync, then read back, without network or replication.
     #[command(after_help = "\
 Examples:
   jangbu bench engine
@@ -65,67 +65,67 @@ const LONGEST: u64 = 365 * 24 * 3600;
 pub(crate) struct LoadArgs {
     #[command(flatten)]
     pub brokers: Brokers,
-    /// A second cluster that gets the same load, in turns with the first
+    /// Second cluster to compare with; runs alternate between the two with the same workload
     #[arg(long, value_name = "HOST:PORT,...")]
     pub against: Option<String>,
-    /// What the sides are called [default: their addresses]
+    /// Labels for the clusters in the results [default: their addresses]
     #[arg(long, value_name = "NAME[,NAME]", value_delimiter = ',', num_args = 1..=2)]
     pub names: Vec<String>,
-    /// The process id of the broker, if it runs on this machine: its CPU, memory and writes are told too
+    /// Process id of the broker, if it runs on this machine; also reports its CPU, memory and disk writes
     #[arg(long, value_name = "PID")]
     pub pid: Option<u32>,
-    /// The process id of the second broker
+    /// Process id of the second broker
     #[arg(long, value_name = "PID", requires = "against")]
     pub against_pid: Option<u32>,
-    /// Partitions of the topic
+    /// Number of partitions in the topic
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(i32).range(1..))]
     pub partitions: i32,
-    /// Copies of each partition [default: the broker's]
+    /// Replication factor [default: the broker's default]
     #[arg(long, value_parser = clap::value_parser!(i16).range(1..))]
     pub replication_factor: Option<i16>,
-    /// A setting of the topic; may be repeated
+    /// Topic config; may be repeated
     #[arg(long = "config", value_name = "KEY=VALUE", value_parser = key_value)]
     pub configs: Vec<(String, String)>,
-    /// Bytes of each value, at least 16
+    /// Value size, at least 16 bytes
     #[arg(long, default_value = "1KiB", value_name = "BYTES", value_parser = value_size)]
     pub size: usize,
-    /// Distinct keys; 0 writes records without key to the partitions in turn
+    /// Number of distinct keys; 0 sends records without keys to the partitions round-robin
     #[arg(long, default_value_t = 0, value_name = "N")]
     pub keys: u64,
-    /// How batches are compressed: none, gzip, snappy, lz4 or zstd; values compress to about half
+    /// Compression codec: none, gzip, snappy, lz4 or zstd; values compress to about half their size
     #[arg(long, default_value_t = Compression::None)]
     pub compression: Compression,
-    /// Producers at once, each with its own connections
+    /// Number of concurrent producers, each with its own connections
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub producers: u32,
-    /// Records per second of all producers [default: as fast as it goes; latency: 2000]
+    /// Total records per second across all producers [default: unlimited; 2000 for `latency`]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub rate: Option<u32>,
-    /// Who has a record before it counts as written: all, 1 (the leader; nothing is idempotent) or 0 (nobody)
+    /// Required acknowledgements: all, 1 (leader only) or 0 (none); 1 and 0 disable idempotence
     #[arg(long, default_value_t = Acks::All)]
     pub acks: Acks,
-    /// Let brokers take a repeated batch for a new one
+    /// Disable idempotence, so a retried batch may be written twice
     #[arg(long)]
     pub not_idempotent: bool,
-    /// How long a producer waits for more records [default: 5ms; latency: 0]
+    /// Time a producer waits to fill a batch [default: 5ms; 0 for `latency`]
     #[arg(long, value_name = "DURATION", value_parser = jangbu_server::config::parse_duration_ms)]
     pub linger: Option<u64>,
-    /// Largest batch [default: 512KiB]
+    /// Maximum batch size [default: 512KiB]
     #[arg(long, value_name = "BYTES", value_parser = jangbu_server::config::parse_bytes)]
     pub batch: Option<usize>,
-    /// How much `consume` reads
+    /// Amount of data that `consume` reads
     #[arg(long, default_value = "512MiB", value_name = "BYTES", value_parser = jangbu_server::config::parse_bytes)]
     pub bytes: usize,
-    /// How long each run is measured, in seconds
+    /// Measured duration of each run, in seconds
     #[arg(long, default_value_t = 10, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=LONGEST))]
     pub seconds: u64,
-    /// How long each run goes on before it is measured, in seconds
+    /// Warm-up before each measurement, in seconds
     #[arg(long, default_value_t = 2, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(..=LONGEST))]
     pub warm_up: u64,
-    /// Runs per side
+    /// Number of runs per cluster
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     pub rounds: u32,
-    /// Write a page with tables and charts, which needs nothing beside it
+    /// Write a self-contained HTML report with tables and charts
     #[arg(long, value_name = "FILE.html")]
     pub report: Option<PathBuf>,
 }
@@ -133,28 +133,28 @@ pub(crate) struct LoadArgs {
 /// A load on the engine.
 #[derive(Debug, Args)]
 pub(crate) struct EngineArgs {
-    /// Where a directory is made for it, which is deleted afterwards: the disk that is measured
+    /// Directory on the disk to measure; a temporary subdirectory is created in it and deleted afterwards
     #[arg(default_value = ".", value_name = "DIR")]
     pub dir: PathBuf,
-    /// Partitions, which get a batch each in turn
+    /// Number of partitions; batches are appended round-robin
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..))]
     pub partitions: u32,
-    /// Bytes of each batch
+    /// Batch size
     #[arg(long, default_value = "16KiB", value_name = "BYTES", value_parser = batch_size)]
     pub batch: usize,
-    /// Bytes that are appended in each round
+    /// Amount of data appended per round
     #[arg(long, default_value = "1GiB", value_name = "BYTES", value_parser = jangbu_server::config::parse_bytes)]
     pub bytes: usize,
-    /// How often
+    /// Number of rounds
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     pub rounds: u32,
-    /// Answer before the sync, as `jangbu.durability=relaxed` does
+    /// Acknowledge before fsync, as with `jangbu.durability=relaxed`
     #[arg(long)]
     pub relaxed: bool,
-    /// Write tables through the page cache instead of past it
+    /// Write SST files through the page cache instead of with direct I/O
     #[arg(long)]
     pub buffered: bool,
-    /// Write a page with tables and charts, which needs nothing beside it
+    /// Write a self-contained HTML report with tables and charts
     #[arg(long, value_name = "FILE.html")]
     pub report: Option<PathBuf>,
 }
@@ -162,7 +162,7 @@ pub(crate) struct EngineArgs {
 fn bytes_within(text: &str, least: usize, most: usize) -> Result<usize, String> {
     let bytes = jangbu_server::config::parse_bytes(text)?;
     let fits = (least..=most).contains(&bytes);
-    fits.then_some(bytes).ok_or_else(|| format!("{least} to {most} bytes are possible"))
+    fits.then_some(bytes).ok_or_else(|| format!("must be between {least} and {most} bytes"))
 }
 
 /// The first bytes of a value say when it was due.

@@ -4,34 +4,34 @@ use clap::{Args, Subcommand};
 
 use super::Brokers;
 
-/// See who is in the cluster, and move partitions between brokers.
+/// List brokers and reassign partitions.
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 Examples:
   jangbu cluster status
-  jangbu cluster add 4          (it has joined and gets its share)
-  jangbu cluster drain 2        (it is to go)
-  jangbu cluster remove 2       (it is stopped, for good)
+  jangbu cluster add 4          (assign replicas to a new broker)
+  jangbu cluster drain 2        (move all replicas off a broker)
+  jangbu cluster remove 2       (permanently remove a stopped broker)
   jangbu cluster rebalance")]
 pub(crate) enum ClusterCommand {
-    /// List the brokers, what each holds and leads, and what is not as it should be.
+    /// List brokers with their replica and leader counts, reassignments and partition health.
     #[command(after_help = "Examples:\n  jangbu cluster status\n  jangbu cluster status --json")]
     Status(Brokers),
-    /// Give a broker that has joined its share of the replicas; it is not being emptied any more.
+    /// Reassign a share of the replicas to a broker that has joined, cancelling any drain of it.
     #[command(after_help = "\
 Examples:
   jangbu serve --join 10.0.0.1:9093 --peer-listen 10.0.0.4:9093 --listen 10.0.0.4:9092     (on the new machine)
   jangbu cluster add 4")]
     Add(BrokerArgs),
-    /// Move everything off a broker and give it nothing new; it can then be stopped and removed.
+    /// Move all replicas off a broker and assign it no new ones, so that it can be stopped and removed.
     #[command(
         after_help = "Examples:\n  jangbu cluster drain 2\n  jangbu cluster drain 2 --cancel"
     )]
     Drain(DrainArgs),
-    /// Take a broker that is stopped out of the cluster, for ever. Replicas of a dead one are rebuilt on others first.
+    /// Permanently remove a stopped broker. Any replicas it still holds are first re-replicated to other brokers.
     #[command(after_help = "Examples:\n  jangbu cluster remove 2")]
     Remove(BrokerArgs),
-    /// Level the number of replicas per broker, and let preferred leaders lead.
+    /// Balance replica counts across brokers and elect preferred leaders.
     #[command(after_help = "Examples:\n  jangbu cluster rebalance")]
     Rebalance(Brokers),
 }
@@ -39,7 +39,7 @@ Examples:
 /// A broker of the cluster.
 #[derive(Debug, Args)]
 pub(crate) struct BrokerArgs {
-    /// Its id
+    /// Broker id
     #[arg(value_name = "ID", value_parser = clap::value_parser!(i32).range(0..))]
     pub broker: i32,
     #[command(flatten)]
@@ -51,7 +51,7 @@ pub(crate) struct BrokerArgs {
 pub(crate) struct DrainArgs {
     #[command(flatten)]
     pub broker: BrokerArgs,
-    /// Let it have replicas and lead again; what has moved stays where it is
+    /// Cancel the drain: the broker can hold replicas and lead again; replicas already moved are not moved back
     #[arg(long)]
     pub cancel: bool,
 }

@@ -4,7 +4,7 @@ use clap::{Args, Subcommand, ValueEnum};
 
 use super::{Brokers, key_value};
 
-/// See and change the settings of topics, brokers and groups. docs/configuration.md says what each does.
+/// Show and change topic, broker and group configs. See docs/configuration.md for the reference.
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 Examples:
@@ -12,21 +12,21 @@ Examples:
   jangbu config set topic flights retention.ms=86400000
   jangbu config delete topic flights retention.ms")]
 pub(crate) enum ConfigCommand {
-    /// Show settings and where their values come from; without --all only those that somebody has set.
+    /// Show configs and their sources; defaults are shown only with --all.
     #[command(after_help = "\
 Examples:
   jangbu config describe topic flights
   jangbu config describe broker 1 --all
   jangbu config describe broker every --json")]
     Describe(DescribeArgs),
-    /// Give settings values; either all of them are changed or none.
+    /// Set configs atomically: either all of them change or none does.
     #[command(after_help = "\
 Examples:
   jangbu config set topic flights retention.ms=86400000 compression.type=zstd
   jangbu config set broker every leader.replication.throttled.rate=10000000
   jangbu config set group billing consumer.session.timeout.ms=60000")]
     Set(SetArgs),
-    /// Take values away, so that the broker's or the default counts again.
+    /// Remove config overrides, reverting to the broker's value or the default.
     #[command(after_help = "\
 Examples:
   jangbu config delete topic flights retention.ms compression.type")]
@@ -36,10 +36,10 @@ Examples:
 /// What has settings.
 #[derive(Debug, Args)]
 pub(crate) struct Of {
-    /// What it is
+    /// Resource type
     #[arg(value_enum)]
     pub kind: Kind,
-    /// A topic's or group's name, a broker's id, or `every` for all brokers that have no value of their own
+    /// Topic name, group name, broker id, or `every` for the cluster-wide default of brokers without an override
     pub name: String,
 }
 
@@ -48,7 +48,7 @@ pub(crate) struct Of {
 pub(crate) enum Kind {
     /// A topic.
     Topic,
-    /// A broker, or every broker.
+    /// A broker, or the cluster-wide broker default.
     Broker,
     /// A consumer group.
     Group,
@@ -58,7 +58,7 @@ pub(crate) enum Kind {
 pub(crate) struct DescribeArgs {
     #[command(flatten)]
     pub of: Of,
-    /// Show also what nobody has set
+    /// Include configs that have their default value
     #[arg(long)]
     pub all: bool,
     #[command(flatten)]
@@ -69,7 +69,7 @@ pub(crate) struct DescribeArgs {
 pub(crate) struct SetArgs {
     #[command(flatten)]
     pub of: Of,
-    /// The settings
+    /// Configs to set
     #[arg(required = true, value_name = "KEY=VALUE", value_parser = key_value)]
     pub configs: Vec<(String, String)>,
     #[command(flatten)]
@@ -80,7 +80,7 @@ pub(crate) struct SetArgs {
 pub(crate) struct DeleteArgs {
     #[command(flatten)]
     pub of: Of,
-    /// The settings
+    /// Names of the configs to remove
     #[arg(required = true, value_name = "KEY")]
     pub configs: Vec<String>,
     #[command(flatten)]

@@ -9,24 +9,24 @@ use crate::consume::template::Template;
 use crate::timestamp::Timestamp;
 
 const CONSUME_EXAMPLES: &str = "\
-Without --follow it stops at the end the topic had when it started.
+Without --follow, the command stops at the end offsets the topic had when it started.
 
 Formats:
-  value      the value and a line end
-  raw        the value alone
-  key-value  key, tab, value and a line end
-  hex        key, tab, value and a line end, the bytes as hexadecimal digits; - where there is none
-  json       an object a line: topic, partition, offset, timestamp, key, value, headers;
-             keys and values that are not UTF-8 are {\"base64\": \"...\"}, missing ones are null
+  value      value, newline
+  raw        value only, without a separator
+  key-value  key, tab, value, newline
+  hex        key, tab, value, newline, with the bytes in hexadecimal; - for a null key or value
+  json       one object per line: topic, partition, offset, timestamp, key, value, headers;
+             keys and values that are not UTF-8 are {\"base64\": \"...\"}, absent ones are null
 
 Files (--to):
   .csv                      partition,offset,timestamp,key,value,headers; bytes that are not UTF-8 as base64:...
-  .json .jsonl .ndjson      as --format json
-  .parquet                  a directory of Parquet files with the same columns, keys and values as bytes
+  .json .jsonl .ndjson      same as --format json
+  .parquet                  a directory of Parquet files with the same columns; keys and values are binary
 
-A template, which is that of kcat's -f, may have:
-  %t topic  %p partition  %o offset  %T timestamp in ms  %h headers
-  %k key  %K its bytes  %s value  %S its bytes, -1 where there is none  %R the same as 4 bytes  %% a percent sign
+Template placeholders (as in kcat -f):
+  %t topic  %p partition  %o offset  %T timestamp in ms  %h headers  %% percent sign
+  %k key  %K key length  %s value  %S value length (-1 if null)  %R value length as 4 big-endian bytes
   \\n \\r \\t \\\\ \\x0A
 
 Examples:
@@ -39,41 +39,41 @@ Examples:
   jangbu consume flights --group billing --follow
   jangbu consume flights --group billing --group-protocol consumer --follow";
 
-/// Read records to standard output.
+/// Consume records to standard output or a file.
 #[derive(Debug, Args)]
 #[command(after_help = CONSUME_EXAMPLES)]
 pub(crate) struct ConsumeArgs {
-    /// The topic to read
+    /// Topic to consume
     pub topic: String,
-    /// Start at the first record there is [default: at the end]
+    /// Start at the earliest offset [default: start at the end]
     #[arg(long, group = "start")]
     pub from_beginning: bool,
-    /// Start at this offset of each partition
+    /// Start at this offset in each partition
     #[arg(long, group = "start", value_parser = clap::value_parser!(i64).range(0..))]
     pub offset: Option<i64>,
-    /// Start at this time: milliseconds since 1970, or like 2026-01-31T12:00:00Z
+    /// Start at this time: milliseconds since the Unix epoch, or a time such as 2026-01-31T12:00:00Z
     #[arg(long, group = "start", value_name = "MS|RFC3339")]
     pub timestamp: Option<Timestamp>,
-    /// Read this partition only; may be repeated [default: all]
+    /// Consume only this partition; may be repeated [default: all]
     #[arg(long = "partition", value_parser = clap::value_parser!(i32).range(0..))]
     pub partitions: Vec<i32>,
-    /// Read as a member of this group: its share of the partitions, on from what the group has committed, or from where the
-    /// other flags say if it has committed nothing; what was printed is committed
+    /// Consume as a member of this group and commit the offsets of printed records. Assigned partitions start at the
+    /// committed offset; without one, at the end or as --from-beginning specifies
     #[arg(long, value_name = "GROUP", conflicts_with_all = ["offset", "timestamp", "partitions"])]
     pub group: Option<String>,
-    /// How the members of the group share the partitions: as one of them decides, or as the broker does (KIP-848)
+    /// Group protocol: client-side assignment (classic) or broker-side assignment (consumer, KIP-848)
     #[arg(long, value_enum, value_name = "PROTOCOL", default_value_t, requires = "group")]
     pub group_protocol: MemberProtocol,
     /// Keep waiting for new records
     #[arg(long)]
     pub follow: bool,
-    /// Stop after so many records
+    /// Stop after this many records
     #[arg(long, value_name = "N")]
     pub count: Option<u64>,
-    /// How records are printed [default: value, or json with --json]
+    /// Output format [default: value, or json with --json]
     #[arg(long, value_enum)]
     pub format: Option<OutputFormat>,
-    /// How records are printed, as kcat's -f says it
+    /// Output template, with the syntax of kcat -f
     #[arg(
         long,
         short = 'f',
@@ -82,12 +82,12 @@ pub(crate) struct ConsumeArgs {
         allow_hyphen_values = true
     )]
     pub template: Option<Template>,
-    /// Write to this file instead: CSV, JSON lines or Parquet, by its ending. What is written is on disk, and where it
-    /// ends is kept beside it
+    /// Export to a CSV, JSON lines or Parquet file, chosen by its extension. The output is synced to disk, and its end
+    /// offsets are saved in a checkpoint file
     #[arg(long, value_name = "FILE", conflicts_with_all = ["format", "template", "group"])]
     pub to: Option<PathBuf>,
-    /// Go on where the file ends, or begin it with the first record there is; each record is in it once, whatever stopped
-    /// the command before
+    /// Resume the export from its checkpoint, or start a new one at the earliest offset; each record is exported
+    /// exactly once, however the previous run ended
     #[arg(long, requires = "to")]
     pub resume: bool,
     #[command(flatten)]
@@ -97,24 +97,25 @@ pub(crate) struct ConsumeArgs {
 /// The protocol of a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
 pub(crate) enum MemberProtocol {
-    /// One of the members shares out the partitions.
+    /// The group leader assigns the partitions.
     #[default]
     Classic,
-    /// The broker shares out the partitions; a change stops nobody else. Kafka 4.0 or newer, or jangbu.
+    /// The broker assigns the partitions; a rebalance does not pause other members. Requires jangbu, or Kafka 4.0 or
+    /// later.
     Consumer,
 }
 
 /// How records are printed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum OutputFormat {
-    /// The value and a line end.
+    /// Value and a newline.
     Value,
-    /// The value alone.
+    /// Value only.
     Raw,
     /// Key, tab, value.
     KeyValue,
-    /// Key, tab, value in hexadecimal digits.
+    /// Key, tab, value, in hexadecimal.
     Hex,
-    /// An object a line.
+    /// One JSON object per line.
     Json,
 }

@@ -7,7 +7,7 @@ use clap::{ArgGroup, Args, Subcommand};
 use super::Brokers;
 use crate::timestamp::Timestamp;
 
-/// See how far consumer groups are, and change that.
+/// List, describe and delete consumer groups, and reset their offsets.
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 Examples:
@@ -19,7 +19,7 @@ pub(crate) enum GroupCommand {
     /// List all groups.
     #[command(after_help = "Examples:\n  jangbu group list\n  jangbu group list --json")]
     List(Brokers),
-    /// Show what groups have committed, how far that is from the ends, and who reads what.
+    /// Show committed offsets, lag and partition assignments.
     #[command(after_help = "\
 Examples:
   jangbu group describe billing
@@ -27,20 +27,20 @@ Examples:
   jangbu group describe billing --watch=10 --json
   jangbu group describe                        (all groups)")]
     Describe(DescribeArgs),
-    /// Set what a group has committed. Nobody may be in the group meanwhile.
+    /// Reset a group's committed offsets. The group must have no active members.
     #[command(after_help = RESET_HELP)]
     Reset(ResetArgs),
-    /// Delete groups with all that they have committed, or only what they have committed of some topics.
+    /// Delete groups and their committed offsets, or only their offsets for some topics.
     #[command(after_help = "\
 Examples:
   jangbu group delete billing
-  jangbu group delete billing --topic flights      (forgets its offsets of that topic)")]
+  jangbu group delete billing --topic flights      (deletes only the offsets for that topic)")]
     Delete(DeleteArgs),
 }
 
 const RESET_HELP: &str = "\
-The group must be empty: stop its members first. A group that does not exist yet is made. An offset before the first record that
-is there, or after the last one, becomes that end. --dry-run shows what would change, and changes nothing.
+The group must be empty: stop its members first. A group that does not exist is created. Offsets outside a partition's
+range are clamped to its earliest or end offset. --dry-run shows the changes without applying them.
 
 Examples:
   jangbu group reset billing --topic flights --to-earliest --dry-run
@@ -53,10 +53,10 @@ Examples:
 /// Which groups to show.
 #[derive(Debug, Args)]
 pub(crate) struct DescribeArgs {
-    /// Their names [default: all groups]
+    /// Group names [default: all groups]
     #[arg(value_name = "GROUP")]
     pub groups: Vec<String>,
-    /// Show them again and again, with so many seconds in between [without a number: 2]
+    /// Refresh repeatedly at this interval in seconds [without a value: 2]
     #[arg(long, value_name = "SECONDS", num_args = 0..=1, require_equals = true, default_missing_value = "2",
         value_parser = clap::value_parser!(u64).range(1..))]
     pub watch: Option<u64>,
@@ -69,37 +69,38 @@ pub(crate) struct DescribeArgs {
 #[command(group(ArgGroup::new("what").required(true).args(["topics", "all_topics"])))]
 #[command(group(ArgGroup::new("to").required(true)))]
 pub(crate) struct ResetArgs {
-    /// The group
+    /// Group name
     #[arg(value_name = "GROUP")]
     pub group: String,
-    /// A topic, or some of its partitions; may be repeated
+    /// Topic, optionally with a list of partitions; may be repeated
     #[arg(long = "topic", value_name = "TOPIC[:P,P...]")]
     pub topics: Vec<Partitions>,
-    /// All topics of which the group has committed offsets
+    /// All topics for which the group has committed offsets
     #[arg(long)]
     pub all_topics: bool,
-    /// To the first record there is
+    /// Reset to the earliest offset
     #[arg(long, group = "to")]
     pub to_earliest: bool,
-    /// To the end
+    /// Reset to the end offset
     #[arg(long, group = "to")]
     pub to_latest: bool,
-    /// To what is committed already, inside what is there
+    /// Reset to the current committed offset, clamped to the available range
     #[arg(long, group = "to")]
     pub to_current: bool,
-    /// To the first record of this time or later: milliseconds since 1970, or like 2026-01-31T12:00:00Z
+    /// Reset to the first record at or after this time: milliseconds since the Unix epoch, or a time such as
+    /// 2026-01-31T12:00:00Z
     #[arg(long, group = "to", value_name = "MS|RFC3339")]
     pub to_datetime: Option<Timestamp>,
-    /// To the first record of so long ago or later, for instance 30s, 10m or 2h
+    /// Reset to the first record at or after this long ago, for example 30s, 10m or 2h
     #[arg(long, group = "to", value_name = "DURATION", value_parser = jangbu_server::config::parse_duration_ms)]
     pub by_duration: Option<u64>,
-    /// To this offset
+    /// Reset to this offset
     #[arg(long, group = "to", value_name = "OFFSET", value_parser = clap::value_parser!(i64).range(0..))]
     pub to_offset: Option<i64>,
-    /// By so many records on, or back if it is negative
+    /// Shift the committed offset by this many records; negative values move it back
     #[arg(long, group = "to", value_name = "RECORDS", allow_negative_numbers = true)]
     pub shift_by: Option<i64>,
-    /// Only show what would change
+    /// Show the changes without applying them
     #[arg(long)]
     pub dry_run: bool,
     #[command(flatten)]
@@ -109,10 +110,10 @@ pub(crate) struct ResetArgs {
 /// What to delete.
 #[derive(Debug, Args)]
 pub(crate) struct DeleteArgs {
-    /// The groups
+    /// Group names
     #[arg(value_name = "GROUP", required = true)]
     pub groups: Vec<String>,
-    /// Only what they have committed of this topic, or of some of its partitions; may be repeated
+    /// Delete only the committed offsets for this topic, or for the listed partitions; may be repeated
     #[arg(long = "topic", value_name = "TOPIC[:P,P...]")]
     pub topics: Vec<Partitions>,
     #[command(flatten)]

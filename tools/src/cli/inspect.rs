@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-/// Look into the data directory of a node that is stopped; only `repair` changes anything in it.
+/// Inspect the data directory of a stopped node; only `repair` modifies it.
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 Examples:
@@ -12,7 +12,7 @@ Examples:
   jangbu inspect partitions ./jangbu-data
   jangbu inspect dump ./jangbu-data --topic flights --partition 0 --count 10")]
 pub(crate) enum InspectCommand {
-    /// Check every checksum, chain, index and row; exit code 1 when something does not agree.
+    /// Verify all checksums, entry chains, indexes and rows; exits with code 1 on any inconsistency.
     #[command(
         after_help = "Examples:\n  jangbu inspect verify /var/lib/jangbu\n  jangbu inspect verify ./jangbu-data --json"
     )]
@@ -20,19 +20,20 @@ pub(crate) enum InspectCommand {
     /// List the partitions.
     #[command(after_help = "Examples:\n  jangbu inspect partitions ./jangbu-data")]
     Partitions(DirArg),
-    /// List the buckets.
+    /// List the storage buckets.
     #[command(after_help = "Examples:\n  jangbu inspect buckets ./jangbu-data --json")]
     Buckets(DirArg),
-    /// Show a partition's entries, a line each: indexes, offsets, the headers of batches.
+    /// Print a partition's log entries, one per line: Raft indexes, offsets and batch headers.
     #[command(after_help = "\
 Examples:
   jangbu inspect dump ./jangbu-data --topic flights --partition 0 --from 5000 --count 10
-  jangbu inspect dump ./jangbu-data --id 0      (the metadata group)")]
+  jangbu inspect dump ./jangbu-data --id 0      (the metadata log)")]
     Dump(DumpArgs),
-    /// Make a directory usable again that a start refuses as damaged: tables that cannot be opened are set aside.
+    /// Repair a data directory that fails to open because of corruption, by quarantining unreadable SST files.
     ///
-    /// What lay in them is missing afterwards, and answers KAFKA_STORAGE_ERROR. Nothing is deleted: they are kept in
-    /// DIR/store/lost. Copy the directory first. Every table is read, which takes as long as reading the directory.
+    /// Reads of the data in those files then fail with KAFKA_STORAGE_ERROR. Nothing is deleted: the files are moved to
+    /// DIR/store/lost. Back up the directory first. The repair reads every SST file, so it takes as long as reading the
+    /// whole directory.
     #[command(after_help = "\
 Examples:
   cp -a ./jangbu-data ./copy
@@ -44,7 +45,7 @@ Examples:
 /// The data directory.
 #[derive(Debug, Args)]
 pub(crate) struct DirArg {
-    /// The data directory of a stopped node
+    /// Data directory of a stopped node
     #[arg(value_name = "DIR")]
     pub dir: PathBuf,
 }
@@ -52,19 +53,19 @@ pub(crate) struct DirArg {
 /// Which entries to show.
 #[derive(Debug, Args)]
 pub(crate) struct DumpArgs {
-    /// The data directory of a stopped node
+    /// Data directory of a stopped node
     #[arg(value_name = "DIR")]
     pub dir: PathBuf,
-    /// The topic
+    /// Topic name
     #[arg(long, value_name = "NAME")]
     pub topic: Option<String>,
-    /// The number of its partition
+    /// Partition number
     #[arg(long, default_value_t = 0, value_name = "NUMBER")]
     pub partition: usize,
-    /// The id of a partition, as `jangbu inspect partitions` shows it, instead of topic and number
+    /// Internal partition id, as shown by `jangbu inspect partitions`; replaces --topic and --partition
     #[arg(long, value_name = "ID", conflicts_with = "topic")]
     pub id: Option<u32>,
-    /// Begin with the entry that holds this offset
+    /// Start at the entry that contains this offset
     #[arg(long, default_value_t = 0, value_name = "OFFSET")]
     pub from: i64,
     /// Stop after this many entries

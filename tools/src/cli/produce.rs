@@ -7,17 +7,17 @@ use super::Brokers;
 
 const PRODUCE_EXAMPLES: &str = "\
 Formats:
-  lines    each line is a value; with --key-separator, what stands before it is the key
+  lines    each line is a value; with --key-separator, the text before the separator is the key
   csv      the first row names the columns; each row becomes a JSON object of strings
-  json     each line is a JSON object, sent as it is
-  parquet  each row becomes a JSON object; bytes that are not text are base64
+  json     each line is a JSON object, sent unchanged
+  parquet  each row becomes a JSON object; binary values that are not text are base64-encoded
 
-Rows that have a value and headers, and else only what `jangbu consume` writes (topic, partition, offset, timestamp, key), are
-records themselves: what it has written is loaded as it was. With --key they are rows like others.
+Rows that have `value` and `headers`, and otherwise only fields that `jangbu consume` exports (topic, partition, offset,
+timestamp, key), are imported as the original records. With --key they are treated as ordinary rows.
 
-Of a directory all files are read, in the order of their names, each by its ending.
+For a directory, all files are read in name order, and each file's extension selects its format.
 
-Records of one key go to one partition, in their order, each exactly once even if brokers restart.
+Records with the same key go to the same partition, in order and exactly once, even if brokers restart.
 
 Examples:
   echo hello | jangbu produce greetings
@@ -31,43 +31,43 @@ Examples:
   printf 'en:hello\\nde:hallo\\n' | jangbu produce greetings - --key-separator :
   printf 'de:\\n' | jangbu produce greetings - --key-separator : --tombstones";
 
-/// Write records from a file or from standard input.
+/// Produce records from a file or standard input.
 #[derive(Debug, Clone, Args)]
 #[command(after_help = PRODUCE_EXAMPLES)]
 pub(crate) struct ProduceArgs {
-    /// The topic to write to
+    /// Topic to produce to
     pub topic: String,
-    /// The file or directory to read, `-` for standard input
+    /// File or directory to read, or `-` for standard input
     #[arg(default_value = "-", value_name = "FILE|DIR|-")]
     pub file: String,
-    /// What the input is [default: by the file's ending: .csv, .json, .jsonl, .ndjson, .parquet, else lines]
+    /// Input format [default: by file extension (.csv, .json, .jsonl, .ndjson, .parquet), otherwise lines]
     #[arg(long, value_enum)]
     pub format: Option<InputFormat>,
-    /// The column whose value is the key (csv, json and parquet)
+    /// Column to use as the record key (csv, json and parquet)
     #[arg(long, value_name = "COLUMN", conflicts_with = "key_separator")]
     pub key: Option<String>,
-    /// What divides key and value (lines)
+    /// Separator between key and value (lines)
     #[arg(long, value_name = "TEXT")]
     pub key_separator: Option<String>,
-    /// Write a tombstone, which deletes its key from a compacted topic, where the value is empty (lines)
+    /// Send empty values as tombstones, which delete their keys from a compacted topic (lines)
     #[arg(long)]
     pub tombstones: bool,
-    /// What divides columns, if not a comma, `\t` for a tab (csv)
+    /// Column delimiter, `\t` for a tab (csv) [default: comma]
     #[arg(long, value_name = "CHARACTER", value_parser = delimiter)]
     pub delimiter: Option<char>,
-    /// A header of every record; may be repeated
+    /// Header to add to every record; may be repeated
     #[arg(long = "header", short = 'H', value_name = "NAME=VALUE", value_parser = header)]
     pub headers: Vec<Header>,
-    /// How batches are compressed: none, gzip, snappy, lz4 or zstd
+    /// Compression codec: none, gzip, snappy, lz4 or zstd
     #[arg(long, default_value_t = Compression::None)]
     pub compression: Compression,
-    /// Write to this partition only [default: by key]
+    /// Send all records to this partition [default: partition by key]
     #[arg(long, value_parser = clap::value_parser!(i32).range(0..))]
     pub partition: Option<i32>,
-    /// Write each record to the partition it was in, if the input has that [default: by key]
+    /// Send each record to its original partition, if the input specifies one [default: partition by key]
     #[arg(long, conflicts_with = "partition")]
     pub keep_partitions: bool,
-    /// Records per second at most
+    /// Maximum records per second
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub rate: Option<u32>,
     #[command(flatten)]
@@ -79,16 +79,16 @@ pub(crate) struct ProduceArgs {
 pub(crate) enum InputFormat {
     /// Each line is a value.
     Lines,
-    /// Comma separated, with a header.
+    /// Comma-separated values with a header row.
     Csv,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
     /// Rows of a Parquet file.
     Parquet,
 }
 
 fn header(text: &str) -> Result<Header, String> {
-    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE, for instance trace=7")?;
+    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE, for example trace=7")?;
     Ok(Header { name: name.to_owned(), value: Some(value.to_owned().into()) })
 }
 
@@ -96,7 +96,7 @@ fn delimiter(text: &str) -> Result<char, String> {
     match (text, text.chars().next()) {
         ("\\t", _) => Ok('\t'),
         (_, Some(only)) if text.len() == 1 => Ok(only),
-        _ => Err("it is one character, or \\t for a tab".to_owned()),
+        _ => Err("expected a single ASCII character, or \\t for a tab".to_owned()),
     }
 }
 

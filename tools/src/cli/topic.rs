@@ -25,21 +25,21 @@ Examples:
     /// List all topics.
     #[command(after_help = "Examples:\n  jangbu topic list\n  jangbu topic list --json")]
     List(Brokers),
-    /// Show a topic's partitions, offsets and settings that are not the default.
+    /// Show a topic's partitions, offsets and non-default configs.
     #[command(after_help = "Examples:\n  jangbu topic describe flights")]
     Describe(NamedTopic),
-    /// Show how much space every topic takes, and how much of it waits to be freed.
+    /// Show each topic's size and how much disk space is waiting to be reclaimed.
     #[command(after_help = "Examples:\n  jangbu topic sizes\n  jangbu topic sizes --json")]
     Sizes(Brokers),
-    /// Give a topic more partitions. Records of a key may be in another one than before from then on.
+    /// Increase a topic's partition count. Existing keys may then map to different partitions.
     #[command(after_help = "Examples:\n  jangbu topic grow flights --partitions 8")]
     Grow(GrowArgs),
-    /// Delete the oldest records of a topic, for good.
+    /// Permanently delete the oldest records of a topic.
     #[command(after_help = "\
 Examples:
   jangbu topic trim flights --before-time 2026-01-31T12:00:00Z
   jangbu topic trim flights:0,2 --before-offset 1000
-  jangbu topic trim flights --all        (all that there is now)")]
+  jangbu topic trim flights --all        (all current records)")]
     Trim(TrimArgs),
     /// Delete a topic and all its records.
     #[command(after_help = "Examples:\n  jangbu topic delete flights")]
@@ -49,15 +49,15 @@ Examples:
 /// A topic to be created.
 #[derive(Debug, Args)]
 pub(crate) struct CreateArgs {
-    /// Its name
+    /// Topic name
     pub name: String,
-    /// Number of partitions [default: the broker's]
+    /// Number of partitions [default: the broker's default]
     #[arg(long, value_parser = clap::value_parser!(i32).range(1..))]
     pub partitions: Option<i32>,
-    /// Number of copies [default: the broker's]
+    /// Replication factor [default: the broker's default]
     #[arg(long, value_parser = clap::value_parser!(i16).range(1..))]
     pub replication_factor: Option<i16>,
-    /// A setting; may be repeated
+    /// Topic config; may be repeated
     #[arg(long = "config", value_name = "KEY=VALUE", value_parser = key_value)]
     pub configs: Vec<(String, String)>,
     #[command(flatten)]
@@ -67,9 +67,9 @@ pub(crate) struct CreateArgs {
 /// A topic that is to have more partitions.
 #[derive(Debug, Args)]
 pub(crate) struct GrowArgs {
-    /// Its name
+    /// Topic name
     pub name: String,
-    /// How many it is to have in all
+    /// New total number of partitions
     #[arg(long, value_parser = clap::value_parser!(i32).range(1..))]
     pub partitions: i32,
     #[command(flatten)]
@@ -80,16 +80,17 @@ pub(crate) struct GrowArgs {
 #[derive(Debug, Args)]
 #[command(group(clap::ArgGroup::new("until").required(true)))]
 pub(crate) struct TrimArgs {
-    /// The topic, or some of its partitions
+    /// Topic, optionally with a list of partitions
     #[arg(value_name = "TOPIC[:P,P...]")]
     pub what: Partitions,
-    /// Those before this offset
+    /// Delete records before this offset
     #[arg(long, group = "until", value_name = "OFFSET", value_parser = clap::value_parser!(i64).range(0..))]
     pub before_offset: Option<i64>,
-    /// Those before the first record of this time or later: milliseconds since 1970, or like 2026-01-31T12:00:00Z
+    /// Delete everything before the first record at or after this time: milliseconds since the Unix epoch, or a time
+    /// such as 2026-01-31T12:00:00Z
     #[arg(long, group = "until", value_name = "MS|RFC3339")]
     pub before_time: Option<Timestamp>,
-    /// All that there are
+    /// Delete all current records
     #[arg(long, group = "until")]
     pub all: bool,
     #[command(flatten)]
@@ -99,7 +100,7 @@ pub(crate) struct TrimArgs {
 /// A topic by name.
 #[derive(Debug, Args)]
 pub(crate) struct NamedTopic {
-    /// Its name
+    /// Topic name
     pub name: String,
     #[command(flatten)]
     pub brokers: Brokers,

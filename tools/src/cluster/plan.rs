@@ -26,7 +26,7 @@ pub(crate) struct Placed {
 /// Why a broker cannot be emptied.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "{topic}-{partition} has {replicas} replicas and there are only {others} other brokers to hold them; add a broker first"
+    "{topic}-{partition} has {replicas} replicas but only {others} other brokers are available; add a broker first"
 )]
 pub(crate) struct TooFew {
     topic: String,

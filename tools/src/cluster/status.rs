@@ -35,12 +35,12 @@ impl Added {
     fn to_text(&self) -> String {
         match (self.bytes, self.percent()) {
             (Some((has, of)), Some(percent)) => format!(
-                "broker {} has {} of {} ({percent} %)",
+                "broker {} has copied {} of {} ({percent}%)",
                 self.broker.0,
                 output::human_bytes(has.min(of)),
                 output::human_bytes(of)
             ),
-            _ => format!("how much broker {} has is not known", self.broker.0),
+            _ => format!("progress of broker {} is unknown", self.broker.0),
         }
     }
 
@@ -68,12 +68,12 @@ impl Progress<'_> {
         }
         if let (Some(seconds), Some(leader)) = (self.stalled_seconds, self.leader) {
             parts.push(format!(
-                "no headway for {seconds} s: raise leader.replication.throttled.rate of broker {}, or see its log",
+                "stalled for {seconds} s: raise leader.replication.throttled.rate on broker {}, or check its log",
                 leader.0
             ));
         }
         let (topic, partition) = (&self.moving.topic, self.moving.partition);
-        format!("{topic}-{partition} is moving to {}: {}", to.join(","), parts.join("; "))
+        format!("reassigning {topic}-{partition} to {}: {}", to.join(","), parts.join("; "))
     }
 
     fn to_json(&self) -> Value {
@@ -172,21 +172,21 @@ fn print(view: &View, progress: &[Progress<'_>]) -> anyhow::Result<()> {
     };
     let rows: Vec<_> = view.cluster.brokers.iter().map(row).collect();
     output::table(
-        &["BROKER", "ADDRESS", "RACK", "STATE", "REPLICAS", "LEADS", "CONTROLLER"],
+        &["BROKER", "ADDRESS", "RACK", "STATE", "REPLICAS", "LEADERS", "CONTROLLER"],
         &rows,
     )?;
     for id in view.dead() {
         let replicas = view.replicas_on(id);
-        output::line(&format!("broker {} is not there; it holds {replicas} replicas", id.0))?;
+        output::line(&format!("broker {} is offline; it holds {replicas} replicas", id.0))?;
     }
     for progress in progress.iter().take(MOVES_SHOWN) {
         output::line(&progress.to_text())?;
     }
     if progress.len() > MOVES_SHOWN {
-        output::line(&format!("... and {} more moves", progress.len() - MOVES_SHOWN))?;
+        output::line(&format!("... and {} more reassignments", progress.len() - MOVES_SHOWN))?;
     }
     Ok(output::line(&format!(
-        "{} partitions, {} without a leader, {} with replicas missing, {} moving",
+        "{} partitions, {} without a leader, {} under-replicated, {} being reassigned",
         view.placed.len(),
         view.leaderless,
         view.behind,

@@ -71,7 +71,7 @@ impl View {
         match self.cluster.brokers.iter().find(|broker| broker.id == id) {
             Some(broker) => Ok(broker),
             None => bail!(NotFound(format!(
-                "there is no broker {}; `jangbu cluster status` lists them",
+                "broker {} does not exist; run `jangbu cluster status` to list brokers",
                 id.0
             ))),
         }

@@ -68,11 +68,11 @@ impl Kept {
     fn check(&self, args: &ConsumeArgs, topic: &Topic, to: &Path) -> anyhow::Result<()> {
         let (to, known) = (to.display(), &self.topic);
         if *known != args.topic {
-            bail!("{to} has records of {known}");
+            bail!("{to} contains records from topic {known}; export to another file");
         }
         if self.id.is_some() && self.id != topic.id() {
             bail!(
-                "{to} has records of a topic {known} that was deleted; write those of the new one to another file"
+                "{to} contains records from a deleted topic named {known}; export the new topic to another file"
             );
         }
         Ok(())
@@ -92,7 +92,10 @@ impl Export {
     ) -> anyhow::Result<Self> {
         let style = style(to)?;
         if !args.resume && is_there(to)? {
-            bail!("{} is there already: --resume goes on with it, or remove it", to.display());
+            bail!(
+                "{} already exists; use --resume to continue the export, or remove it",
+                to.display()
+            );
         }
         let beside = match style {
             Some(_) => PathBuf::from(format!("{}.offsets", to.display())),
@@ -108,7 +111,7 @@ impl Export {
             }
             None if !is_empty(to, &beside)? => {
                 bail!(
-                    "{} was not written by this command: {} is missing",
+                    "cannot resume {}: not an export, because checkpoint file {} is missing",
                     to.display(),
                     beside.display()
                 )
@@ -180,13 +183,13 @@ fn style(to: &Path) -> anyhow::Result<Option<Style>> {
         Some("json" | "jsonl" | "ndjson") => Some(Style::Json),
         Some("parquet") => None,
         _ => bail!(BadUsage(
-            "--to takes a file that ends in .csv, .json, .jsonl, .ndjson or .parquet"
+            "--to requires a file name ending in .csv, .json, .jsonl, .ndjson or .parquet"
         )),
     })
 }
 
 fn is_there(to: &Path) -> anyhow::Result<bool> {
-    to.try_exists().with_context(|| format!("cannot look for {}", to.display()))
+    to.try_exists().with_context(|| format!("cannot access {}", to.display()))
 }
 
 /// Makes the file or the directory if it is missing, and keeps other runs away from it for as long as it is open.
@@ -198,10 +201,7 @@ fn take(to: &Path, style: Option<Style>) -> anyhow::Result<File> {
     let file = opened.with_context(|| format!("cannot write {}", to.display()))?;
     // Some file systems have no locks; there nobody is kept away.
     if let Err(TryLockError::WouldBlock) = file.try_lock() {
-        bail!(
-            "{} is being written by another run of this command; let that end first",
-            to.display()
-        );
+        bail!("{} is locked by another `jangbu consume`; wait for it to finish", to.display());
     }
     Ok(file)
 }
@@ -219,7 +219,7 @@ fn read_kept(beside: &Path) -> anyhow::Result<Option<Kept>> {
     match fs::read(beside) {
         Ok(text) => {
             let kept = serde_json::from_slice(&text);
-            Ok(Some(kept.with_context(|| format!("{} is not understood", beside.display()))?))
+            Ok(Some(kept.with_context(|| format!("invalid checkpoint file {}", beside.display()))?))
         }
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error).with_context(|| format!("cannot read {}", beside.display())),

@@ -87,7 +87,7 @@ async fn read(
                 without += 1;
                 if without == WITHOUT {
                     output::note(
-                        "no partition has come to this member yet, and it waits for one; `jangbu group describe` shows who has them",
+                        "waiting for a partition assignment; run `jangbu group describe` to see the current assignments",
                     );
                 }
             }

@@ -65,7 +65,7 @@ impl FromStr for Template {
 
 fn unknown(sign: char, token: Option<char>) -> String {
     let token = token.map_or(String::new(), String::from);
-    format!("{sign}{token} means nothing; `jangbu consume --help` lists what does")
+    format!("unknown sequence {sign}{token}; see `jangbu consume --help` for the template syntax")
 }
 
 fn escaped(letters: &mut impl Iterator<Item = char>) -> Result<u8, String> {
@@ -77,7 +77,9 @@ fn escaped(letters: &mut impl Iterator<Item = char>) -> Result<u8, String> {
         Some('x') => {
             let digits: String = letters.take(2).collect();
             let byte = (digits.len() == 2).then(|| u8::from_str_radix(&digits, 16).ok()).flatten();
-            byte.ok_or_else(|| format!("\\x{digits} is no byte: it takes two hexadecimal digits"))
+            byte.ok_or_else(|| {
+                format!("invalid escape \\x{digits}: expected two hexadecimal digits")
+            })
         }
         token => Err(unknown('\\', token)),
     }

@@ -47,7 +47,7 @@ impl Spread {
         let Some((key, first, second)) = &self.example else {
             return self.is_full.then(|| {
                 format!(
-                    "only the first {KEYS_MAX} keys were checked for records in several partitions"
+                    "only the first {KEYS_MAX} keys were checked for duplicates across partitions"
                 )
             });
         };
@@ -56,8 +56,8 @@ impl Spread {
             count => format!(" ({count} more such cases)"),
         };
         Some(format!(
-            "the key {key} is in partitions {first} and {second}{more}, so a listed value may be outdated or \
-             deleted; get the key without --prefix for its newest value"
+            "key {key} exists in partitions {first} and {second}{more}, so a listed value may be stale or deleted; \
+             look up the key without --prefix for its latest value"
         ))
     }
 }

@@ -166,7 +166,7 @@ fn show_text(group: &GroupDescription, rows: &[Row<'_>], lag: i64) -> anyhow::Re
     }
     for member in group.members.iter().filter(|member| member.assigned.is_empty()) {
         let member_id = output::visible(&member.id);
-        output::line(&format!("no partition: {member_id} at {}", member.host))?;
+        output::line(&format!("no partitions assigned: {member_id} on {}", member.host))?;
     }
     Ok(())
 }

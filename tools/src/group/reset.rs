@@ -27,7 +27,7 @@ pub(super) async fn run(args: &ResetArgs, json: bool) -> anyhow::Result<()> {
     let group = client.describe_group(&args.group).await?;
     if group.is_live() {
         bail!(
-            "the group {} is {} and has {} members; stop them first, `jangbu group describe {}` shows them",
+            "group {} is {} and has {} members; stop them first (`jangbu group describe {}` lists them)",
             args.group,
             group.state,
             group.members.len(),
@@ -36,7 +36,7 @@ pub(super) async fn run(args: &ResetArgs, json: bool) -> anyhow::Result<()> {
     }
     let changes = plan(&client, args).await?;
     if changes.is_empty() {
-        bail!("the group {} has committed nothing; name topics with --topic", args.group);
+        bail!("group {} has no committed offsets; specify topics with --topic", args.group);
     }
     if !args.dry_run {
         let offsets = changes.iter().map(|change| (change.at.clone(), change.after)).collect();
@@ -52,7 +52,9 @@ async fn plan(client: &Client, args: &ResetArgs) -> anyhow::Result<Vec<Change>> 
         true => committed.keys().cloned().collect(),
         false => named(client, &args.topics).await?,
     };
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).context("the clock is before 1970")?;
+    let now = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .context("the system clock is set before 1970")?;
     let aim = Aim::of(args, i64::try_from(now.as_millis())?);
     let earliest = client.offsets(&partitions, Position::Earliest).await?;
     let end = client.offsets(&partitions, Position::Latest).await?;
@@ -65,14 +67,14 @@ async fn plan(client: &Client, args: &ResetArgs) -> anyhow::Result<Vec<Change>> 
     };
     let offset = |of: &BTreeMap<TopicPartition, i64>, at: &TopicPartition| {
         let offset = of.get(at).copied();
-        offset.with_context(|| format!("{at} has no leader now, or was deleted; try again"))
+        offset.with_context(|| format!("partition {at} has no leader or was deleted; retry"))
     };
     let mut changes = Vec::with_capacity(partitions.len());
     for at in partitions {
         let before = committed.get(&at).map(|committed| committed.offset);
         let extent = Extent { earliest: offset(&earliest, &at)?, end: offset(&end, &at)? };
         let after = aim.offset(before, offset(&found, &at)?, extent).with_context(|| {
-            format!("{} has committed nothing of {at} that could be moved", args.group)
+            format!("group {} has no committed offset for {at} to reset from", args.group)
         })?;
         changes.push(Change { at, before, after });
     }
@@ -102,7 +104,7 @@ fn show(args: &ResetArgs, changes: &[Change], json: bool) -> anyhow::Result<()> 
     let rows: Vec<_> = changes.iter().map(row).collect();
     output::table(&["TOPIC", "PARTITION", "BEFORE", "AFTER", "CHANGE"], &rows)?;
     if args.dry_run {
-        output::note("nothing was changed; without --dry-run it is");
+        output::note("dry run: no offsets were changed; omit --dry-run to apply");
     }
     Ok(())
 }

@@ -33,7 +33,8 @@ impl<R: Read> CsvRows<R> {
         key: Option<&str>,
         delimiter: Option<char>,
     ) -> anyhow::Result<Self> {
-        let byte = u8::try_from(delimiter.unwrap_or(',')).context("--delimiter is one byte")?;
+        let byte =
+            u8::try_from(delimiter.unwrap_or(',')).context("--delimiter must be a single byte")?;
         let mut from = csv::ReaderBuilder::new()
             .delimiter(byte)
             .flexible(true)
@@ -47,7 +48,10 @@ impl<R: Read> CsvRows<R> {
             None => None,
             Some(name) => {
                 Some(columns.iter().position(|column| column == name).with_context(|| {
-                    format!("{file} has no column {name:?}; it has {}", columns.join(", "))
+                    format!(
+                        "{file} has no column {name:?}; available columns: {}",
+                        columns.join(", ")
+                    )
                 })?)
             }
         };
@@ -77,7 +81,7 @@ impl<R: Read> CsvRows<R> {
         let cells = &self.cells;
         if cells.len() != self.columns.len() {
             return Err(format!(
-                "{} columns where the header has {}",
+                "row has {} columns but the header has {}",
                 cells.len(),
                 self.columns.len()
             ));
@@ -86,7 +90,7 @@ impl<R: Read> CsvRows<R> {
         // The header and all rows may end with a delimiter.
         let nameless = cells_of().position(|(column, cell)| column.is_empty() && !cell.is_empty());
         if let Some(number) = nameless {
-            return Err(format!("the first row has no name for column {}", number + 1));
+            return Err(format!("column {} has no name in the header", number + 1));
         }
         if self.are_records {
             return records::row(line, |name| {
@@ -120,13 +124,14 @@ fn check(file: &str, columns: &[String], delimiter: Option<char>) -> anyhow::Res
         && let Some(other) = OTHER_DELIMITERS.iter().find(|other| only.contains(**other))
     {
         bail!(
-            "{file} has one column, {only:?}; say what divides columns: --delimiter {:?}, or --delimiter , if it is one",
+            "{file} has a single column, {only:?}; set the delimiter with --delimiter {:?}, or pass --delimiter , if \
+             one column is intended",
             other.to_string()
         );
     }
     for (at, column) in columns.iter().enumerate() {
         if !column.is_empty() && columns[..at].contains(column) {
-            bail!("{file} has two columns {column:?}");
+            bail!("{file} has a duplicate column {column:?}");
         }
     }
     Ok(())
@@ -135,7 +140,7 @@ fn check(file: &str, columns: &[String], delimiter: Option<char>) -> anyhow::Res
 /// The reason without the place, which is printed in front.
 fn reason(error: &csv::Error) -> String {
     match error.kind() {
-        csv::ErrorKind::Utf8 { err, .. } => format!("not UTF-8: {err}"),
+        csv::ErrorKind::Utf8 { err, .. } => format!("invalid UTF-8: {err}"),
         _ => error.to_string(),
     }
 }

@@ -43,11 +43,14 @@ pub(super) fn inputs(file: &str, format: Option<InputFormat>) -> anyhow::Result<
     }
     paths.sort();
     if paths.is_empty() {
-        bail!("there are no files in {file}");
+        bail!("no input files in {file}");
     }
     let told = |path: &PathBuf| {
         let format = format.or_else(|| told_by(path)).with_context(|| {
-            format!("{} has no ending that tells what it is; add --format", path.display())
+            format!(
+                "cannot infer the format of {} from its extension; add --format",
+                path.display()
+            )
         })?;
         input(path, format)
     };

@@ -144,11 +144,13 @@ pub(super) fn fits(
     separator: Option<&str>,
 ) -> anyhow::Result<()> {
     if separator.is_some() && format != InputFormat::Lines {
-        bail!(BadUsage("--key-separator divides lines; elsewhere name the key with --key COLUMN"));
+        bail!(BadUsage(
+            "--key-separator applies only to the lines format; for other formats use --key COLUMN"
+        ));
     }
     if key.is_some() && format == InputFormat::Lines {
         bail!(BadUsage(
-            "--key names a column of csv, json or parquet; for lines use --key-separator, or add --format"
+            "--key applies only to csv, json and parquet; for lines use --key-separator, or add --format"
         ));
     }
     if separator == Some("") {
@@ -171,7 +173,9 @@ impl Rows {
                     .with_context(|| format!("cannot read {}", input.name))?,
             ),
             (InputFormat::Parquet, None) => {
-                bail!(BadUsage("Parquet is read from a file: its end comes first"))
+                bail!(BadUsage(
+                    "Parquet cannot be read from standard input because its metadata is at the end; pass a file"
+                ))
             }
             _ => {
                 return Self::of(
@@ -208,7 +212,7 @@ impl Rows {
                 let is_live = source.is_live;
                 Kind::Csv { from: CsvRows::open(source, file, key, delimiter)?, is_live }
             }
-            InputFormat::Parquet => bail!("Parquet does not come one row after the other"),
+            InputFormat::Parquet => bail!("Parquet cannot be read as a stream"),
         };
         Ok(Self { file: file.to_owned(), kind })
     }
@@ -281,7 +285,7 @@ fn split_line(text: Vec<u8>, separator: Option<&[u8]>, line: u64) -> Result<Row,
     let Some(separator) = separator else { return Ok(row(None, text)) };
     let found = text.windows(separator.len()).position(|window| window == separator);
     let at = found.ok_or_else(|| {
-        (line, format!("no {:?} divides key and value", String::from_utf8_lossy(separator)))
+        (line, format!("key separator {:?} not found", String::from_utf8_lossy(separator)))
     })?;
     let value = text.slice(at + separator.len()..);
     Ok(row(Some(text.slice(..at)), value))

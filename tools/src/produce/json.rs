@@ -21,7 +21,7 @@ fn parsed(text: Vec<u8>, key: Option<&str>, line: u64) -> Result<Row, String> {
     let ([found], _) = fields(object, [key.unwrap_or("headers")])?;
     let key = match (key, found) {
         (Some(_), Some(value)) => bytes(value)?,
-        (Some(column), None) => return Err(format!("there is no field {column:?}")),
+        (Some(column), None) => return Err(format!("missing field {column:?}")),
         (None, None) => None,
         (None, Some(_)) => match record(object, line)? {
             Some(record) => return Ok(record),
@@ -46,7 +46,7 @@ fn record(object: &str, line: u64) -> Result<Option<Row>, String> {
 }
 
 fn no_object(error: impl fmt::Display) -> String {
-    format!("no JSON object: {error}")
+    format!("invalid JSON object: {error}")
 }
 
 /// What a value stands for: nothing, text, bytes that `consume` wrote, and else what is written there. Numbers, too: they may have
@@ -123,7 +123,7 @@ impl<const N: usize> Visitor<'_> for PlaceIn<'_, N> {
     type Value = Option<usize>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a name")
+        f.write_str("a field name")
     }
 
     fn visit_str<E: Error>(self, name: &str) -> Result<Self::Value, E> {

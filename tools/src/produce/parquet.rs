@@ -38,7 +38,7 @@ impl ParquetRows {
         if let Some(key) = key {
             let known = names.contains(&key);
             known.then_some(()).with_context(|| {
-                format!("there is no column {key:?}; it has {}", names.join(", "))
+                format!("column {key:?} not found; available columns: {}", names.join(", "))
             })?;
         }
         let count = u64::try_from(metadata.num_rows()).unwrap_or(0);

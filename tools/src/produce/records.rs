@@ -40,7 +40,7 @@ pub(super) fn row(
 fn number<T: FromStr>(name: &str, text: Option<Bytes>) -> Result<Option<T>, String> {
     let Some(text) = text else { return Ok(None) };
     let text = String::from_utf8_lossy(&text);
-    text.parse().map(Some).map_err(|_| format!("the {name} {text:?} is not a number"))
+    text.parse().map(Some).map_err(|_| format!("{name} {text:?} is not a number"))
 }
 
 /// Headers are pairs of name and value, or an object where no name occurs twice.
@@ -52,14 +52,14 @@ fn headers(text: &[u8]) -> Result<Vec<Header>, String> {
         _ => serde_json::from_slice(text),
     };
     let pairs = pairs.map_err(|error| {
-        format!("headers are {{\"name\": \"value\"}} or [[\"name\", \"value\"]]: {error}")
+        format!("headers must be {{\"name\": \"value\"}} or [[\"name\", \"value\"]]: {error}")
     })?;
     pairs.into_iter().map(|(name, value)| Ok(Header { name, value: json::bytes(value)? })).collect()
 }
 
 /// The bytes that `consume` writes as this text, in base64.
 pub(super) fn from_base64(text: &str) -> Result<Bytes, String> {
-    let wrong = || format!("{text:?} is not base64");
+    let wrong = || format!("{text:?} is not valid base64");
     let digits = text.strip_suffix("==").or_else(|| text.strip_suffix('=')).unwrap_or(text);
     if !text.len().is_multiple_of(4) {
         return Err(wrong());

@@ -101,7 +101,7 @@ impl App {
 
     /// One line about all.
     pub(super) fn summary(&self) -> String {
-        let Some(seen) = &self.seen else { return "looking ...".to_owned() };
+        let Some(seen) = &self.seen else { return "loading ...".to_owned() };
         let brokers = &seen.look.cluster.brokers;
         let dead = match brokers.iter().filter(|broker| !broker.alive).count() {
             0 => String::new(),
@@ -114,7 +114,7 @@ impl App {
             rate.map_or(String::new(), |rate| format!(", {} records/s", grouped(rate as usize)));
         let behind = match behind_count(seen) {
             0 => String::new(),
-            behind => format!(", {} not as they should be", grouped(behind)),
+            behind => format!(", {} degraded", grouped(behind)),
         };
         format!(
             "{} brokers{dead}, {} topics, {} partitions{behind}{rate}, {} groups",

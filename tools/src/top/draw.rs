@@ -82,7 +82,7 @@ fn draw_table(frame: &mut Frame<'_>, app: &App, area: Rect) {
 /// The last line: what went wrong, else what is being typed, else the keys.
 fn foot(app: &App) -> Line<'_> {
     if let Some(failure) = &app.failure {
-        return Line::from(format!("{failure}; this is what was seen last")).fg(Color::Red);
+        return Line::from(format!("{failure}; showing the last data received")).fg(Color::Red);
     }
     let mut parts = Vec::new();
     if app.is_typing || !app.filter.is_empty() {

@@ -18,18 +18,18 @@ pub(super) struct Syncs(Vec<(f64, u64)>);
 
 /// Asks a node's HTTP port.
 pub(super) async fn ask(address: &str) -> anyhow::Result<Syncs> {
-    let page = timeout(PATIENCE, page(address)).await.context("does not answer")??;
-    Syncs::parse(&page).context("tells nothing of syncs")
+    let page = timeout(PATIENCE, page(address)).await.context("request timed out")??;
+    Syncs::parse(&page).context("no fsync metrics")
 }
 
 async fn page(address: &str) -> anyhow::Result<String> {
-    let mut stream = TcpStream::connect(address).await.context("not reachable")?;
+    let mut stream = TcpStream::connect(address).await.context("unreachable")?;
     let request = format!("GET /metrics HTTP/1.0\r\nHost: {address}\r\n\r\n");
     stream.write_all(request.as_bytes()).await?;
     let mut page = String::new();
     stream.take(PAGE_MAX).read_to_string(&mut page).await?;
     if !page.lines().next().is_some_and(|status| status.contains(" 200")) {
-        bail!("does not serve metrics");
+        bail!("no metrics endpoint");
     }
     Ok(page)
 }

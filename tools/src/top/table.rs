@@ -64,7 +64,7 @@ impl Cell {
             Self::Rate(rate) if *rate > 0.0 && *rate < 10.0 => format!("{rate:.1}"),
             #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "shown")]
             Self::Rate(rate) => output::grouped(rate.round() as u64),
-            Self::Within(ms) if ms.is_infinite() => "more".to_owned(),
+            Self::Within(ms) if ms.is_infinite() => "+Inf".to_owned(),
             Self::Within(ms) => format!("{ms}"),
             Self::History(values) => bars(values),
             Self::Unknown => "-".to_owned(),

@@ -32,7 +32,7 @@ const BROKERS: &[Column] = &[
     words("ADDRESS", "address"),
     words("RACK", "rack"),
     words("STATE", "state"),
-    numbers("LEADS", "leads"),
+    numbers("LEADERS", "leads"),
     numbers("REPLICAS", "replicas"),
     numbers("RECORDS/S", "records_per_second"),
     numbers("ON DISK", "disk_bytes"),
@@ -42,7 +42,7 @@ const TOPICS: &[Column] = &[
     numbers("PARTITIONS", "partitions"),
     numbers("REPLICAS", "replicas"),
     numbers("OFFSETS", "offsets"),
-    numbers("BEHIND", "behind"),
+    numbers("DEGRADED", "behind"),
     numbers("RECORDS/S", "records_per_second"),
     words("", "records_per_second_history"),
 ];
@@ -60,14 +60,14 @@ const BEHIND: &[Column] = &[
     numbers("PARTITION", "partition"),
     numbers("LEADER", "leader"),
     words("REPLICAS", "replicas"),
-    words("IN SYNC", "in_sync"),
-    words("WHY", "why"),
+    words("ISR", "in_sync"),
+    words("REASON", "why"),
 ];
 const SYNCS: &[Column] = &[
     words("NODE", "node"),
-    numbers("SYNCS/S", "syncs_per_second"),
-    numbers("HALF WITHIN MS", "p50_ms"),
-    numbers("99 % WITHIN MS", "p99_ms"),
+    numbers("FSYNCS/S", "syncs_per_second"),
+    numbers("P50 MS", "p50_ms"),
+    numbers("P99 MS", "p99_ms"),
     words("", "p99_ms_history"),
     words("", "note"),
 ];
@@ -75,7 +75,7 @@ const OF_TOPIC: &[Column] = &[
     numbers("PARTITION", "partition"),
     numbers("LEADER", "leader"),
     words("REPLICAS", "replicas"),
-    words("IN SYNC", "in_sync"),
+    words("ISR", "in_sync"),
     numbers("END", "end"),
     numbers("RECORDS/S", "records_per_second"),
 ];
@@ -109,8 +109,8 @@ impl View {
             Self::Brokers => "Brokers",
             Self::Topics => "Topics",
             Self::Groups => "Groups",
-            Self::Behind => "Behind",
-            Self::Syncs => "Syncs",
+            Self::Behind => "Degraded",
+            Self::Syncs => "Fsync",
         }
     }
 
@@ -300,7 +300,7 @@ fn syncs(seen: &Seen, node: &str, told: &NodeSyncs) -> Row {
     };
     let cells = match told {
         NodeSyncs::Silent(reason) => nothing(reason),
-        NodeSyncs::Once => nothing("known after the next look"),
+        NodeSyncs::Once => nothing("waiting for the next sample"),
         NodeSyncs::Told { syncs, per_second } => {
             let within = |percent| syncs.within_ms(percent).map_or(Cell::Unknown, Cell::Within);
             let note = Cell::Text(String::new());

@@ -92,7 +92,7 @@ impl Consumer {
         let ended = running.await;
         group.committing = None;
         if let Ok(Err(error)) = ended {
-            tracing::warn!(%error, "cannot commit, will try again");
+            tracing::warn!(%error, "offset commit failed; retrying");
             self.assigned.values_mut().for_each(|assigned| assigned.committed = None);
         }
     }

@@ -44,7 +44,7 @@ impl Coordinator {
     /// The same with the coordinator's own words.
     pub(crate) fn check_told(&self, code: i16, message: Option<&str>, what: &str) -> Result<()> {
         Error::check(code, message, || {
-            About::from(format!("{what} of group {}", self.group)).group(&self.group)
+            About::from(format!("{what} for group {}", self.group)).group(&self.group)
         })
     }
 
@@ -57,7 +57,7 @@ impl Coordinator {
         offset: Option<i64>,
     ) -> Result<()> {
         Error::check(code, None, || {
-            let what = format!("{what} {topic}-{partition} of group {}", self.group);
+            let what = format!("{what} {topic}-{partition} in group {}", self.group);
             let about = About::from(what).place(topic, partition).group(&self.group);
             offset.into_iter().fold(about, About::offset)
         })
@@ -116,7 +116,7 @@ impl Coordinator {
         let answer = self.cluster.any().await?.call(&request).await?;
         let message = answer.error_message.as_deref();
         Error::check(answer.error_code, message, || {
-            About::from(format!("coordinator of {}", self.group)).group(&self.group)
+            About::from(format!("coordinator of group {}", self.group)).group(&self.group)
         })?;
         Ok(BrokerId(answer.node_id.0))
     }

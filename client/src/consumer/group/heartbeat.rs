@@ -151,7 +151,7 @@ impl Link {
                         let _ = signals.send(Some(signal));
                         return;
                     }
-                    tracing::debug!(group = coordinator.group, %error, "no heartbeat, will try again");
+                    tracing::debug!(group = coordinator.group, %error, "heartbeat failed; retrying");
                     (before, failures) = (None, failures + 1);
                     coordinator.cluster.config.backoff(failures)
                 }
@@ -197,7 +197,7 @@ impl Link {
             .with_rebalance_timeout_ms(-1)
             .with_member_epoch(if away { LEAVE_FOR_A_WHILE } else { LEAVE });
         if let Err(error) = self.committer.coordinator.call(&request, Duration::ZERO).await {
-            tracing::debug!(%error, "cannot leave the group; its session will end by itself");
+            tracing::debug!(%error, "failed to leave the group; the session will expire");
         }
     }
 
@@ -221,7 +221,7 @@ impl Link {
                 Err(error) => return Err(error),
             };
             let group = &coordinator.group;
-            tracing::debug!(group, error = ?unfinished, "cannot take partitions yet");
+            tracing::debug!(group, error = ?unfinished, "cannot apply the assignment yet; retrying");
             failures += 1;
             tokio::time::sleep(coordinator.cluster.config.backoff(failures)).await;
         }

@@ -124,7 +124,7 @@ impl Link {
             }
             coordinator.doubt(&error);
             failures += 1;
-            tracing::debug!(group = coordinator.group, %error, "cannot join, will try again");
+            tracing::debug!(group = coordinator.group, %error, "failed to join the group; retrying");
             tokio::time::sleep(coordinator.cluster.config.backoff(failures)).await;
         }
     }
@@ -222,9 +222,8 @@ impl Link {
     ) -> Result<(BTreeMap<String, Partitions>, Counts)> {
         let chosen = answer.protocol_name.as_deref().unwrap_or_default();
         let known = self.config.assignors.iter().find(|assignor| assignor.name() == chosen);
-        let assignor = known.ok_or_else(|| {
-            Error::malformed("a response", format!("assignor {chosen} is unknown"))
-        })?;
+        let assignor = known
+            .ok_or_else(|| Error::malformed("a response", format!("unknown assignor {chosen}")))?;
         let mut members = Vec::new();
         for member in &answer.members {
             let subscription = Subscription::decode(&member.metadata)
@@ -306,7 +305,7 @@ impl Link {
     /// Whether the application has not polled for too long.
     pub(super) fn idle(&self) -> Option<Signal> {
         let after = self.polled.lock().expect("nobody panics with this lock").elapsed();
-        let what = "the next poll, so the member left its group";
+        let what = "the next poll; the member left its group";
         let is_idle = after > self.config.rebalance_timeout;
         is_idle.then_some(Signal::Lost(Error::Timeout { about: None, what, after }))
     }
@@ -345,7 +344,7 @@ impl Link {
             request.with_members(vec![MemberIdentity::default().with_member_id(member)])
         };
         if let Err(error) = coordinator.call_by_version(request).await {
-            tracing::debug!(%error, "cannot leave the group; its session will end by itself");
+            tracing::debug!(%error, "failed to leave the group; the session will expire");
         }
     }
 }

@@ -104,7 +104,8 @@ impl Committer {
             .with_group_instance_id(identity.instance.map(StrBytes::from_string))
             .with_generation_id_or_member_epoch(identity.generation)
             .with_topics(topics);
-        let about = || About::all("commit of", offsets.keys()).group(&self.coordinator.group);
+        let about =
+            || About::all("commit offsets for", offsets.keys()).group(&self.coordinator.group);
         let answer = self.coordinator.call(&request, Duration::ZERO).await;
         let answer = answer.map_err(|error| error.asking(about))?;
         answer.topics.iter().try_for_each(|topic| {
@@ -112,7 +113,7 @@ impl Committer {
                 let place = TopicPartition::new(topic.name.as_str(), partition.partition_index);
                 let offset = offsets.get(&place).copied();
                 let (code, place) = (partition.error_code, (&*place.topic, place.partition));
-                self.coordinator.check_place(code, "commit of", place, offset)
+                self.coordinator.check_place(code, "commit offsets for", place, offset)
             })
         })
     }
@@ -147,7 +148,10 @@ impl Committer {
         let request = OffsetFetchRequest::default()
             .with_group_id(self.coordinator.group_id())
             .with_topics(Some(topics.collect()));
-        let about = || About::all("offset of", partitions.iter()).group(&self.coordinator.group);
+        let about = || {
+            About::all("fetch committed offsets for", partitions.iter())
+                .group(&self.coordinator.group)
+        };
         let request = |version: i16| request.with_require_stable(version >= VERSION_STABLE);
         let answer = self.coordinator.call_by_version(request).await;
         let answer = answer.map_err(|error| error.asking(about))?;
@@ -157,7 +161,7 @@ impl Committer {
             for partition in &topic.partitions {
                 let (code, place) =
                     (partition.error_code, (&**topic.name, partition.partition_index));
-                self.coordinator.check_place(code, "offset of", place, None)?;
+                self.coordinator.check_place(code, "fetch committed offsets for", place, None)?;
                 let place = TopicPartition::new(topic.name.as_str(), partition.partition_index);
                 if partition.committed_offset >= 0 {
                     found.insert(place, partition.committed_offset);

@@ -105,7 +105,7 @@ pub(crate) fn flat(all: &Partitions) -> BTreeSet<TopicPartition> {
     all.iter().flat_map::<Vec<_>, _>(each).collect()
 }
 
-const CUT_OFF: Reason = "it is cut off";
+const CUT_OFF: Reason = "truncated data";
 
 fn put_count(to: &mut BytesMut, count: usize) {
     to.put_i32(i32::try_from(count).unwrap_or(i32::MAX));
@@ -136,10 +136,10 @@ fn count(from: &mut &[u8]) -> Result<usize, Reason> {
 
 fn text(from: &mut &[u8]) -> Result<String, Reason> {
     let claimed = from.try_get_i16().map_err(|_| CUT_OFF)?;
-    let bytes = usize::try_from(claimed).map_err(|_| "a name is missing")?;
+    let bytes = usize::try_from(claimed).map_err(|_| "null string")?;
     let (text, rest) = from.split_at_checked(bytes).ok_or(CUT_OFF)?;
     *from = rest;
-    String::from_utf8(text.to_vec()).map_err(|_| "a name is no text")
+    String::from_utf8(text.to_vec()).map_err(|_| "string is not valid UTF-8")
 }
 
 fn user_data<'a>(from: &mut &'a [u8]) -> Result<&'a [u8], Reason> {

@@ -159,7 +159,7 @@ impl Consumer {
         if link.config.auto_commit.is_some()
             && let Err(error) = self.commit_at_last().await
         {
-            tracing::warn!(%error, "cannot commit before partitions are given up");
+            tracing::warn!(%error, "offset commit failed before partitions were revoked");
         }
         listener.revoked(&partitions, &link.committer).await;
         partitions.iter().for_each(|place| self.remove(place));
@@ -181,7 +181,7 @@ impl Consumer {
             .cloned()
             .collect();
         let Some(group) = &self.group else { return };
-        tracing::debug!(group = group.link.config.id, ?added, gave_up, "the group has rebalanced");
+        tracing::debug!(group = group.link.config.id, ?added, gave_up, "rebalance complete");
         let listener = Arc::clone(&group.listener);
         listener.assigned(&added).await;
         for place in added {
@@ -225,7 +225,7 @@ impl Consumer {
         }
         if let Some(Signal::Lost(error)) = &group.pending {
             self.client.cluster().config.metrics.count(Count::MembershipsLost, 1);
-            tracing::warn!(group = group.link.config.id, %error, "out of the group, will join again");
+            tracing::warn!(group = group.link.config.id, %error, "group membership lost; rejoining");
         }
         let listener = Arc::clone(&group.listener);
         if !all.is_empty() {

@@ -31,7 +31,7 @@ pub(super) async fn measure(
         let records = consumer.poll(POLL).await?;
         anyhow::ensure!(
             !records.is_empty(),
-            "{read} of {total} records were read, and no more came in {POLL:?}"
+            "read {read} of {total} records, then received none for {POLL:?}"
         );
         read += records.len() as u64;
         meter.look(read);

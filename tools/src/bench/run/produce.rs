@@ -170,14 +170,14 @@ impl Writers {
         }
         for thread in paced.drain(..) {
             let ended = tokio::task::spawn_blocking(move || thread.join()).await?;
-            ended.map_err(|_| anyhow::anyhow!("a thread that writes has panicked"))??;
+            ended.map_err(|_| anyhow::anyhow!("a producer thread panicked"))??;
         }
         for producer in &producers {
             producer.flush().await;
         }
         anyhow::ensure!(
             in_time,
-            "the broker does not keep up with this rate: {REST:?} later not all was sent; try a lower --rate"
+            "the broker cannot sustain this rate: records were still unsent {REST:?} after the run; use a lower --rate"
         );
         Ok(())
     }
@@ -253,7 +253,7 @@ async fn read(
         let read = consumer.poll(if is_over { REST } else { POLL }).await?;
         anyhow::ensure!(
             !is_over || !read.is_empty(),
-            "{count} of {all} records were read, and no more came in {REST:?}"
+            "read {count} of {all} records, then received none for {REST:?}"
         );
         count += read.len() as u64;
         for received in &read {

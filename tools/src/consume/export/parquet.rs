@@ -159,7 +159,8 @@ fn column<T: DataType>(
     levels: Option<&[i16]>,
 ) -> anyhow::Result<()> {
     let column = group.next_column()?;
-    let mut column = column.ok_or_else(|| io::Error::other("the schema has fewer columns"))?;
+    let mut column =
+        column.ok_or_else(|| io::Error::other("the Parquet schema has too few columns"))?;
     column.typed::<T>().write_batch(values, levels, None)?;
     Ok(column.close()?)
 }

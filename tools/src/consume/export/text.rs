@@ -26,7 +26,8 @@ impl Text {
     /// Goes on behind so many bytes; what comes after them is cut off.
     pub(super) fn open(mut file: File, style: Style, end: u64) -> io::Result<Self> {
         if file.metadata()?.len() < end {
-            let reason = format!("it is shorter than the {end} bytes that were kept of it");
+            let reason =
+                format!("the file is shorter than the {end} bytes recorded in its checkpoint");
             return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
         }
         file.set_len(end)?;
