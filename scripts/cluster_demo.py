@@ -34,7 +34,7 @@ class Member(Node):
             return True
         except OSError:
             if self.process.poll() is not None:
-                raise Off(f"node {self.number} ended:\n" + tail(HOME / f"node{self.number}.log"))
+                raise Off(f"node {self.number} exited:\n" + tail(HOME / f"node{self.number}.log"))
             return False
 
 
@@ -51,7 +51,7 @@ class Trio:
         began = time.monotonic()
         for member in self.members:
             member.spawn(self.cluster)
-        wait_for(lambda: all(m.is_ready() for m in self.members), "three nodes that are ready")
+        wait_for(lambda: all(m.is_ready() for m in self.members), "all three nodes to be ready")
         return time.monotonic() - began
 
     def records(self):
@@ -75,7 +75,7 @@ def wait_for(condition, what):
     end = time.monotonic() + READY_SECONDS
     while not condition():
         if time.monotonic() > end:
-            raise Off(f"{what}: not within {READY_SECONDS} s; see {HOME}/node*.log")
+            raise Off(f"timed out after {READY_SECONDS} s waiting for {what}; see {HOME}/node*.log")
         time.sleep(0.01)
 
 
@@ -88,25 +88,25 @@ def kill_a_leader(trio, taken, total):
     began = time.monotonic()
     print(f"kill -9 of node {leader}, which leads {led} of {PARTITIONS} partitions, after {taken:,} of {total:,} rows")
     wait_for(lambda: all(p["leader"] not in (None, leader) for p in trio.describe()), "new leaders")
-    print(f"all partitions are led by the others after {(time.monotonic() - began) * 1000:.0f} ms; node {leader} stays dead")
+    print(f"all partitions have a live leader after {(time.monotonic() - began) * 1000:.0f} ms; node {leader} stays down")
 
 
 def run(trio, path):
     header, by_key, total = read_input(path)
-    step(f"Three nodes on {trio.kafka}, and a topic with {PARTITIONS} partitions of three replicas")
+    step(f"Start three nodes on {trio.kafka} and create a topic with {PARTITIONS} partitions, replication factor 3")
     print(f"ready after {trio.start() * 1000:.0f} ms; their logs are {HOME}/node*.log")
     create = [trio.binary, "topic", "create", TOPIC, "--partitions", str(PARTITIONS), "--replication-factor", "3"]
     if subprocess.run([*create, "--brokers", trio.kafka], timeout=60).returncode != 0:
-        raise Off("the topic was not created")
-    step(f"Stream {total:,} rows, and kill a leader with -9 on the way")
+        raise Off("topic creation failed")
+    step(f"Stream {total:,} rows, and kill -9 a leader midway")
     stream(trio, path, total, kill_a_leader)
-    step("Read everything back with kcat, with one node dead, and compare with the file")
+    step("Read everything back with kcat, with one node down, and compare with the file")
     compare(header, by_key, total, read_back(trio))
-    step("Start the dead node again")
+    step("Restart the killed node")
     began = time.monotonic()
     trio.killed.spawn(trio.cluster)
     trio.killed = None
-    wait_for(lambda: all(len(p["in_sync"]) == 3 for p in trio.describe()), "three replicas in sync")
+    wait_for(lambda: all(len(p["in_sync"]) == 3 for p in trio.describe()), "three in-sync replicas")
     print(f"all replicas are in sync after {(time.monotonic() - began) * 1000:.0f} ms")
     for member in trio.members:
         print(f"node {member.number} stopped with SIGTERM in {member.stop() * 1000:.0f} ms")
@@ -115,7 +115,7 @@ def run(trio, path):
 def main():
     if not play(Trio, run):
         return 1
-    print(f"The data lies in ./{HOME}/node1, node2 and node3. docs/cluster.md tells how to run a cluster.")
+    print(f"The data is in ./{HOME}/node1, node2 and node3. See docs/cluster.md to run a cluster.")
     return 0
 
 

@@ -37,9 +37,9 @@ def read_input(path):
 
 def kill_and_restart(node, taken, total):
     node.kill()
-    print(f"kill -9 after {taken:,} of {total:,} rows were taken in")
+    print(f"kill -9 after {taken:,} of {total:,} rows were received")
     listening, ready = node.start()
-    print(f"started again: listens after {listening * 1000:.0f} ms, all partitions led after {ready * 1000:.0f} ms")
+    print(f"restarted: listening after {listening * 1000:.0f} ms, all partitions have a leader after {ready * 1000:.0f} ms")
 
 
 def stream(node, path, total, outage=kill_and_restart):
@@ -52,19 +52,19 @@ def stream(node, path, total, outage=kill_and_restart):
         taken = 0
         while taken < total // 3:
             if producer.poll() is not None:
-                raise Off("the producer ended too early:\n" + tail(HOME / "produce.log"))
+                raise Off("the producer exited too early:\n" + tail(HOME / "produce.log"))
             taken = node.records()
             time.sleep(0.002)
         if producer.poll() is not None:
-            raise Off("the producer was done before the kill")
+            raise Off("the producer finished before the node was killed")
         outage(node, taken, total)
         text, _ = producer.communicate(timeout=PRODUCE_SECONDS)
         if producer.returncode != 0:
-            raise Off(f"the producer ended with {producer.returncode}:\n" + tail(HOME / "produce.log"))
+            raise Off(f"the producer exited with code {producer.returncode}:\n" + tail(HOME / "produce.log"))
         done = json.loads(text.splitlines()[-1])
         seconds = time.monotonic() - began
-        print(f"producer: {done['records']:,} records acknowledged, {done['retries']} batches sent again, "
-              f"{seconds:.1f} s with the outage, {rate(done['records'], seconds)}")
+        print(f"producer: {done['records']:,} records acknowledged, {done['retries']} batches retried, "
+              f"{seconds:.1f} s including the outage, {rate(done['records'], seconds)}")
         if done["records"] != total or done["failed"]:
             raise Off(f"{total} rows, but {done['records']} acknowledged and {done['failed']} failed")
     finally:
@@ -82,7 +82,7 @@ def read_back(node):
     consume = [node.binary, "consume", TOPIC, "--from-beginning", "--template", shape, "--brokers", node.kafka]
     seconds = read(kcat, dump)
     if seconds is None:
-        print(f"kcat did not come to the end within {READ_SECONDS} s. What the node says:\n{node.errors()}\nNow with jangbu consume:")
+        print(f"kcat did not reach the end within {READ_SECONDS} s. Error metrics of the node:\n{node.errors()}\nRetrying with jangbu consume:")
         seconds = read(consume, dump)
     if seconds is None:
         raise Off(f"the end of the topic was not reached within {READ_SECONDS} s; see {HOME}/*.log\n{node.errors()}")
@@ -103,7 +103,7 @@ def read(command, dump):
         except subprocess.TimeoutExpired:
             return None
     if code != 0:
-        raise Off(f"{command[0]} ended with {code}:\n" + tail(HOME / "read.log"))
+        raise Off(f"{command[0]} exited with code {code}:\n" + tail(HOME / "read.log"))
     return time.monotonic() - began
 
 
@@ -112,7 +112,7 @@ def compare(header, by_key, total, records):
     got, home, ends, count = collections.defaultdict(list), {}, collections.Counter(), 0
     for partition, offset, key, value in records:
         if offset != ends[partition]:
-            raise Off(f"partition {partition}: offset {offset} where {ends[partition]} comes next")
+            raise Off(f"partition {partition}: got offset {offset}, expected {ends[partition]}")
         ends[partition] += 1
         count += 1
         if home.setdefault(key, partition) != partition:
@@ -122,13 +122,13 @@ def compare(header, by_key, total, records):
     print(f"records: {count:,} read, {total:,} rows sent; by partition {spread}")
     wrong = [key for key in by_key.keys() | got.keys() if by_key.get(key) != got.get(key)]
     for key in wrong[:5]:
-        print(f"  key {key!r}: {len(by_key.get(key, []))} rows sent, {len(got.get(key, []))} read, not the same")
+        print(f"  key {key!r}: {len(by_key.get(key, []))} rows sent, {len(got.get(key, []))} read; contents differ")
     longest = max(by_key, key=lambda key: len(by_key[key]))
     print(f"order: {len(by_key) - len(wrong):,} of {len(by_key):,} keys have the same rows in the same order "
           f"(the most frequent, {longest}, has {len(by_key[longest]):,})")
     if wrong or count != total:
         raise Off(f"{len(wrong)} keys differ; {total} rows sent and {count} records read")
-    print("nothing lost, nothing doubled, no offset left out")
+    print("no lost records, no duplicates, no offset gaps")
 
 
 def ask(node, header, by_key):
@@ -140,29 +140,29 @@ def ask(node, header, by_key):
     answer = subprocess.run(command, timeout=60, stdout=subprocess.PIPE, text=True)
     took = time.monotonic() - asked
     if answer.returncode != 0:
-        raise Off(f"jangbu get ended with {answer.returncode}")
+        raise Off(f"jangbu get exited with code {answer.returncode}")
     row = json.loads(answer.stdout)
     if tuple(row[column] for column in header) != by_key[key][-1]:
         raise Off(f"{answer.stdout!r} is not the last row of {key}, which is {by_key[key][-1]!r}")
     print(answer.stdout.rstrip("\n"))
-    print(f"the last of its {len(by_key[key]):,} rows, in {took * 1000:.0f} ms with the start of the program")
+    print(f"the latest of {len(by_key[key]):,} rows for this key, in {took * 1000:.0f} ms including process startup")
 
 
 def run(node, path):
     header, by_key, total = read_input(path)
-    step(f"A node on {node.kafka}, and a topic with {PARTITIONS} partitions")
+    step(f"Start a node on {node.kafka} and create a topic with {PARTITIONS} partitions")
     listening, _ = node.start()
-    print(f"the node listens after {listening * 1000:.0f} ms; its log is {HOME}/node.log")
+    print(f"the node is listening after {listening * 1000:.0f} ms; its log is {HOME}/node.log")
     create = [node.binary, "topic", "create", TOPIC, "--partitions", str(PARTITIONS), "--brokers", node.kafka,
               "--config", "jangbu.key.index=true"]
     if subprocess.run(create, timeout=60).returncode != 0:
-        raise Off("the topic was not created")
-    step(f"Stream {total:,} rows keyed by {KEY}, and kill the node with -9 on the way")
+        raise Off("topic creation failed")
+    step(f"Stream {total:,} rows keyed by {KEY}, and kill -9 the node midway")
     stream(node, path, total)
     step("Read everything back with kcat and compare with the file")
     compare(header, by_key, total, read_back(node))
     demo_bus.run(node, path)
-    step("Ask for a key")
+    step("Look up a key")
     ask(node, header, by_key)
     print(f"stopped with SIGTERM in {node.stop() * 1000:.0f} ms")
 
@@ -192,7 +192,7 @@ def main():
         return 1
     binary = sys.argv[1]
     size = sum(file.stat().st_size for file in (HOME / "node").rglob("*") if file.is_file())
-    print(f"""The data lies in ./{HOME}/node ({size / 1e6:.0f} MB). Go on with it:
+    print(f"""The data is in ./{HOME}/node ({size / 1e6:.0f} MB). To explore it, run:
   {binary} serve --data {HOME}/node
 and in another terminal:
   {binary} topic describe {TOPIC}

@@ -82,7 +82,7 @@ def wait_for(condition, what):
     end = time.monotonic() + SECONDS
     while not condition():
         if time.monotonic() > end:
-            raise Off(f"{what}: not within {SECONDS} s; see {HOME}/members.log")
+            raise Off(f"timed out after {SECONDS} s waiting for {what}; see {HOME}/members.log")
         time.sleep(0.05)
 
 
@@ -116,7 +116,7 @@ class Lag:
     def show(self, began):
         published, behind = self.of_groups()
         groups = "   ".join(f"{group} {lag:>7,}" for group, lag in behind.items())
-        print(f"{time.monotonic() - began:4.0f} s   {published:>7,} published   lag: {groups}", flush=True)
+        print(f"{time.monotonic() - began:4.0f} s   {published:>7,} produced   lag: {groups}", flush=True)
         return not any(behind.values())
 
 
@@ -136,7 +136,7 @@ def acknowledged(publishers):
     for topic, process in publishers.items():
         text, _ = process.communicate(timeout=SECONDS)
         if process.returncode != 0:
-            raise Off(f"the publisher of {topic} ended with {process.returncode}; see {HOME}/publish-{topic}.log")
+            raise Off(f"the producer for {topic} exited with code {process.returncode}; see {HOME}/publish-{topic}.log")
         counts[topic] = json.loads(text.splitlines()[-1])["records"]
     return counts
 
@@ -147,7 +147,7 @@ def kill_one(members):
     had = sorted(victim.owns())
     victim.process.kill()
     began = time.monotonic()
-    print(f"kill -9 of {victim.name}, which has " + ", ".join(f"{topic}-{p}" for topic, p in had))
+    print(f"kill -9 of {victim.name}, which is assigned " + ", ".join(f"{topic}-{p}" for topic, p in had))
     return victim, had, began
 
 
@@ -159,14 +159,14 @@ def follow(node, members, publishers):
         if killed and not moved and settled([member for member in members if member is not killed[0]]):
             moved = True
             heirs = {each: member.name for member in members if member is not killed[0] and member.group == "archive" for each in member.owns()}
-            print(f"its partitions have moved within {time.monotonic() - killed[2]:.0f} s: "
+            print(f"its partitions were reassigned within {time.monotonic() - killed[2]:.0f} s: "
                   + ", ".join(f"{topic}-{p} to {heirs[topic, p]}" for topic, p in killed[1]))
         if not killed and time.monotonic() - began > 3:
             killed = kill_one(members)
         if done and moved:
             return killed[0]
         if time.monotonic() - began > 2 * SECONDS:
-            raise Off(f"the groups have not come to the end after {2 * SECONDS} s; see {HOME}/members.log")
+            raise Off(f"the groups have not caught up after {2 * SECONDS} s; see {HOME}/members.log")
         time.sleep(1)
 
 
@@ -174,29 +174,29 @@ def check(members, counts, ends):
     """Every group has read every record of its topics; returns by how many it has read some twice."""
     for topic, count in counts.items():
         if sum(end for (name, _), end in ends.items() if name == topic) != count:
-            raise Off(f"{count} records of {topic} were acknowledged, but the log has another number")
+            raise Off(f"{count} records of {topic} were acknowledged, but the log holds a different number")
     for group in GROUPS:
         times = collections.Counter(record for member in members if member.group == group for record in member.read())
         want = {(topic, p, offset) for topic, p in partitions(group) for offset in range(ends[topic, p])}
         if times.keys() != want:
-            raise Off(f"{group} has missed {len(want - times.keys())} of {len(want)} records")
+            raise Off(f"{group} missed {len(want - times.keys())} of {len(want)} records")
         twice = sum(count - 1 for count in times.values())
         members_were = GROUPS[group][1]
-        print(f"{group}: {len(want):,} records by {members_were} member{'s' * (members_were > 1)}, none missed"
-              + (f", {twice:,} read twice" if twice else ""))
+        print(f"{group}: {len(want):,} records consumed by {members_were} member{'s' * (members_were > 1)}, none missed"
+              + (f", {twice:,} redelivered" if twice else ""))
 
 
 def run(node, flights):
     write_inputs(flights)
-    step("A bus: three publishers, three groups, each at its own pace; one member is killed")
+    step("Run three producers and three consumer groups at different rates, and kill -9 one member")
     for topic in PUBLISHERS:
         create = [node.binary, "topic", "create", topic, "--partitions", str(PARTITIONS), "--brokers", node.kafka]
         if subprocess.run(create, timeout=60).returncode != 0:
-            raise Off(f"the topic {topic} was not created")
+            raise Off(f"creation of topic {topic} failed")
     members = [Member(node, group, number + 1) for group, (_, count, _) in GROUPS.items() for number in range(count)]
     publishers = {}
     try:
-        wait_for(lambda: settled(members), "the members share the partitions")
+        wait_for(lambda: settled(members), "the initial partition assignment")
         publishers = publish(node)
         killed = follow(node, members, publishers)
         counts = acknowledged(publishers)
@@ -204,10 +204,10 @@ def run(node, flights):
             member.process.send_signal(signal.SIGTERM)
         for member in members:
             if member.process.wait(30) != 0 and member is not killed:
-                raise Off(f"{member.name} ended with {member.process.returncode}; see {HOME}/members.log")
+                raise Off(f"{member.name} exited with code {member.process.returncode}; see {HOME}/members.log")
         check(members, counts, Lag(node).ends())
     except KafkaException as error:
-        raise Off(f"the groups could not be asked: {error}") from error
+        raise Off(f"cannot query the groups: {error}") from error
     finally:
         for process in [*publishers.values(), *(member.process for member in members)]:
             if process.poll() is None:

@@ -50,7 +50,7 @@ class Node:
         line = self.process.stdout.readline()
         if not line:
             self.process.wait()
-            raise Off(f"the node did not start; {HOME}/node.log says why:\n" + tail(HOME / "node.log"))
+            raise Off(f"the node did not start; end of {HOME}/node.log:\n" + tail(HOME / "node.log"))
         listening = time.monotonic() - began
         while time.monotonic() - began < READY_SECONDS:
             try:
@@ -80,7 +80,7 @@ class Node:
         self.process.send_signal(signal.SIGTERM)
         code = self.process.wait(timeout=60)
         if code != 0:
-            raise Off(f"the node ended with {code} after SIGTERM")
+            raise Off(f"the node exited with code {code} after SIGTERM")
         return time.monotonic() - began
 
     def cleanup(self):

@@ -162,7 +162,7 @@ impl Link {
             .with_protocol_name(answer.protocol_name)
             .with_assignments(given.collect());
         let synced = coordinator.call(&request, self.config.rebalance_timeout).await?;
-        coordinator.check(synced.error_code, "sync")?;
+        coordinator.check(synced.error_code, "SyncGroup")?;
         let malformed = |reason| Error::malformed("an assignment", reason);
         let assigned = flat(&decode_assignment(&synced.assignment).map_err(malformed)?);
         let added: Vec<TopicPartition> = assigned.difference(owned).cloned().collect();
@@ -207,7 +207,7 @@ impl Link {
             let member = answer.member_id.to_string();
             self.committer.become_member(Identity { member, ..identity });
         }
-        coordinator.check(answer.error_code, "join")?;
+        coordinator.check(answer.error_code, "JoinGroup")?;
         Ok(answer)
     }
 

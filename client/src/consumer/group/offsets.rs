@@ -155,7 +155,7 @@ impl Committer {
         let request = |version: i16| request.with_require_stable(version >= VERSION_STABLE);
         let answer = self.coordinator.call_by_version(request).await;
         let answer = answer.map_err(|error| error.asking(about))?;
-        self.coordinator.check(answer.error_code, "offsets")?;
+        self.coordinator.check(answer.error_code, "fetch committed offsets")?;
         let mut found = BTreeMap::new();
         for topic in &answer.topics {
             for partition in &topic.partitions {
