@@ -127,7 +127,7 @@ mod tests {
     #[test]
     fn a_frame_that_claims_more_than_allowed_is_refused_before_its_bytes_arrive() {
         let error = read_all(&i32::MAX.to_be_bytes(), 1 << 20).unwrap_err();
-        assert!(error.to_string().contains("its length is 2147483647"), "{error}");
+        assert!(error.to_string().contains("length 2147483647 is outside"), "{error}");
         assert!(read_all(&(-1_i32).to_be_bytes(), 1 << 20).is_err());
     }
 
@@ -135,7 +135,7 @@ mod tests {
     fn a_listener_for_tls_is_recognised() {
         // What Kafka 4.3 sends.
         let error = read_all(&[21, 3, 3, 0, 2, 2, 80], 1 << 20).unwrap_err();
-        assert!(error.to_string().contains("TLS, which this client does not speak"), "{error}");
+        assert!(error.to_string().contains("TLS, which this client does not support"), "{error}");
     }
 
     #[test]

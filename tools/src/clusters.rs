@@ -123,9 +123,9 @@ http = \"a:2,b:2\"
     #[test]
     fn a_name_that_is_not_there_tells_those_that_are() {
         let error = named(FILE, Some("test")).unwrap_err().to_string();
-        assert_eq!(error, "there is no cluster test; named are: local, prod");
+        assert_eq!(error, "unknown cluster test; defined clusters: local, prod");
         let error = named("default = \"x\"", None).unwrap_err().to_string();
-        assert_eq!(error, "there is no cluster x; named are: none");
+        assert_eq!(error, "unknown cluster x; defined clusters: none");
     }
 
     #[test]

@@ -47,7 +47,7 @@ fn a_flipped_bit_anywhere_under_the_checksum_is_noticed() {
         let mut broken = BytesMut::from(&whole[..]);
         broken[position] ^= 1;
         let error = decode(broken.freeze()).unwrap_err();
-        assert!(error.contains("checksum"), "at {position}: {error}");
+        assert!(error.contains("CRC mismatch"), "at {position}: {error}");
     }
 }
 
@@ -65,7 +65,7 @@ fn a_count_that_the_bytes_cannot_hold_is_refused_before_memory_is_set_aside() {
     lie[57..HEADER_BYTES].copy_from_slice(&i32::MAX.to_be_bytes());
     let crc = crc32c::crc32c(&lie[21..]);
     lie[17..21].copy_from_slice(&crc.to_be_bytes());
-    assert!(decode(lie.freeze()).unwrap_err().contains("2147483647 records"));
+    assert!(decode(lie.freeze()).unwrap_err().contains("invalid record count 2147483647"));
 }
 
 proptest! {

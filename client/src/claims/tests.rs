@@ -303,7 +303,7 @@ fn a_response_cut_short_is_refused_wherever_it_ends() {
 fn a_response_says_where_and_what_is_wrong_and_has_a_limit_of_tags() {
     let lie = [&[0; 4][..], &i32::MAX.to_be_bytes()].concat();
     let refused = check(&layouts::METADATA, 0, &lie).unwrap_err();
-    assert_eq!(refused.to_string(), "brokers at byte 8: the response ends before it does");
+    assert_eq!(refused.to_string(), "brokers at byte 8: the response is truncated");
     let mut tags = BytesMut::from(&[0; 4][..]);
     let count = u32::try_from(TAGS_MAX + 1).unwrap();
     let low = |shift: u32| u8::try_from((count >> shift) & 0x7f).unwrap();

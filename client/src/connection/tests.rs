@@ -114,7 +114,7 @@ async fn an_answer_to_nothing_ends_the_connection() {
     let pending = connection.submit(&MetadataRequest::default(), Duration::ZERO).unwrap();
     peer.send(4711, &metadata_answer(0)).await;
     let error = pending.answer().await.unwrap_err();
-    assert!(error.to_string().contains("not sent"), "{error}");
+    assert!(error.to_string().contains("unknown correlation id"), "{error}");
 }
 
 #[tokio::test]

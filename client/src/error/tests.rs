@@ -22,7 +22,7 @@ fn a_code_of_zero_is_no_error_and_others_keep_topic_and_words() {
 fn a_moved_leader_is_retriable() {
     let error = Error::check(6, None, || "produce to t-0").unwrap_err();
     assert!(error.is_retriable());
-    assert_eq!(error.to_string(), "produce to t-0: the broker answered NotLeaderOrFollower");
+    assert_eq!(error.to_string(), "produce to t-0: broker returned NotLeaderOrFollower");
 }
 
 #[test]
@@ -50,8 +50,8 @@ fn an_undelivered_record_can_be_sent_again_unless_it_may_be_in_the_log() {
     assert_eq!(undelivered(true).code(), Some(ErrorCode::NotEnoughReplicas));
     assert_eq!(
         undelivered(false).to_string(),
-        "a record for t-3 was not acknowledged within 120 s: \
-         produce: the broker answered NotEnoughReplicas"
+        "record for t-3 was not acknowledged within 120 s: \
+         produce: broker returned NotEnoughReplicas"
     );
 }
 
@@ -94,8 +94,8 @@ fn a_lost_or_late_answer_says_what_was_asked() {
     let lost = Error::Disconnected { about: None, broker: "b:1".into(), reason: "reset".into() };
     assert_eq!((late.topic(), late.partition()), (None, None));
     let (late, lost) = (late.asking(about), lost.asking(about));
-    assert_eq!(late.to_string(), "offsets of t-3: no answer to ListOffsets within 1000 ms");
-    assert_eq!(lost.to_string(), "offsets of t-3: the connection to b:1 was lost: reset");
+    assert_eq!(late.to_string(), "offsets of t-3: timed out after 1000 ms waiting for ListOffsets");
+    assert_eq!(lost.to_string(), "offsets of t-3: connection to b:1 lost: reset");
     for error in [late, lost] {
         assert_eq!((error.topic(), error.partition()), (Some("t"), Some(3)));
         assert!(error.is_retriable());

@@ -338,8 +338,7 @@ mod tests {
         let found = finished(OnUnavailable::Fail, replies).unwrap();
         let order = found.answer.records.iter().map(|one| (one.partition, one.record.timestamp_ms));
         assert_eq!(order.collect::<Vec<_>>(), [(0, Some(5)), (0, Some(8)), (1, Some(5))]);
-        let text =
-            "the key is also in partition 1; the record of partition 0 was chosen by timestamp";
+        let text = "the key also exists in partition 1; the record from partition 0 was chosen by timestamp";
         assert_eq!(found.warning().as_deref(), Some(text));
     }
 
@@ -347,7 +346,7 @@ mod tests {
     fn without_every_answer_only_a_value_is_reported_and_only_with_a_warning() {
         let value = || vec![reply(0, &[(5, Some("a"))])];
         let warning = finished(OnUnavailable::Report, value()).unwrap().warning().unwrap();
-        assert_eq!(warning, "partition 1 did not answer and may hold a newer record");
+        assert_eq!(warning, "partition 1 did not respond and may hold a newer record");
         assert!(finished(OnUnavailable::Fail, value()).is_err());
         assert!(finished(OnUnavailable::Report, vec![reply(0, &[])]).is_err());
         assert!(finished(OnUnavailable::Report, vec![reply(0, &[(5, None)])]).is_err());

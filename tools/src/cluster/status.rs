@@ -205,8 +205,8 @@ mod tests {
         assert_eq!(added(Some((0, 0))).percent(), Some(100), "an empty partition has all it needs");
         assert_eq!(added(Some((120, 100))).percent(), Some(100), "it begins further back");
         assert_eq!(added(Some((u64::MAX, u64::MAX))).percent(), Some(100));
-        assert!(added(Some((25, 100))).to_text().contains("(25 %)"));
-        assert!(added(None).to_text().contains("not known"));
+        assert!(added(Some((25, 100))).to_text().contains("(25%)"));
+        assert!(added(None).to_text().contains("is unknown"));
     }
 
     #[test]
@@ -217,12 +217,11 @@ mod tests {
         let told = |stalled_seconds| {
             Progress { moving: &moving, added: Vec::new(), stalled_seconds, leader }.to_text()
         };
-        assert_eq!(told(None), "t-2 is moving to 4: nothing to copy");
+        assert_eq!(told(None), "reassigning t-2 to 4: nothing to copy");
         let stalled = told(Some(75));
         assert!(
-            stalled.contains(
-                "no headway for 75 s: raise leader.replication.throttled.rate of broker 1"
-            )
+            stalled
+                .contains("stalled for 75 s: raise leader.replication.throttled.rate on broker 1")
         );
     }
 }

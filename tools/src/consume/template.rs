@@ -187,7 +187,8 @@ mod tests {
             [("%z", "%z"), ("a%", "%"), ("\\q", "\\q"), ("\\x4", "\\x4"), ("\\", "\\")]
         {
             let error = template.parse::<Template>().unwrap_err();
-            assert!(error.starts_with(named), "{template}: {error}");
+            let quoted = error.split([';', ':']).next().and_then(|what| what.rsplit(' ').next());
+            assert_eq!(quoted, Some(named), "{template}: {error}");
         }
     }
 }

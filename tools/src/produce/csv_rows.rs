@@ -198,18 +198,18 @@ mod tests {
     fn what_could_be_misread_is_refused() {
         assert_eq!(
             refused("a;b\n1;2\n"),
-            "file has one column, \"a;b\"; say what divides columns: --delimiter \";\", or --delimiter , if it is one"
+            "file has a single column, \"a;b\"; set the delimiter with --delimiter \";\", or pass --delimiter , if one column is intended"
         );
         assert_eq!(read("a;b\n1\n", None, Some(',')).unwrap(), [r#"2 {"a;b":"1"}"#]);
-        assert_eq!(refused("a,a\n1,2\n"), "file has two columns \"a\"");
-        assert_eq!(refused("Report,\na,b\n1,2\n"), "2: the first row has no name for column 2");
+        assert_eq!(refused("a,a\n1,2\n"), "file has a duplicate column \"a\"");
+        assert_eq!(refused("Report,\na,b\n1,2\n"), "2: column 2 has no name in the header");
     }
 
     #[test]
     fn rows_with_headers_are_records() {
         let text = "key,value,headers\na,,\n,base64:,\nbase64:Yg==,c,\"{\"\"h\"\":1}\"\n";
         assert_eq!(read(text, None, None).unwrap(), ["2 a=null", "3 ", "4 b=c"]);
-        assert_eq!(refused("value,headers\nbase64:?,\n"), "2: \"?\" is not base64");
+        assert_eq!(refused("value,headers\nbase64:?,\n"), "2: \"?\" is not valid base64");
         assert_eq!(
             read("value,headers\n1,\n", Some("value"), None).unwrap(),
             [r#"2 1={"value":"1","headers":""}"#]
@@ -218,8 +218,8 @@ mod tests {
 
     #[test]
     fn a_row_of_the_wrong_width_names_its_line() {
-        assert_eq!(refused("a,b\n1,2\n3\n"), "3: 1 columns where the header has 2");
+        assert_eq!(refused("a,b\n1,2\n3\n"), "3: row has 1 columns but the header has 2");
         let error = read("a,b\n", Some("c"), None).err().unwrap();
-        assert_eq!(error.to_string(), "file has no column \"c\"; it has a, b");
+        assert_eq!(error.to_string(), "file has no column \"c\"; available columns: a, b");
     }
 }

@@ -105,7 +105,7 @@ mod tests {
     fn a_directory_that_cannot_be_read_as_it_is_says_why() {
         let dir = TempDir::new().unwrap();
         let path = dir.path().to_str().unwrap();
-        assert!(inputs(path, None).unwrap_err().to_string().contains("no files in"));
+        assert!(inputs(path, None).unwrap_err().to_string().contains("no input files in"));
         fs::write(dir.path().join("data.bin"), "x").unwrap();
         assert!(inputs(path, None).unwrap_err().to_string().contains("add --format"));
         let lines = inputs(path, Some(InputFormat::Lines)).unwrap();

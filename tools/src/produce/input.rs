@@ -326,7 +326,7 @@ mod tests {
         let read = rows("k::v::w\n", InputFormat::Lines, None, Some("::")).unwrap();
         assert_eq!(read, [row(Some("k"), "v::w", 1)]);
         let error = rows("k:v\nbad\n", InputFormat::Lines, None, Some(":")).unwrap_err();
-        assert_eq!(error.to_string(), "file:2: no \":\" divides key and value");
+        assert_eq!(error.to_string(), "file:2: key separator \":\" not found");
     }
 
     #[test]
@@ -357,9 +357,9 @@ mod tests {
     #[test]
     fn a_bad_json_line_names_its_line() {
         let error = rows("{}\n{nope\n", InputFormat::Json, None, None).unwrap_err();
-        assert!(error.to_string().starts_with("file:2: no JSON object"), "{error}");
+        assert!(error.to_string().starts_with("file:2: invalid JSON object"), "{error}");
         let error = rows("{}\n", InputFormat::Json, Some("k"), None).unwrap_err();
-        assert_eq!(error.to_string(), "file:1: there is no field \"k\"");
+        assert_eq!(error.to_string(), "file:1: missing field \"k\"");
     }
 
     #[test]

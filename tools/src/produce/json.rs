@@ -160,7 +160,7 @@ mod tests {
             Ok(Some("2".to_owned())),
             "the last one counts"
         );
-        assert_eq!(key_of(object, Some("x")), Err("there is no field \"x\"".to_owned()));
+        assert_eq!(key_of(object, Some("x")), Err("missing field \"x\"".to_owned()));
     }
 
     #[test]
@@ -180,7 +180,7 @@ mod tests {
             "with --key it is a value"
         );
         let wrong = row(line.replace("5", "\"now\"").into(), None, 1).unwrap_err();
-        assert_eq!(wrong, (1, "the timestamp \"now\" is not a number".to_owned()));
+        assert_eq!(wrong, (1, "timestamp \"now\" is not a number".to_owned()));
     }
 
     #[test]
@@ -188,7 +188,8 @@ mod tests {
         for text in ["[1]", "{", r#"{"a":tru}"#, r#"{"a":1} x"#, "", "7", r#"{1:2}"#] {
             for name in [None, Some("b")] {
                 assert!(
-                    key_of(text, name).is_err_and(|reason| reason.starts_with("no JSON object")),
+                    key_of(text, name)
+                        .is_err_and(|reason| reason.starts_with("invalid JSON object")),
                     "{text}"
                 );
             }

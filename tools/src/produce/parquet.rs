@@ -171,7 +171,10 @@ mod tests {
     fn a_key_column_that_is_not_there_is_refused() {
         let (_dir, path) = file();
         let error = ParquetRows::open(&path, Some("x"), &Counter::default()).err().unwrap();
-        assert_eq!(error.to_string(), "there is no column \"x\"; it has name, n, raw, day");
+        assert_eq!(
+            error.to_string(),
+            "column \"x\" not found; available columns: name, n, raw, day"
+        );
         std::fs::write(&path, "no Parquet").unwrap();
         assert!(ParquetRows::open(&path, None, &Counter::default()).is_err());
     }

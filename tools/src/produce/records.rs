@@ -123,6 +123,6 @@ mod tests {
         let expected = [header("b", "1"), header("a", "x"), ("b".to_owned(), None)];
         assert_eq!(read(pairs).unwrap(), expected);
         assert_eq!(read(r#"{"b":1.50,"a":"x"}"#).unwrap(), [header("a", "x"), header("b", "1.50")]);
-        assert!(read("[\"a\"]").unwrap_err().starts_with("headers are {"));
+        assert!(read("[\"a\"]").unwrap_err().starts_with("headers must be {"));
     }
 }

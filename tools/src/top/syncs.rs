@@ -23,7 +23,7 @@ pub(super) async fn ask(address: &str) -> anyhow::Result<Syncs> {
 }
 
 async fn page(address: &str) -> anyhow::Result<String> {
-    let mut stream = TcpStream::connect(address).await.context("unreachable")?;
+    let mut stream = TcpStream::connect(address).await.context("not reachable")?;
     let request = format!("GET /metrics HTTP/1.0\r\nHost: {address}\r\n\r\n");
     stream.write_all(request.as_bytes()).await?;
     let mut page = String::new();

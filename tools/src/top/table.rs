@@ -255,7 +255,7 @@ mod tests {
             (Cell::Rate(0.25), "0.2"),
             (Cell::Rate(1234.5), "1,235"),
             (Cell::Within(2.5), "2.5"),
-            (Cell::Within(f64::INFINITY), "more"),
+            (Cell::Within(f64::INFINITY), "+Inf"),
             (Cell::History([0.0, 50.0, 100.0].into()), "▁▅█"),
             (Cell::History([0.0, 0.0].into()), "▁▁"),
             (Cell::Unknown, "-"),

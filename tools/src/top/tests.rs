@@ -113,11 +113,11 @@ fn the_busiest_topic_is_the_first() {
     let screen = screen(&app);
     assert_eq!(
         screen[0],
-        "jangbu top   2 brokers (1 dead), 2 topics, 3 partitions, 2 not as they should be, 2,500 records/s, 1"
+        "jangbu top   2 brokers (1 dead), 2 topics, 3 partitions, 2 degraded, 2,500 records/s, 1 groups"
     );
-    assert_eq!(screen[1], " 1 Brokers │ 2 Topics │ 3 Groups │ 4 Behind │ 5 Syncs");
+    assert_eq!(screen[1], " 1 Brokers │ 2 Topics │ 3 Groups │ 4 Degraded │ 5 Fsync");
     let table = [
-        "TOPIC PARTITIONS REPLICAS OFFSETS BEHIND RECORDS/S▼",
+        "TOPIC PARTITIONS REPLICAS OFFSETS DEGRADED RECORDS/S▼",
         "busy 2 2 6,000 2 2,500 █",
         "quiet 1 2 4 0 0.5 █",
     ];
@@ -129,22 +129,22 @@ fn each_view_shows_its_table() {
     let mut app = app();
     let tables: [&[&str]; 5] = [
         &[
-            "BROKER▲ ADDRESS RACK STATE LEADS REPLICAS RECORDS/S ON DISK",
+            "BROKER▲ ADDRESS RACK STATE LEADERS REPLICAS RECORDS/S ON DISK",
             "1 node1:9092 controller 2 3 2,501 2.50 MB",
             "2 node2:9092 dead 0 3 - -",
         ],
         &[
-            "TOPIC PARTITIONS REPLICAS OFFSETS BEHIND RECORDS/S▼",
+            "TOPIC PARTITIONS REPLICAS OFFSETS DEGRADED RECORDS/S▼",
             "busy 2 2 6,000 2 2,500 █",
             "quiet 1 2 4 0 0.5 █",
         ],
         &["GROUP TYPE STATE MEMBERS COORDINATOR LAG▼", "slow consumer Stable 1 1 5,990 ▂█"],
         &[
-            "TOPIC▲ PARTITION LEADER REPLICAS IN SYNC WHY",
+            "TOPIC▲ PARTITION LEADER REPLICAS ISR REASON",
             "busy 0 1 1,2 1 1 of 2 replicas are not in sync",
             "busy 1 - 1,2 2 no leader",
         ],
-        &["NODE▲ SYNCS/S HALF WITHIN MS 99 % WITHIN MS", "node1:9600 - - - not reachable"],
+        &["NODE▲ FSYNCS/S P50 MS P99 MS", "node1:9600 - - - not reachable"],
     ];
     press(&mut app, &[KeyCode::BackTab]);
     for table in tables {
@@ -160,7 +160,7 @@ fn each_view_shows_its_table() {
 fn the_chosen_topic_opens_and_closes() {
     let mut app = app();
     press(&mut app, &[KeyCode::Down, KeyCode::Down, KeyCode::Enter]);
-    let opened = ["quiet", "PARTITION▲ LEADER REPLICAS IN SYNC END RECORDS/S", "0 1 1,2 1,2 4 0.5"];
+    let opened = ["quiet", "PARTITION▲ LEADER REPLICAS ISR END RECORDS/S", "0 1 1,2 1,2 4 0.5"];
     assert_eq!(rows(&app), opened);
     // A partition has nothing that could be opened.
     press(&mut app, &[KeyCode::Enter]);
@@ -242,9 +242,9 @@ fn nothing_changes_while_paused() {
 fn a_cluster_that_does_not_answer_leaves_what_was_seen() {
     let mut app = app();
     let before = rows(&app);
-    app.failed("the cluster did not answer".into());
+    app.failed("the cluster did not respond".into());
     assert_eq!(rows(&app), before);
-    assert_eq!(screen(&app)[11], "the cluster did not answer; this is what was seen last");
+    assert_eq!(screen(&app)[11], "the cluster did not respond; showing the last data received");
     app.saw(look(Instant::now(), 4, 6000));
     assert!(screen(&app)[11].starts_with("tab view"));
 }

@@ -111,7 +111,7 @@ fn what_a_broker_refuses_ends_it_and_names_the_side() {
     let output = cluster.run(&args);
     let error = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(1), "{error}");
-    assert!(error.contains("measuring mine in round 1"), "{error}");
+    assert!(error.contains("benchmark of mine failed in round 1"), "{error}");
     let output = cluster.run(&["bench", "produce", "--pid", "0"]);
     assert!(String::from_utf8(output.stderr).unwrap().contains("process 0"));
 }

@@ -36,7 +36,7 @@ fn shells_get_completions_and_every_command_a_manual_page() {
 #[test]
 fn the_help_states_the_exit_codes() {
     let help = text(&jangbu(&["--help"]).stdout);
-    for line in ["0  done", "2  the command line is wrong", "3  no broker answers"] {
+    for line in ["0  success", "2  invalid command line", "3  no broker is reachable"] {
         assert!(help.contains(line), "{help}");
     }
 }
@@ -97,7 +97,7 @@ fn without_a_broker_every_client_command_ends_with_3_and_tells_how_to_start_one(
 fn with_json_an_error_is_one_object() {
     let output = jangbu(&["topic", "list", "--json", "--brokers", &dead_address()]);
     let error: serde_json::Value = serde_json::from_slice(&output.stderr).unwrap();
-    assert!(error["error"].as_str().unwrap().contains("no broker answers"));
+    assert!(error["error"].as_str().unwrap().contains("cannot connect to"));
     assert!(error["hint"].as_str().unwrap().contains("jangbu serve"));
 }
 
@@ -114,7 +114,7 @@ fn a_peer_that_is_no_broker_is_recognised() {
     let output = jangbu(&["topic", "list", "--brokers", &address]);
     assert_ne!(output.status.code(), Some(0));
     let error = text(&output.stderr);
-    assert!(error.contains("its length is 1213486160"), "{error}");
+    assert!(error.contains("length 1213486160 is outside"), "{error}");
     peer.join().unwrap();
 }
 
@@ -129,7 +129,7 @@ fn a_missing_input_file_and_key_column_are_named_before_anything_is_sent() {
     let path = file.path().to_str().unwrap();
     let output = jangbu(&["produce", "t", path, "--key", "tail"]);
     let error = text(&output.stderr);
-    assert!(error.contains("no column \"tail\"; it has year, tailnum"), "{error}");
+    assert!(error.contains("no column \"tail\"; available columns: year, tailnum"), "{error}");
 }
 
 #[test]

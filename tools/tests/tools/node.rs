@@ -209,19 +209,19 @@ fn get_searches_every_partition_and_warns_of_a_key_that_is_in_several() {
     }
     assert_eq!(get(&[key, "--partitioner", "md5"]).0, 2);
     let (code, _, error) = get(&["none"]);
-    assert!(code == 5 && error.contains("not in any of the 5 partitions of t"), "{error}");
+    assert!(code == 5 && error.contains("not found in any of the 5 partitions of t"), "{error}");
 
     put("3", "123456789:new\n");
     let (code, value, warning) = get(&[key]);
     assert_eq!((code, &*value), (0, "new"));
-    assert!(warning.starts_with("warning: the key is also in partition 2"), "{warning}");
+    assert!(warning.starts_with("warning: the key also exists in partition 2"), "{warning}");
     let warning: Value = serde_json::from_str(&get(&[key, "--json"]).2).unwrap();
     assert!(warning["warning"].is_string());
 
     put("3", "123456789:\n");
     let (code, listed, warning) = get(&["1", "--prefix"]);
     assert_eq!((code, &*listed), (0, "123456789\told\n"));
-    assert!(warning.contains("is in partitions 2 and 3"), "{warning}");
+    assert!(warning.contains("exists in partitions 2 and 3"), "{warning}");
 }
 
 #[test]
@@ -231,11 +231,11 @@ fn get_ends_with_5_and_says_why_when_there_is_no_value() {
     node.ok(&["topic", "create", "plain"], "");
     let partition = ["--partition", "0"];
     let cases: [(&[&str], i32, &str); 5] = [
-        (&["get", "t", "k"], 5, "the key k is not in t-"),
-        (&["get", "t", "k", "--history"], 5, "the key k is not in t-"),
-        (&["get", "t", "k", "--prefix"], 5, "no key of t begins with k"),
+        (&["get", "t", "k"], 5, "key k not found in t-"),
+        (&["get", "t", "k", "--history"], 5, "key k not found in t-"),
+        (&["get", "t", "k", "--prefix"], 5, "no key in t starts with k"),
         (&["get", "plain", "k"], 1, "set jangbu.key.index=true, or cleanup.policy=compact"),
-        (&["get", "nothing", "k"], 5, "the topic nothing does not exist"),
+        (&["get", "nothing", "k"], 5, "topic nothing does not exist"),
     ];
     for (command, code, expected) in cases {
         let output = node.run(&[command, &partition].concat(), "");

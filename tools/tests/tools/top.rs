@@ -174,7 +174,7 @@ fn a_node_that_dies_is_told_and_does_not_end_the_screen() {
     screen.await_line("flights 2 1 10 0 0 ");
     // The node sleeps: it neither answers nor refuses.
     assert!(Command::new("kill").args(["-STOP", &id]).status().unwrap().success());
-    screen.await_line("the cluster did not answer within 10 s; this is what was seen last");
+    screen.await_line("the cluster did not respond within 10 s; showing the last data received");
     screen.await_line("flights 2 1 10 0");
     assert!(Command::new("kill").args(["-CONT", &id]).status().unwrap().success());
     screen.await_line("tab view");

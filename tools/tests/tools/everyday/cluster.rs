@@ -38,7 +38,7 @@ fn brokers_topics_and_groups_are_seen_at_a_glance() {
 fn a_broker_that_is_not_there_gets_nothing() {
     let broker = Broker::get();
     for command in ["add", "drain"] {
-        assert_ended(&broker.run(&["cluster", command, "77"]), 5, "there is no broker 77");
+        assert_ended(&broker.run(&["cluster", command, "77"]), 5, "broker 77 does not exist");
     }
 }
 
@@ -47,7 +47,7 @@ fn what_only_jangbu_knows_is_refused_with_what_to_do() {
     let broker = Broker::get();
     let topic = broker.topic(1);
     let without_index = match broker.is_foreign() {
-        true => "only jangbu has an index of keys; elsewhere read the topic",
+        true => "key lookups require a jangbu broker; with other brokers, read the topic",
         false => "set jangbu.key.index=true, or cleanup.policy=compact",
     };
     assert_ended(&broker.run(&["get", topic, "key"]), 1, without_index);
@@ -55,7 +55,7 @@ fn what_only_jangbu_knows_is_refused_with_what_to_do() {
     let id = status["brokers"][0]["id"].to_string();
     let cancelled = broker.run(&["cluster", "drain", &id, "--cancel"]);
     if broker.is_foreign() {
-        assert_ended(&cancelled, 1, "only jangbu marks brokers that are being emptied");
+        assert_ended(&cancelled, 1, "only jangbu brokers have a draining state");
         // Kafka would keep such a setting and do nothing.
         let settings = broker.ok(&["config", "describe", "broker", &id, "--json"]);
         assert!(!settings.contains("jangbu.draining"), "{settings}");

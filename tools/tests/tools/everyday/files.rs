@@ -39,7 +39,7 @@ fn what_a_file_has_is_gone_on_with_after_a_kill_each_record_once() {
         }
         broker.ok(&export(&["--resume"]));
         let again = broker.run(&export(&["--resume"]));
-        assert!(again.status.success() && error(&again).contains("there is nothing new"));
+        assert!(again.status.success() && error(&again).contains("no new records"));
 
         // Read back through the loader, every row is there once.
         let copy = format!("{topic}-{name}");
@@ -128,7 +128,7 @@ fn two_runs_do_not_write_one_file() {
         let to = dir.path().join(name).display().to_string();
         let resume = ["consume", topic, "--to", &to, "--resume"];
         let mut first = follow(&broker, &to, &dir.path().join(beside));
-        assert_ended(&broker.run(&resume), 1, "is being written by another run");
+        assert_ended(&broker.run(&resume), 1, "is locked by another `jangbu consume`");
         first.kill().unwrap();
         first.wait().unwrap();
         broker.ok(&resume);
@@ -148,11 +148,11 @@ fn records_that_were_deleted_before_they_were_read_are_told_and_hold_nobody_up()
     broker.ok(&["topic", "trim", topic, "--before-offset", "3"]);
     let output = broker.run(&resume);
     assert!(output.status.success(), "{}", error(&output));
-    assert!(error(&output).contains("the records from offset 1 to 3"), "{}", error(&output));
+    assert!(error(&output).contains("records from offset 1 up to 3"), "{}", error(&output));
     assert_eq!(values(&to), ["a", "d"]);
     // Whoever names an offset is told that it is not there.
     let named = broker.run(&["consume", topic, "--offset", "0"]);
-    assert_ended(&named, 1, &format!("offset 0 of {topic}-0 does not exist"));
+    assert_ended(&named, 1, &format!("offset 0 is out of range for {topic}-0"));
 }
 
 #[test]
@@ -225,9 +225,9 @@ fn a_file_is_neither_overwritten_nor_mixed_up() {
         broker.run(&[&["consume", topic, "--from-beginning", "--to", &to], more].concat())
     };
     assert!(export(topic, &[]).status.success());
-    let mixed_up = format!("has records of {topic}");
+    let mixed_up = format!("contains records from topic {topic}");
     let cases = [
-        (export(topic, &[]), "--resume goes on with it"),
+        (export(topic, &[]), "use --resume to continue"),
         (export(&other, &["--resume"]), &mixed_up),
     ];
     for (output, expected) in cases {
@@ -240,9 +240,9 @@ fn a_file_is_neither_overwritten_nor_mixed_up() {
     std::fs::remove_file(dir.path().join("t.csv.offsets")).unwrap();
     std::fs::write(&to, "id\n1\n").unwrap();
     let foreign = export(topic, &["--resume"]);
-    assert!(error(&foreign).contains("was not written by this command"), "{}", error(&foreign));
+    assert!(error(&foreign).contains("not an export"), "{}", error(&foreign));
     let ending = broker.run(&["consume", topic, "--to", "t.xml"]);
-    assert_ended(&ending, 2, "--to takes a file that ends in .csv");
+    assert_ended(&ending, 2, "--to requires a file name ending in .csv");
 }
 
 #[test]
@@ -265,6 +265,6 @@ fn a_directory_of_files_is_loaded_in_order() {
     std::fs::write(dir.path().join("c.csv"), "k\n1,2\n").unwrap();
     let bad = broker.run(&["produce", topic, &from, "--key", "k"]);
     assert_eq!(bad.status.code(), Some(4));
-    assert!(error(&bad).contains("c.csv:2: 2 columns"), "{}", error(&bad));
+    assert!(error(&bad).contains("c.csv:2: row has 2 columns"), "{}", error(&bad));
     assert_eq!(broker.ok(&["consume", topic, "--from-beginning"]).lines().count(), 6);
 }

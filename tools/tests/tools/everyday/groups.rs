@@ -70,7 +70,7 @@ fn a_group_is_made_listed_described_and_deleted() {
     broker.ok(&["group", "delete", name]);
     assert_eq!(listed(&broker), None);
     for command in ["describe", "delete"] {
-        let gone = format!("there is no consumer group {name}");
+        let gone = format!("consumer group {name} does not exist");
         assert_ended(&broker.run(&["group", command, name]), 5, &gone);
     }
 }
@@ -91,7 +91,7 @@ fn groups_that_are_missing_keep_nobody_from_the_others() {
         assert_eq!(output.status.code(), Some(5));
         for missing in ["no-group", "none-either"] {
             let said = error(&output);
-            assert!(said.contains(&format!("there is no consumer group {missing}")), "{said}");
+            assert!(said.contains(&format!("consumer group {missing} does not exist")), "{said}");
         }
     }
     assert_eq!(listed(&broker), None);
@@ -156,10 +156,14 @@ fn what_cannot_be_reset_is_refused_with_the_reason() {
     let name = &*broker.name;
     let beyond = format!("{name}:2");
     let cases: [(&[&str], i32, &str); 4] = [
-        (&["--topic", "nothing", "--to-latest"], 5, "the topic nothing does not exist"),
+        (&["--topic", "nothing", "--to-latest"], 5, "topic nothing does not exist"),
         (&["--topic", &beyond, "--to-latest"], 5, "has no partition 2"),
-        (&["--all-topics", "--to-latest"], 1, "has committed nothing; name topics with --topic"),
-        (&["--topic", name, "--shift-by", "1"], 1, "has committed nothing of"),
+        (
+            &["--all-topics", "--to-latest"],
+            1,
+            "has no committed offsets; specify topics with --topic",
+        ),
+        (&["--topic", name, "--shift-by", "1"], 1, "has no committed offset for"),
     ];
     for (args, code, expected) in cases {
         assert_ended(&broker.run(&[&["group", "reset", name], args].concat()), code, expected);
@@ -185,7 +189,7 @@ fn a_group_with_members_tells_who_reads_what_and_is_left_alone() {
 
     let to_latest = ["group", "reset", name, "--topic", name, "--to-latest"];
     assert_ended(&broker.run(&to_latest), 1, "is Stable and has 1 members");
-    assert_ended(&broker.run(&["group", "delete", name]), 1, "somebody is in the group");
+    assert_ended(&broker.run(&["group", "delete", name]), 1, "has active members");
     assert_eq!(described(&broker), [(1, 9), (1, 3)]);
     member.leave();
     broker.ok(&to_latest);
@@ -230,7 +234,7 @@ fn a_member_without_partitions_says_so_and_reads_them_when_they_come() {
     let other = Member::join(&broker.address, name, name, &[0, 1]);
     let mut waiting = broker.spawn(&["consume", name, "--group", name]);
     let mut said = BufReader::new(waiting.stderr.take().unwrap()).lines().map(Result::unwrap);
-    assert!(said.any(|line| line.contains("no partition has come to this member yet")));
+    assert!(said.any(|line| line.contains("waiting for a partition assignment")));
     other.leave();
     let output = waiting.wait_with_output().unwrap();
     assert_eq!(output.status.code(), Some(0));

@@ -56,7 +56,7 @@ fn records_are_printed_as_asked() {
     );
     let wrong = broker.run(&["consume", topic, "-f", "%q"]);
     assert_eq!(wrong.status.code(), Some(2));
-    assert!(error(&wrong).contains("%q means nothing"), "{}", error(&wrong));
+    assert!(error(&wrong).contains("unknown sequence %q"), "{}", error(&wrong));
 }
 
 /// The topic is not there before: the broker makes it, and Kafka says at first that it does not know it.
@@ -68,7 +68,7 @@ fn a_bad_row_names_its_line_and_what_came_before_is_written() {
     let output = broker.feed(&["produce", topic, "--format", "json"], input);
     assert_eq!(output.status.code(), Some(4));
     let said = error(&output);
-    assert!(said.contains("standard input:3: no JSON object"), "{said}");
+    assert!(said.contains("standard input:3: invalid JSON object"), "{said}");
     let read = broker.ok(&["consume", topic, "--from-beginning"]);
     let mut lines: Vec<&str> = read.lines().collect();
     lines.sort_unstable();

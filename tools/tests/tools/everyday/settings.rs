@@ -25,7 +25,7 @@ fn settings_of_a_topic_are_set_shown_and_deleted() {
     let own = || own(&broker, "topic", topic);
     assert_eq!(own(), [] as [Value; 0]);
     let set = ["config", "set", "topic", topic, "retention.ms=5000", "segment.ms=1000"];
-    assert_eq!(broker.ok(&set), "retention.ms is now 5000\nsegment.ms is now 1000\n");
+    assert_eq!(broker.ok(&set), "set retention.ms to 5000\nset segment.ms to 1000\n");
     let retention = setting("retention.ms", "5000");
     broker.shows(&vec![retention.clone(), setting("segment.ms", "1000")], own);
     broker.ok(&["config", "delete", "topic", topic, "segment.ms"]);
@@ -45,9 +45,9 @@ fn a_setting_that_is_refused_changes_nothing() {
     assert!(error(&refused).contains("segment.ms"), "{}", error(&refused));
     assert_eq!(own(&broker, "topic", topic), [] as [Value; 0]);
     let cases = [
-        (["topic", "nothing"], 5, "the topic nothing does not exist"),
-        (["broker", "first"], 5, "there is no broker first"),
-        (["broker", "77"], 5, "there is no broker 77"),
+        (["topic", "nothing"], 5, "topic nothing does not exist"),
+        (["broker", "first"], 5, "broker first does not exist"),
+        (["broker", "77"], 5, "broker 77 does not exist"),
     ];
     for ([kind, name], code, expected) in cases {
         let output = broker.run(&["config", "set", kind, name, "retention.ms=5000"]);
@@ -97,7 +97,7 @@ fn a_cluster_is_asked_by_its_name() {
         command
     };
     let unnamed = jangbu(&["--cluster", "here", "topic", "list"]).output().unwrap();
-    assert_ended(&unnamed, 5, ".config/jangbu/clusters.toml: there is no cluster here");
+    assert_ended(&unnamed, 5, ".config/jangbu/clusters.toml: unknown cluster here");
 
     std::fs::create_dir_all(home.path().join(".config/jangbu")).unwrap();
     let file = home.path().join(".config/jangbu/clusters.toml");
@@ -123,7 +123,7 @@ fn a_cluster_is_asked_by_its_name() {
 
     let missing = jangbu(&["--cluster", "there", "topic", "list"]).output().unwrap();
     assert_eq!(missing.status.code(), Some(5));
-    assert!(error(&missing).contains("named are: away, here"), "{}", error(&missing));
+    assert!(error(&missing).contains("defined clusters: away, here"), "{}", error(&missing));
     let astray = jangbu(&["--cluster", "here", "completions", "bash"]).output().unwrap();
     assert_eq!(astray.status.code(), Some(2), "{}", error(&astray));
     let torn =
