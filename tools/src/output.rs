@@ -15,9 +15,7 @@ pub(crate) fn log_to_stderr(command: &Command) {
         _ => (LogStyle::Human, "warn"),
     };
     let filter = EnvFilter::builder().parse(log_filter::expand(filter)).unwrap_or_else(|error| {
-        note(&format!(
-            "warning: invalid log filter {filter:?} ({error}); using info"
-        ));
+        note(&format!("warning: invalid log filter {filter:?} ({error}); using info"));
         EnvFilter::new("info,openraft=error")
     });
     let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr);

@@ -91,7 +91,7 @@ pub(crate) struct ResetArgs {
     /// 2026-01-31T12:00:00Z
     #[arg(long, group = "to", value_name = "MS|RFC3339")]
     pub to_datetime: Option<Timestamp>,
-    /// Reset to the first record at or after this long ago, for example 30s, 10m or 2h
+    /// Reset to the first record no older than this duration, for example 30s, 10m or 2h
     #[arg(long, group = "to", value_name = "DURATION", value_parser = jangbu_server::config::parse_duration_ms)]
     pub by_duration: Option<u64>,
     /// Reset to this offset
