@@ -11,11 +11,11 @@ OUT="$(mktemp)"
 trap 'rm -f "$OUT"' EXIT
 need python3 python3 && need ip iproute2 && need nft nftables && need nsenter util-linux && need mkfs.ext4 e2fsprogs &&
   toolbox && venv crash "$HERE/crash-requirements.txt" || { echo "0 passed, 1 failed"; exit 1; }
-as_root env JANGBU_CLIENTS_DIR="$CLIENTS_DIR" "$CLIENTS_DIR/venv-crash/bin/python" "$HERE/cluster_tools.py" --toolbox "${TOOLBOX[*]@Q}" \
+suite_as_root "$CLIENTS_DIR/venv-crash/bin/python" "$HERE/cluster_tools.py" --toolbox "${TOOLBOX[*]@Q}" \
   "$@" "$NODES" 2>"$CLIENTS_DIR/cluster-tools.err" | tee "$OUT"
 code=${PIPESTATUS[0]}
 bad=$(grep -c '^FAIL ' "$OUT")
-[ "$bad" = 0 ] && [ "$code" != 0 ] && bad=1 && echo "FAIL cluster-tools: the rig ended with $code"
+[ "$bad" = 0 ] && [ "$code" != 0 ] && bad=1 && echo "FAIL cluster-tools: the harness exited with code $code"
 [ "$bad" = 0 ] || tail -n 20 "$CLIENTS_DIR/cluster-tools.err"
 echo "$(grep -c '^ok ' "$OUT") passed, $bad failed"
 [ "$bad" = 0 ]

@@ -11,10 +11,10 @@ OUT="$(mktemp)"
 trap 'rm -f "$OUT"' EXIT
 need python3 python3 && need ip iproute2 && need nft nftables && need nsenter util-linux && need mkfs.ext4 e2fsprogs &&
   venv crash "$HERE/crash-requirements.txt" || { echo "0 passed, 1 failed"; exit 1; }
-as_root "$CLIENTS_DIR/venv-crash/bin/python" "$HERE/$CHECK.py" "$@" "$JANGBU" 2>"$CLIENTS_DIR/$CHECK.err" | tee "$OUT"
+suite_as_root "$CLIENTS_DIR/venv-crash/bin/python" "$HERE/$CHECK.py" "$@" "$JANGBU" 2>"$CLIENTS_DIR/$CHECK.err" | tee "$OUT"
 code=${PIPESTATUS[0]}
 bad=$(grep -c '^FAIL ' "$OUT")
-[ "$bad" = 0 ] && [ "$code" != 0 ] && bad=1 && echo "FAIL $CHECK: the rig ended with $code"
+[ "$bad" = 0 ] && [ "$code" != 0 ] && bad=1 && echo "FAIL $CHECK: the harness exited with code $code"
 [ "$bad" = 0 ] || tail -n 20 "$CLIENTS_DIR/$CHECK.err"
 echo "$(grep -c '^ok ' "$OUT") passed, $bad failed"
 [ "$bad" = 0 ]

@@ -11,7 +11,7 @@ need python3 python3 && venv crash "$HERE/crash-requirements.txt" || { echo "0 p
 "$CLIENTS_DIR/venv-crash/bin/python" "$HERE/coordinator.py" "$JANGBU" "$@" 2>"$CLIENTS_DIR/coordinator.err" | tee "$OUT"
 code=${PIPESTATUS[0]}
 bad=$(grep -c '^FAIL ' "$OUT")
-[ "$bad" = 0 ] && [ "$code" != 0 ] && bad=1 && echo "FAIL groups: the check ended with $code"
+[ "$bad" = 0 ] && [ "$code" != 0 ] && bad=1 && echo "FAIL groups: the harness exited with code $code"
 [ "$bad" = 0 ] || tail -n 20 "$CLIENTS_DIR/coordinator.err"
 echo "$(grep -c '^ok ' "$OUT") passed, $bad failed"
 [ "$bad" = 0 ]

@@ -82,7 +82,7 @@ for suite in "${ALL[@]}"; do
   bad=$(grep -c '^FAIL ' "$LOG/$suite.out")
   if [ "$bad" = 0 ] && { [ "$code" != 0 ] || [ "$ok" = 0 ]; }; then
     bad=1
-    echo "FAIL $suite: ended with $code after $ok tests: $(tail -n 3 "$LOG/$suite.err" | tr '\n' ' ')"
+    echo "FAIL $suite: exited with code $code after $ok tests: $(tail -n 3 "$LOG/$suite.err" | tr '\n' ' ')"
   fi
   PASSED=$((PASSED + ok))
   FAILED=$((FAILED + bad))

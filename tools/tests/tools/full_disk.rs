@@ -1,8 +1,10 @@
 //! A disk that fills up: records are refused before it is full, and taken again once there is room.
 //!
-//! The node runs on a small tmpfs in a mount namespace of its own, which needs the right to mount.
+//! The node runs on a small tmpfs in a mount namespace of its own, which needs root or sudo. Only the mount is
+//! privileged: the node runs as the calling user.
 
 use std::io::{BufRead, BufReader};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -18,35 +20,43 @@ const RECORD_BYTES: usize = 100_000;
 
 struct Node {
     child: Child,
+    /// Of the node itself; `child` may be sudo.
+    pid: String,
     kafka: String,
 }
 
 impl Node {
     fn start(dir: &Path) -> Self {
-        let script = "mount -t tmpfs -o size=\"$1\"m tmpfs \"$2\" && exec \"$3\" serve --json \
+        let script = "mount -t tmpfs -o size=\"$1\"m tmpfs \"$2\" && echo $$ && \
+                      exec setpriv --reuid \"$5\" --regid \"$6\" --clear-groups \"$3\" serve --json \
                       --listen 127.0.0.1:0 --http 127.0.0.1:0 --config \"$4\" --data \"$2/data\"";
         let settings = dir.join("node.toml");
         std::fs::write(&settings, "retention_check_ms = 200\n").unwrap();
         let mount = dir.join("disk");
         std::fs::create_dir(&mount).unwrap();
-        let mut child = Command::new("unshare")
-            .args(["--mount", "--propagation", "private", "sh", "-c", script, "sh"])
+        let user = mount.metadata().unwrap();
+        let mut child = Command::new("env")
+            .args(if user.uid() == 0 { &[][..] } else { &["sudo", "-n"] })
+            .args(["unshare", "--mount", "--propagation", "private", "sh", "-c", script, "sh"])
             .arg(DISK_MIB.to_string())
             .args([mount.as_path(), Path::new(env!("CARGO_BIN_EXE_jangbu")), &settings])
+            .args([user.uid().to_string(), user.gid().to_string()])
+            .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .spawn()
-            .expect("unshare (util-linux) is installed");
-        let mut banner = String::new();
-        BufReader::new(child.stdout.take().unwrap()).read_line(&mut banner).unwrap();
-        let banner: Value = serde_json::from_str(&banner)
-            .expect("the node starts; mounting a tmpfs needs root or CAP_SYS_ADMIN");
-        Self { child, kafka: banner["kafka"].as_str().unwrap().to_owned() }
+            .unwrap();
+        let mut lines = BufReader::new(child.stdout.take().unwrap()).lines().map(Result::unwrap);
+        let pid = lines.next().expect("mounting a tmpfs needs root, or sudo without a prompt");
+        let banner: Value = serde_json::from_str(&lines.next().expect("the node starts")).unwrap();
+        Self { child, pid, kafka: banner["kafka"].as_str().unwrap().to_owned() }
     }
 }
 
 impl Drop for Node {
     fn drop(&mut self) {
-        let _ = self.child.kill();
+        if let Ok(None) = self.child.try_wait() {
+            let _ = Command::new("kill").args(["-KILL", &self.pid]).status();
+        }
         let _ = self.child.wait();
     }
 }

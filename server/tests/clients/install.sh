@@ -1,0 +1,16 @@
+#!/usr/bin/env bash
+# Downloads and builds the clients ahead of the suites, so that `make test` can do it while cargo compiles.
+# Each suite still installs what it needs when it is run alone.
+set -euo pipefail
+# shellcheck source=server/tests/clients/env.sh
+source "$(dirname "$0")/env.sh"
+
+for name in librdkafka kafka-python aiokafka kaskade; do venv "$name" "$HERE/$name/requirements.txt"; done
+venv kafka-python-old "$HERE/kafka-python/requirements-old.txt"
+venv crash "$HERE/crash-requirements.txt"
+java_programs
+toolbox
+for name in streams spring connect; do jars "$name"; done
+need_node
+need_go
+for module in franz-go go; do "$GO" -C "$HERE/$module" build ./...; done
