@@ -1,8 +1,10 @@
-# Two commands are enough: `make demo` shows jangbu at work, `make test` checks everything.
-# Everything is built with the release profile, so that RocksDB is compiled once.
+# `make help` lists the targets. Everything is built with the release profile, so that dependencies are compiled once.
 
 .DEFAULT_GOAL := help
-# How long `make soak` goes on.
+# Set on the command line only: a variable in the environment must not narrow a run.
+STEP =
+TEST =
+# Duration of `make soak`.
 MINUTES ?= 60
 # What `make bench` measures: see benches/side-by-side/README.md.
 ROUNDS ?= 5
@@ -10,51 +12,54 @@ SCALE ?= 0.4
 LOADS ?= .
 PARTS ?= run,compaction,groups,cluster,clients
 
-.PHONY: help demo cluster-demo test test-clients soak build fmt lint docs bench bench-page bench-micro deb
+.PHONY: help demo cluster-demo check test-one test test-clients soak build fmt lint docs bench bench-page bench-micro deb
 
-help: ## Say what there is
-	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1|\2/p' Makefile | column -t -s '|'
+help: ## List the targets
+	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1|\2/p' Makefile | awk -F '|' '{ printf "%-21s %s\n", $$1, $$2 }'
 
-demo: ## Build, stream 336,776 rows through a node that is killed half-way, check them; groups on a bus, one member killed
+demo: ## Stream 336,776 rows through a node, kill it midway and verify them; then run consumer groups
 	@scripts/demo
 
-cluster-demo: ## The same with three nodes, of which a leader is killed
+cluster-demo: ## Stream the same rows through three nodes and kill a leader
 	@scripts/demo cluster_demo
 
-test: ## Install what is missing and run every check; see scripts/test
-	@scripts/test
+check: ## Run the linters, the unit tests and the quick integration tests
+	@scripts/test check
 
-test-clients: ## The part of it with real clients: suites, kills, power cuts, three nodes
+test-one: ## Run the Rust tests whose name contains TEST=name, built as in CI
+	@scripts/test one '$(TEST)'
+
+test: ## Run every check, as CI does; STEP=text selects steps by name
+	@scripts/test all '$(STEP)'
+
+test-clients: ## Run the suites with real Kafka clients, crashes, power cuts and cluster faults
 	@scripts/test clients
 
-soak: ## The long versions of the crash tests; MINUTES=60 altogether
+soak: ## Repeat the randomised and fault tests for MINUTES=60
 	@scripts/soak $(MINUTES)
 
 build: ## Build target/release/jangbu
 	@scripts/install-deps build
 	@. scripts/rust.sh && cargo build --release --locked -p jangbu-tools
 
-deb: build ## Build a Debian package of it in target/debian, with a service, manual pages and completions
+deb: build ## Build a Debian package in target/debian
 	@scripts/deb
 
-fmt: ## Format the code
+fmt: ## Format the Rust code
 	@. scripts/rust.sh && cargo fmt --all
 
-lint: ## Formatting and clippy, warnings denied
-	@. scripts/rust.sh && cargo fmt --all --check && \
-	  cargo clippy --release --workspace --all-targets --locked -- -D warnings
+lint: ## Run rustfmt, clippy, the layer check and the script and workflow linters
+	@scripts/test lint
 
-docs: ## Documentation of the code, warnings denied, and the checks of the pages
-	@. scripts/rust.sh && RUSTDOCFLAGS="-D warnings" \
-	  cargo doc --release --workspace --no-deps --document-private-items --locked
-	@scripts/check-docs
+docs: ## Build the API documentation and check links and module headers
+	@scripts/test docs
 
-bench: build ## Measure jangbu beside Kafka and NATS, write docs/benchmarks.md: hours; ROUNDS=1 SCALE=0.05 is short
+bench: build ## Benchmark against Kafka and NATS and write docs/benchmarks.md (hours; ROUNDS=1 SCALE=0.05 is quick)
 	@benches/side-by-side/bench.py --jangbu "$${CARGO_TARGET_DIR:-target}/release/jangbu" \
 	  --rounds $(ROUNDS) --scale $(SCALE) --parts '$(PARTS)' --loads '$(LOADS)'
 
-bench-page: ## Write docs/benchmarks.md and its charts again, from docs/charts/raw.jsonl
+bench-page: ## Regenerate docs/benchmarks.md and its charts from docs/charts/raw.jsonl
 	@benches/side-by-side/page.py docs/charts/raw.jsonl docs/benchmarks.md
 
-bench-micro: ## Micro benchmarks of the engine
+bench-micro: ## Run the microbenchmarks of the engine
 	@. scripts/rust.sh && cargo bench --profile release --locked -p jangbu-benches

@@ -1,4 +1,5 @@
 # Links a prebuilt RocksDB instead of compiling the bundled one. Sourced after rust.sh, not run.
+# shellcheck shell=sh
 #
 # The library is conda-forge's build of the version in Cargo.lock, installed with micromamba, mamba or conda into
 # the user's cache. If none of them can install it, or it does not load, cargo compiles the bundled source.

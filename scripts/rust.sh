@@ -8,10 +8,10 @@ if ! command -v cargo >/dev/null 2>&1 && [ -x "${CARGO_HOME:-$HOME/.cargo}/bin/c
 fi
 rust_wanted="$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)"
 if ! rust_has="$(cargo --version 2>/dev/null)"; then
-  echo "error: there is no working cargo; jangbu needs Rust $rust_wanted or newer (Debian's own is too old)." >&2
+  echo "error: cargo is missing or does not run; jangbu needs Rust $rust_wanted or newer (Debian's package is too old)." >&2
   echo "  try: curl --proto '=https' --tlsv1.2 -sSf https://sh.rustup.rs | sh -s -- -y" >&2
   echo "       then run this command again (no new shell is needed)" >&2
-  echo "       if rustup is there already: rustup default stable" >&2
+  echo "       if rustup is already installed: rustup default stable" >&2
   exit 1
 fi
 rust_has="$(echo "$rust_has" | sed 's/^cargo \([0-9.]*\).*/\1/')"

@@ -14,6 +14,14 @@ jobs:
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v4
+      # The exact version, because a newer clippy adds lints.
+      - name: Install Rust
+        run: |
+          version="$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)"
+          rustup toolchain install "$version" --profile minimal --component clippy,rustfmt
+          rustup default "$version"
+      - name: Put the runner's conda on PATH, for the prebuilt RocksDB
+        run: echo "$CONDA/condabin" >> "$GITHUB_PATH"
       - uses: actions/cache@v4
         with:
           path: |
@@ -21,7 +29,8 @@ jobs:
             ~/.cache/jangbu-ci
             ~/.cache/jangbu-clients
             ~/.cargo/registry
-          key: ${{ runner.os }}-${{ hashFiles('Cargo.lock', '.cargo/config.toml') }}
-      # What Cargo.toml asks for, unless there is something newer.
-      - run: (. scripts/rust.sh) || rustup default "$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)"
+          key: ${{ runner.os }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', '.cargo/config.toml', 'scripts/tests.toml') }}
+          restore-keys: ${{ runner.os }}-
       - run: .ci/run
+      - name: Leave incremental build state out of the cache
+        run: find ~/.cache/jangbu-ci -type d -name incremental -prune -exec rm -rf {} +

@@ -1,0 +1,47 @@
+"""Runs a plan, or those of its steps whose name contains TEXT together with the steps that they need.
+
+Usage: python3 -m checks all|clients|check|lint|docs [TEXT]
+"""
+
+import os
+import shutil
+import sys
+import tempfile
+
+from checks import plan, rust
+from checks.runner import Runner, Step, as_root
+
+NEED_ROOT = ("all", "clients")
+
+
+def select(steps: list[Step], text: str) -> list[Step]:
+    wanted = {step.name for step in steps if text in step.name}
+    for step in reversed(steps):
+        if step.name in wanted:
+            wanted.update(step.needs)
+    return [step for step in steps if step.name in wanted]
+
+
+def main(name: str, text: str = "") -> int:
+    steps = select(plan.PLANS[name](), text)
+    if not steps:
+        sys.exit(f"error: no step name contains {text!r}")
+    logs = rust.TARGET / "test-logs"
+    logs.mkdir(parents=True, exist_ok=True)
+    uses_sudo = name in NEED_ROOT and os.geteuid() != 0
+    capacity = plan.CAPACITY_PER_CORE * len(os.sched_getaffinity(0))
+    # One directory for all temporary files, so that a killed step leaves none. The package test's user must traverse it.
+    temporary = os.environ["TMPDIR"] = tempfile.mkdtemp(prefix="jangbu-")
+    os.chmod(temporary, 0o711)
+    try:
+        return Runner(steps, capacity, logs, uses_sudo).run()
+    finally:
+        shutil.rmtree(temporary, ignore_errors=True)
+        if uses_sudo and os.path.exists(temporary):
+            as_root("rm", "-rf", "--one-file-system", temporary)
+
+
+if __name__ == "__main__":
+    if len(sys.argv) not in (2, 3) or sys.argv[1] not in plan.PLANS:
+        sys.exit(__doc__)
+    sys.exit(main(*sys.argv[1:]))

@@ -1,0 +1,171 @@
+"""The steps of each `make` target, in order of priority.
+
+One cargo command runs at a time, under `nice`, and takes the CPU time that the suites leave while they wait.
+"""
+
+import sys
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+
+from checks import rust
+from checks.runner import Step
+
+# Two cores carry two Rust suites, or three suites that drive the binary and mostly wait.
+CAPACITY_PER_CORE = 3
+RUST_LOAD = 3
+PROCESS_LOAD = 2
+
+CLIENTS = "server/tests/clients"
+INSTALLED = rust.TARGET / "installed"
+JANGBU = str(INSTALLED / "bin/jangbu")
+RUST = [sys.executable, "-m", "checks.rust"]
+
+# Rust suites that are not listed start after these.
+LONGEST_FIRST = ["tools/tools", "server/node", "engine/engine", "server/lib"]
+WITHOUT_TESTS = ["benches/lib"]
+# What `make check` leaves to `make test`: tests whose name contains one of these, and most property test cases.
+SLOW = {
+    "server/lib": ["however_many_clients_come"],
+    "server/node": [
+        "ageing::",
+        "compaction::",
+        "damage::",
+        "fairness::",
+        "forming::",
+        "healing::",
+        "large_records::",
+        "replication::",
+    ],
+    "tools/tools": ["bench::", "client::", "cluster::", "full_disk::", "healing::", "top::"],
+}
+QUICK_REPETITIONS = {"PROPTEST_CASES": "8", "JANGBU_SIM_SEEDS": "20"}
+
+
+def cargo(name: str, command: Sequence[str], env: Mapping[str, str] | None = None) -> Step:
+    # The timeout allows for compiling the bundled RocksDB.
+    return Step(name, ["nice", "-n", "10", *command], load=0, timeout_seconds=5400, resource="cargo", env=env or {})
+
+
+def unittest(name: str, directory: str) -> Step:
+    return Step(name, [sys.executable, "-m", "unittest", "discover", "-s", directory], has_tests=True)
+
+
+TEST_BUILD = cargo("build the tests", [*RUST, "build"])
+# The README's install command. It also moves the binary out of the way of later builds.
+BINARY = cargo(
+    "build and install the optimised binary",
+    ["cargo", "install", "--locked", "--path", "tools", "--root", str(INSTALLED)],
+    {"CARGO_PROFILE_RELEASE_INCREMENTAL": "true", "CARGO_TARGET_DIR": str(rust.TARGET)},
+)
+INSTALL_CLIENTS = Step("install the Kafka clients", [f"{CLIENTS}/install.sh"], timeout_seconds=1800)
+CHECK_DOCS = Step("links and module headers", ["scripts/check-docs"])
+
+
+def rust_suite(suite: str, quick: bool) -> Step:
+    skipped = [f"--skip={name}" for name in SLOW.get(suite, []) if quick]
+    return Step(
+        f"Rust tests: {suite}",
+        [*RUST, "run", suite, *skipped],
+        load=RUST_LOAD,
+        timeout_seconds=1500,
+        needs=[TEST_BUILD.name],
+        has_tests=suite not in WITHOUT_TESTS,
+        env=QUICK_REPETITIONS if quick else {},
+    )
+
+
+def rust_suites(quick: bool) -> list[Step]:
+    found = rust.suites()
+    ordered = [each for each in LONGEST_FIRST if each in found] + [each for each in found if each not in LONGEST_FIRST]
+    return [rust_suite(suite, quick) for suite in ordered]
+
+
+def process(name: str, *command: str, minutes: int = 10) -> Step:
+    """A suite that drives the optimised binary."""
+    needs = [BINARY.name, INSTALL_CLIENTS.name]
+    return Step(name, command, load=PROCESS_LOAD, timeout_seconds=60 * minutes, needs=needs, has_tests=True)
+
+
+def client_suites() -> list[Step]:
+    def script(name: str, file: str, *options: str, minutes: int = 10) -> Step:
+        # Runs of the same script write the same error log.
+        return replace(process(name, f"{CLIENTS}/{file}", JANGBU, *options, minutes=minutes), resource=file)
+
+    run_all = f'exec {CLIENTS}/run.sh "$BOOTSTRAP"'
+    return [
+        process("Kafka clients", "scripts/with-node", JANGBU, "sh", "-c", run_all, minutes=30),
+        script("cluster faults", "cluster.sh", minutes=30),
+        script("Kafka's tools against a cluster", "cluster-tools.sh"),
+        script("replica killed during a snapshot transfer", "cluster.sh", "transfer"),
+        script("power cuts", "powercut.sh"),
+        script("power cuts during compaction", "powercut.sh", "--compacted", "--cuts", "6"),
+        script("coordinator failover, classic protocol", "coordinator.sh"),
+        script("coordinator failover, consumer protocol", "coordinator.sh", "3", "consumer"),
+        script("kill -9", "crash.sh"),
+        script("kill -9 with relaxed durability", "crash.sh", "--kills", "3", "--config", "jangbu.durability=relaxed"),
+        script("kill -9 during compaction", "compaction.sh"),
+    ]
+
+
+def delivery_suites() -> list[Step]:
+    def demo(name: str, script: str) -> Step:
+        return replace(process(name, "scripts/demo", script, JANGBU), resource="demo-data", has_tests=False)
+
+    return [
+        process("benchmark smoke test", "benches/side-by-side/smoke", JANGBU),
+        process("Debian package", "scripts/test-deb", JANGBU),
+        process("commands in the docs", "scripts/test-docs", JANGBU),
+        demo("demo", "demo"),
+        demo("cluster demo", "cluster_demo"),
+    ]
+
+
+def lint() -> list[Step]:
+    return [
+        Step("rustfmt", ["cargo", "fmt", "--all", "--check"]),
+        Step("layers", ["scripts/check-layers"]),
+        Step("Python, shell, Go and workflow linters", ["scripts/lint"], has_tests=True),
+        unittest("tests of the scripts", "scripts/tests"),
+        cargo("clippy", ["cargo", "clippy", *rust.FLAGS, "--all-targets", "--", "-D", "warnings"]),
+    ]
+
+
+def docs() -> list[Step]:
+    command = ["cargo", "doc", *rust.FLAGS, "--no-deps", "--document-private-items"]
+    return [CHECK_DOCS, cargo("rustdoc", command, {"RUSTDOCFLAGS": "-D warnings"})]
+
+
+def check() -> list[Step]:
+    return [TEST_BUILD, *lint(), CHECK_DOCS, *rust_suites(quick=True)]
+
+
+def clients() -> list[Step]:
+    return [BINARY, INSTALL_CLIENTS, *client_suites()]
+
+
+def everything() -> list[Step]:
+    against_kafka = Step(
+        "Rust client and CLI against Kafka",
+        ["scripts/with-kafka", *RUST, "run", "tools/tools", "client::", "everyday::"],
+        load=RUST_LOAD,
+        needs=[TEST_BUILD.name, INSTALL_CLIENTS.name],
+        has_tests=True,
+    )
+    return [
+        TEST_BUILD,
+        BINARY,
+        INSTALL_CLIENTS,
+        *lint(),
+        *docs(),
+        unittest("tests of the benchmark report", "benches/side-by-side"),
+        Step("dependency licences and duplicates", ["scripts/check-deps"]),
+        cargo("public API of the client crate", ["scripts/check-api"]),
+        replace(cargo("doctests", [*rust.CARGO_TEST, "--doc"]), needs=[TEST_BUILD.name], has_tests=True),
+        *rust_suites(quick=False),
+        against_kafka,
+        *client_suites(),
+        *delivery_suites(),
+    ]
+
+
+PLANS = {"all": everything, "clients": clients, "check": check, "lint": lint, "docs": docs}
