@@ -28,11 +28,8 @@ use super::replication::until;
 use super::restart::ready;
 use super::retention::{create_with, earliest};
 
+/// Unless `JANGBU_AGEING_DAYS` says otherwise, as it does in `make test`.
 const DAYS: i64 = 400;
-/// Costs up to this day are the reference for the rest.
-const YOUNG_DAYS: i64 = 100;
-/// The node is never restarted in these days.
-const UPTIME_DAYS: std::ops::Range<i64> = 110..330;
 const SHIFTS: i64 = 2;
 const SHIFT: Duration = Duration::from_secs(12 * 3600);
 const MIB: f64 = 1_048_576.0;
@@ -146,6 +143,11 @@ impl Life {
 #[test]
 fn costs_level_off_over_400_days() {
     in_own_process(async || {
+        let days = std::env::var("JANGBU_AGEING_DAYS").map_or(DAYS, |days| days.parse().unwrap());
+        // Costs in the first quarter are the reference for the rest.
+        let young_days = days / 4;
+        // The node is never restarted in these days.
+        let uptime_days = young_days + 10..days * 5 / 6;
         let dir = tempdir().unwrap();
         let mut life = Life::start(dir.path()).await;
         life.client.create_topic("t", 1).await;
@@ -155,13 +157,13 @@ fn costs_level_off_over_400_days() {
         set(&mut life.client, BROKER, "", "log.cleaner.backoff.ms", "100").await;
         coordinator(&life.node, "group-0").await;
         let mut history: BTreeMap<&str, Vec<(i64, f64)>> = BTreeMap::new();
-        for day in 0..DAYS {
+        for day in 0..days {
             life.day(day).await;
             if day % 10 != 9 {
                 continue;
             }
             let mut costs = life.costs(dir.path()).await;
-            if !UPTIME_DAYS.contains(&day) {
+            if !uptime_days.contains(&day) {
                 life.node.shutdown().await;
                 let before = bytes_read();
                 life = Life::start(dir.path()).await;
@@ -172,13 +174,13 @@ fn costs_level_off_over_400_days() {
             }
         }
         let kept = records(&life.client.fetch("forever", 0, 1, Duration::ZERO).await);
-        let written: Vec<_> = (0..DAYS * SHIFTS).map(|at| (at, at.to_string())).collect();
+        let written: Vec<_> = (0..days * SHIFTS).map(|at| (at, at.to_string())).collect();
         assert_eq!(kept, written, "merging loses no record");
         life.node.shutdown().await;
 
         for (name, ceiling, growth) in BOUNDS {
             let series = &history[name];
-            let young = series.iter().filter(|(day, _)| *day < YOUNG_DAYS);
+            let young = series.iter().filter(|(day, _)| *day < young_days);
             let bound = (young.map(|(_, value)| *value).fold(0.0, f64::max) + growth).min(ceiling);
             assert!(
                 series.iter().all(|(_, value)| *value <= bound),

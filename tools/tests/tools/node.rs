@@ -234,7 +234,7 @@ fn get_ends_with_5_and_says_why_when_there_is_no_value() {
         (&["get", "t", "k"], 5, "key k not found in t-"),
         (&["get", "t", "k", "--history"], 5, "key k not found in t-"),
         (&["get", "t", "k", "--prefix"], 5, "no key in t starts with k"),
-        (&["get", "plain", "k"], 1, "set jangbu.key.index=true, or cleanup.policy=compact"),
+        (&["get", "plain", "k"], 1, "set jangbu.key.index=true or cleanup.policy=compact"),
         (&["get", "nothing", "k"], 5, "topic nothing does not exist"),
     ];
     for (command, code, expected) in cases {

@@ -42,7 +42,7 @@ WRONG_FEATURE = ("Could not upgrade nonsense to N. The update failed for all fea
 DIFFERENT = {
     "features-upgrade-of-an-unknown-one": [
         "exit 1", "N out of N operation(s) failed.",
-        f"{WRONG_FEATURE}Broker N does not support changing this feature: the versions of features go with that of jangbu."],
+        f"{WRONG_FEATURE}Broker N does not support changing this feature: feature versions are fixed by the jangbu version."],
     "configs-alter-user-scram": ["exit 1", "Error while executing config command with args '--alter --entity-type users --entity-name u "
                                  "--add-config SCRAM-SHA-256=[password=secret] --bootstrap-server HOST:PORT,HOST:PORT,HOST:PORT'"],
 }

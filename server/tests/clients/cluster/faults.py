@@ -18,7 +18,7 @@ from cluster.witness import Witness
 from cluster.writers import goes_on
 
 # What a node says whose data are lost: it may come back, as another one.
-TO_JOIN = re.compile(r"[^;\n]*(--join|must join under a new id)[^;\n]*")
+TO_JOIN = re.compile(r"[^;\n]*(--join|must join with a new ID)[^;\n]*")
 
 
 class Faults(Moves):

@@ -331,7 +331,7 @@ class Steps:
         got = self.tools.run(ELECT, "--election-type", "unclean", "--path-to-json-file", names)
         why = NOT_ELIGIBLE + self.either(
             "Eligible topic partition leaders are not available.",
-            "a majority of the replicas must be alive; the partition then elects a leader by itself")
+            "a majority of the replicas must be alive; the partition then elects a leader automatically")
         error = "Error completing leader election (UNCLEAN) for partition: {}-0: " + why
         self.expect("unclean-election-is-refused", got, 1, error.format("one"), *self.either(
             ["Valid replica already elected for partitions two-0", "1 replica(s) could not be elected"],

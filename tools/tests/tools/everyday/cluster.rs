@@ -48,7 +48,7 @@ fn what_only_jangbu_knows_is_refused_with_what_to_do() {
     let topic = broker.topic(1);
     let without_index = match broker.is_foreign() {
         true => "key lookups require a jangbu broker; with other brokers, read the topic",
-        false => "set jangbu.key.index=true, or cleanup.policy=compact",
+        false => "set jangbu.key.index=true or cleanup.policy=compact",
     };
     assert_ended(&broker.run(&["get", topic, "key"]), 1, without_index);
     let status = &lines(&broker.ok(&["cluster", "status", "--json"]))[0];

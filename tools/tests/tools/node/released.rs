@@ -52,7 +52,7 @@ fn buckets(node: &Node) -> u64 {
 #[test]
 fn a_store_of_format_4_opens_whole_and_its_small_buckets_are_merged() {
     let dir = TempDir::new().unwrap();
-    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stores/format-4.tar.gz");
+    let archive = "tests/stores/format-4.tar.gz";
     let unpacked = Command::new("tar").args(["-xzf", archive, "-C"]).arg(dir.path()).status();
     assert!(unpacked.unwrap().success());
     let expected = std::fs::read_to_string(dir.path().join("expected.jsonl")).unwrap();
