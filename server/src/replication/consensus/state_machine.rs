@@ -230,7 +230,10 @@ impl<M: StateMachine> Applier<M> {
                 // checkpoint of this replica's own that is ahead of its log means that the log has lost entries.
                 let snapshot = checkpoint.boundary.map(|boundary| boundary.id);
                 if M::IDEMPOTENT && snapshot != checkpoint.applied {
-                    return Err(codec::invalid("log", "it ends before its checkpoint".to_owned()));
+                    return Err(codec::invalid(
+                        "log",
+                        "the last entry precedes the checkpoint".to_owned(),
+                    ));
                 }
                 let next_offset = Offset(checkpoint.next_offset);
                 log.reset(applied, next_offset, Box::new(|_| {})).map_err(to_io)?;
