@@ -215,7 +215,7 @@ async fn a_log_that_cannot_be_cleaned_is_named_and_takes_what_is_appended() {
     until("the cleaner fails", async || (samples(&node).await[FAILING] > 0.0).then_some(())).await;
     let (status, details) = http_get(&node, "/readyz").await;
     assert!(status.contains("200"), "{status}");
-    assert!(details.contains("cleaning t-0 failed "), "{details}");
+    assert!(details.contains("compaction of t-0 failed "), "{details}");
     let end = offset(&mut client, -1).await;
     assert_eq!((fill(&node, 3, 100).await.len(), offset(&mut client, -1).await), (10, end + 30));
     node.shutdown().await;

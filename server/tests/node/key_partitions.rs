@@ -97,7 +97,7 @@ async fn a_key_in_several_partitions_is_answered_by_timestamp_with_a_warning() {
     let history = http(&node, "/topics/t/keys/k?history=3", "").await.json();
     let partitions = history["records"].as_array().unwrap().iter().map(|one| &one["partition"]);
     assert_eq!(partitions.collect::<Vec<_>>(), [0, 2, 1]);
-    assert!(history["warning"].as_str().unwrap().contains("also in partitions 1, 2"));
+    assert!(history["warning"].as_str().unwrap().contains("also exists in partitions 1, 2"));
     let history = client.look_up("t", &KeyQuery::key("k").limit(3)).await.unwrap();
     assert_eq!(history.records.iter().map(|one| one.partition).collect::<Vec<_>>(), [0, 2, 1]);
 
