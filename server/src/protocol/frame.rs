@@ -4,6 +4,7 @@
 //! - Nothing is allocated for a frame whose length is refused.
 //! - [`FrameReader::next_length`] and [`FrameReader::fill`] can be dropped at any await and called again; no byte is lost.
 
+use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
@@ -149,6 +150,19 @@ impl FrameReader<OwnedReadHalf> {
             Ok(ready) if ready.is_read_closed() => tokio::time::sleep(grace).await,
             _ => std::future::pending().await,
         }
+    }
+}
+
+/// Removes the first `bytes` from `chunks`.
+pub(crate) fn advance(chunks: &mut VecDeque<Bytes>, mut bytes: usize) {
+    while let Some(first) = chunks.front_mut() {
+        let step = bytes.min(first.len());
+        first.advance(step);
+        bytes -= step;
+        if !first.is_empty() {
+            break;
+        }
+        chunks.pop_front();
     }
 }
 

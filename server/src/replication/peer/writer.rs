@@ -3,11 +3,12 @@
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use tokio::net::tcp::OwnedWriteHalf;
 use tokio::sync::Notify;
 
 use super::frame::Frame;
+use crate::protocol::frame::advance;
 
 /// Pieces of one system call.
 const SLICES_MAX: usize = 256;
@@ -66,18 +67,10 @@ fn step(output: &OwnedWriteHalf, chunks: &mut VecDeque<Bytes>) -> io::Result<()>
         *slice = IoSlice::new(chunk);
         count += 1;
     }
-    let mut written = output.try_write_vectored(&slices[..count])?;
+    let written = output.try_write_vectored(&slices[..count])?;
     if written == 0 {
         return Err(io::ErrorKind::WriteZero.into());
     }
-    while let Some(first) = chunks.front_mut() {
-        let step = written.min(first.len());
-        first.advance(step);
-        written -= step;
-        if !first.is_empty() {
-            break;
-        }
-        chunks.pop_front();
-    }
+    advance(chunks, written);
     Ok(())
 }

@@ -13,7 +13,7 @@ use std::io::{self, IoSlice};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::net::tcp::OwnedWriteHalf;
@@ -23,6 +23,7 @@ use tokio::time::{sleep_until, timeout_at};
 use super::{Error, idle_max};
 use crate::api::kafka::call::Response;
 use crate::broker::Broker;
+use crate::protocol::frame::advance;
 use crate::resources::admission::{SMALL_FRAME_BYTES, shrunk};
 use crate::resources::answers::Reserved;
 use crate::resources::spill::Extent;
@@ -258,19 +259,6 @@ fn write_overdue(stream: &TcpStream, slices: &[IoSlice<'_>]) -> Result<usize, Er
     match rustix::io::writev(stream, slices) {
         Err(rustix::io::Errno::AGAIN) => Err(Error::Deaf),
         written => Ok(written.map_err(io::Error::from)?),
-    }
-}
-
-/// Removes the first `bytes` from `chunks`.
-fn advance(chunks: &mut VecDeque<Bytes>, mut bytes: usize) {
-    while let Some(first) = chunks.front_mut() {
-        let step = bytes.min(first.len());
-        first.advance(step);
-        bytes -= step;
-        if !first.is_empty() {
-            break;
-        }
-        chunks.pop_front();
     }
 }
 
