@@ -3,7 +3,7 @@
 //! Every broker holds the whole image and answers from it; changes are commands of the group.
 //!
 //! Not here: running the partitions that the image names (`replicas.rs`), Kafka's rules for names and
-//! configs (the handlers and `configs.rs`).
+//! configs (the handlers and `config/kafka.rs`).
 
 mod healing;
 mod image;

@@ -4,7 +4,7 @@
 Usage: who_asks.py JANGBU [--write] [SUITE...]
 
 Each suite of run.sh runs against a node of its own, through a relay that reads the first four bytes behind each request's length: its
-API and version. The client crate's suite is `tools/tests/client.rs`. Without --write the column is only printed. Suites that fail are
+API and version. The client crate's suite is `tools/tests/tools/client.rs`. Without --write the column is only printed. Suites that fail are
 told; what they asked for before counts all the same. About 10 minutes; when only some suites run, what the page has of the others stays.
 """
 
@@ -30,9 +30,9 @@ SUITES = ["kcat", "librdkafka", "kafka-python", "kafka-python-old", "java", "too
 # What the page calls them.
 NAMES = {"java": "Java", "tools": "Kafka's tools", "kafkajs": "KafkaJS", "streams": "Streams", "connect": "Connect", "kafka-python-old": "kafka-python",
          "kcat": "librdkafka", "jangbu-client": "jangbu-client"}
-# What no suite behind the relay asks for: the first three are cluster-tools.sh's, the last is tools/tests/node.rs's.
+# What no suite behind the relay asks for: the first three are cluster-tools.sh's, the last is tools/tests/tools/node.rs's.
 ELSEWHERE = {**dict.fromkeys((43, 45, 50), "Kafka's tools (three-node suite)"), 10000: "`jangbu get`"}
-CRATE = ["cargo", "test", "--release", "--locked", "-q", "-p", "jangbu-tools", "--test", "client"]
+CRATE = ["cargo", "test", "--release", "--locked", "-q", "-p", "jangbu-tools", "--test", "tools", "--", "client::"]
 
 
 class Relay:

@@ -1,6 +1,6 @@
 //! A cluster that grows, drains and copies: who votes on its metadata, what a broker that drains gets, and how fast
 //! replicas that are added are sent the log. What is rebuilt after a kill is tested with processes
-//! (`tools/tests/healing.rs`).
+//! (`tools/tests/tools/healing.rs`).
 
 use jangbu_server::{Config, Node};
 use kafka_protocol::ResponseError;

@@ -1,6 +1,6 @@
 //! Partitions with replicas on three nodes: what clients are told, what is still there when a node stops, and how
 //! replicas move. All nodes run in this process; what a killed one leaves behind is tested with processes
-//! (`tools/tests/cluster.rs`).
+//! (`tools/tests/tools/cluster.rs`).
 
 use std::time::Duration;
 

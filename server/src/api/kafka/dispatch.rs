@@ -1,7 +1,7 @@
 //! The one table of what this node answers: API key, versions, handler.
 //!
 //! ApiVersions' answer and the table of `docs/protocol.md` are made from it. To add an API: a file in
-//! `handlers`, a line in [`APIS`], a test.
+//! `handlers`, a line in [`APIS`], its layout in `protocol/layouts`, a test.
 
 use std::sync::Arc;
 

@@ -1,6 +1,6 @@
 //! What the broker configs say about groups.
 //!
-//! A running node takes new values of all of them, for itself or for every broker (`configs/broker.rs`).
+//! A running node takes new values of all of them, for itself or for every broker (`config/kafka/broker.rs`).
 
 use super::Limits;
 use super::consumer::{Assignor, Bounded, ConsumerLimits, Policy};

@@ -2,7 +2,7 @@
 //!
 //! Every replica has one, and they are the same up to the same offset of the log.
 //!
-//! Not here: reading the log (`tail.rs`), the groups' life (`machine.rs`).
+//! Not here: reading the log (`runtime/tail.rs`), the groups' life (`machine.rs`).
 
 use std::collections::BTreeMap;
 

@@ -7,7 +7,7 @@
 //! - A batch is not appended while an earlier one of its connection and partition may still be retried.
 //! - A batch is proposed again only if its last proposal is known not to be in the log.
 //!
-//! Not here: what a connection remembers (`connection/order.rs`).
+//! Not here: what a connection remembers (`api/kafka/order.rs`).
 
 use std::pin::pin;
 use std::sync::Arc;
