@@ -10,10 +10,9 @@ from dataclasses import replace
 from checks import rust
 from checks.runner import Step
 
-# Two cores carry two Rust suites, or three suites that drive the binary and mostly wait.
+# Two cores carry three suites, since suites spend much of their time waiting. Other steps have a load of 1.
 CAPACITY_PER_CORE = 3
-RUST_LOAD = 3
-PROCESS_LOAD = 2
+SUITE_LOAD = 2
 
 CLIENTS = "server/tests/clients"
 INSTALLED = rust.TARGET / "installed"
@@ -66,7 +65,7 @@ def rust_suite(suite: str, quick: bool) -> Step:
     return Step(
         f"Rust tests: {suite}",
         [*RUST, "run", suite, *skipped],
-        load=RUST_LOAD,
+        load=SUITE_LOAD,
         timeout_seconds=1500,
         needs=[TEST_BUILD.name],
         has_tests=suite not in WITHOUT_TESTS,
@@ -83,7 +82,7 @@ def rust_suites(quick: bool) -> list[Step]:
 def process(name: str, *command: str, minutes: int = 10) -> Step:
     """A suite that drives the optimised binary."""
     needs = [BINARY.name, INSTALL_CLIENTS.name]
-    return Step(name, command, load=PROCESS_LOAD, timeout_seconds=60 * minutes, needs=needs, has_tests=True)
+    return Step(name, command, load=SUITE_LOAD, timeout_seconds=60 * minutes, needs=needs, has_tests=True)
 
 
 def client_suites() -> list[Step]:
@@ -112,11 +111,11 @@ def delivery_suites() -> list[Step]:
         return replace(process(name, "scripts/demo", script, JANGBU), resource="demo-data", has_tests=False)
 
     return [
+        demo("demo", "demo"),
+        demo("cluster demo", "cluster_demo"),
         process("benchmark smoke test", "benches/side-by-side/smoke", JANGBU),
         process("Debian package", "scripts/test-deb", JANGBU),
         process("commands in the docs", "scripts/test-docs", JANGBU),
-        demo("demo", "demo"),
-        demo("cluster demo", "cluster_demo"),
     ]
 
 
@@ -147,10 +146,12 @@ def everything() -> list[Step]:
     against_kafka = Step(
         "Rust client and CLI against Kafka",
         ["scripts/with-kafka", *RUST, "run", "tools/tools", "client::", "everyday::"],
-        load=RUST_LOAD,
+        load=SUITE_LOAD,
         needs=[TEST_BUILD.name, INSTALL_CLIENTS.name],
         has_tests=True,
     )
+    suites = client_suites()
+    longest, shorter = suites[:2], suites[2:]
     return [
         TEST_BUILD,
         BINARY,
@@ -161,10 +162,11 @@ def everything() -> list[Step]:
         Step("dependency licences and duplicates", ["scripts/check-deps"]),
         cargo("public API of the client crate", ["scripts/check-api"]),
         replace(cargo("doctests", [*rust.CARGO_TEST, "--doc"]), needs=[TEST_BUILD.name], has_tests=True),
+        *longest,
         *rust_suites(quick=False),
-        against_kafka,
-        *client_suites(),
         *delivery_suites(),
+        against_kafka,
+        *shorter,
     ]
 
 
