@@ -1,6 +1,8 @@
 //! What a node is started with: plain data, checked once.
 //!
 //! Precedence is the caller's (`tools`): flag, environment, file, default.
+//!
+//! Beside it in this layer: Kafka's topic, broker and group configs (`config/kafka.rs`), the memory budget (`config/memory.rs`).
 
 mod cluster;
 pub mod kafka;
