@@ -15,6 +15,7 @@ use crate::bucket::Buckets;
 use crate::command::{Command, Done, Op};
 use crate::corrupt::CorruptReads;
 use crate::db::Db;
+use crate::latency::Latency;
 use crate::partition::Partition;
 use crate::queue::{Queue, Room};
 use crate::read_gate::ReadGate;
@@ -51,6 +52,8 @@ pub(crate) struct Core {
     pub(crate) room: Room,
     pub(crate) buckets: Mutex<Buckets>,
     pub(crate) counters: Counters,
+    pub(crate) write_latency: Latency,
+    pub(crate) sync_latency: Latency,
     pub(crate) corrupt_reads: CorruptReads,
     pub(crate) read_gate: ReadGate,
     /// Where logs with a key index begin.
@@ -97,6 +100,8 @@ impl Core {
             room: Room::new(options.queue_bytes_max),
             buckets: Mutex::new(buckets),
             counters: Counters::default(),
+            write_latency: Latency::default(),
+            sync_latency: Latency::default(),
             corrupt_reads: CorruptReads::default(),
             read_gate: ReadGate::default(),
             failure: Mutex::new(None),

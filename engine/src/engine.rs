@@ -199,6 +199,14 @@ impl Engine {
         Ok(value.as_deref().and_then(rows::decode_opaque).map(<[u8]>::to_vec))
     }
 
+    /// How long the last WAL write or sync took, or how long the current one has run if that is longer. Never blocks, so it
+    /// also shows a disk that hangs.
+    #[must_use]
+    pub fn sync_latency(&self) -> std::time::Duration {
+        let core = &self.handle.core;
+        core.sync_latency.current().max(core.write_latency.current())
+    }
+
     /// What the engine holds and has done.
     #[must_use]
     pub fn stats(&self) -> EngineStats {

@@ -26,6 +26,7 @@ mod histogram;
 mod ids;
 pub mod inspect;
 mod keys;
+mod latency;
 mod log;
 mod options;
 mod partition;

@@ -19,7 +19,7 @@ pub(crate) fn sync(core: &Core, db: &Db) -> Result<()> {
         return Err(error);
     }
     let begun = Instant::now();
-    if let Err(error) = db.sync() {
+    if let Err(error) = core.sync_latency.measure(|| db.sync()) {
         core.fail(&error);
         return Err(error);
     }

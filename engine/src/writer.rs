@@ -235,7 +235,7 @@ impl<'db> Writer<'db> {
         counters.changes.fetch_add(u64::from(!batch.is_empty()), Ordering::Relaxed);
         counters.group_bytes.observe(batch.size_in_bytes() as u64);
         counters.group_commands.observe(commands.len() as u64);
-        self.db.write(batch)?;
+        self.core.write_latency.measure(|| self.db.write(batch))?;
         counters.group_write.observe_duration(begun.elapsed());
         // A family that is held keeps the tables of its bucket from going.
         self.bucket = None;

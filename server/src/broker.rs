@@ -24,6 +24,7 @@ use uuid::Uuid;
 
 use crate::broker::fetch_sessions::FetchSessions;
 use crate::broker::replicas::Replicas;
+use crate::broker::state::scrub::Scrub;
 use crate::broker::state::{BehindHere, LostNodes, Report, Stalled};
 use crate::config::Config;
 use crate::controller::{self, Controller, Topic, TopicPartition};
@@ -57,6 +58,10 @@ pub(crate) struct Broker {
     pub(crate) stalled: Stalled,
     /// What the cleaner does.
     pub(crate) compaction: Report,
+    /// What the scrub has verified and found.
+    pub(crate) scrub: Scrub,
+    /// Whether the disk hangs or is far slower than those of the other brokers.
+    pub(crate) disk_slow: AtomicBool,
     /// How fast replicas that are being added are sent the log.
     pub(crate) catch_up: Arc<Throttle>,
     pub(crate) disk: Disk,
@@ -107,9 +112,19 @@ impl Broker {
     }
 
     /// Whether others should lead what this node could lead: it is about to stop, or takes no more records because its
-    /// disk is nearly full.
+    /// disk is nearly full, or its disk is slow.
     pub(crate) fn steps_back(&self) -> bool {
-        self.stopping.load(Ordering::Acquire) || self.disk.is_short()
+        self.stopping.load(Ordering::Acquire) || self.disk.is_short() || self.is_disk_slow()
+    }
+
+    /// How long WAL syncs currently take here, or how long one has been hanging.
+    pub(crate) fn sync_latency(&self) -> Duration {
+        self.engine.sync_latency()
+    }
+
+    /// Whether this broker gives up leadership because its disk hangs or is far slower than the others'.
+    pub(crate) fn is_disk_slow(&self) -> bool {
+        self.disk_slow.load(Ordering::Acquire)
     }
 
     /// The quotas of clients, if there are any.

@@ -15,6 +15,7 @@ mod placement;
 mod quorum;
 mod reports;
 mod submit;
+mod version;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -116,6 +116,8 @@ impl Node {
             in_sync: Default::default(),
             stalled: Default::default(),
             compaction: Default::default(),
+            scrub: Default::default(),
+            disk_slow: AtomicBool::new(false),
             catch_up: Arc::clone(opened.cluster.network.throttle()),
             disk: ports.disk,
             sessions: FetchSessions::new(Limits::default()),

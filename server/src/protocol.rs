@@ -9,6 +9,7 @@ mod key;
 pub(crate) mod layouts;
 pub(crate) mod legacy;
 pub(crate) mod proto;
+pub(crate) mod version;
 
 pub(crate) use key::Key;
 

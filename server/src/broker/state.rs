@@ -4,6 +4,7 @@
 
 pub(super) mod choice;
 mod report;
+pub(crate) mod scrub;
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;

@@ -17,6 +17,7 @@ use crate::config::kafka::{
     BrokerConfigs, BrokerValues, ExtraSettings, FOLLOWER_RATE, TopicSettings, says_draining,
 };
 use crate::protocol::proto::metadata as proto;
+use crate::protocol::version;
 use crate::replication::consensus::ReplicaId;
 use crate::resources::quotas::Table;
 
@@ -106,6 +107,8 @@ pub(crate) struct Holder {
 #[derive(Debug, Default)]
 pub(crate) struct Data {
     pub(crate) cluster_id: String,
+    /// The version that every broker supports; see `protocol/version.rs`.
+    pub(crate) metadata_version: u32,
     pub(crate) next_group: u32,
     pub(crate) next_producer_id: i64,
     pub(crate) brokers: BTreeMap<i32, Broker>,
@@ -144,7 +147,12 @@ impl Data {
     pub(super) fn new(holder: &Holder) -> Self {
         let own_configs =
             BrokerConfigs { started: holder.started.clone(), ..BrokerConfigs::default() };
-        Self { holder: holder.broker, own_configs, ..Self::default() }
+        Self {
+            holder: holder.broker,
+            own_configs,
+            metadata_version: version::OLDEST,
+            ..Self::default()
+        }
     }
 
     /// The configs of this node, by the place where they were set.

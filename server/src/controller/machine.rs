@@ -77,11 +77,16 @@ fn apply(data: &mut Data, command: Command) -> proto::Outcome {
             | Command::ReportDamaged(_)
             | Command::AllocateProducerIds(_)
             | Command::AlterQuotas(_)
+            | Command::SetMetadataVersion(_)
     );
     data.layout += u64::from(!fleeting);
     let result = match command {
         Command::InitCluster(c) => {
             init_cluster(data, c);
+            Ok(())
+        }
+        Command::SetMetadataVersion(c) => {
+            data.metadata_version = data.metadata_version.max(c.version);
             Ok(())
         }
         Command::CreateTopic(c) => create_topic(data, c),

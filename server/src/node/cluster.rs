@@ -34,6 +34,7 @@ use crate::config::{Config, Role};
 use crate::controller::Controller;
 use crate::node::error::Error;
 use crate::protocol::proto::peer::{Get, Got, Leading, Led, Prefer, Preferred};
+use crate::protocol::version;
 use crate::replication::consensus::Network;
 use crate::replication::peer::{Identity, Incoming, Peers, Request, Response, Service};
 
@@ -98,7 +99,13 @@ impl Cluster {
             None => (own.node, String::new()),
         };
         let (incarnation, _) = Uuid::new_v4().as_u64_pair();
-        let peers = Peers::new(Identity { node, cluster_id, directory: directory.id, incarnation });
+        let peers = Peers::new(Identity {
+            node,
+            cluster_id,
+            directory: directory.id,
+            incarnation,
+            version_min: version::OLDEST,
+        });
         let nodes = role.nodes();
         let cluster = Self {
             network: Network::new(peers.clone()),
@@ -301,6 +308,10 @@ impl Service for Answers {
     fn steps_back(&self) -> bool {
         let broker = self.0.broker.get().and_then(Weak::upgrade);
         broker.is_some_and(|broker| broker.steps_back())
+    }
+
+    fn sync_latency(&self) -> std::time::Duration {
+        self.0.directory.engine.sync_latency()
     }
 }
 

@@ -21,6 +21,7 @@ use crate::controller::{self, Broker as Address, Controller, Holder};
 use crate::controller::{METADATA, replica_id};
 use crate::node::cluster::{Answers, Cluster, Directory, Own, Standing, new_cluster_id};
 use crate::node::error::Error;
+use crate::protocol::version;
 use crate::replication::consensus;
 use crate::replication::peer;
 use crate::resources::disk::Disk;
@@ -137,7 +138,11 @@ impl Opened {
             standing.cluster_id = found;
             self.cluster.take_part(&standing);
         }
+        check_version(&controller)?;
         self.register(&controller, &address).await?;
+        if controller.leads() && self.cluster.nodes().len() < 2 {
+            self.retried(controller.raise_version().await)?;
+        }
         Ok(controller)
     }
 
@@ -169,6 +174,8 @@ impl Opened {
         let controller = Controller::start(replica, log, holder, network, peers).await;
         let controller = Arc::new(controller.map_err(Error::Start)?);
         self.cluster.set_controller(Arc::clone(&controller));
+        check_version(&controller)?;
+        self.cluster.peers.require_version(controller.image().metadata_version);
         if !standing.voters.is_empty() {
             let voters: Vec<_> = standing.voters.iter().map(|id| replica_id(*id)).collect();
             controller.bootstrap(&voters).await.map_err(|e| Error::Start(e.to_string()))?;
@@ -277,6 +284,18 @@ impl Opened {
         }
         close(self.engine.clone()).await;
     }
+}
+
+/// Refuses metadata that may contain commands this release would skip.
+fn check_version(controller: &Controller) -> Result<(), Error> {
+    let (found, supported) = (controller.image().metadata_version, version::CURRENT);
+    if found <= supported {
+        return Ok(());
+    }
+    Err(Error::Start(format!(
+        "the cluster uses metadata version {found}, but this release supports up to {supported}; \
+         install a newer release"
+    )))
 }
 
 fn stopped() -> Error {

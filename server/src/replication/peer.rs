@@ -4,7 +4,7 @@
 //! requests come over connections of its own. Requests of one lane are answered in any order.
 //!
 //! Invariants:
-//! - Nothing is sent to, or taken from, a node of another cluster, protocol version or data directory.
+//! - Nothing is sent to, or taken from, a node of another cluster or data directory, or without a common version.
 //! - Frames are bounded and checksummed; bytes in flight per lane are bounded.
 //! - Requests of one lane reach [`Service::serve`] in the order in which [`Peers::call`] was first polled.
 //!
@@ -62,6 +62,8 @@ pub(crate) struct Identity {
     pub(crate) directory: [u8; 16],
     /// Drawn anew at every start of the process.
     pub(crate) incarnation: u64,
+    /// Peers that do not support this version are refused.
+    pub(crate) version_min: u32,
 }
 
 /// What is known of another node.
@@ -73,6 +75,8 @@ pub(crate) struct PeerState {
     pub(crate) incarnation: u64,
     /// It asks the others to lead what it could lead.
     pub(crate) steps_back: bool,
+    /// The version negotiated on the last connection; 0 before the first.
+    pub(crate) version: u32,
 }
 
 /// Why a call got no answer.
@@ -152,6 +156,10 @@ pub(crate) trait Service: Send + Sync + 'static {
     fn known_directory(&self, node: i32) -> Option<[u8; 16]>;
     /// Whether others should lead what this node could lead, as the others are told with every answer to a ping.
     fn steps_back(&self) -> bool;
+    /// How long this node's WAL syncs currently take; sent with every ping response.
+    fn sync_latency(&self) -> Duration {
+        Duration::ZERO
+    }
 }
 
 /// The ways to the other nodes. Clones share them; the connections are closed with the last one.
@@ -179,6 +187,21 @@ impl Peers {
     /// runtime.
     pub(crate) fn identify(&self, node: i32, cluster_id: String) {
         self.book.identify(node, cluster_id);
+    }
+
+    /// Refuses and disconnects peers that do not support `version`.
+    pub(crate) fn require_version(&self, version: u32) {
+        self.book.require_version(version);
+    }
+
+    /// The version negotiated with `node`; 0 if it was never connected.
+    pub(crate) fn version(&self, node: i32) -> u32 {
+        self.states().borrow().get(&node).map_or(0, |state| state.version)
+    }
+
+    /// The WAL sync latency that `node` last reported; zero if it reports none.
+    pub(crate) fn sync_latency(&self, node: i32) -> Duration {
+        self.book.peer(node).map_or(Duration::ZERO, |peer| *peer.sync_latency.lock())
     }
 
     /// Who this node is to others.

@@ -13,6 +13,7 @@ use super::quotas;
 use crate::config::kafka::{ExtraSettings, TopicSettings};
 use crate::controller::image::{Broker, Data, Holder, Topic, TopicPartition};
 use crate::protocol::proto::metadata as proto;
+use crate::protocol::version;
 use crate::replication::consensus::ReplicaId;
 use crate::resources::quotas::Table;
 
@@ -43,6 +44,7 @@ pub(super) fn encode(data: &Data) -> Vec<u8> {
     };
     proto::State {
         cluster_id: data.cluster_id.clone(),
+        metadata_version: data.metadata_version,
         next_group: data.next_group,
         next_producer_id: data.next_producer_id,
         brokers: data.brokers.values().map(Broker::to_proto).collect(),
@@ -65,6 +67,7 @@ pub(super) fn decode(bytes: &[u8], holder: &Holder) -> Result<Data, String> {
     let stored = proto::State::decode(bytes).map_err(|e| e.to_string())?;
     let mut data = Data::new(holder);
     data.cluster_id = stored.cluster_id;
+    data.metadata_version = version::decode(stored.metadata_version);
     data.next_group = stored.next_group;
     data.next_producer_id = stored.next_producer_id;
     data.last_broker = stored.last_broker;

@@ -32,7 +32,7 @@ const CLUSTER: &str = "cluster.id";
 /// A data directory's place in the world.
 #[derive(Debug, Clone)]
 pub(crate) struct Directory {
-    engine: Engine,
+    pub(super) engine: Engine,
     /// Stands for the directory.
     pub(crate) id: [u8; 16],
 }

@@ -33,11 +33,15 @@ pub(crate) async fn run(
     let mut changes = controller.changes();
     let started = Instant::now();
     loop {
+        cluster.peers.require_version(controller.image().metadata_version);
         let leads = controller.leads();
         if leads {
             let seen = states.borrow_and_update().clone();
             changes.mark_unchanged();
             tell_liveness(controller, &seen, started.elapsed() >= GRACE).await;
+            if let Err(error) = controller.raise_version().await {
+                tracing::debug!(%error, "failed to raise the metadata version; will retry");
+            }
             let now = Instant::now();
             healing.look(&controller.image(), now);
             healing.go_on(&broker, now).await;
@@ -111,7 +115,7 @@ mod tests {
     fn what_is_told_differs_from_what_is_known() {
         let broker = |id, dead| Broker { id, dead, peer: "h:1".into(), ..Broker::default() };
         let brokers = [broker(1, true), broker(2, false), broker(3, true), broker(4, false)];
-        let state = |alive| PeerState { alive, incarnation: 7, steps_back: false };
+        let state = |alive| PeerState { alive, incarnation: 7, steps_back: false, version: 2 };
         let seen = [(2, state(false)), (3, state(true))].into();
         let told = changed(brokers.iter(), &seen, 1);
         assert_eq!(told, [(1, false), (2, true), (3, false), (4, true)]);

@@ -159,6 +159,7 @@ pub(super) fn to_append(
 ) -> (proto::Append, Vec<Bytes>) {
     let (entries, payloads) = request.entries.into_iter().map(to_entry).unzip();
     let append = proto::Append {
+        strict: false,
         group: to.group,
         replica: to.replica.0,
         vote: Some(to_vote(&request.vote)),

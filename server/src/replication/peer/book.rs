@@ -48,9 +48,10 @@ impl Core {
     }
 
     /// A node has answered.
-    pub(super) fn found(&self, peer: &Peer, incarnation: u64) {
-        if self.change(peer, |_| PeerState { alive: true, incarnation, steps_back: false }) {
-            tracing::info!(node = peer.node, incarnation, "peer connected");
+    pub(super) fn found(&self, peer: &Peer, incarnation: u64, version: u32) {
+        if self.change(peer, |_| PeerState { alive: true, incarnation, steps_back: false, version })
+        {
+            tracing::info!(node = peer.node, incarnation, version, "peer connected");
         }
     }
 
@@ -134,6 +135,19 @@ impl Book {
             peer.stop("this node's identity changed");
         }
         self.replace(&mut peers, addresses);
+    }
+
+    /// Raises the oldest accepted version, and closes the connections that are below it.
+    pub(super) fn require_version(&self, version: u32) {
+        if self.core.with_identity(|identity| identity.version_min >= version) {
+            return;
+        }
+        self.core.identity.write().version_min = version;
+        let states = Arc::clone(&self.core.states.borrow());
+        let older = states.iter().filter(|(_, state)| state.version < version);
+        for peer in older.filter_map(|(node, _)| self.peer(*node)) {
+            peer.links.iter().for_each(|link| link.abort.notify_waiters());
+        }
     }
 
     /// Other addresses: peers that are the same stay connected.

@@ -43,6 +43,8 @@ pub(super) struct Peer {
     pub(super) links: [Link; 3],
     /// Bounds the key lookups in flight. Those that wait are bounded by the HTTP connections.
     pub(super) lookups: Semaphore,
+    /// From its last ping response.
+    pub(super) sync_latency: Mutex<Duration>,
     /// Ends the tasks of the lanes.
     pub(super) stop: CancellationToken,
     /// When it was last heard of; at first, since when it is looked for.
@@ -67,6 +69,7 @@ impl Peer {
             address,
             links: [(); 3].map(|()| Link::new(node, bounds)),
             lookups: Semaphore::new(LOOKUPS_MAX),
+            sync_latency: Mutex::default(),
             stop: CancellationToken::new(),
             heard: Mutex::new(Instant::now()),
             causes: Mutex::default(),
@@ -255,7 +258,7 @@ impl Keeper {
     /// The node is there: the other lanes need not wait any longer.
     fn found(&self, other: &Other) {
         *self.peer.heard.lock() = Instant::now();
-        self.core.found(&self.peer, other.incarnation);
+        self.core.found(&self.peer, other.incarnation, other.version);
         for lane in [Lane::Append, Lane::Control] {
             self.peer.link(lane).retry.notify_waiters();
         }
@@ -295,6 +298,7 @@ impl Keeper {
                 Ok(Err(_)) | Err(_) => return,
             }
             if let Ok(Ok(Response::Pong(pong))) = answered {
+                *self.peer.sync_latency.lock() = Duration::from_millis(pong.sync_ms.into());
                 self.core.told(&self.peer, pong.steps_back);
             }
         }

@@ -1,8 +1,11 @@
 //! The first two frames of a connection: who calls whom, and whether they may talk.
 //!
 //! Invariants:
-//! - Another protocol version, cluster, data directory or node than the one meant is refused, with the reason in words.
+//! - Two nodes use the highest version that both support, and none below the cluster's metadata version.
+//! - Another cluster, data directory or node than the one meant is refused, with the reason in words.
 //! - Between a node that belongs to a cluster and one that belongs to none, only joining and forming is possible.
+
+use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use prost::Message;
@@ -12,9 +15,8 @@ use tokio::net::tcp::OwnedWriteHalf;
 use super::frame::{self, Reader};
 use super::{Identity, Request, writer};
 use crate::protocol::proto::peer::{Hello, Welcome};
+use crate::protocol::version;
 
-/// Of this protocol. Nodes of different versions do not talk.
-pub(super) const VERSION: u32 = 1;
 /// Stands for a lane in the hello of a connection for one request.
 pub(super) const ONCE: u32 = 3;
 
@@ -25,6 +27,8 @@ pub(super) struct Other {
     pub(super) cluster_id: String,
     pub(super) directory: [u8; 16],
     pub(super) incarnation: u64,
+    /// The negotiated version.
+    pub(super) version: u32,
 }
 
 /// What two nodes may say to each other.
@@ -65,7 +69,8 @@ impl Terms {
 /// The first message of a connection to node `to`, or to whoever listens (0).
 pub(super) fn hello(identity: &Identity, to: i32, lane: u32) -> Hello {
     Hello {
-        version: VERSION,
+        version: identity.version_min,
+        version_max: version::CURRENT,
         cluster_id: identity.cluster_id.clone(),
         node: identity.node,
         to,
@@ -79,6 +84,7 @@ pub(super) fn hello(identity: &Identity, to: i32, lane: u32) -> Hello {
 pub(super) fn welcome(identity: &Identity, refused: String) -> Welcome {
     Welcome {
         refused,
+        version_max: version::CURRENT,
         cluster_id: identity.cluster_id.clone(),
         node: identity.node,
         directory: Bytes::copy_from_slice(&identity.directory),
@@ -95,14 +101,8 @@ pub(super) fn judge(
     identity: &Identity,
     known: Option<[u8; 16]>,
 ) -> Result<Other, String> {
-    if hello.version != VERSION {
-        let version = hello.version;
-        return Err(format!(
-            "node {} uses peer protocol version {version}, but node {} uses version \
-             {VERSION}; run the same release on all nodes",
-            hello.node, identity.node
-        ));
-    }
+    let version =
+        negotiate(hello.node, hello.version..=hello.version_max.max(hello.version), identity)?;
     if hello.lane > ONCE {
         return Err(format!("unknown connection lane {}", hello.lane));
     }
@@ -115,7 +115,7 @@ pub(super) fn judge(
             hello.node
         ));
     }
-    let other = other(hello.node, &hello.cluster_id, &hello.directory, hello.incarnation)?;
+    let other = other(hello.node, &hello.cluster_id, &hello.directory, hello.incarnation, version)?;
     check(&other, identity, known)?;
     Ok(other)
 }
@@ -137,9 +137,27 @@ pub(super) fn judge_welcome(
     if to != 0 && to != welcome.node {
         return Err(meant(to, welcome.node));
     }
-    let other = other(welcome.node, &welcome.cluster_id, &welcome.directory, welcome.incarnation)?;
+    let version =
+        negotiate(welcome.node, version::OLDEST..=version::decode(welcome.version_max), identity)?;
+    let other =
+        other(welcome.node, &welcome.cluster_id, &welcome.directory, welcome.incarnation, version)?;
     check(&other, identity, known)?;
     Ok(other)
+}
+
+/// The highest version in both the range of `node` and this node's.
+fn negotiate(node: i32, other: RangeInclusive<u32>, identity: &Identity) -> Result<u32, String> {
+    let ((oldest, newest), own) = (other.into_inner(), identity.node);
+    let (own_oldest, own_newest) = (identity.version_min, version::CURRENT);
+    let version = newest.min(own_newest);
+    if version >= oldest.max(own_oldest) {
+        return Ok(version);
+    }
+    let older = if newest < own_oldest { node } else { own };
+    Err(format!(
+        "node {node} supports peer protocol versions {oldest} to {newest}, but node {own} accepts \
+         {own_oldest} to {own_newest}; upgrade node {older}"
+    ))
 }
 
 fn meant(to: i32, node: i32) -> String {
@@ -150,7 +168,13 @@ fn meant(to: i32, node: i32) -> String {
     format!("expected node {to} at this address, but found {there}; check the peer addresses")
 }
 
-fn other(node: i32, cluster_id: &str, directory: &[u8], incarnation: u64) -> Result<Other, String> {
+fn other(
+    node: i32,
+    cluster_id: &str,
+    directory: &[u8],
+    incarnation: u64,
+    version: u32,
+) -> Result<Other, String> {
     let Ok(directory) = directory.try_into() else {
         let bytes = directory.len();
         return Err(format!("the directory ID of node {node} is {bytes} bytes, expected 16"));
@@ -158,7 +182,7 @@ fn other(node: i32, cluster_id: &str, directory: &[u8], incarnation: u64) -> Res
     if node < 0 || (node == 0 && !cluster_id.is_empty()) {
         return Err(format!("{node} is not a valid node ID for a cluster member"));
     }
-    Ok(Other { node, cluster_id: cluster_id.to_owned(), directory, incarnation })
+    Ok(Other { node, cluster_id: cluster_id.to_owned(), directory, incarnation, version })
 }
 
 fn check(other: &Other, identity: &Identity, known: Option<[u8; 16]>) -> Result<(), String> {

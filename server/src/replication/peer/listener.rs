@@ -256,7 +256,9 @@ impl Host {
         match request {
             Request::Ping(_) => {
                 let steps_back = self.service.steps_back();
-                reply.send(Ok(Response::Pong(Pong { steps_back })));
+                let sync_ms =
+                    self.service.sync_latency().as_millis().try_into().unwrap_or(u32::MAX);
+                reply.send(Ok(Response::Pong(Pong { steps_back, sync_ms })));
             }
             request if terms.allow(&request) => {
                 self.service.serve(Incoming { from: other.node, request, payloads, reply });

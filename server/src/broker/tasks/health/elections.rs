@@ -315,7 +315,7 @@ mod tests {
         let mut nodes = Nodes::new(1, now - Duration::from_secs(60));
         nodes.update(Arc::new(BTreeMap::from([(
             2,
-            PeerState { alive, incarnation, steps_back: false },
+            PeerState { alive, incarnation, steps_back: false, version: 2 },
         )])));
         nodes
     }

@@ -83,7 +83,10 @@ mod tests {
     fn a_node_is_dead_once_it_was_seen_or_had_its_time_to_appear() {
         let now = Instant::now();
         let state = |alive| {
-            Arc::new(BTreeMap::from([(2, PeerState { alive, incarnation: 7, steps_back: false })]))
+            Arc::new(BTreeMap::from([(
+                2,
+                PeerState { alive, incarnation: 7, steps_back: false, version: 2 },
+            )]))
         };
         let mut nodes = Nodes::new(1, now);
         assert_eq!((nodes.life(1, now), nodes.life(2, now)), (Life::Alive(0), Life::Unknown));

@@ -125,6 +125,7 @@ impl Node {
         let dir = tempfile::tempdir().unwrap();
         let engine = open(&dir);
         let identity = Identity {
+            version_min: 1,
             node: id,
             cluster_id: "tests".to_owned(),
             directory: [u8::try_from(id).unwrap(); 16],

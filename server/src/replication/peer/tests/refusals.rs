@@ -6,8 +6,9 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
 use super::{Node, identity, pair, settings, *};
 use crate::protocol::proto::peer::{Form, Formed, Hello, Response as WireResponse, Welcome};
+use crate::protocol::version::CURRENT;
 use crate::replication::peer::frame::{self, HANDSHAKE_BYTES_MAX, Reader};
-use crate::replication::peer::handshake::{self, ONCE, VERSION};
+use crate::replication::peer::handshake::{self, ONCE};
 use crate::replication::peer::writer::write_frame;
 
 /// A connection whose hello the test has written itself.
@@ -30,13 +31,26 @@ fn hello_to_two() -> Hello {
 }
 
 #[tokio::test]
+async fn an_older_release_is_accepted_until_the_cluster_requires_a_newer_version() {
+    let two = Node::start(identity(2), settings()).await;
+    let first_release = Hello { version: 1, version_max: 0, ..hello_to_two() };
+    let later_release = Hello { version: CURRENT, version_max: CURRENT + 1, ..hello_to_two() };
+    assert_eq!(hello_to_two().version, 1, "the first release accepts nothing else");
+    assert_eq!(connect(&two, &first_release).await.welcome.refused, "");
+    two.peers.require_version(CURRENT);
+    let refused = connect(&two, &first_release).await.welcome.refused;
+    assert!(refused.contains("upgrade node 1"), "{refused}");
+    assert_eq!(connect(&two, &later_release).await.welcome.refused, "");
+}
+
+#[tokio::test]
 async fn a_hello_that_does_not_fit_is_refused_in_words() {
     let two = Node::start(identity(2), settings()).await;
     two.desk.directories.lock().insert(1, [1; 16]);
     let good = hello_to_two();
     assert_eq!(connect(&two, &good).await.welcome.refused, "");
     let wrong = [
-        (Hello { version: VERSION + 1, ..good.clone() }, "run the same release"),
+        (Hello { version: CURRENT + 1, ..good.clone() }, "upgrade node 2"),
         (Hello { cluster_id: "peas".to_owned(), ..good.clone() }, "belongs to cluster \"peas\""),
         (Hello { to: 3, ..good.clone() }, "expected node 3 at this address, but found node 2"),
         (Hello { node: 2, ..good.clone() }, "two nodes have the ID 2"),

@@ -1,0 +1,60 @@
+//! Raises the cluster's metadata version once every broker supports the next one.
+//!
+//! The controller decides from its live connections, not from the metadata: an older broker drops unknown fields from its
+//! snapshots, and a broker may have been rolled back since it registered. So a broker that is down delays the upgrade
+//! until it returns or is removed.
+
+use std::collections::BTreeMap;
+
+use super::{Command, Controller, Error, proto};
+use crate::protocol::version;
+use crate::replication::peer::PeerState;
+
+impl Controller {
+    /// Raises the metadata version if all brokers allow it. For the leader of the metadata group.
+    ///
+    /// # Errors
+    /// [`Error::Consensus`].
+    pub(crate) async fn raise_version(&self) -> Result<(), Error> {
+        let peers = self.peers.states().borrow().clone();
+        let (current, mut members) = {
+            let image = self.image();
+            (image.metadata_version, image.brokers.keys().copied().collect::<Vec<_>>())
+        };
+        if current >= version::CURRENT {
+            return Ok(());
+        }
+        members.extend(self.voters());
+        members.retain(|member| *member != self.broker);
+        let Some(version) = supported(&members, &peers).filter(|version| *version > current) else {
+            return Ok(());
+        };
+        self.submit(Command::SetMetadataVersion(proto::SetMetadataVersion { version })).await?;
+        tracing::info!(version, "raised the metadata version; older releases are refused");
+        Ok(())
+    }
+}
+
+/// The highest version that this broker, the other `members` and all connected peers support; `None` while a member is down.
+fn supported(members: &[i32], peers: &BTreeMap<i32, PeerState>) -> Option<u32> {
+    let is_connected = |member| peers.get(member).is_some_and(|peer| peer.alive);
+    let versions = peers.values().filter(|peer| peer.alive).map(|peer| peer.version);
+    members.iter().all(is_connected).then(|| versions.fold(version::CURRENT, u32::min))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_version_is_the_lowest_of_all_brokers_and_unknown_while_one_is_down() {
+        let peer = |alive, version| PeerState { alive, version, ..PeerState::default() };
+        let peers = [(2, peer(true, 2)), (3, peer(false, 2))].into();
+        assert_eq!(supported(&[2], &peers), Some(2));
+        assert_eq!(supported(&[2, 3], &peers), None, "it may come back rolled back");
+        assert_eq!(supported(&[2, 4], &peers), None);
+        let peers = [(2, peer(true, 2)), (3, peer(true, 1))].into();
+        assert_eq!(supported(&[2], &peers), Some(1), "3 is about to register");
+        assert_eq!(supported(&[], &BTreeMap::new()), Some(version::CURRENT));
+    }
+}

@@ -1,0 +1,22 @@
+//! The version of what brokers exchange: peer requests and metadata commands.
+//!
+//! Two brokers use the highest version that both support. The cluster's *metadata version* rises once every broker supports
+//! the next one, and brokers that do not are refused from then on.
+//!
+//! | Version | Adds |
+//! |--:|---|
+//! | 1 | The first release |
+//! | 2 | Version negotiation, health reports, replica checksums, recovery, client metrics subscriptions |
+//!
+//! Send a new peer request only if `Peers::version` allows it. Propose a new command, or store a new format, only if
+//! `Image::metadata_version` does.
+
+/// The oldest version that this release can run with.
+pub(crate) const OLDEST: u32 = 1;
+/// The newest version that this release supports.
+pub(crate) const CURRENT: u32 = 2;
+
+/// The version in a protobuf field that version 1 does not set.
+pub(crate) fn decode(field: u32) -> u32 {
+    field.max(1)
+}
