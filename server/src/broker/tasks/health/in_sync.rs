@@ -93,6 +93,15 @@ impl Led {
         Self { term, end: None, level: false, followers: BTreeMap::new() }
     }
 
+    /// Whether every follower still has the whole log, which ends at `end`. If so, they are caught up as of `now`.
+    fn is_unchanged(&mut self, end: Index, now: Instant) -> bool {
+        let unchanged = self.level && self.end == Some(end);
+        if unchanged {
+            self.followers.values_mut().for_each(|follower| follower.caught_up = now);
+        }
+        unchanged
+    }
+
     /// `told` are those that counted as behind before this node led.
     fn look(
         &mut self,
@@ -139,7 +148,7 @@ fn look(broker: &Broker, led: &mut HashMap<PartitionId, Led>) {
         if known.term != leadership.term {
             *known = Led::new(leadership.term);
         }
-        if known.level && known.end == Some(end) {
+        if known.is_unchanged(end, at.0) {
             continue;
         }
         let (others, told) = others(broker, &partition);
@@ -296,6 +305,23 @@ mod tests {
             _ => (Some(9), false, 9),
         });
         assert_eq!(missed, (5..13).collect::<Vec<_>>(), "also while it is back and catches up");
+    }
+
+    #[test]
+    fn followers_of_an_idle_partition_are_in_sync_when_it_is_written_again() {
+        let follower = ReplicaId::new(2, 0);
+        let (mut led, start) = (Led::new(Term(5)), Instant::now());
+        led.look(Index(9), &[(follower, Some(Index(9)), false)], &[], (start, LAG_MAX));
+        let idle_until = start + 10 * LAG_MAX;
+        assert!(led.is_unchanged(Index(9), idle_until));
+        assert!(!led.is_unchanged(Index(10), idle_until + LOOK));
+        led.look(
+            Index(10),
+            &[(follower, Some(Index(9)), false)],
+            &[],
+            (idle_until + LOOK, LAG_MAX),
+        );
+        assert_eq!(led.behind(), []);
     }
 
     #[test]
