@@ -181,6 +181,11 @@ impl Controller {
         }
     }
 
+    /// Stops or resumes acting as the leader or a candidate, because the local disk hangs.
+    pub(crate) fn set_abdicated(&self, abdicated: bool) {
+        self.group.set_abdicated(abdicated);
+    }
+
     /// Waits until the group has a leader. False after `timeout`.
     pub(crate) async fn wait_for_leader(&self, timeout: Duration) -> bool {
         self.group.wait_for_leader(timeout).await

@@ -73,9 +73,14 @@ impl Controller {
         self.carry_out(&Bytes::new()).await.0.map(|_| ())
     }
 
+    /// Extra time for a commit on slow disks. A node whose own disk hangs is not needed for one.
+    fn disk_allowance(&self) -> Duration {
+        if self.group.has_abdicated() { Duration::ZERO } else { 4 * self.group.sync_latency() }
+    }
+
     /// Tries until there is an answer. An empty command only waits for what was done before.
     async fn carry_out(&self, command: &Bytes) -> (Result<Bytes, consensus::Error>, bool) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + PATIENCE + 2 * self.disk_allowance();
         let (mut pause, mut given_twice) = (PAUSE.start, false);
         loop {
             match self.attempt(command, deadline).await {
@@ -102,7 +107,9 @@ impl Controller {
         }
         let leader = self.leader().filter(|leader| *leader != self.broker);
         let Some(leader) = leader else { return Err(Missed::NotDone) };
-        let timeout = deadline.saturating_duration_since(Instant::now()).min(ANSWER_MAX);
+        let timeout = deadline
+            .saturating_duration_since(Instant::now())
+            .min(ANSWER_MAX + self.disk_allowance());
         let request = Request::Forward(Forward { command: command.clone() });
         match self.peers.call(leader, Lane::Control, request, Vec::new(), timeout).await {
             Ok(Response::Forwarded(answer)) if answer.not_leader => Err(Missed::NotDone),
@@ -147,7 +154,8 @@ impl Controller {
         if !forward.command.is_empty() {
             proto::Command::decode(forward.command.clone()).map_err(|e| e.to_string())?;
         }
-        let answer = tokio::time::timeout(ANSWER_MAX, self.carry_out_here(forward.command)).await;
+        let timeout = ANSWER_MAX + self.disk_allowance();
+        let answer = tokio::time::timeout(timeout, self.carry_out_here(forward.command)).await;
         match answer {
             Ok(Ok(outcome)) => {
                 // At least the command's own.

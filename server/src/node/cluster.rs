@@ -107,8 +107,10 @@ impl Cluster {
             version_min: version::OLDEST,
         });
         let nodes = role.nodes();
+        let network = Network::new(peers.clone());
+        network.disks.watch(directory.engine.clone(), peers.clone());
         let cluster = Self {
-            network: Network::new(peers.clone()),
+            network,
             peers,
             directory,
             role,

@@ -16,8 +16,13 @@ mod beats;
 mod begin;
 mod behind;
 mod boundary;
+mod campaign;
 mod codec;
 mod config;
+mod contact;
+mod disks;
+mod divergence;
+mod flags;
 mod group;
 mod instance;
 mod lease;
@@ -154,6 +159,11 @@ pub(crate) trait StateMachine: std::fmt::Debug + Send + Sync + 'static {
 
     /// Called when the first entry of a new leader is applied: from now on it may answer.
     fn new_term(&mut self) {}
+
+    /// Forgets the batches from `next_offset` on, which a power cut has taken from the leader. False if it cannot.
+    fn roll_back(&mut self, _next_offset: Offset) -> bool {
+        false
+    }
 
     /// The state as bytes, so that a restart need not apply everything again.
     fn checkpoint(&self) -> Bytes;

@@ -411,6 +411,10 @@ impl<L: Log> Partition<L> {
         header: &Header,
     ) -> Result<Appending<L>, Error> {
         let quorum_failures = self.quorum_failures.load(Ordering::Relaxed);
+        // Whoever holds the order may be waiting for the hung disk.
+        if self.has_abdicated() {
+            return Err(Error::NotLeader);
+        }
         let mut lost = self.order.lock().await;
         self.check_leader(epoch)?;
         // Callers that queued behind a failed attempt share its result, instead of waiting for one each.

@@ -199,6 +199,17 @@ impl Producers {
         self.by_id.shrink_to(2 * self.by_id.len());
     }
 
+    /// Forgets the batches from `end` on. A producer with no remembered batch left becomes unknown: it cannot have an older one
+    /// in flight, unless that was of an earlier epoch.
+    pub(crate) fn truncate(&mut self, end: Offset) {
+        self.by_id.retain(|_, producer| {
+            producer.batches.retain(|batch| batch.base_offset < end);
+            let Some(last) = producer.batches.back() else { return false };
+            producer.last_timestamp = last.timestamp;
+            true
+        });
+    }
+
     /// What each producer has written, by its id.
     pub(crate) fn described(&self) -> Vec<Described> {
         let describe = |(id, producer): (&i64, &Producer)| Described {

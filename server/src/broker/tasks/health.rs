@@ -19,6 +19,7 @@ mod leaders;
 mod moves;
 mod nodes;
 mod reports;
+mod slow_disk;
 mod stalls;
 
 use std::sync::Arc;
@@ -42,6 +43,7 @@ pub(crate) async fn run(broker: Arc<Broker>) {
             damage::run(&broker),
             leaders::run(&broker),
             moves::run(&broker),
+            slow_disk::run(&broker),
             stalls::run(&broker),
         )
     };

@@ -58,7 +58,7 @@ struct Pipeline {
 }
 
 impl Pipeline {
-    fn begin(remote: &dyn Remote) -> Option<Self> {
+    fn begin(remote: Arc<dyn Remote>) -> Option<Self> {
         let (requests, mut input) = mpsc::channel(PIPELINE_MAX);
         let input = futures_util::stream::poll_fn(move |cx| input.poll_recv(cx));
         let answers = remote.appends(Box::pin(input))?;
@@ -92,7 +92,7 @@ impl Drop for Pipeline {
 
 async fn run(group: u32, remote: Arc<dyn Remote>, mut appends: mpsc::Receiver<Append>) {
     while let Some(first) = appends.recv().await {
-        match Pipeline::begin(&*remote) {
+        match Pipeline::begin(Arc::clone(&remote)) {
             Some(pipeline) => feed(pipeline, first, &mut appends).await,
             None => first.1.send(Err(format!("Raft group {group} is not running on this node"))),
         }

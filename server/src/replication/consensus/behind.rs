@@ -37,10 +37,12 @@ impl Seen {
 
 impl<M: StateMachine> Group<M> {
     /// The leader to be asked what is committed, if this replica follows one and has had entries since the last call that
-    /// it did not apply.
+    /// it did not apply. A relaxed replica also asks once after its start: only a heartbeat shows the leader what it lost in a
+    /// power cut.
     pub(crate) fn leader_to_ask(&self) -> Option<ReplicaId> {
         let leader = self.leadership().leader.filter(|leader| *leader != self.replica.id)?;
-        self.seen.is_stuck(self.applied_index(), self.last_index()).then_some(leader)
+        let unchecked = self.replica.flags.is_relaxed() && self.replica.contact.last().is_none();
+        (self.seen.is_stuck(self.applied_index(), self.last_index()) || unchecked).then_some(leader)
     }
 }
 

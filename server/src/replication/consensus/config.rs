@@ -42,8 +42,8 @@ pub(super) fn config(name: String, clock: Clock, same_leader: bool) -> openraft:
         api_channel_size: Some(PROPOSALS_MAX),
         notification_channel_size: Some(PROPOSALS_MAX),
         backoff: BACKOFF.to_owned(),
-        // A partition may be told to acknowledge before its records are durable: a replica that loses power lacks some then, and is
-        // sent them again.
+        // A follower of a relaxed topic may lose entries it has confirmed, also just after the topic became strict. This only
+        // lets the leader resend them; it never lowers the commit index (docs/design.md, "Log reversion").
         allow_log_reversion: Some(clock == Clock::Node),
         ..openraft::Config::default()
     }

@@ -31,9 +31,11 @@ use openraft::type_config::alias::OneshotReceiverOf;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::oneshot;
 
-use self::switch::Switch;
+pub(super) use self::switch::Switch;
 use super::alone::Alone;
 use super::behind::Seen;
+use super::campaign;
+use super::flags::Flags;
 use super::instance::{Instance, to_the_end};
 use super::lease::has_sole_voter;
 use super::log::Log;
@@ -111,22 +113,38 @@ impl<M: StateMachine> Group<M> {
         let applier = Applier::recover(machine, log).map_err(|e| e.to_string())?;
         let group = applier.log().id().0;
         let turns = Arc::<Turns>::default();
-        let raft = switch::instance(replica, &applier, &turns, network, clock, false).await?;
-        let seat = RwLock::new(Seat::Awake(raft.clone()));
-        let staging = Staging::default();
-        let alone = Alone::default();
-        let replica = Arc::new(Replica { id: replica, applier, seat, alone, staging });
-        network.router().insert(group, replica.id, Arc::clone(&replica));
-        let switch = Switch {
+        let flags = Arc::<Flags>::default();
+        let raft =
+            switch::instance(replica, &applier, (&turns, &flags), network, clock, false).await?;
+        let replica = Arc::new(Replica {
+            id: replica,
+            applier,
+            seat: RwLock::new(Seat::Awake(raft.clone())),
+            alone: Alone::default(),
+            staging: Staging::default(),
+            flags,
+            contact: Default::default(),
+            campaign: Default::default(),
+            disks: Arc::clone(&network.disks),
+            transport: network.transport.clone(),
+            switch: Default::default(),
+            diverged: Default::default(),
+        });
+        let switch = Arc::new(Switch {
             replica: Arc::clone(&replica),
             changing: tokio::sync::Mutex::default(),
             network: network.clone(),
             clock,
             turns,
-        };
+        });
+        replica.switch.get_or_init(|| Arc::downgrade(&switch));
+        network.router().insert(group, replica.id, Arc::clone(&replica));
+        if clock == Clock::Own && network.disks.is_watched() {
+            tokio::spawn(campaign::watch_leader(Arc::downgrade(&replica)));
+        }
         let group = Self {
             replica,
-            switch: Arc::new(switch),
+            switch,
             purging: tokio::sync::Mutex::default(),
             held: Mutex::default(),
             handing: tokio::sync::RwLock::default(),
@@ -168,6 +186,11 @@ impl<M: StateMachine> Group<M> {
 
     pub(super) fn transfers(&self) -> &Transfers {
         self.replica.applier.transfers()
+    }
+
+    /// Sets whether batches may be acknowledged before their sync.
+    pub(crate) fn set_relaxed(&self, relaxed: bool) {
+        self.replica.flags.set_relaxed(self.log(), relaxed);
     }
 
     /// Whether the group sleeps.
@@ -289,7 +312,9 @@ impl<M: StateMachine> Group<M> {
 
     /// Whether the group has ended because what is stored of it is damaged.
     pub(crate) fn broken(&self) -> bool {
-        let Some(raft) = self.running() else { return false };
+        let Some(raft) = self.running() else {
+            return self.replica.diverged.load(Ordering::Acquire);
+        };
         let metrics = raft.metrics();
         let ended = &metrics.borrow_watched().running_state;
         matches!(ended, Err(Fatal::StorageError(_) | Fatal::Panicked))

@@ -17,7 +17,7 @@ use super::instance::{Core, Instance};
 use super::types::{StoredMembership, Types};
 use super::{Error, Group, StateMachine};
 
-/// How long everything proposed so far may take to be applied.
+/// How long everything proposed so far may take to be applied, plus two syncs.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl<M: StateMachine> Group<M> {
@@ -53,7 +53,9 @@ impl<M: StateMachine> Group<M> {
             }
             Ok::<_, Error>(())
         };
-        tokio::time::timeout(BARRIER_TIMEOUT, applied).await.map_err(|_| Error::Timeout)?
+        tokio::time::timeout(BARRIER_TIMEOUT + 2 * self.sync_latency(), applied)
+            .await
+            .map_err(|_| Error::Timeout)?
     }
 
     /// Confirms with a majority that this replica still leads and has applied everything acknowledged

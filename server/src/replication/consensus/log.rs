@@ -41,6 +41,8 @@ pub(crate) trait Log: Clone + Debug + Send + Sync + 'static {
     }
     /// See [`PartitionLog::wait_for_queue`].
     fn wait_for_queue(&self) {}
+    /// See [`PartitionLog::set_relaxed`].
+    fn set_relaxed(&self, _relaxed: bool) {}
     /// See [`PartitionLog::append`].
     fn append(&self, entries: Vec<NewEntry>, done: Done) -> Result<()>;
     /// See [`PartitionLog::truncate_after`].
@@ -129,6 +131,10 @@ impl Log for PartitionLog {
 
     fn wait_for_queue(&self) {
         self.wait_for_queue();
+    }
+
+    fn set_relaxed(&self, relaxed: bool) {
+        self.set_relaxed(relaxed);
     }
 
     fn append(&self, entries: Vec<NewEntry>, done: Done) -> Result<()> {

@@ -20,7 +20,7 @@ use openraft::{EntryPayload, OptionalSend};
 use tokio::sync::oneshot;
 
 use super::codec;
-use super::log::{Done, Log};
+use super::log::{Done, Log, holds};
 use super::turns::Turns;
 use super::types::{Entry, LogId, Payload, Types, Vote, log_id};
 use super::write_gate::WriteGate;
@@ -257,8 +257,10 @@ impl<L: Log> RaftLogStorage<Types> for LogStore<L> {
         }
     }
 
+    /// After a rollback and a crash, the stored value may name a truncated entry.
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
-        self.log.committed().map(|bytes| codec::decode_log_id(&bytes)).transpose()
+        let stored = self.log.committed().map(|bytes| codec::decode_log_id(&bytes)).transpose()?;
+        Ok(stored.filter(|id| holds(&self.log, codec::engine_log_id(id))))
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types>) -> Result<(), io::Error>

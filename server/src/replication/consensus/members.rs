@@ -12,6 +12,7 @@ use openraft::errors::{ClientWriteError, RaftError};
 use openraft::raft::TransferLeaderRequest;
 use openraft::{ChangeMembers, Instant, ServerState};
 
+use super::campaign::{Cause, ELECTION_SYNCS};
 use super::instance::Instance;
 use super::log::Log;
 use super::types::{Payload, StoredMembership, Types};
@@ -23,6 +24,9 @@ const HANDING_MAX: Duration = Duration::from_millis(500);
 impl<M: StateMachine> Group<M> {
     /// Asks the other voters whether they would elect this replica, and stands for election if a majority would.
     pub(crate) async fn elect(&self) {
+        if self.has_abdicated() || self.replica.stand_if_slow(Cause::Vacancy) {
+            return;
+        }
         let Some(raft) = self.running() else { return };
         let elected = raft.call(|core| async move { core.trigger().elect(true).await });
         if elected.await.is_err() {
@@ -31,6 +35,22 @@ impl<M: StateMachine> Group<M> {
                 "election skipped: the replica has stopped"
             );
         }
+    }
+
+    /// Stops or resumes acting as a leader or candidate, without using the disk. Has no effect on a group that cannot elect a
+    /// leader without this replica.
+    pub(crate) fn set_abdicated(&self, abdicated: bool) {
+        self.replica.flags.set_abdicated(abdicated && self.members().voters.len() > 2);
+    }
+
+    /// See [`Group::set_abdicated`].
+    pub(crate) fn has_abdicated(&self) -> bool {
+        self.replica.flags.has_abdicated()
+    }
+
+    /// How long a majority of the voters, this replica included, currently needs for a sync.
+    pub(crate) fn sync_latency(&self) -> Duration {
+        self.replica.sync_latency()
     }
 
     /// Lets others be elected at once although this replica has heard of its leader a moment ago: the leader's node is
@@ -69,7 +89,9 @@ impl<M: StateMachine> Group<M> {
         if !self.members().voters.contains(&to) {
             return Err(Error::Members(format!("replica {:#x} is not a voter", to.0)));
         }
-        let deadline = tokio::time::Instant::now() + timeout;
+        // On slow disks, both the last entry and the election take several syncs.
+        let latency = self.sync_latency().max(self.replica.disks.of(to.broker()));
+        let deadline = tokio::time::Instant::now() + timeout + 2 * ELECTION_SYNCS * latency;
         let able = tokio::time::timeout_at(deadline, self.lets_catch_up(to)).await;
         able.map_err(|_| Error::Timeout)??;
         let _handing = self.handing.write().await;

@@ -32,6 +32,8 @@ use openraft::{EntryPayload, OptionalSend, RPCTypes};
 
 use super::ReplicaId;
 use super::beats::Beats;
+use super::disks::Disks;
+use super::flags::Flags;
 use super::router::Router;
 use super::throttle::Throttle;
 use super::transfer::Source;
@@ -43,8 +45,10 @@ use crate::replication::peer::{self, Lane, Peers, Request, Response};
 
 /// Appends to one replica that are not answered yet. What comes up meanwhile goes into one request.
 const APPENDS_MAX: usize = 32;
-/// How long an append may take. Longer than any disk is busy: a node that is gone is known to be gone before that.
+/// How long an append may take, plus [`APPEND_SYNCS`] on the follower. A node that is gone is known to be gone before that.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(5);
+/// The first append of a term syncs the vote and then the entries, and each may queue behind another sync.
+const APPEND_SYNCS: u32 = 4;
 
 type Refused = RPCError<Types>;
 
@@ -60,6 +64,7 @@ pub(crate) struct Network {
     /// Bytes of settled batches sent to replicas that lacked them.
     settled_bytes: Arc<AtomicU64>,
     pub(super) write_gate: Arc<WriteGate>,
+    pub(crate) disks: Arc<Disks>,
 }
 
 impl Network {
@@ -71,8 +76,8 @@ impl Network {
     /// Sends through `transport`.
     pub(super) fn over(transport: Transport) -> Self {
         let beats = Arc::new(Beats::new(transport.clone()));
-        let (router, throttle, streams, settled_bytes, write_gate) = Default::default();
-        Self { transport, router, beats, throttle, streams, settled_bytes, write_gate }
+        let (router, throttle, streams, settled_bytes, write_gate, disks) = Default::default();
+        Self { transport, router, beats, throttle, streams, settled_bytes, write_gate, disks }
     }
 
     /// What runs on this node; requests of other nodes go to [`Router::serve`].
@@ -91,8 +96,14 @@ impl Network {
     }
 
     /// The ways from one replica of a group.
-    pub(super) fn of(&self, group: u32, replica: ReplicaId, source: Arc<dyn Source>) -> Ways {
-        Ways { network: self.clone(), group, replica, source }
+    pub(super) fn of(
+        &self,
+        group: u32,
+        replica: ReplicaId,
+        source: Arc<dyn Source>,
+        flags: Arc<Flags>,
+    ) -> Ways {
+        Ways { network: self.clone(), group, replica, source, flags }
     }
 }
 
@@ -103,13 +114,14 @@ pub(super) struct Ways {
     group: u32,
     replica: ReplicaId,
     source: Arc<dyn Source>,
+    flags: Arc<Flags>,
 }
 
 impl Ways {
     fn way(&self, target: u64, beats: bool) -> Way {
         let to = To { group: self.group, replica: ReplicaId(target) };
         let (network, source) = (self.network.clone(), Arc::clone(&self.source));
-        Way { network, to, from: self.replica, beats, source }
+        Way { network, to, from: self.replica, beats, source, flags: Arc::clone(&self.flags) }
     }
 }
 
@@ -134,6 +146,7 @@ pub(super) struct Way {
     /// Whether appends without entries may wait for others.
     beats: bool,
     source: Arc<dyn Source>,
+    flags: Arc<Flags>,
 }
 
 impl Way {
@@ -183,7 +196,8 @@ impl Way {
         request: AppendEntriesRequest<Types>,
     ) -> Result<StreamAppendResult<Types>, Refused> {
         let (to, network, bytes) = (self.to, self.network.clone(), payload_bytes(&request));
-        let answer = self.append(request, APPEND_TIMEOUT).await;
+        let timeout = APPEND_TIMEOUT + APPEND_SYNCS * network.disks.of(to.replica.broker());
+        let answer = self.append(request, timeout).await;
         if matches!(answer, Err(RPCError::Unreachable(_))) {
             network.throttle.give_back(to.group, to.replica, bytes);
         }
@@ -196,10 +210,16 @@ impl Way {
         request: AppendEntriesRequest<Types>,
         timeout: Duration,
     ) -> Result<StreamAppendResult<Types>, Refused> {
+        if self.flags.has_abdicated() {
+            let reason = "the local disk hangs, so this replica has stopped leading".to_owned();
+            let error = peer::Error::Unreachable { node: self.to.replica.broker(), reason };
+            return Err(self.refused(&error, RPCTypes::AppendEntries, timeout));
+        }
         let previous = request.prev_log_id;
         let last = request.entries.last().map(|entry| entry.log_id).or(previous);
         let lone = self.beats && request.entries.is_empty();
-        let (append, payloads) = wire::to_append(self.to, request);
+        let (mut append, payloads) = wire::to_append(self.to, request);
+        append.strict = !self.flags.is_relaxed();
         let answer = if lone {
             self.network.beats.send(self.to.replica.broker(), append).await
         } else {

@@ -1,7 +1,8 @@
 //! What runs a replica, and what it does for the other replicas of its group.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
 use jangbu_engine::Term;
@@ -16,14 +17,20 @@ use openraft::storage::Snapshot;
 use parking_lot::RwLock;
 
 use super::alone::Alone;
-use super::codec;
+use super::campaign::{Campaign, Cause};
+use super::contact::Contact;
+use super::disks::Disks;
+use super::flags::Flags;
+use super::group::Switch;
 use super::instance::{Instance, to_the_end};
 use super::log::{self, Log};
 use super::router::{Answers, Remote};
 use super::staging::{self, Piece, StageAnswer, Staging};
 use super::state_machine::{Applier, check_snapshot};
+use super::transport::Transport;
 use super::types::{SnapshotMeta, Types, Vote};
 use super::{Leadership, ReplicaId, StateMachine};
+use super::{codec, divergence};
 
 /// What runs the replica.
 #[derive(Debug)]
@@ -43,6 +50,15 @@ pub(super) struct Replica<M: StateMachine> {
     pub(super) alone: Alone,
     /// What it is sent before a snapshot.
     pub(super) staging: Staging,
+    pub(super) flags: Arc<Flags>,
+    pub(super) contact: Contact,
+    pub(super) campaign: Campaign,
+    pub(super) disks: Arc<Disks>,
+    pub(super) transport: Transport,
+    /// Restarts its Raft instance for a rollback.
+    pub(super) switch: OnceLock<Weak<Switch<M>>>,
+    /// It has stopped because its log differs from the leader's and could not be rolled back.
+    pub(super) diverged: AtomicBool,
 }
 
 impl<M: StateMachine> Replica<M> {
@@ -68,7 +84,16 @@ impl<M: StateMachine> Replica<M> {
         };
         let metrics = metrics.borrow_watched();
         let term = metrics.vote.leader_id().term;
-        let leads = metrics.state == ServerState::Leader;
+        let abdicated = self.flags.has_abdicated();
+        // With a hung disk, openraft cannot take in a new term.
+        if abdicated
+            && let Some((newer, _)) = self.contact.last()
+            && newer.leader_id().term > term
+        {
+            let (term, leader) = (newer.leader_id().term, ReplicaId(newer.leader_id().voted_for));
+            return Leadership { term: Term(term), leader: Some(leader), local: false };
+        }
+        let leads = metrics.state == ServerState::Leader && !abdicated;
         Leadership {
             term: Term(term),
             // What it led before it was stopped it does not lead now.
@@ -91,7 +116,7 @@ impl<M: StateMachine> Replica<M> {
     }
 
     /// A replica that sleeps is the only voter of its group: nobody has anything to ask of it.
-    fn asked(&self) -> Result<Instance<M>, String> {
+    pub(super) fn asked(&self) -> Result<Instance<M>, String> {
         self.running().ok_or_else(|| format!("replica {:#x} is not running", self.id.0))
     }
 }
@@ -104,22 +129,24 @@ fn tell(saved: io::Result<()>) {
 
 impl<M: StateMachine> Remote for Replica<M> {
     fn appends(
-        &self,
+        self: Arc<Self>,
         requests: BoxStream<'static, AppendEntriesRequest<Types>>,
     ) -> Option<Answers> {
-        Some(self.running()?.appends(requests))
+        let raft = self.running()?;
+        Some(raft.appends(divergence::guard(self, raft.clone(), requests)))
+    }
+
+    fn arrived(&self, leader: Vote, strict: bool) {
+        if self.contact.note(leader) {
+            self.flags.follow_leader(self.applier.log(), strict);
+        }
     }
 
     fn heartbeat(
         self: Arc<Self>,
         request: AppendEntriesRequest<Types>,
     ) -> BoxFuture<'static, Result<StreamAppendResult<Types>, String>> {
-        Box::pin(async move {
-            let matching = request.prev_log_id;
-            let asked =
-                self.asked()?.call(|core| async move { core.append_entries(request).await });
-            Ok(asked.await.map_err(|e| e.to_string())?.into_stream_result(matching, matching))
-        })
+        Box::pin(async move { self.take_heartbeat(request).await })
     }
 
     fn vote(
@@ -128,10 +155,18 @@ impl<M: StateMachine> Remote for Replica<M> {
         pre: bool,
     ) -> BoxFuture<'static, Result<VoteResponse<Types>, String>> {
         Box::pin(async move {
+            let candidate = request.clone();
+            if pre && self.supports_another(&candidate) {
+                return Err("pre-vote rejected: another election is in progress".to_owned());
+            }
             let asked = self.asked()?.call(|core| async move {
                 if pre { core.pre_vote(request).await } else { core.vote(request).await }
             });
-            asked.await.map_err(|e| e.to_string())
+            let response = asked.await.map_err(|e| e.to_string())?;
+            if response.vote_granted {
+                self.campaign.support(&candidate, pre);
+            }
+            Ok(response)
         })
     }
 
@@ -158,6 +193,10 @@ impl<M: StateMachine> Remote for Replica<M> {
     ) -> BoxFuture<'static, Result<SnapshotResponse<Types>, String>> {
         Box::pin(async move {
             let next_offset = check_snapshot(&meta, &data)?;
+            let inherited = divergence::accept(&self.asked()?, vote).await;
+            if self.rolls_back_for(meta.last_log_id.into_iter(), inherited) {
+                return Err("the replica is rolling back lost entries; retry".to_owned());
+            }
             let staging = Arc::clone(&self.staging).lock_owned().await;
             let log = self.applier.log();
             let held =
@@ -184,6 +223,11 @@ impl<M: StateMachine> Remote for Replica<M> {
     ) -> BoxFuture<'static, Result<TransferLeaderResponse<Types>, String>> {
         Box::pin(async move {
             let raft = self.asked()?;
+            let is_chosen = *request.to_node_id() == self.id.0
+                && self.stored_vote().as_ref() == Some(request.from_leader());
+            if is_chosen && self.stand_if_slow(Cause::Transfer(request.last_log_id().copied())) {
+                return Ok(Ok(()));
+            }
             let handed =
                 raft.call(|core| async move { core.handle_transfer_leader(request).await });
             handed.await.map_err(|e| e.to_string())

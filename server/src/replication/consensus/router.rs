@@ -42,8 +42,13 @@ type Outcome<T> = Result<T, String>;
 /// What a replica does for the others of its group.
 pub(super) trait Remote: fmt::Debug + Send + Sync {
     /// Takes in what a leader sends, until the first that cannot be taken in; `None` while nothing runs.
-    fn appends(&self, requests: BoxStream<'static, AppendEntriesRequest<Types>>)
-    -> Option<Answers>;
+    fn appends(
+        self: Arc<Self>,
+        requests: BoxStream<'static, AppendEntriesRequest<Types>>,
+    ) -> Option<Answers>;
+
+    /// Notes that a leader's append has arrived, before it is queued. `strict` is the leader's durability.
+    fn arrived(&self, leader: Vote, strict: bool);
 
     /// Takes in a heartbeat.
     fn heartbeat(
@@ -146,11 +151,14 @@ impl Router {
     }
 
     fn append(&self, append: proto::Append, payloads: Vec<Bytes>, reply: Reply) {
-        let found = self.find(append.group, append.replica);
+        let (found, strict) = (self.find(append.group, append.replica), append.strict);
         let understood = found
             .and_then(|running| wire::append(append, payloads).map(|request| (running, request)));
         match understood {
-            Ok((running, request)) => running.appends.put(request, reply),
+            Ok((running, request)) => {
+                running.remote.arrived(request.vote, strict);
+                running.appends.put(request, reply);
+            }
             Err(why) => reply.send(Err(why)),
         }
     }

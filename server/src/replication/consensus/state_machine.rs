@@ -309,6 +309,38 @@ impl<M: StateMachine> Applier<M> {
         self.shared.lock().memberships.last()
     }
 
+    /// Takes back the entries from `first` on, while no Raft instance runs, and returns the offset of the first record that is
+    /// no longer applied. May read the disk.
+    ///
+    /// # Errors
+    /// When one of those entries was purged, compacted or changed the members.
+    pub(super) fn roll_back(&self, first: Index) -> io::Result<Offset> {
+        let refused =
+            |why: &str| io::Error::other(format!("cannot roll back entry {first}: {why}"));
+        let kept = Index(first.0.checked_sub(1).ok_or_else(|| refused("it is the first"))?);
+        let kept = match self.log.state().purged {
+            Some(purged) if purged.index > kept => return Err(refused("it is purged")),
+            Some(purged) if purged.index == kept => Boundary::at_purged(&self.log, purged)?,
+            _ => Boundary::at(&self.log, kept)?,
+        };
+        if self.log.settled().is_some_and(|settled| settled.upto.index >= first) {
+            return Err(refused("it is compacted"));
+        }
+        let mut state = self.shared.lock();
+        if state.applied > Some(kept.id) {
+            let is_final = *state.memberships.last().log_id() > Some(kept.id)
+                || state.boundary.is_some_and(|boundary| boundary.id > kept.id);
+            if is_final || !state.machine.roll_back(kept.next_offset) {
+                return Err(refused("the state built from it is final"));
+            }
+            (state.applied, state.next_offset) = (Some(kept.id), kept.next_offset);
+            state.entries_since_checkpoint += 1;
+        }
+        drop(state);
+        self.log.save_committed(codec::encode_log_id(&kept.id)).map_err(to_io)?;
+        self.save_checkpoint().map(|()| kept.next_offset)
+    }
+
     /// Lets snapshots stand at the entry `upto`, which is applied and not purged. May read the disk. Machines that are
     /// not idempotent have no boundary.
     ///

@@ -258,6 +258,19 @@ impl<L: Log> StateMachine for PartitionMachine<L> {
         Bytes::new()
     }
 
+    fn roll_back(&mut self, next_offset: Offset) -> bool {
+        if self.log.state().log_start_offset > next_offset {
+            return false;
+        }
+        let mut tables = self.progress.tables.lock();
+        tables.committed.truncate(next_offset);
+        tables.tentative.clear();
+        drop(tables);
+        self.progress.restored.fetch_add(1, Ordering::AcqRel);
+        self.progress.advance(next_offset);
+        true
+    }
+
     fn checkpoint(&self) -> Bytes {
         let log_start = self.log.state().log_start_offset.max(self.owed_start.unwrap_or_default());
         let producers = self.progress.tables.lock().committed.encode();

@@ -39,6 +39,16 @@ impl<L: Log> Partition<L> {
         self.group.elect().await;
     }
 
+    /// Stops or resumes acting as a leader or candidate, because the local disk hangs.
+    pub(crate) fn set_abdicated(&self, abdicated: bool) {
+        self.group.set_abdicated(abdicated);
+    }
+
+    /// See [`Partition::set_abdicated`].
+    pub(crate) fn has_abdicated(&self) -> bool {
+        self.group.has_abdicated()
+    }
+
     /// Gives up the leader it has heard of last: its node is gone.
     pub(crate) async fn let_go(&self) {
         self.group.let_go().await;

@@ -17,7 +17,7 @@ const AHEAD_BYTES_MIN: usize = 16 << 10;
 impl Partition {
     /// Says when batches that are appended from now on are acknowledged.
     pub(crate) fn set_durability(&self, durability: Durability) {
-        self.log.set_relaxed(durability == Durability::Relaxed);
+        self.group.set_relaxed(durability == Durability::Relaxed);
     }
 
     /// Says whether the log keeps a key index from now on.

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use super::doubts::Doubts;
 use super::nodes::{Life, Nodes};
-use super::stalls;
+use super::{slow_disk, stalls};
 use crate::broker::Broker;
 use crate::replication::consensus::{Leadership, ReplicaId};
 use crate::replication::partition::Partition;
@@ -234,7 +234,11 @@ async fn look(broker: &Broker, elections: &mut Elections, doubts: &Doubts, nodes
     for partition in running {
         let now = Instant::now();
         let (id, leadership) = (partition.id(), partition.leadership());
-        let doubted = doubts.is_doubted(id, leadership);
+        let abdicated = leadership.leader.is_some_and(|leader| {
+            slow_disk::has_abdicated(broker, leader.broker())
+                && partition.members().voters.len() > 2
+        });
+        let doubted = abdicated || doubts.is_doubted(id, leadership);
         let Some(since) = elections.look(id, leadership, doubted, (nodes, now)) else { continue };
         if elections.gives_up(id) {
             partition.let_go().await;

@@ -78,9 +78,11 @@ async fn give_back(
 ) -> bool {
     let empties = broker.controller.image().brokers.get(&broker.id()).is_some_and(|b| b.draining);
     let draining = empties || broker.steps_back();
+    // Each transfer waits for the slow disk, and they can share its syncs.
+    let given_max = if broker.is_disk_slow() { PARALLEL_MAX } else { GIVEN_MAX };
     let mut tasks = JoinSet::new();
     for partition in broker.replicas.all() {
-        if tasks.len() >= GIVEN_MAX {
+        if tasks.len() >= given_max {
             break;
         }
         if refused.contains_key(&partition.id()) || !partition.leads() {
@@ -98,7 +100,7 @@ async fn give_back(
         let broker = Arc::clone(broker);
         tasks.spawn(async move { (partition.id(), transfer(&broker, &partition, to).await) });
     }
-    let more = tasks.len() >= GIVEN_MAX;
+    let more = tasks.len() >= given_max;
     while let Some(done) = tasks.join_next().await {
         if let Ok((id, false)) = done {
             refused.insert(id, Instant::now() + RETRY);

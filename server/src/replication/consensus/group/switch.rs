@@ -6,6 +6,7 @@
 //!   behind that nobody knows, and another one be started on its log.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use jangbu_engine::{Index, Term};
@@ -13,6 +14,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{Raft, RaftState, ServerState};
 
 use super::super::config;
+use super::super::flags::Flags;
 use super::super::instance::Instance;
 use super::super::log::Log;
 use super::super::log_store::{LogStore, durably};
@@ -31,7 +33,7 @@ pub(super) const WAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Starts and stops the instances of one replica.
 #[derive(Debug)]
-pub(super) struct Switch<M: StateMachine> {
+pub(in crate::replication::consensus) struct Switch<M: StateMachine> {
     pub(super) replica: Arc<Replica<M>>,
     /// Held while the group falls asleep, wakes, begins anew or stops.
     pub(super) changing: tokio::sync::Mutex<()>,
@@ -51,8 +53,8 @@ impl<M: StateMachine> Switch<M> {
     }
 
     async fn instance(&self, same_leader: bool) -> Result<Instance<M>, String> {
-        let Replica { id, applier, .. } = &*self.replica;
-        instance(*id, applier, &self.turns, &self.network, self.clock, same_leader).await
+        let Replica { id, applier, flags, .. } = &*self.replica;
+        instance(*id, applier, (&self.turns, flags), &self.network, self.clock, same_leader).await
     }
 
     /// The running instance; a group that sleeps is woken.
@@ -88,6 +90,11 @@ impl<M: StateMachine> Switch<M> {
         let Some(before) = self.replica.running() else { return Ok(()) };
         // Whatever waits for the old one is answered that it has stopped.
         before.shutdown().await;
+        self.restart().await
+    }
+
+    /// Starts another instance after the last one was shut down.
+    async fn restart(&self) -> Result<(), Error> {
         let failed = |reason: &str| self.failed("failed to restart a Raft group", reason);
         // The new one takes all of the log for durable.
         if let Some(vote) = self.log().vote() {
@@ -97,6 +104,35 @@ impl<M: StateMachine> Switch<M> {
         let raft = self.instance(false).await.map_err(|e| failed(&e))?;
         *self.replica.seat.write() = Seat::Awake(raft);
         Ok(())
+    }
+
+    /// Restarts the replica with the entries from `first` on no longer committed or applied. If that is not possible, the
+    /// replica stops and counts as corrupt, so that it is rebuilt.
+    pub(in crate::replication::consensus) async fn roll_back(self: Arc<Self>, first: Index) {
+        // The leader resends its request, which asks for this again if it is still needed.
+        let Ok(_changing) = self.changing.try_lock() else { return };
+        let Some(before) = self.replica.running() else { return };
+        before.shutdown().await;
+        let (applier, log) = (self.replica.applier.clone(), self.log().id());
+        let rolled = tokio::task::spawn_blocking(move || applier.roll_back(first)).await;
+        match rolled.map_err(std::io::Error::other).flatten() {
+            Ok(offset) => {
+                tracing::warn!(
+                    partition = %log, %offset,
+                    "the leader lacks committed records, which a power cut can cause with relaxed \
+                     durability; truncating this replica to match"
+                );
+                if self.restart().await.is_ok() {
+                    return;
+                }
+            }
+            Err(error) => tracing::error!(
+                %error, partition = %log,
+                "this replica differs from its leader and cannot be truncated; it must be rebuilt"
+            ),
+        }
+        self.replica.diverged.store(true, Ordering::Release);
+        *self.replica.seat.write() = Seat::Stopped;
     }
 
     /// Stops the instance until one is needed, if nothing is under way and no other replica could be waiting for
@@ -156,7 +192,7 @@ impl<M: StateMachine> Switch<M> {
 pub(super) async fn instance<M: StateMachine>(
     replica: ReplicaId,
     applier: &Applier<M>,
-    turns: &Arc<Turns>,
+    (turns, flags): (&Arc<Turns>, &Arc<Flags>),
     network: &Network,
     clock: Clock,
     same_leader: bool,
@@ -165,7 +201,7 @@ pub(super) async fn instance<M: StateMachine>(
     let config = config::config(format!("partition {}", log.id()), clock, same_leader);
     let config = Arc::new(config.validate().map_err(|e| e.to_string())?);
     let source = Settled::new(log.clone(), applier.transfers().clone());
-    let ways = network.of(log.id().0, replica, Arc::new(source));
+    let ways = network.of(log.id().0, replica, Arc::new(source), Arc::clone(flags));
     let store = LogStore::new(log, Arc::clone(turns), Arc::clone(&network.write_gate));
     let raft = untouched(Raft::new(replica.0, config, ways, store, applier.clone())).await;
     raft.map(Instance::new).map_err(|e| e.to_string())

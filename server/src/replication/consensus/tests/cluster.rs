@@ -49,6 +49,11 @@ impl StateMachine for Journal {
         Bytes::new()
     }
 
+    fn roll_back(&mut self, next_offset: Offset) -> bool {
+        self.applied.lock().retain(|offset, _| *offset < next_offset.0);
+        true
+    }
+
     fn checkpoint(&self) -> Bytes {
         let applied = self.applied.lock();
         let pairs = applied.iter().flat_map(|(offset, crc)| [*offset, i64::from(*crc)]);
@@ -182,6 +187,13 @@ impl Node {
 
     pub(super) fn state(&self) -> LogState {
         self.log().state()
+    }
+
+    /// Restarts as after a power cut that left the entries up to `last`, and `checkpoint`.
+    pub(super) async fn lose_after(&mut self, last: Index, checkpoint: Bytes) {
+        self.group.take().expect("the group runs").0.shutdown().await;
+        self.log().truncate_after(Some(last)).unwrap();
+        self.restart(Clock::Node, Some(checkpoint)).await;
     }
 
     /// Stops the process, as far as anybody can see, and starts it again; with the checkpoint that it had `before`, if

@@ -169,6 +169,9 @@ impl Context<'_> {
             if let Ok(result) = timeout(left.min(CHECK_INTERVAL), &mut result).await {
                 return Ok(result);
             }
+            if batch.partition.has_abdicated() {
+                return Err(rejection(&Error::NotLeader));
+            }
             if may_be_deposed(self.broker, &batch.partition) {
                 return Err(rejection(&Error::NoQuorum));
             }

@@ -1,0 +1,145 @@
+//! Gives up leadership while this node's disk hangs or is far slower than those of the other nodes.
+//!
+//! A node with a slow disk steps back and transfers its leadership (`leaders.rs`). A transfer needs that disk, so if it hangs,
+//! the node's replicas abdicate instead: they stop acting as leaders, and the other replicas, which learn of it from ping
+//! responses, elect new ones (`elections.rs`). When most disks are slow, nothing changes: no other leader would be faster.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use crate::broker::Broker;
+
+const SAMPLE: Duration = Duration::from_millis(200);
+/// A disk is slow from this latency on, if that is also [`FACTOR`] times the others'.
+const SLOW: Duration = Duration::from_millis(100);
+const FACTOR: u32 = 10;
+/// A slow disk counts as hung from this latency on.
+const HUNG: Duration = Duration::from_secs(2);
+/// Slow samples raise a score and the others lower it. The node steps back at the first value (3 s), and returns at zero,
+/// which takes at most the second (10 s).
+const SCORE: (u32, u32) = (15, 50);
+/// While any disk looks slow, each node writes this often, so that idle nodes report current latencies too.
+const PROBE: Duration = Duration::from_secs(1);
+const PROBE_KEY: &str = "disk.probe";
+/// Time for a transfer of the metadata leadership.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Whether the disk has been slow for long enough to act.
+#[derive(Debug, Default)]
+struct Verdict {
+    score: u32,
+    slow: bool,
+}
+
+impl Verdict {
+    /// Takes in this node's latency and those of the other live nodes.
+    fn sample(&mut self, own: Duration, others: &[Duration]) {
+        let faster = others.iter().filter(|other| own >= **other * FACTOR).count();
+        // A group needs two other replicas to do without this one.
+        let is_slow = own >= SLOW && faster >= 2 && 2 * faster >= others.len();
+        self.score =
+            if is_slow { SCORE.1.min(self.score + 1) } else { self.score.saturating_sub(1) };
+        self.slow = self.score >= SCORE.0 || (self.slow && self.score > 0);
+    }
+}
+
+/// Whether the leaders on another node have abdicated.
+pub(super) fn has_abdicated(broker: &Broker, node: i32) -> bool {
+    broker.peers.sync_latency(node) >= HUNG
+        && broker.peers.states().borrow().get(&node).is_some_and(|state| state.steps_back)
+}
+
+/// Runs until it is dropped.
+pub(super) async fn run(broker: &Arc<Broker>) {
+    tokio::join!(judge(broker), probe(broker), hand_over_metadata(broker));
+}
+
+fn peer_latencies(broker: &Broker) -> Vec<Duration> {
+    let states = broker.peers.states().borrow().clone();
+    let alive = states.iter().filter(|(_, state)| state.alive);
+    alive.map(|(node, _)| broker.peers.sync_latency(*node)).collect()
+}
+
+async fn judge(broker: &Broker) {
+    let (mut verdict, mut was_hung) = (Verdict::default(), false);
+    loop {
+        tokio::time::sleep(SAMPLE).await;
+        let latency = broker.sync_latency();
+        verdict.sample(latency, &peer_latencies(broker));
+        let hung = verdict.slow && latency >= HUNG;
+        if hung || was_hung {
+            broker.controller.set_abdicated(hung);
+            broker.replicas.all().iter().for_each(|partition| partition.set_abdicated(hung));
+        }
+        match (broker.disk_slow.swap(verdict.slow, Ordering::AcqRel), verdict.slow) {
+            (false, true) => tracing::warn!(
+                ?latency,
+                "the disk is far slower than those of the other brokers; giving up leadership"
+            ),
+            (true, false) => tracing::info!("the disk has recovered; taking leadership again"),
+            _ => {}
+        }
+        if hung && !was_hung {
+            broker.send_clients_away();
+        }
+        was_hung = hung;
+    }
+}
+
+async fn probe(broker: &Broker) {
+    loop {
+        tokio::time::sleep(PROBE).await;
+        let Some(slowest) = peer_latencies(broker).into_iter().max() else { continue };
+        if slowest.max(broker.sync_latency()) >= SLOW || broker.is_disk_slow() {
+            let engine = broker.engine.clone();
+            // A failed write ends the process by itself.
+            let _ =
+                tokio::task::spawn_blocking(move || engine.set_node_value(PROBE_KEY, &[])).await;
+        }
+    }
+}
+
+async fn hand_over_metadata(broker: &Broker) {
+    loop {
+        tokio::time::sleep(PROBE).await;
+        if broker.is_disk_slow() {
+            let states = broker.peers.states().borrow().clone();
+            let able =
+                |node| states.get(&node).is_some_and(|state| state.alive && !state.steps_back);
+            broker.controller.hand_over(able, TRANSFER_TIMEOUT).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The verdict after `count` equal samples, in milliseconds.
+    fn after(verdict: &mut Verdict, count: u32, own: u64, others: &[u64]) -> bool {
+        let others: Vec<_> = others.iter().copied().map(Duration::from_millis).collect();
+        (0..count).for_each(|_| verdict.sample(Duration::from_millis(own), &others));
+        verdict.slow
+    }
+
+    #[test]
+    fn a_disk_is_slow_only_if_two_others_and_half_of_all_are_far_faster() {
+        let is_slow = |own, others| after(&mut Verdict::default(), 100, own, others);
+        assert!(is_slow(500, &[2, 3]));
+        assert!(is_slow(500, &[2, 3, 600, 700]));
+        assert!(!is_slow(50, &[1, 1]), "fast enough");
+        assert!(!is_slow(3000, &[2800, 3100]), "all are slow");
+        assert!(!is_slow(3000, &[2, 3100]), "every majority is slow");
+        assert!(!is_slow(3000, &[2]), "the third node is down");
+    }
+
+    #[test]
+    fn a_short_stall_changes_nothing_and_recovery_takes_time() {
+        let mut verdict = Verdict::default();
+        assert!(!after(&mut verdict, SCORE.0 - 1, 900, &[1, 1]));
+        assert!(after(&mut verdict, 1000, 900, &[1, 1]));
+        assert!(after(&mut verdict, SCORE.1 - 1, 1, &[1, 1]));
+        assert!(!after(&mut verdict, 1, 1, &[1, 1]));
+    }
+}

@@ -1,0 +1,55 @@
+//! Settings of a running replica that its broker changes and that its requests to other replicas depend on.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::Mutex;
+
+use super::log::Log;
+
+/// Shared by a replica and its connections.
+#[derive(Debug, Default)]
+pub(super) struct Flags {
+    abdicated: AtomicBool,
+    durability: Mutex<Durability>,
+}
+
+/// A config change reaches brokers at different times. A follower that still took the topic for relaxed would confirm an
+/// unsynced batch that its leader acknowledges as strict, so it is relaxed only while both agree.
+#[derive(Debug, Default)]
+struct Durability {
+    relaxed_here: bool,
+    strict_on_leader: bool,
+}
+
+impl Flags {
+    /// Whether the replica neither acts as leader nor stands for election.
+    pub(super) fn has_abdicated(&self) -> bool {
+        self.abdicated.load(Ordering::Acquire)
+    }
+
+    pub(super) fn set_abdicated(&self, abdicated: bool) {
+        self.abdicated.store(abdicated, Ordering::Release);
+    }
+
+    /// Whether the topic is relaxed according to this broker's metadata.
+    pub(super) fn is_relaxed(&self) -> bool {
+        self.durability.lock().relaxed_here
+    }
+
+    /// Applies this broker's view of the topic's durability.
+    pub(super) fn set_relaxed(&self, log: &impl Log, relaxed: bool) {
+        let mut durability = self.durability.lock();
+        if durability.relaxed_here != relaxed {
+            *durability = Durability { relaxed_here: relaxed, strict_on_leader: false };
+            log.set_relaxed(relaxed);
+        }
+    }
+
+    /// Applies the leader's view, before its entries are appended.
+    pub(super) fn follow_leader(&self, log: &impl Log, strict: bool) {
+        let mut durability = self.durability.lock();
+        if std::mem::replace(&mut durability.strict_on_leader, strict) != strict {
+            log.set_relaxed(durability.relaxed_here && !strict);
+        }
+    }
+}
