@@ -20,7 +20,6 @@ is not touched; of a run that was killed only temporary files stay.
 """
 
 import argparse
-import json
 import os
 import pathlib
 import random
@@ -89,13 +88,6 @@ def check_records(cluster, topics, happening, options):
     return bad | report("what-the-witnesses-were-acknowledged-is-there", first_of([str(a) for a in acked if a not in there]))
 
 
-def batches(node, topic, partition):
-    """What a stopped node holds of a partition: every batch with its place, without the log's other entries."""
-    command = [node.binary, "inspect", "dump", str(node.data), "--topic", topic, "--partition", str(partition), "--json"]
-    out = subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout
-    return [entry for entry in map(json.loads, out.splitlines()) if entry["kind"] == "batch"]
-
-
 def check_stores(cluster, topics, options):
     """Each store by itself, and that the copies of each partition are the same. All nodes have stopped."""
     bad = False
@@ -110,7 +102,7 @@ def check_stores(cluster, topics, options):
 def different_copies(cluster, topics, options):
     for topic in topics:
         for p in range(options.partitions):
-            first, *others = [batches(node, topic, p) for node in cluster.nodes]
+            first, *others = [node.batches(topic, p) for node in cluster.nodes]
             if any(other != first for other in others):
                 yield f"{topic}-{p}"
 

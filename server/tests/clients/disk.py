@@ -11,6 +11,7 @@ is neither running nor committing, and takes it for committed. In a real power c
 So the first number must be 0, and a test may count only what was answered before the cut.
 """
 
+import contextlib
 import ctypes
 import errno
 import fcntl
@@ -82,7 +83,9 @@ class Disk:
                     step //= 2
 
     def make_room(self):
-        os.unlink(f"{self.root}/ballast")
+        # A power cut may have taken the file.
+        with contextlib.suppress(FileNotFoundError):
+            os.unlink(f"{self.root}/ballast")
 
     def remove(self):
         subprocess.run(["umount", "-l", self.root], capture_output=True)

@@ -1,5 +1,6 @@
 """The nodes, and what they say of themselves over the Kafka protocol."""
 
+import json
 import pathlib
 import random
 import shutil
@@ -29,9 +30,16 @@ class Node:
         # Where it asks for its id, when it has joined the others.
         self.joins = None
 
+    def launcher(self):
+        """The command that the binary runs under."""
+        return self.place.enter
+
+    def options(self):
+        return ["--heal-after", f"{HEAL_AFTER}s"]
+
     def start(self, cluster):
         """Starts it with the nodes that `--cluster` lists."""
-        command = [*self.place.enter, self.binary, "serve", "--data", str(self.data), "--heal-after", f"{HEAL_AFTER}s"]
+        command = [*self.launcher(), self.binary, "serve", "--data", str(self.data), *self.options()]
         command += ["--listen", self.kafka, "--http", self.http]
         command += ["--join", self.joins, "--peer-listen", self.peer] if self.joins else [
             "--node", str(self.number), "--cluster", cluster]
@@ -63,6 +71,12 @@ class Node:
         done = subprocess.run([self.binary, "inspect", "verify", str(self.data)], stdout=subprocess.PIPE,
                               stderr=subprocess.STDOUT, text=True)
         return f"`jangbu inspect verify` ended with {done.returncode}: {done.stdout[-500:]}" if done.returncode else None
+
+    def batches(self, topic, partition):
+        """The batches of a partition in the stopped node's store, without the log's other entries."""
+        command = [self.binary, "inspect", "dump", str(self.data), "--topic", topic, "--partition", str(partition), "--json"]
+        out = subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout
+        return [entry for entry in map(json.loads, out.splitlines()) if entry["kind"] == "batch"]
 
     def readiness(self):
         """What /readyz says: whether the node is ready, and in words what it waits for."""

@@ -1,0 +1,81 @@
+/* Preloaded into a node to make its disk slow, hung or unreadable. device.py builds and controls it.
+ *
+ * DEVICE_CONTROL names a file that holds one `struct control`, shared with the test through mmap.
+ * Only syncs and positional reads are affected: buffered writes do not wait for a real disk either.
+ */
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <time.h>
+#include <unistd.h>
+
+/* The order of the fields is that of `Field` in device.py. */
+struct control {
+    _Atomic int64_t sync_delay_ms; /* Negative: syncs hang. */
+    _Atomic int64_t syncs_running; /* Past the delay, and not yet returned. */
+    _Atomic int64_t bad_inode;     /* 0: none. */
+    _Atomic int64_t bad_start, bad_end;
+    _Atomic int64_t reads_failed;
+};
+
+static struct control unmapped, *control = &unmapped;
+
+__attribute__((constructor)) static void map_control(void) {
+    const char *path = getenv("DEVICE_CONTROL");
+    int fd = path ? open(path, O_RDWR | O_CLOEXEC) : -1;
+    void *mapped = mmap(NULL, sizeof *control, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+    if (mapped == MAP_FAILED) {
+        perror("cannot map DEVICE_CONTROL");
+        _exit(70);
+    }
+    control = mapped;
+    close(fd);
+}
+
+static int64_t now_ms(void) {
+    struct timespec now;
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return now.tv_sec * 1000 + now.tv_nsec / 1000000;
+}
+
+/* The delay comes first, so that a power cut during it loses the data. A changed delay applies to waiting syncs too. */
+static int delayed(int (*sync)(int), int fd) {
+    for (int64_t start = now_ms();; usleep(10000)) {
+        control->syncs_running++;
+        int64_t delay = control->sync_delay_ms;
+        if (delay >= 0 && now_ms() - start >= delay) break;
+        control->syncs_running--;
+    }
+    int result = sync(fd);
+    control->syncs_running--;
+    return result;
+}
+
+static int unreadable(int fd, size_t count, off64_t offset) {
+    struct stat file;
+    if (!control->bad_inode || offset >= control->bad_end || offset + (off64_t)count <= control->bad_start) return 0;
+    if (fstat(fd, &file) || (int64_t)file.st_ino != control->bad_inode) return 0;
+    control->reads_failed++;
+    errno = EIO;
+    return 1;
+}
+
+#define REAL(name) ({ static __typeof__(&name) _Atomic real; if (!real) real = dlsym(RTLD_NEXT, #name); real; })
+
+int fsync(int fd) { return delayed(REAL(fsync), fd); }
+
+int fdatasync(int fd) { return delayed(REAL(fdatasync), fd); }
+
+ssize_t pread(int fd, void *buffer, size_t count, off_t offset) {
+    return unreadable(fd, count, offset) ? -1 : REAL(pread)(fd, buffer, count, offset);
+}
+
+ssize_t pread64(int fd, void *buffer, size_t count, off64_t offset) {
+    return unreadable(fd, count, offset) ? -1 : REAL(pread64)(fd, buffer, count, offset);
+}

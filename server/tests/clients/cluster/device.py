@@ -1,0 +1,85 @@
+"""A node's disk: an ext4 file system (disk.py) that can also be slow, hung or unreadable (device.c)."""
+
+import contextlib
+import ctypes
+import enum
+import mmap
+import os
+from collections.abc import Iterator
+from pathlib import Path
+
+from disk import Disk
+
+from cluster.failed import Failed, wait_for
+from cluster.network import run
+
+SECTOR_BYTES = 4096
+HUNG = -1
+
+
+class Field(enum.IntEnum):
+    """The fields of `struct control` in device.c."""
+
+    SYNC_DELAY_MS = 0
+    SYNCS_RUNNING = 1
+    BAD_INODE = 2
+    BAD_START = 3
+    BAD_END = 4
+    READS_FAILED = 5
+
+
+def build_library(directory: Path) -> Path:
+    library, source = directory / "device.so", Path(__file__).with_suffix(".c")
+    run("cc", "-O1", "-Wall", "-shared", "-fPIC", str(source), "-o", str(library), "-ldl")
+    return library
+
+
+class Device(Disk):
+    """A mounted file system. A process that runs under `wrapper` is subject to its faults."""
+
+    def __init__(self, library: Path) -> None:
+        super().__init__("cluster-disk-")
+        path = Path(self.home, "control")
+        path.write_bytes(bytes(8 * len(Field)))
+        with path.open("r+b") as file:
+            self.control = memoryview(mmap.mmap(file.fileno(), 0)).cast("q")
+        self.wrapper = ["env", f"LD_PRELOAD={library}", f"DEVICE_CONTROL={path}"]
+        self.mount()
+
+    def delay_syncs(self, delay_ms: int) -> None:
+        self.control[Field.SYNC_DELAY_MS] = delay_ms
+
+    def hang(self) -> None:
+        """After this returns, no sync makes anything durable until `delay_syncs` is called."""
+        self.delay_syncs(HUNG)
+        wait_for(lambda: self.control[Field.SYNCS_RUNNING] == 0, 60, "running syncs return")
+
+    def forget_process(self) -> None:
+        """A process that was killed during a sync is still counted."""
+        self.control[Field.SYNCS_RUNNING] = 0
+
+    def flush(self) -> None:
+        """Makes everything that was written so far durable, as the kernel's writeback may at any time."""
+        if ctypes.CDLL(None, use_errno=True).syncfs(self.handle):
+            raise Failed(f"syncfs: {os.strerror(ctypes.get_errno())}")
+
+    def remount(self) -> None:
+        self.unmount()
+        self.mount()
+
+    @contextlib.contextmanager
+    def bad_sector(self, path: Path, offset: int) -> Iterator[None]:
+        """Reads of the sector at this offset fail with EIO."""
+        # An open file keeps its inode number from being reused.
+        with path.open("rb") as file:
+            start = offset - offset % SECTOR_BYTES
+            self.control[Field.READS_FAILED] = 0
+            self.control[Field.BAD_START], self.control[Field.BAD_END] = start, start + SECTOR_BYTES
+            self.control[Field.BAD_INODE] = os.fstat(file.fileno()).st_ino
+            try:
+                yield
+            finally:
+                self.control[Field.BAD_INODE] = 0
+
+    def reads_failed(self) -> int:
+        return self.control[Field.READS_FAILED]

@@ -1,0 +1,236 @@
+"""The faults of mixed.py, and one round of them.
+
+Faults of one round overlap, and hit the same node unless they are cluster-wide, so a majority survives all but a total
+power cut. Damage to stored data gets a round of its own and is repaired in it: damage that accumulated on several
+nodes could destroy every copy of a record.
+"""
+
+import contextlib
+import random
+import signal
+import time
+from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
+
+from cluster import direct
+from cluster.device import HUNG
+from cluster.failed import Failed
+from cluster.load import Load
+from cluster.network import both_ways
+from cluster.rig import Rig, Server
+
+# In the order in which overlapping faults begin.
+OVERLAPPING = ["full", "slow-all", "slow", "hang", "partition", "pause", "kill", "power", "power-two", "power-all"]
+DAMAGE = ["eio", "flip"]
+NAMES = [*OVERLAPPING, "stop", *DAMAGE]
+# Writes may wait while these last: a node with a full disk rejects them, and the others leave no majority.
+BLOCKING = {"full", "power-two", "power-all"}
+# Longer than the durable sequence number lags. Newer damage to the WAL is undetectable (docs/durability.md).
+WATERMARK_SECONDS = 4
+FLOOD_RECORDS, FLOOD_RECORD_BYTES = 24, 900_000
+
+
+def plan(names: Sequence[str], rng: random.Random) -> Iterator[list[str]]:
+    """The faults of each round. Every fault leads a round once before any does so again."""
+    companions = [name for name in names if name in OVERLAPPING]
+    while True:
+        for name in rng.sample(names, len(names)):
+            if name in OVERLAPPING:
+                more = rng.choices(companions, k=rng.choice([0, 0, 0, 1, 1, 2]))
+                yield sorted({name, *more}, key=OVERLAPPING.index)
+            else:
+                yield [name]
+
+
+class Round:
+    """Faults around one victim. Each registers its reversal in `undo`."""
+
+    def __init__(self, rig: Rig, load: Load, rng: random.Random, note: Callable[[str], None]) -> None:
+        self.rig, self.load, self.rng, self.note = rig, load, rng, note
+        self.victim, self.undo = rng.choice(rig.nodes), contextlib.ExitStack()
+        self.began = time.monotonic()
+        self.may_be_down: set[Server] = set()
+
+    def run(self, names: Sequence[str]) -> None:
+        if names[0] not in OVERLAPPING:
+            self.rig.settle()
+        with self.undo:
+            for name in names:
+                self.load.rush(0.7)
+                time.sleep(self.rng.uniform(0.2, 0.6))
+                getattr(self, name.replace("-", "_"))()
+            if not BLOCKING.intersection(names):
+                self.load.progress()
+            time.sleep(self.rng.uniform(0, 5))
+        self.restart()
+        self.load.progress(consumers=True)
+        # Otherwise the next fault hits while replicas may still be catching up.
+        if self.rng.random() < 0.7:
+            self.rig.settle()
+
+    def restart(self) -> None:
+        down = [node for node in self.rng.sample(self.rig.nodes, 3) if node in self.may_be_down and not node.runs()]
+        last_waits = self.rng.random() < 0.5
+        for node in down:
+            if len(down) > 1 and node is down[-1] and last_waits:
+                self.load.progress()
+            self.note(f"start {node}")
+            self.rig.start([node])
+        self.rig.wait_ready(self.rig.nodes)
+
+    def kill(self) -> None:
+        self.note(f"kill {self.victim}")
+        self.may_be_down.add(self.victim)
+        self.rig.kill([self.victim])
+
+    def stop(self) -> None:
+        self.note(f"stop {self.victim} with SIGTERM")
+        self.may_be_down.add(self.victim)
+        self.victim.terminate()
+
+    def pause(self) -> None:
+        self.note(f"pause {self.victim}")
+        self.victim.send(signal.SIGSTOP)
+        self.undo.callback(self.victim.send, signal.SIGCONT)
+
+    def partition(self) -> None:
+        pairs = both_ways(self.victim.place.number, [node.place.number for node in self.rig.others(self.victim)])
+        shapes = {"all": pairs, "outgoing": pairs[::2], "incoming": pairs[1::2], "one peer's": pairs[:2]}
+        shape = self.rng.choice(list(shapes))
+        self.note(f"drop {shape} peer traffic of {self.victim}")
+        self.rig.network.cut(shapes[shape])
+        self.undo.callback(self.rig.network.heal)
+
+    def delay(self, nodes: Sequence[Server], delay_ms: int) -> None:
+        self.note(f"syncs take {delay_ms} ms on {', '.join(map(str, nodes))}")
+        for node in nodes:
+            node.device.delay_syncs(delay_ms)
+            self.undo.callback(node.device.delay_syncs, 0)
+
+    def slow(self) -> None:
+        self.delay([self.victim], self.rng.choice([200, 600, 3000]))
+
+    def slow_all(self) -> None:
+        self.delay(self.rig.nodes, self.rng.choice([100, 600, 1500]))
+
+    def hang(self) -> None:
+        self.note(f"syncs hang on {self.victim}")
+        self.victim.device.hang()
+        self.undo.callback(self.victim.device.delay_syncs, 0)
+
+    def full(self) -> None:
+        """Fills the disk, and writes until the node's preallocated WAL space is used up and it exits."""
+        leader, device = self.rig.others(self.victim)[0], self.victim.device
+        self.rig.create_topic("flood", [leader], {"retention.ms": "1000"})
+        self.note(f"fill the disk of {self.victim}")
+        self.may_be_down.add(self.victim)
+        device.fill()
+        self.undo.callback(device.make_room)
+        for _ in range(self.rng.choice([0, FLOOD_RECORDS])):
+            if self.victim.runs():
+                with contextlib.suppress(OSError):
+                    direct.produce(leader.kafka, ("flood", 0), bytes(FLOOD_RECORD_BYTES), 2)
+        self.undo.callback(self.stop_if_failing)
+
+    def stop_if_failing(self) -> None:
+        """A node whose write has failed may take a moment to exit; a supervisor would restart it whenever it does."""
+        self.note(f"{self.victim} {'still runs' if self.victim.runs() else 'is down'}; restart it with free space")
+        self.rig.kill([self.victim])
+
+    def cut_power(self, nodes: Sequence[Server]) -> None:
+        """Some of the disks stop syncing shortly before, so that the nodes lose different amounts."""
+        stalled = [node for node in nodes if self.rng.random() < 0.7 and node.runs()]
+        self.note(f"cut the power of {', '.join(map(str, nodes))}; syncs stall on {[n.number for n in stalled]}")
+        self.load.rush(1)
+        for node in stalled:
+            node.device.delay_syncs(HUNG)
+        time.sleep(self.rng.uniform(0.05, 0.5))
+        self.may_be_down.update(nodes)
+        self.rig.cut_power(nodes)
+        if len(nodes) > 1:
+            # Responses that were under way reach the clients before the period at risk ends.
+            time.sleep(1.5)
+            self.load.risk(self.began)
+
+    def power(self) -> None:
+        self.cut_power([self.victim])
+
+    def power_two(self) -> None:
+        self.cut_power([self.victim, self.rng.choice(self.rig.others(self.victim))])
+
+    def power_all(self) -> None:
+        self.cut_power(self.rig.nodes)
+
+    def reopen(self) -> None:
+        """Restarts the victim, which moves its WAL into SST files and empties its caches."""
+        self.kill()
+        self.restart()
+        self.rig.settle()
+
+    def stored_byte(self, pattern: str) -> tuple[Path, int]:
+        """A random byte of the victim's files that match."""
+        sizes = {path: path.stat().st_size for path in sorted(self.victim.data.glob(pattern))}
+        if not any(sizes.values()):
+            raise Failed(f"{self.victim} has no data in {pattern}")
+        (path,) = self.rng.choices(list(sizes), list(sizes.values()))
+        return path, int(self.rng.random() * sizes[path])
+
+    @contextlib.contextmanager
+    def frozen(self) -> Iterator[None]:
+        """Keeps the victim from deleting the file that is being chosen."""
+        self.victim.send(signal.SIGSTOP)
+        time.sleep(0.1)
+        try:
+            yield
+        finally:
+            self.victim.send(signal.SIGCONT)
+
+    def eio(self) -> None:
+        self.reopen()
+        with contextlib.ExitStack() as sector:
+            with self.frozen():
+                path, offset = self.stored_byte("store/*.sst")
+                sector.enter_context(self.victim.device.bad_sector(path, offset))
+            self.note(f"reads of byte {offset} of {path.name} fail on {self.victim}")
+            self.repair()
+        self.note(f"{self.victim.device.reads_failed()} reads failed")
+
+    def flip(self) -> None:
+        self.reopen()
+        pattern = self.rng.choice(["store/*.sst"] * 5 + ["store/*.log", "store/MANIFEST-*", "jangbu-watermark"])
+        with self.frozen():
+            path, offset = self.stored_byte(pattern)
+            with path.open("r+b") as file:
+                file.seek(offset)
+                byte = file.read(1)[0]
+                file.seek(offset)
+                file.write(bytes([byte ^ 1 << self.rng.randrange(8)]))
+        self.note(f"flip a bit in byte {offset} of {path.name} on {self.victim}")
+        time.sleep(WATERMARK_SECONDS)
+        self.kill()
+        self.rig.start([self.victim])
+        self.repair()
+        self.victim.terminate()
+        if self.victim.verify():
+            self.replace("`jangbu inspect verify` still finds the damage")
+        self.restart()
+
+    def repair(self) -> None:
+        """Reads every replica. The cluster must rebuild damaged ones itself, unless the node cannot run at all."""
+        for restarted in (False, True):
+            try:
+                self.note(f"audit: {self.load.audit()}")
+                return
+            except Failed:
+                if self.victim.runs() or self.rig.panics():
+                    raise
+            if not restarted:
+                self.note(f"{self.victim} exited; start it again")
+                self.rig.start([self.victim])
+        self.replace(f"it does not start: {self.victim.last_words()[-300:]}")
+        self.note(f"audit: {self.load.audit()}")
+
+    def replace(self, reason: str) -> None:
+        self.note(f"replace {self.victim}, because {reason}")
+        self.rig.replace(self.victim)
+        self.rig.settle()
