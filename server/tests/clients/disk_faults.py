@@ -42,7 +42,6 @@ class Scenario:
         self.rig, self.ledger, self.leader = rig, Ledger(), rig.controller()
         self.followers = rig.others(self.leader)
         rig.create_topic(TOPIC, [self.leader], {"jangbu.durability": durability})
-        until(lambda: None if PARTITION in direct.metadata(self.leader.kafka).partitions else "unknown", TOPIC)
         replicas.move_leaders(rig, {PARTITION: self.leader})
         self.write([self.leader])
 

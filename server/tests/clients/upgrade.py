@@ -22,7 +22,7 @@ from cluster.failed import Failed
 from cluster.history import History, conclude
 from cluster.ledger import Ledger, Observed, Record
 from cluster.load import STRICT, Load
-from cluster.rig import Rig, Server, open_rig, until
+from cluster.rig import PATIENCE_SECONDS, Rig, Server, open_rig, until
 
 VERSION_METRIC = "jangbu_metadata_version"
 OLD_VERSION, NEW_VERSION = 1, 2
@@ -88,26 +88,25 @@ class Upgrade:
         found = {str(node): node.metric(VERSION_METRIC) for node in upgraded}
         return f"{VERSION_METRIC} is {found}, not {expected}" if set(found.values()) - {expected} else None
 
-    def check_can_stop(self, node: Server, expected: bool) -> None:
-        def wrong() -> str | None:
-            done = self.rig.command("cluster", "health", "--can-stop", str(node.number))
-            return None if (done.returncode == 0) == expected else f"{done.returncode}: {done.stdout}{done.stderr}"
-
+    def wait_healthy(self, *options: str) -> None:
         if self.versioned:
-            until(wrong, f"`cluster health --can-stop` {'allows' if expected else 'forbids'} stopping {node}")
+            self.rig.run("cluster", "health", *options, "--wait", f"{PATIENCE_SECONDS}s")
+
+    def check_cannot_stop(self, node: Server) -> None:
+        if self.versioned and not self.rig.command("cluster", "health", "--can-stop", str(node.number)).returncode:
+            raise Failed(f"`jangbu cluster health --can-stop` allows stopping {node} while another node is down")
 
     def install(self, node: Server, binary: str) -> None:
         self.note(f"{'roll back' if binary == self.released else 'upgrade'} {node}")
-        self.check_can_stop(node, True)
+        self.wait_healthy("--can-stop", str(node.number))
         self.load.rush(3)
         node.terminate()
         self.load.progress(consumers=True)
-        self.check_can_stop(self.rig.others(node)[0], False)
+        self.check_cannot_stop(self.rig.others(node)[0])
         node.binary = binary
         self.rig.start([node])
+        self.wait_healthy()
         self.rig.settle()
-        if self.versioned:
-            self.rig.run("cluster", "health", "--wait")
         self.administer()
 
     def audit(self) -> None:
@@ -139,7 +138,7 @@ class Upgrade:
         node.joins = None
         self.rig.start([node])
         self.rig.settle()
-        self.rig.run("cluster", "health", "--wait")
+        self.wait_healthy()
 
     def run(self, rng: random.Random) -> None:
         first, second, last = rng.sample(self.rig.nodes, 3)

@@ -7,6 +7,7 @@
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <stdatomic.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -19,7 +20,7 @@
 struct control {
     _Atomic int64_t sync_delay_ms; /* Negative: syncs hang. */
     _Atomic int64_t syncs_running; /* Past the delay, and not yet returned. */
-    _Atomic int64_t bad_inode;     /* 0: none. */
+    _Atomic int64_t bad_inode;     /* 0: none. -1: the sector that is read next. */
     _Atomic int64_t bad_start, bad_end;
     _Atomic int64_t reads_failed;
 };
@@ -59,6 +60,14 @@ static int delayed(int (*sync)(int), int fd) {
 
 static int unreadable(int fd, size_t count, off64_t offset) {
     struct stat file;
+    int64_t next = -1;
+    if (control->bad_inode == next && !fstat(fd, &file) &&
+        atomic_compare_exchange_strong(&control->bad_inode, &next, (int64_t)file.st_ino)) {
+        control->bad_start = offset;
+        control->bad_end = offset + 1;
+        /* An open file keeps its inode number from being reused. */
+        fcntl(fd, F_DUPFD_CLOEXEC, 0);
+    }
     if (!control->bad_inode || offset >= control->bad_end || offset + (off64_t)count <= control->bad_start) return 0;
     if (fstat(fd, &file) || (int64_t)file.st_ino != control->bad_inode) return 0;
     control->reads_failed++;

@@ -15,6 +15,7 @@ from cluster.network import run
 
 SECTOR_BYTES = 4096
 HUNG = -1
+NEXT_READ = -1
 
 
 class Field(enum.IntEnum):
@@ -68,18 +69,26 @@ class Device(Disk):
         self.mount()
 
     @contextlib.contextmanager
+    def bad_range(self, inode: int, start: int, end: int) -> Iterator[None]:
+        self.control[Field.READS_FAILED] = 0
+        self.control[Field.BAD_START], self.control[Field.BAD_END] = start, end
+        self.control[Field.BAD_INODE] = inode
+        try:
+            yield
+        finally:
+            self.control[Field.BAD_INODE] = 0
+
+    @contextlib.contextmanager
     def bad_sector(self, path: Path, offset: int) -> Iterator[None]:
         """Reads of the sector at this offset fail with EIO."""
+        start = offset - offset % SECTOR_BYTES
         # An open file keeps its inode number from being reused.
-        with path.open("rb") as file:
-            start = offset - offset % SECTOR_BYTES
-            self.control[Field.READS_FAILED] = 0
-            self.control[Field.BAD_START], self.control[Field.BAD_END] = start, start + SECTOR_BYTES
-            self.control[Field.BAD_INODE] = os.fstat(file.fileno()).st_ino
-            try:
-                yield
-            finally:
-                self.control[Field.BAD_INODE] = 0
+        with path.open("rb") as file, self.bad_range(os.fstat(file.fileno()).st_ino, start, start + SECTOR_BYTES):
+            yield
+
+    def bad_next_sector(self) -> contextlib.AbstractContextManager[None]:
+        """The next read fails with EIO, and so does every later read of the same place."""
+        return self.bad_range(NEXT_READ, 0, 0)
 
     def reads_failed(self) -> int:
         return self.control[Field.READS_FAILED]

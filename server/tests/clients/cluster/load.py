@@ -32,7 +32,14 @@ PARTITIONS = 2
 PACE, RUSH_PACE = 0.4, 0.03
 # How old a relaxed record must be to count as synced. The broker promises 50 ms plus one sync.
 SYNCED_SECONDS = 3
-CLIENT = {"socket.timeout.ms": 6000, "reconnect.backoff.max.ms": 1000, "topic.metadata.refresh.interval.ms": 5000}
+CLIENT = {
+    "socket.timeout.ms": 6000,
+    "reconnect.backoff.max.ms": 1000,
+    "topic.metadata.refresh.interval.ms": 5000,
+    # Addresses never change here, and librdkafka 2.16 can fall silent for good when all brokers are down, which is
+    # when it bootstraps again.
+    "metadata.recovery.strategy": "none",
+}
 PRODUCER = {"enable.idempotence": True, "request.timeout.ms": 5000, "message.timeout.ms": 0, "linger.ms": 2}
 CONSUMER = {
     "group.id": "soak",

@@ -12,22 +12,22 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
-from cluster import direct
+from cluster import direct, replicas
 from cluster.device import HUNG
 from cluster.failed import Failed
 from cluster.load import Load
 from cluster.network import both_ways
-from cluster.rig import Rig, Server
+from cluster.rig import Rig, Server, until
 
 # In the order in which overlapping faults begin.
 OVERLAPPING = ["full", "slow-all", "slow", "hang", "partition", "pause", "kill", "power", "power-two", "power-all"]
-DAMAGE = ["eio", "flip"]
+DAMAGE = ["eio", "eio-start", "flip", "flip-wal"]
 NAMES = [*OVERLAPPING, "stop", *DAMAGE]
 # Writes may wait while these last: a node with a full disk rejects them, and the others leave no majority.
 BLOCKING = {"full", "power-two", "power-all"}
 # Longer than the durable sequence number lags. Newer damage to the WAL is undetectable (docs/durability.md).
 WATERMARK_SECONDS = 4
-FLOOD_RECORDS, FLOOD_RECORD_BYTES = 24, 900_000
+FLOOD, FLOOD_RECORDS, FLOOD_RECORD_BYTES = ("flood", 0), 24, 900_000
 
 
 def plan(names: Sequence[str], rng: random.Random) -> Iterator[list[str]]:
@@ -115,27 +115,33 @@ class Round:
 
     def hang(self) -> None:
         self.note(f"syncs hang on {self.victim}")
-        self.victim.device.hang()
+        self.victim.device.delay_syncs(HUNG)
         self.undo.callback(self.victim.device.delay_syncs, 0)
 
     def full(self) -> None:
         """Fills the disk, and writes until the node's preallocated WAL space is used up and it exits."""
         leader, device = self.rig.others(self.victim)[0], self.victim.device
-        self.rig.create_topic("flood", [leader], {"retention.ms": "1000"})
+        self.rig.create_topic(FLOOD[0], [leader], {"retention.ms": "1000"})
+        replicas.move_leaders(self.rig, {FLOOD: leader})
         self.note(f"fill the disk of {self.victim}")
         self.may_be_down.add(self.victim)
         device.fill()
-        self.undo.callback(device.make_room)
+        self.undo.callback(self.make_room)
         for _ in range(self.rng.choice([0, FLOOD_RECORDS])):
             if self.victim.runs():
                 with contextlib.suppress(OSError):
-                    direct.produce(leader.kafka, ("flood", 0), bytes(FLOOD_RECORD_BYTES), 2)
-        self.undo.callback(self.stop_if_failing)
+                    direct.produce(leader.kafka, FLOOD, bytes(FLOOD_RECORD_BYTES), 2)
 
-    def stop_if_failing(self) -> None:
-        """A node whose write has failed may take a moment to exit; a supervisor would restart it whenever it does."""
-        self.note(f"{self.victim} {'still runs' if self.victim.runs() else 'is down'}; restart it with free space")
-        self.rig.kill([self.victim])
+    def make_room(self) -> None:
+        """A node either resumes by itself or, if a write has failed, exits and is restarted."""
+        victim = self.victim
+        victim.device.make_room()
+        if victim.runs():
+            self.load.progress()
+            until(
+                lambda: "neither" if victim.runs() and not victim.readiness()[0] else None, f"{victim} resumes or exits"
+            )
+        self.note(f"free the disk of {victim}, which {'still runs' if victim.runs() else 'is down'}")
 
     def cut_power(self, nodes: Sequence[Server]) -> None:
         """Some of the disks stop syncing shortly before, so that the nodes lose different amounts."""
@@ -168,12 +174,12 @@ class Round:
         self.rig.settle()
 
     def stored_byte(self, pattern: str) -> tuple[Path, int]:
-        """A random byte of the victim's files that match."""
-        sizes = {path: path.stat().st_size for path in sorted(self.victim.data.glob(pattern))}
-        if not any(sizes.values()):
+        """A random byte of a random file, so that small files are hit too."""
+        paths = [path for path in sorted(self.victim.data.glob(pattern)) if path.stat().st_size]
+        if not paths:
             raise Failed(f"{self.victim} has no data in {pattern}")
-        (path,) = self.rng.choices(list(sizes), list(sizes.values()))
-        return path, int(self.rng.random() * sizes[path])
+        path = paths[int(self.rng.random() * len(paths))]
+        return path, int(self.rng.random() * path.stat().st_size)
 
     @contextlib.contextmanager
     def frozen(self) -> Iterator[None]:
@@ -186,18 +192,35 @@ class Round:
             self.victim.send(signal.SIGCONT)
 
     def eio(self) -> None:
+        # After a clean shutdown the node reads little at startup, so the audit's reads miss the block cache.
+        self.stop()
+        self.restart()
+        self.rig.settle()
+        self.note(f"the next sector that {self.victim} reads is bad")
+        with self.victim.device.bad_next_sector():
+            self.repair()
+        self.note(f"{self.victim.device.reads_failed()} reads failed")
+
+    def eio_start(self) -> None:
         self.reopen()
         with contextlib.ExitStack() as sector:
             with self.frozen():
                 path, offset = self.stored_byte("store/*.sst")
                 sector.enter_context(self.victim.device.bad_sector(path, offset))
             self.note(f"reads of byte {offset} of {path.name} fail on {self.victim}")
+            self.kill()
+            self.rig.start([self.victim])
             self.repair()
         self.note(f"{self.victim.device.reads_failed()} reads failed")
 
     def flip(self) -> None:
+        self.flip_in("store/*.sst")
+
+    def flip_wal(self) -> None:
+        self.flip_in(self.rng.choice(["store/*.log", "store/*.log", "store/MANIFEST-*", "jangbu-watermark"]))
+
+    def flip_in(self, pattern: str) -> None:
         self.reopen()
-        pattern = self.rng.choice(["store/*.sst"] * 5 + ["store/*.log", "store/MANIFEST-*", "jangbu-watermark"])
         with self.frozen():
             path, offset = self.stored_byte(pattern)
             with path.open("r+b") as file:
@@ -210,7 +233,7 @@ class Round:
         self.kill()
         self.rig.start([self.victim])
         self.repair()
-        self.victim.terminate()
+        self.rig.kill([self.victim])
         if self.victim.verify():
             self.replace("`jangbu inspect verify` still finds the damage")
         self.restart()
@@ -219,6 +242,8 @@ class Round:
         """Reads every replica. The cluster must rebuild damaged ones itself, unless the node cannot run at all."""
         for restarted in (False, True):
             try:
+                # Damage that the node found at startup is repaired under load; an audit pauses the producers.
+                self.rig.settle()
                 self.note(f"audit: {self.load.audit()}")
                 return
             except Failed:

@@ -37,7 +37,9 @@ def not_led(rig: Rig, leaders: Mapping[Partition, Server]) -> str | None:
         return problem
     views = {node: direct.metadata(node.kafka).partitions for node in set(leaders.values())}
     for partition, node in leaders.items():
-        placed = views[node][partition]
+        placed = views[node].get(partition)
+        if placed is None:
+            return f"{node} does not know {partition}"
         if placed.replicas[0] != node.number:
             direct.reassign(node.kafka, partition, [each.number for each in (node, *rig.others(node))])
         elif placed.leader != node.number:
