@@ -24,7 +24,7 @@ from cluster.history import conclude
 from cluster.ledger import Ledger, Observed, Record
 from cluster.rig import Rig, Server, open_rig, until
 
-TOPIC = "events"
+TOPIC, SECOND_TOPIC = "events", "second"
 PARTITION = (TOPIC, 0)
 TAIL_RECORDS = 10
 SIDE_BY_SIDE = 4
@@ -92,8 +92,6 @@ class Scenario:
                 raise Failed(f"the power cut took nothing from {node}, so the test proves nothing")
 
     def audit(self) -> None:
-        for node in self.rig.nodes:
-            node.device.delay_syncs(0)
         self.rig.start(self.rig.nodes)
         self.rig.settle()
         self.write(self.rig.nodes)
@@ -140,7 +138,7 @@ def wait_for_new_controller(scenario: Scenario) -> None:
 
     until(disagreement, "another node becomes the controller")
     address, ids = scenario.followers[0].kafka, [node.number for node in scenario.followers]
-    until(lambda: None if direct.create_topic(address, "new", [ids], {}) else "an error", "a topic is created")
+    until(lambda: None if direct.create_topic(address, SECOND_TOPIC, [ids], {}) else "an error", "a topic is created")
 
 
 def election(rig: Rig, delay_ms: int) -> None:
@@ -162,6 +160,9 @@ def leader_steps_down(rig: Rig, delay_ms: int) -> None:
 
     until(still_leads, "the leader gives up leadership")
     wait_for_new_controller(scenario)
+    scenario.leader.device.delay_syncs(0)
+    # It has only two replicas, so the cluster would not count as settled.
+    rig.run("topic", "delete", SECOND_TOPIC)
     scenario.audit()
 
 
