@@ -35,7 +35,7 @@ test: ## Run every check, as CI does; STEP=text selects steps by name
 test-clients: ## Run the suites with real Kafka clients, crashes, power cuts and cluster faults
 	@scripts/test clients
 
-soak: ## Repeat the randomised and fault tests for MINUTES=60
+soak: ## Run mixed cluster faults for MINUTES=60, then the other long tests for as long
 	@scripts/soak $(MINUTES)
 
 build: ## Build target/release/jangbu

@@ -45,8 +45,8 @@ def cargo(name: str, command: Sequence[str], env: Mapping[str, str] | None = Non
     return Step(name, ["nice", "-n", "10", *command], load=0, timeout_seconds=5400, resource="cargo", env=env or {})
 
 
-def unittest(name: str, directory: str) -> Step:
-    return Step(name, [sys.executable, "-m", "unittest", "discover", "-s", directory], has_tests=True)
+def unittest(name: str, directory: str, *options: str) -> Step:
+    return Step(name, [sys.executable, "-m", "unittest", "discover", "-s", directory, *options], has_tests=True)
 
 
 TEST_BUILD = cargo("build the tests", [*RUST, "build"])
@@ -96,6 +96,7 @@ def client_suites() -> list[Step]:
         script("cluster faults", "cluster.sh", minutes=30),
         script("Kafka's tools against a cluster", "cluster-tools.sh"),
         script("replica killed during a snapshot transfer", "cluster.sh", "transfer"),
+        script("slow disks and relaxed power cuts in a cluster", "cluster.sh", "disk_faults"),
         script("power cuts", "powercut.sh"),
         script("power cuts during compaction", "powercut.sh", "--compacted", "--cuts", "6"),
         script("coordinator failover, classic protocol", "coordinator.sh"),
@@ -159,6 +160,7 @@ def everything() -> list[Step]:
         *lint(),
         *docs(),
         unittest("tests of the benchmark report", "benches/side-by-side"),
+        unittest("tests of the soak test's checker", f"{CLIENTS}/cluster", "-t", CLIENTS),
         Step("dependency licences and duplicates", ["scripts/check-deps"]),
         cargo("public API of the client crate", ["scripts/check-api"]),
         replace(cargo("doctests", [*rust.CARGO_TEST, "--doc"]), needs=[TEST_BUILD.name], has_tests=True),
