@@ -90,7 +90,7 @@ pub(crate) fn parse_nodes(text: &str) -> Result<BTreeMap<i32, String>, String> {
     let mut nodes = BTreeMap::new();
     for entry in text.split(',').map(str::trim) {
         let parsed = entry.split_once('@').and_then(|(id, address)| {
-            let id = id.parse().ok().filter(|id| *id >= 1)?;
+            let id = id.parse().ok().filter(|id| *id >= 0)?;
             parse_host_port(address).map(|_| (id, address.to_owned()))
         });
         let Some((id, address)) = parsed else {
@@ -133,14 +133,14 @@ mod tests {
 
     #[test]
     fn the_list_names_each_node_once() {
-        let text = "1@a:1,2@[::1]:2,10@c.example:3";
+        let text = "0@a:1,2@[::1]:2,10@c.example:3";
         let nodes = parse_nodes(text).unwrap();
         assert_eq!(nodes[&2], "[::1]:2");
         assert_eq!(write_nodes(&nodes), text);
         for (wrong, why) in [
             ("", "ID@HOST:PORT"),
             ("a:1", "ID@HOST:PORT"),
-            ("0@a:1", "ID@HOST:PORT"),
+            ("-1@a:1", "ID@HOST:PORT"),
             ("1@a", "ID@HOST:PORT"),
             ("1@a:1,1@b:1", "duplicate node ID 1"),
             ("1@a:1,2@a:1", "duplicate node address a:1"),

@@ -13,6 +13,7 @@
 mod answers;
 mod book;
 mod caller;
+mod dial;
 mod elements;
 mod frame;
 mod handshake;
@@ -20,25 +21,35 @@ mod link;
 mod listener;
 #[cfg(test)]
 pub(crate) mod loopback;
+mod resolver;
+mod routes;
 #[cfg(test)]
 mod tests;
 mod writer;
 
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use tokio::net::TcpStream;
 use tokio::sync::watch;
 
 pub(crate) use self::answers::Reply;
 pub(crate) use self::elements::bounded_keys;
 pub(crate) use self::frame::{BATCH_BYTES_MAX, PAYLOAD_BYTES_MAX};
 pub(crate) use self::listener::serve;
+pub(crate) use self::routes::is_address;
 
 pub(crate) use crate::protocol::proto::peer::{
     request::Body as Request, response::Body as Response,
 };
+
+/// Stands for a node without an ID, or for an unknown node, as in Kafka.
+pub(crate) const NO_NODE: i32 = -1;
+/// The first version in which 0 is a node ID.
+const NODE_ZERO_VERSION: u32 = 2;
 
 /// Connections of their own, so that bulk data keeps nothing waiting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,7 +65,7 @@ pub(crate) enum Lane {
 /// Who this node is. A node that has not joined a cluster has no id and no cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Identity {
-    /// 0 for none.
+    /// [`NO_NODE`] for none.
     pub(crate) node: i32,
     /// Empty for none.
     pub(crate) cluster_id: String,
@@ -100,8 +111,9 @@ pub(crate) struct Settings {
     pub(crate) ping_interval: Duration,
     /// A node that has answered nothing for so long is not alive.
     pub(crate) silence_max: Duration,
-    /// Connecting and the handshake, on both sides.
+    /// For each of: a name's first resolution, connecting to one address, and the handshake on both sides.
     pub(crate) connect_max: Duration,
+    pub(crate) resolver: resolver::Resolver,
     /// How long requests wait for a connection that is just being made.
     pub(crate) patience: Duration,
     /// Between attempts to connect: doubles from the first to the second.
@@ -125,6 +137,7 @@ impl Default for Settings {
             ping_interval: Duration::from_millis(200),
             silence_max: Duration::from_millis(1200),
             connect_max: Duration::from_secs(1),
+            resolver: resolver::Resolver::default(),
             patience: Duration::from_millis(100),
             backoff_min: Duration::from_millis(20),
             backoff_max: Duration::from_millis(500),
@@ -140,7 +153,7 @@ impl Default for Settings {
 /// A request of another node.
 #[derive(Debug)]
 pub(crate) struct Incoming {
-    /// 0 when it has no id.
+    /// [`NO_NODE`] when it has no id.
     pub(crate) from: i32,
     pub(crate) request: Request,
     /// The payloads of an Append's entries, in their order.
@@ -212,7 +225,34 @@ impl Peers {
     /// Where the other nodes are (`host:port`), replacing what was known; connections to new ones are opened and kept
     /// open, those to nodes that are gone are closed. This node's own entry is passed over. Must be called on a runtime.
     pub(crate) fn set_addresses(&self, addresses: BTreeMap<i32, String>) {
+        if addresses.contains_key(&0) {
+            self.require_version(NODE_ZERO_VERSION);
+        }
         self.book.set_addresses(addresses);
+    }
+
+    /// Announces `address` as this node's in every hello from now on. Only the first call counts.
+    pub(crate) fn advertise(&self, address: String) {
+        let _ = self.core().advertised.set(address);
+    }
+
+    /// Also tries `address` for `node`, until that node announces its own.
+    pub(crate) fn suggest(&self, node: i32, address: &str) {
+        self.book.suggest(node, address);
+    }
+
+    /// Where each node most likely listens, including this one.
+    pub(crate) fn addresses(&self) -> BTreeMap<i32, String> {
+        self.book.addresses()
+    }
+
+    /// A plain TCP connection to `host:port`, with the name cache and staggered attempts that peer connections use.
+    ///
+    /// # Errors
+    /// Of kind `ConnectionRefused` if none of the name's addresses accepts and one refuses.
+    pub(crate) async fn connect(&self, address: &str) -> io::Result<TcpStream> {
+        let mut dial = dial::Dial::new(&self.core().settings, vec![address.to_owned()]);
+        dial.next().await.ok_or_else(|| dial.into_error())
     }
 
     /// Sends a request and waits for its answer. `payloads` are those of an Append's entries. The timeout
@@ -245,7 +285,7 @@ impl Peers {
     /// One request to whoever listens at an address, over a connection of its own: to join, or to form a cluster.
     ///
     /// # Errors
-    /// [`Error`], with node 0 as long as nobody has answered.
+    /// [`Error`], with [`NO_NODE`] as long as nobody has answered.
     pub(crate) async fn ask(
         &self,
         address: &str,
@@ -253,7 +293,7 @@ impl Peers {
         timeout: Duration,
     ) -> Result<Response, Error> {
         let answer = tokio::time::timeout(timeout, caller::ask(self.core(), address, request));
-        answer.await.unwrap_or(Err(Error::Timeout { node: 0 }))
+        answer.await.unwrap_or(Err(Error::Timeout { node: NO_NODE }))
     }
 
     /// Asks a node whether it is there.

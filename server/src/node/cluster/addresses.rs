@@ -2,6 +2,8 @@
 //!
 //! What the operator gave counts for nodes that the metadata does not know yet, and at a start until the metadata is
 //! there; afterwards the metadata wins. What is known is stored, so that a node finds the others without any flag.
+//!
+//! Not here: finding nodes that moved (`discovery.rs`, `replication/peer/routes.rs`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +22,10 @@ pub(crate) async fn keep(
 ) {
     let own = cluster.peers.identity().node;
     let mut changes = controller.changes();
-    let mut known = cluster.nodes();
+    // Not `cluster.nodes()`: a node that only discovery found stays only if the metadata has it.
+    let mut known = cluster.directory.nodes().ok().flatten().unwrap_or_default();
+    known.extend(cluster.role.nodes());
+    let mut is_first = true;
     loop {
         changes.mark_unchanged();
         let (nodes, removed) = {
@@ -32,7 +37,7 @@ pub(crate) async fn keep(
             failed.cancel();
             return;
         }
-        if nodes != known {
+        if std::mem::take(&mut is_first) || nodes != known {
             cluster.nodes.lock().clone_from(&nodes);
             cluster.peers.set_addresses(nodes.clone());
             if let Err(error) = store(&cluster, nodes.clone()).await {

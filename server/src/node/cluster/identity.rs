@@ -21,6 +21,7 @@ use uuid::Uuid;
 use crate::config::{self, Config, Role, parse_nodes, write_nodes};
 use crate::controller::METADATA;
 use crate::node::error::Error;
+use crate::replication::peer::NO_NODE;
 
 const DIRECTORY: &str = "directory.id";
 const NODE: &str = "node.id";
@@ -81,14 +82,14 @@ impl Directory {
         self.text(NODE)?.map(parse).transpose()
     }
 
-    /// The id that the node has or was started with; 0 when the cluster is to give it one.
+    /// The id that the node has or was started with; [`NO_NODE`] when the cluster is to give it one.
     ///
     /// # Errors
     /// [`Error::Config`] when the list has no such node.
     pub(crate) fn node_of(&self, config: &Config, role: &Role) -> Result<i32, Error> {
         let node = match (self.node()?, role) {
             (Some(stored), _) => stored,
-            (None, Role::Joiner(_)) => 0,
+            (None, Role::Joiner(_)) => NO_NODE,
             (None, Role::Alone | Role::Member(_)) => config.node.unwrap_or(1),
         };
         match role {

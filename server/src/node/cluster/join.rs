@@ -11,12 +11,14 @@ use crate::config::parse_host_port;
 use crate::controller::Broker;
 use crate::node::error::Error;
 use crate::protocol::proto::peer::{Join, Joined};
-use crate::replication::peer::{Request, Response};
+use crate::replication::peer::{self, NO_NODE, Request, Response};
 
 /// Between two rounds of asking.
 const PAUSE: Duration = Duration::from_millis(500);
 /// How long one node may take to answer; it may have to wait for an election.
 const ANSWER_MAX: Duration = Duration::from_secs(15);
+/// The ID in the request of a node that wants one assigned. Node 0 never joins: the lowest ID forms the cluster.
+const ASSIGN: i32 = 0;
 /// Addresses that are asked.
 const ADDRESSES_MAX: usize = 64;
 /// Longest address of a node that joins.
@@ -58,10 +60,10 @@ impl Cluster {
             peer_listen: self.own.peer.clone(),
             rack: self.own.rack.clone(),
             directory: self.directory.id.to_vec().into(),
-            node: self.own.node,
+            node: if self.own.node == NO_NODE { ASSIGN } else { self.own.node },
         };
         let answer = self.peers.ask(address, Request::Join(join), ANSWER_MAX).await;
-        let joined = match answer.map_err(|error| error.to_string())? {
+        let joined = match answer.map_err(reason)? {
             Response::Joined(joined) => joined,
             _ => return Err("unexpected response type".to_owned()),
         };
@@ -69,13 +71,14 @@ impl Cluster {
             return Ok(Asked::Elsewhere(joined.peers.into_values().collect()));
         }
         let own = self.own.node;
-        if joined.node < 1 || (own != 0 && joined.node != own) || joined.cluster_id.is_empty() {
+        if joined.node < 1 || (own != NO_NODE && joined.node != own) || joined.cluster_id.is_empty()
+        {
             return Err(format!(
                 "invalid join response: node ID {}, cluster ID {:?}",
                 joined.node, joined.cluster_id
             ));
         }
-        let valid = |entry: &(i32, String)| entry.0 >= 1 && parse_host_port(&entry.1).is_some();
+        let valid = |entry: &(i32, String)| entry.0 >= 0 && parse_host_port(&entry.1).is_some();
         let mut nodes: std::collections::BTreeMap<_, _> =
             joined.peers.into_iter().filter(valid).collect();
         nodes.insert(joined.node, self.own.peer.clone());
@@ -93,7 +96,7 @@ impl Cluster {
         if cluster_id.is_empty() {
             return Ok(not_leader);
         }
-        if controller.is_voter(join.node) {
+        if join.node != ASSIGN && controller.is_voter(join.node) {
             return Err(format!(
                 "node {} is a metadata voter and cannot rejoin with an empty data directory; \
                  start it with --join, without --node and --cluster",
@@ -116,6 +119,15 @@ enum Asked {
     Elsewhere(Vec<String>),
 }
 
+/// The error without the ID of the node that was asked, which may be unknown.
+fn reason(error: peer::Error) -> String {
+    match error {
+        peer::Error::Unreachable { reason, .. } => reason,
+        peer::Error::Refused { reason, .. } => format!("the request was rejected: {reason}"),
+        peer::Error::Timeout { .. } => "the request timed out".to_owned(),
+    }
+}
+
 /// The broker that asks; what it says is checked.
 fn broker(join: Join) -> Result<Broker, String> {
     let wrong = |what: &str| format!("join request rejected: invalid {what}");
@@ -129,7 +141,8 @@ fn broker(join: Join) -> Result<Broker, String> {
     if join.node < 0 || directory == [0; 16] {
         return Err(wrong("id"));
     }
-    let (id, peer, rack) = (join.node, join.peer_listen, join.rack);
+    let id = if join.node == ASSIGN { NO_NODE } else { join.node };
+    let (peer, rack) = (join.peer_listen, join.rack);
     Ok(Broker { id, host, port, rack, peer, directory, ..Broker::default() })
 }
 
@@ -148,6 +161,7 @@ mod tests {
         };
         let joined = broker(join.clone()).unwrap();
         assert_eq!((joined.host.as_str(), joined.port, joined.directory), ("h", 9092, [7; 16]));
+        assert_eq!(joined.id, NO_NODE);
         for wrong in [
             Join { listen: "h".into(), ..join.clone() },
             Join { peer_listen: String::new(), ..join.clone() },

@@ -3,13 +3,15 @@
 //! Invariant: what the tasks of a peer that was given up still find out changes nothing.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::caller::Peer;
+use super::handshake::Other;
+use super::routes::Routes;
 use super::{Identity, PeerState, Service, Settings};
 
 /// What each node is known to be.
@@ -20,6 +22,9 @@ pub(super) type States = Arc<BTreeMap<i32, PeerState>>;
 pub(super) struct Core {
     pub(super) settings: Settings,
     identity: RwLock<Identity>,
+    /// Where this node listens for peers.
+    pub(super) advertised: OnceLock<String>,
+    pub(super) routes: Routes,
     states: watch::Sender<States>,
     /// When nodes were lost that had been there.
     lost: Mutex<BTreeMap<i32, Instant>>,
@@ -39,7 +44,7 @@ impl Core {
 
     pub(super) fn known_directory(&self, node: i32) -> Option<[u8; 16]> {
         let service = self.service.lock().as_ref().and_then(Weak::upgrade);
-        service.filter(|_| node != 0)?.known_directory(node)
+        service?.known_directory(node)
     }
 
     /// From now on this service is asked for the directories of nodes.
@@ -105,6 +110,8 @@ impl Book {
         let core = Arc::new(Core {
             settings,
             identity: RwLock::new(identity),
+            advertised: OnceLock::new(),
+            routes: Routes::default(),
             states: watch::Sender::default(),
             lost: Mutex::default(),
             service: Mutex::default(),
@@ -130,7 +137,7 @@ impl Book {
         (identity.node, identity.cluster_id) = (node, cluster_id);
         drop(identity);
         let given_up = std::mem::take(&mut *peers);
-        let addresses = given_up.values().map(|peer| (peer.node, peer.address.clone())).collect();
+        let addresses = given_up.values().map(|peer| (peer.node, peer.registered())).collect();
         for peer in given_up.values() {
             peer.stop("this node's identity changed");
         }
@@ -155,16 +162,57 @@ impl Book {
         self.replace(&mut self.peers.write(), addresses);
     }
 
+    /// Handles the hello of a node of this cluster. After its restart, connecting to it starts over at once.
+    pub(super) fn greeted(&self, other: &Other, address: &str) {
+        let (node, routes) = (other.node, &self.core.routes);
+        let before = routes.announced(node);
+        if !routes.announce(node, other.incarnation, address) {
+            return;
+        }
+        let Some(peer) = self.peer(node) else { return };
+        let before = before.unwrap_or_else(|| peer.registered());
+        if routes.announced(node).is_some_and(|announced| announced != before) {
+            tracing::info!(node, address, before, "peer announced a new address");
+            peer.links.iter().for_each(|link| link.abort.notify_waiters());
+        }
+        peer.redial();
+    }
+
+    pub(super) fn suggest(&self, node: i32, address: &str) {
+        if self.core.routes.suggest(node, address)
+            && let Some(peer) = self.peer(node).filter(|peer| peer.registered() != address)
+        {
+            peer.redial();
+        }
+    }
+
+    pub(super) fn addresses(&self) -> BTreeMap<i32, String> {
+        let core = &self.core;
+        let likely = |peer: &Arc<Peer>| {
+            (peer.node, core.routes.announced(peer.node).unwrap_or_else(|| peer.registered()))
+        };
+        let own = core.advertised.get().map(|address| (core.identity().node, address.clone()));
+        self.peers.read().values().map(likely).chain(own).collect()
+    }
+
     fn replace(&self, peers: &mut BTreeMap<i32, Arc<Peer>>, mut addresses: BTreeMap<i32, String>) {
         addresses.remove(&self.core.with_identity(|identity| identity.node));
         peers.retain(|node, peer| {
-            let same = addresses.get(node) == Some(&peer.address);
-            if same {
+            let Some(address) = addresses.get(node) else {
+                self.core.routes.forget(*node);
+                peer.stop("the peer left the cluster");
+                return false;
+            };
+            // A registration follows the announcement, so it must not interrupt the connections.
+            let stays =
+                *address == peer.registered() || self.core.routes.announced(*node).is_some();
+            if stays {
+                peer.address.lock().clone_from(address);
                 peer.retry();
             } else {
                 peer.stop("the peer's address changed");
             }
-            same
+            stays
         });
         // Before the new ones begin: what they find out has its place then.
         self.core.states.send_if_modified(|states| {

@@ -17,16 +17,17 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::book::Core;
+use super::dial::Dial;
 use super::frame::{self, Reader};
 use super::handshake::{self, Other};
 use super::link::Link;
-use super::{Error, Identity, Lane, Request, Response, writer};
-use crate::protocol::proto::peer::{Ping, Welcome};
+use super::{Error, Lane, NO_NODE, Request, Response, writer};
+use crate::protocol::proto::peer::{Hello, Ping, Welcome};
 
 /// Connections that end sooner, one after the other, are made anew only after a while.
 const STABLE: Duration = Duration::from_secs(1);
@@ -39,7 +40,10 @@ const LOOKUPS_MAX: usize = 32;
 #[derive(Debug)]
 pub(super) struct Peer {
     pub(super) node: i32,
-    pub(super) address: String,
+    /// The registered one; `routes.rs` has the others.
+    pub(super) address: Mutex<String>,
+    /// Makes the attempts in progress start over.
+    redial: Notify,
     pub(super) links: [Link; 3],
     /// Bounds the key lookups in flight. Those that wait are bounded by the HTTP connections.
     pub(super) lookups: Semaphore,
@@ -66,7 +70,8 @@ impl Peer {
         let bounds = core.settings.flight;
         let peer = Arc::new(Self {
             node,
-            address,
+            address: Mutex::new(address),
+            redial: Notify::new(),
             links: [(); 3].map(|()| Link::new(node, bounds)),
             lookups: Semaphore::new(LOOKUPS_MAX),
             sync_latency: Mutex::default(),
@@ -83,6 +88,10 @@ impl Peer {
 
     pub(super) fn link(&self, lane: Lane) -> &Link {
         &self.links[lane as usize]
+    }
+
+    pub(super) fn registered(&self) -> String {
+        self.address.lock().clone()
     }
 
     /// When it was last heard of, or began to be looked for.
@@ -105,11 +114,17 @@ impl Peer {
         }
     }
 
+    /// The same, without waiting for attempts on addresses that may be out of date.
+    pub(super) fn redial(&self) {
+        self.retry();
+        self.redial.notify_waiters();
+    }
+
     fn log_once(&self, cause: &str) {
         let mut causes = self.causes.lock();
         if causes.len() < CAUSES_MAX && !causes.iter().any(|known| known == cause) {
             causes.push(cause.to_owned());
-            let Self { node, address, .. } = self;
+            let (node, address) = (self.node, self.registered());
             tracing::warn!(node, address, "cannot reach peer; retrying: {cause}");
         }
     }
@@ -172,17 +187,14 @@ impl Keeper {
             self.link().connecting();
         }
         let settings = &self.core.settings;
-        let mut attempt = pin!(timeout(settings.connect_max, self.connect()));
+        let mut attempt = pin!(self.connect());
         let mut patience = pin!(sleep(settings.patience));
         let mut silence = pin!(sleep_until(*self.peer.heard.lock() + settings.silence_max));
         let (mut waiting, mut listening) = (patient, self.is_heartbeat());
         loop {
             tokio::select! {
                 biased;
-                connected = &mut attempt => return match connected {
-                    Ok(connected) => connected,
-                    Err(_) => Err(format!("connection timed out after {:?}", settings.connect_max)),
-                },
+                connected = &mut attempt => return connected,
                 () = &mut patience, if waiting => {
                     self.link().close("the connection is not established yet");
                     waiting = false;
@@ -196,9 +208,9 @@ impl Keeper {
     }
 
     async fn connect(&self) -> Result<Connection, String> {
-        let identity = self.core.identity();
-        let connected =
-            connect(&self.core, &identity, &self.peer.address, self.peer.node, self.lane as u32);
+        let Self { core, peer, lane } = self;
+        let addresses = || core.routes.candidates(peer.node, peer.registered());
+        let connected = connect(core, addresses, &peer.redial, peer.node, *lane as u32);
         connected.await.map_err(|failure| match failure {
             Failure::Unreachable(reason) | Failure::Refused(reason) => reason,
         })
@@ -319,23 +331,50 @@ impl From<String> for Failure {
     }
 }
 
+/// Tries all `addresses` until a handshake succeeds. `redial` makes it start over with the current ones.
 async fn connect(
     core: &Core,
-    identity: &Identity,
-    address: &str,
+    addresses: impl Fn() -> Vec<String>,
+    redial: &Notify,
     to: i32,
     lane: u32,
 ) -> Result<Connection, Failure> {
-    let stream = TcpStream::connect(address).await;
-    let stream = stream.map_err(|error| format!("connecting to {address} failed: {error}"))?;
+    let limit = core.settings.connect_max;
+    let mut failure = None;
+    'round: loop {
+        let mut redialled = pin!(redial.notified());
+        let mut dial = Dial::new(&core.settings, addresses());
+        loop {
+            let stream = tokio::select! {
+                biased;
+                stream = dial.next() => stream,
+                () = &mut redialled => continue 'round,
+            };
+            let Some(stream) = stream else {
+                return Err(failure.unwrap_or_else(|| dial.into_error().to_string().into()));
+            };
+            let late = |_| Err(format!("the handshake timed out after {limit:?}").into());
+            match timeout(limit, greet(core, stream, to, lane)).await.unwrap_or_else(late) {
+                Ok(connection) => {
+                    dial.confirm();
+                    return Ok(connection);
+                }
+                Err(failed) => failure = failure.or(Some(failed)),
+            }
+        }
+    }
+}
+
+async fn greet(core: &Core, stream: TcpStream, to: i32, lane: u32) -> Result<Connection, Failure> {
+    let identity = core.identity();
     stream.set_nodelay(true).map_err(|error| error.to_string())?;
     let (input, output) = stream.into_split();
     let mut input = Reader::new(input, frame::HANDSHAKE_BYTES_MAX);
-    handshake::send(&output, &handshake::hello(identity, to, lane)).await?;
+    let address = core.advertised.get().cloned().unwrap_or_default();
+    handshake::send(&output, &Hello { address, ..handshake::hello(&identity, to, lane) }).await?;
     let welcome: Welcome = handshake::receive(&mut input).await?;
-    let node = if to == 0 { welcome.node } else { to };
-    let known = core.known_directory(node);
-    let other = handshake::judge_welcome(&welcome, identity, to, known);
+    let known = welcome.node.and_then(|node| core.known_directory(node));
+    let other = handshake::judge_welcome(&welcome, &identity, to, known);
     let other = other.map_err(Failure::Refused)?;
     Ok(Connection { input: input.with_bytes_max(frame::FRAME_BYTES_MAX), output, other })
 }
@@ -345,12 +384,12 @@ async fn connect(
 /// # Errors
 /// [`Error`]
 pub(super) async fn ask(core: &Core, address: &str, request: Request) -> Result<Response, Error> {
-    let unreachable = |reason| Error::Unreachable { node: 0, reason };
-    let identity = core.identity();
-    let connected = connect(core, &identity, address, 0, handshake::ONCE).await;
+    let unreachable = |reason| Error::Unreachable { node: NO_NODE, reason };
+    let (addresses, never) = (|| vec![address.to_owned()], Notify::new());
+    let connected = connect(core, addresses, &never, NO_NODE, handshake::ONCE).await;
     let Connection { mut input, output, other } = connected.map_err(|failure| match failure {
         Failure::Unreachable(reason) => unreachable(reason),
-        Failure::Refused(reason) => Error::Refused { node: 0, reason },
+        Failure::Refused(reason) => Error::Refused { node: NO_NODE, reason },
     })?;
     let node = other.node;
     let frame = frame::encode_request(1, request, Vec::new())

@@ -13,7 +13,7 @@ pub(super) const ELEMENTS_MAX: usize = 1 << 16;
 /// heartbeats, and entries in those.
 pub(super) const OF_REQUEST: &[&[u32]] = &[&[3, 6], &[4, 1], &[4, 1, 6]];
 /// Those of a `Response`: results of heartbeats and addresses of peers.
-pub(super) const OF_RESPONSE: &[&[u32]] = &[&[5, 1], &[10, 4]];
+pub(super) const OF_RESPONSE: &[&[u32]] = &[&[5, 1], &[10, 4], &[30, 1]];
 
 /// Those of a `jangbu.get.GetResponse`: records and their headers.
 const OF_KEYS: &[&[u32]] = &[&[4], &[4, 5]];

@@ -13,7 +13,7 @@ use tokio::io::AsyncRead;
 use tokio::net::tcp::OwnedWriteHalf;
 
 use super::frame::{self, Reader};
-use super::{Identity, Request, writer};
+use super::{Identity, NO_NODE, Request, writer};
 use crate::protocol::proto::peer::{Hello, Welcome};
 use crate::protocol::version;
 
@@ -66,14 +66,15 @@ impl Terms {
     }
 }
 
-/// The first message of a connection to node `to`, or to whoever listens (0).
+/// The first message of a connection to node `to`, or to whoever listens ([`NO_NODE`]).
 pub(super) fn hello(identity: &Identity, to: i32, lane: u32) -> Hello {
     Hello {
         version: identity.version_min,
         version_max: version::CURRENT,
         cluster_id: identity.cluster_id.clone(),
-        node: identity.node,
-        to,
+        node: encode(identity.node),
+        to: encode(to),
+        address: String::new(),
         directory: Bytes::copy_from_slice(&identity.directory),
         incarnation: identity.incarnation,
         lane,
@@ -86,10 +87,14 @@ pub(super) fn welcome(identity: &Identity, refused: String) -> Welcome {
         refused,
         version_max: version::CURRENT,
         cluster_id: identity.cluster_id.clone(),
-        node: identity.node,
+        node: encode(identity.node),
         directory: Bytes::copy_from_slice(&identity.directory),
         incarnation: identity.incarnation,
     }
+}
+
+fn encode(node: i32) -> Option<i32> {
+    (node != NO_NODE).then_some(node)
 }
 
 /// Whether this node takes a connection. `known` is the directory that the node is known to have.
@@ -101,26 +106,23 @@ pub(super) fn judge(
     identity: &Identity,
     known: Option<[u8; 16]>,
 ) -> Result<Other, String> {
-    let version =
-        negotiate(hello.node, hello.version..=hello.version_max.max(hello.version), identity)?;
+    let node = hello.node.unwrap_or(NO_NODE);
+    let version = negotiate(node, hello.version..=hello.version_max.max(hello.version), identity)?;
     if hello.lane > ONCE {
         return Err(format!("unknown connection lane {}", hello.lane));
     }
-    if hello.to != 0 && hello.to != identity.node {
-        return Err(meant(hello.to, identity.node));
+    if let Some(to) = hello.to.filter(|to| *to != identity.node) {
+        return Err(meant(to, identity.node));
     }
-    if hello.node != 0 && hello.node == identity.node && hello.directory != identity.directory[..] {
-        return Err(format!(
-            "two nodes have the ID {}; assign a different ID to one of them",
-            hello.node
-        ));
+    if hello.node == Some(identity.node) && hello.directory != identity.directory[..] {
+        return Err(format!("two nodes have the ID {node}; assign a different ID to one of them"));
     }
-    let other = other(hello.node, &hello.cluster_id, &hello.directory, hello.incarnation, version)?;
+    let other = other(node, &hello.cluster_id, &hello.directory, hello.incarnation, version)?;
     check(&other, identity, known)?;
     Ok(other)
 }
 
-/// Whether this node uses a connection that it has opened to node `to`, or to whoever listens (0).
+/// Whether this node uses a connection that it has opened to node `to`, or to whoever listens ([`NO_NODE`]).
 ///
 /// # Errors
 /// Why not.
@@ -134,13 +136,13 @@ pub(super) fn judge_welcome(
         // It goes into the log.
         return Err(welcome.refused.replace(char::is_control, " "));
     }
-    if to != 0 && to != welcome.node {
-        return Err(meant(to, welcome.node));
+    let node = welcome.node.unwrap_or(NO_NODE);
+    if to != NO_NODE && to != node {
+        return Err(meant(to, node));
     }
     let version =
-        negotiate(welcome.node, version::OLDEST..=version::decode(welcome.version_max), identity)?;
-    let other =
-        other(welcome.node, &welcome.cluster_id, &welcome.directory, welcome.incarnation, version)?;
+        negotiate(node, version::OLDEST..=version::decode(welcome.version_max), identity)?;
+    let other = other(node, &welcome.cluster_id, &welcome.directory, welcome.incarnation, version)?;
     check(&other, identity, known)?;
     Ok(other)
 }
@@ -153,18 +155,24 @@ fn negotiate(node: i32, other: RangeInclusive<u32>, identity: &Identity) -> Resu
     if version >= oldest.max(own_oldest) {
         return Ok(version);
     }
-    let older = if newest < own_oldest { node } else { own };
+    let (node, own) = (describe(node), describe(own));
+    let older = if newest < own_oldest { &node } else { &own };
     Err(format!(
-        "node {node} supports peer protocol versions {oldest} to {newest}, but node {own} accepts \
-         {own_oldest} to {own_newest}; upgrade node {older}"
+        "{node} supports peer protocol versions {oldest} to {newest}, but {own} accepts \
+         {own_oldest} to {own_newest}; upgrade {older}"
     ))
 }
 
-fn meant(to: i32, node: i32) -> String {
-    let there = match node {
-        0 => "a node without an ID".to_owned(),
+/// A node's name in a message.
+fn describe(node: i32) -> String {
+    match node {
+        NO_NODE => "a node without an ID".to_owned(),
         node => format!("node {node}"),
-    };
+    }
+}
+
+fn meant(to: i32, node: i32) -> String {
+    let there = describe(node);
     format!("expected node {to} at this address, but found {there}; check the peer addresses")
 }
 
@@ -179,7 +187,7 @@ fn other(
         let bytes = directory.len();
         return Err(format!("the directory ID of node {node} is {bytes} bytes, expected 16"));
     };
-    if node < 0 || (node == 0 && !cluster_id.is_empty()) {
+    if node < NO_NODE || (node == NO_NODE && !cluster_id.is_empty()) {
         return Err(format!("{node} is not a valid node ID for a cluster member"));
     }
     Ok(Other { node, cluster_id: cluster_id.to_owned(), directory, incarnation, version })

@@ -24,7 +24,7 @@ use super::book::Core;
 use super::frame::{self, Reader};
 use super::handshake::{self, Other, Terms};
 use super::{Incoming, Peers, Request, Response, Service, writer};
-use crate::protocol::proto::peer::{Hello, Pong};
+use crate::protocol::proto::peer::{Hello, Located, Pong};
 use crate::resources::descriptors::Descriptors;
 
 /// After a failed accept (out of file descriptors, say), wait this long before the next.
@@ -35,6 +35,7 @@ const REFUSALS_MAX: usize = 256;
 /// What the connections of one listener share.
 struct Host {
     core: Arc<Core>,
+    peers: Peers,
     service: Arc<dyn Service>,
     draining: CancellationToken,
     places: Mutex<HashMap<PlaceKey, Tokens>>,
@@ -82,7 +83,7 @@ pub(crate) async fn serve(
     let count = core.settings.connections_max.min(Descriptors::of_process().peers());
     let slots = Arc::new(Semaphore::new(count));
     let (places, refusals) = (Mutex::default(), Mutex::default());
-    let host = Arc::new(Host { core, service, draining, places, refusals });
+    let host = Arc::new(Host { core, peers, service, draining, places, refusals });
     let tasks = TaskTracker::new();
     while let Some(accepted) = host.draining.run_until_cancelled(listener.accept()).await {
         let (stream, address) = match accepted {
@@ -154,8 +155,13 @@ impl Host {
     ) -> Result<(Other, Option<Place<'_>>), String> {
         let hello: Hello = handshake::receive(input).await?;
         let identity = self.core.identity();
-        let known = self.core.known_directory(hello.node);
+        let known = hello.node.and_then(|node| self.core.known_directory(node));
         let judged = handshake::judge(&hello, &identity, known);
+        if let Ok(other) = &judged
+            && handshake::terms(&identity.cluster_id, &other.cluster_id) == Terms::Everything
+        {
+            self.peers.book.greeted(other, &hello.address);
+        }
         let place = match &judged {
             Ok(other) if hello.lane != handshake::ONCE => {
                 Some(self.take_place((other.directory, hello.lane)).await)
@@ -259,6 +265,9 @@ impl Host {
                 let sync_ms =
                     self.service.sync_latency().as_millis().try_into().unwrap_or(u32::MAX);
                 reply.send(Ok(Response::Pong(Pong { steps_back, sync_ms })));
+            }
+            Request::Locate(_) if terms == Terms::Everything => {
+                reply.send(Ok(Response::Located(Located { addresses: self.peers.addresses() })));
             }
             request if terms.allow(&request) => {
                 self.service.serve(Incoming { from: other.node, request, payloads, reply });

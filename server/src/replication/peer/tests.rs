@@ -2,6 +2,7 @@
 //!
 //! No test depends on how long something takes: what happens sooner or later is awaited.
 
+mod addresses;
 mod bounds;
 mod liveness;
 mod refusals;
@@ -20,7 +21,9 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use super::{Error, Identity, Incoming, Lane, Peers, Request, Response, Service, Settings, serve};
+use super::{
+    Error, Identity, Incoming, Lane, NO_NODE, Peers, Request, Response, Service, Settings, serve,
+};
 use crate::protocol::proto::peer::{
     Append, Appended, Entry, Forward, Forwarded, Join, Joined, Transfer, Transferred,
 };
@@ -269,14 +272,14 @@ async fn what_the_other_node_refuses_is_told_with_its_reason() {
 
 #[tokio::test]
 async fn whoever_listens_at_an_address_can_be_asked() {
-    let joining = Identity { node: 0, cluster_id: String::new(), ..identity(9) };
+    let joining = Identity { node: NO_NODE, cluster_id: String::new(), ..identity(9) };
     let one = Peers::with_settings(joining, settings());
     let mut two = Node::start(identity(2), settings()).await;
     let address = two.address.clone();
     let ask = begin(one.ask(&address, Request::Join(Join::default()), LONG)).await;
     let answer = async {
         let incoming = two.next().await;
-        assert_eq!((incoming.from, incoming.request), (0, Request::Join(Join::default())));
+        assert_eq!((incoming.from, incoming.request), (NO_NODE, Request::Join(Join::default())));
         incoming.reply.send(Ok(Response::Joined(Joined { node: 9, ..Joined::default() })));
     };
     let (joined, ()) = tokio::join!(ask, answer);
@@ -285,7 +288,7 @@ async fn whoever_listens_at_an_address_can_be_asked() {
 
 #[tokio::test]
 async fn a_node_that_has_joined_is_let_in_under_its_new_identity() {
-    let joining = Identity { node: 0, cluster_id: String::new(), ..identity(1) };
+    let joining = Identity { node: NO_NODE, cluster_id: String::new(), ..identity(1) };
     let one = Node::start(joining, settings()).await;
     let mut two = Node::start(identity(2), settings()).await;
     one.knows(&[&two]);

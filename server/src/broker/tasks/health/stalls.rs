@@ -17,19 +17,17 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::net::TcpStream;
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use crate::broker::{Broker, Lookup};
 use crate::controller;
 use crate::replication::consensus::ReplicaId;
 use crate::replication::partition::Partition;
+use crate::replication::peer::Peers;
 
 /// A node that is silent for longer counts as lost.
 const STALL_MAX: Duration = Duration::from_secs(60);
-/// A host that has not accepted a connection by then is unreachable.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a node whose port is closed has to restart. A firewall that rejects connections looks the same.
 const RESTART_GRACE: Duration = Duration::from_secs(2);
 /// Between two Metadata requests to a silent node.
@@ -96,7 +94,7 @@ async fn probe(broker: Arc<Broker>, node: i32) -> i32 {
     let known = broker.controller.image().brokers.get(&node).cloned();
     let Some(other) = known else { return node };
     let reason = tokio::select! {
-        reason = unreachable(&other.peer) => reason,
+        reason = unreachable(&broker.peers, &other.peer) => reason,
         () = names_newer_leader(&broker, &other) => "it reports a newer leader",
         () = sleep(STALL_MAX) => "it has been unresponsive for too long",
     };
@@ -105,11 +103,10 @@ async fn probe(broker: Arc<Broker>, node: i32) -> i32 {
 }
 
 /// Never returns if `address` accepts a connection. It is tried once, since a stopped process has a short accept queue.
-async fn unreachable(address: &str) -> &'static str {
-    let connected = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
-    match connected.map(|connected| connected.map(drop)) {
-        Ok(Ok(())) => std::future::pending().await,
-        Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => {
+async fn unreachable(peers: &Peers, address: &str) -> &'static str {
+    match peers.connect(address).await.map(drop) {
+        Ok(()) => std::future::pending().await,
+        Err(error) if error.kind() == ErrorKind::ConnectionRefused => {
             sleep(RESTART_GRACE).await;
             "its peer port is closed"
         }
@@ -122,7 +119,7 @@ async fn names_newer_leader(broker: &Broker, other: &controller::Broker) {
     loop {
         let topics = topics_without_majority(broker, other.id);
         if !topics.is_empty() {
-            match metadata::ask(&other.host, other.port, &topics).await {
+            match metadata::ask(&broker.peers, &other.host, other.port, &topics).await {
                 Ok(answer) if has_newer_leader(broker, &answer) => return,
                 Ok(_) => {}
                 Err(error) => tracing::debug!(%error, node = other.id, "Metadata probe failed"),

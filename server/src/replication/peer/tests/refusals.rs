@@ -52,10 +52,14 @@ async fn a_hello_that_does_not_fit_is_refused_in_words() {
     let wrong = [
         (Hello { version: CURRENT + 1, ..good.clone() }, "upgrade node 2"),
         (Hello { cluster_id: "peas".to_owned(), ..good.clone() }, "belongs to cluster \"peas\""),
-        (Hello { to: 3, ..good.clone() }, "expected node 3 at this address, but found node 2"),
-        (Hello { node: 2, ..good.clone() }, "two nodes have the ID 2"),
-        (Hello { node: 0, ..good.clone() }, "0 is not a valid node ID"),
-        (Hello { node: -4, ..good.clone() }, "-4 is not a valid node ID"),
+        (
+            Hello { to: Some(3), ..good.clone() },
+            "expected node 3 at this address, but found node 2",
+        ),
+        (Hello { node: Some(2), ..good.clone() }, "two nodes have the ID 2"),
+        (Hello { to: Some(0), ..good.clone() }, "expected node 0 at this address"),
+        (Hello { node: None, ..good.clone() }, "-1 is not a valid node ID"),
+        (Hello { node: Some(-4), ..good.clone() }, "-4 is not a valid node ID"),
         (
             Hello { directory: Bytes::from(vec![9; 16]), ..good.clone() },
             "a different data directory",

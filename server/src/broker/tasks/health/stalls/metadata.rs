@@ -10,7 +10,8 @@ use std::time::Duration;
 use bytes::{Buf, BufMut, Bytes};
 use kafka_protocol::messages::ApiKey;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+
+use crate::replication::peer::Peers;
 
 /// The first version with leader epochs.
 const VERSION: i16 = 7;
@@ -39,10 +40,15 @@ pub(super) struct Leader {
 ///
 /// # Errors
 /// When no valid response arrives in time.
-pub(super) async fn ask(host: &str, port: u16, topics: &BTreeSet<String>) -> io::Result<Answer> {
+pub(super) async fn ask(
+    peers: &Peers,
+    host: &str,
+    port: u16,
+    topics: &BTreeSet<String>,
+) -> io::Result<Answer> {
     let asking = async {
         let request = request(topics).ok_or(io::ErrorKind::InvalidInput)?;
-        let mut stream = TcpStream::connect((host, port)).await?;
+        let mut stream = peers.connect(&format!("{host}:{port}")).await?;
         stream.write_all(&request).await?;
         let length = u64::from(stream.read_u32().await?).min(RESPONSE_BYTES_MAX);
         let mut response = Vec::new();

@@ -1,0 +1,116 @@
+//! Finds the other nodes at startup, when the addresses that this node has for them may be out of date.
+//!
+//! The metadata cannot help yet: reading it needs the controller, and the controller may be among the nodes that moved.
+//! So every address from `--cluster`, `--join` and the data directory is asked where the nodes are now. Each request also
+//! announces this node's own address (`replication/peer/routes.rs`).
+//!
+//! Not here: following the metadata once the node has started (`addresses.rs`).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use prost::Message;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::Cluster;
+use crate::config::Role;
+use crate::controller::{Broker, Controller};
+use crate::protocol::proto::metadata::{Command, RegisterBroker, command};
+use crate::protocol::proto::peer::{Forward, Locate};
+use crate::protocol::version;
+use crate::replication::peer::{Lane, Request, Response, is_address};
+
+/// Before each round. Most starts are over before the first one.
+const PAUSE: Duration = Duration::from_millis(500);
+/// For one request.
+const TIMEOUT: Duration = Duration::from_secs(3);
+/// Addresses asked at the same time.
+const REQUESTS_MAX: usize = 16;
+/// Nodes are not added from responses beyond this many.
+const NODES_MAX: usize = 1024;
+
+impl Cluster {
+    /// Looks for the other nodes until the handle is dropped. `own` is what this node is about to register.
+    pub(crate) fn discover(
+        self: &Arc<Self>,
+        controller: &Arc<Controller>,
+        own: &Broker,
+    ) -> AbortOnDropHandle<()> {
+        // `Cluster::open` has read the same value and reported any error.
+        let stored = self.directory.nodes().ok().flatten().unwrap_or_default();
+        let has_moved = stored.get(&own.id).is_some_and(|address| *address != own.peer);
+        self.learn(stored.clone());
+        // As hints, the listed addresses outlast older ones in the metadata.
+        self.learn(self.role.nodes());
+        let (cluster, controller, own) = (Arc::clone(self), Arc::clone(controller), own.clone());
+        AbortOnDropHandle::new(tokio::spawn(async move {
+            loop {
+                tokio::time::sleep(PAUSE).await;
+                cluster.learn(registered(&controller));
+                if has_moved {
+                    cluster.register_with_old_peers(&own).await;
+                }
+                for seeds in cluster.seeds(&stored).chunks(REQUESTS_MAX) {
+                    join_all(seeds.iter().map(|seed| cluster.locate(seed))).await;
+                }
+            }
+        }))
+    }
+
+    /// Every address at which some node of the cluster may listen.
+    fn seeds(&self, stored: &BTreeMap<i32, String>) -> Vec<String> {
+        let mut seeds: BTreeSet<String> = stored.values().cloned().collect();
+        seeds.extend(self.role.nodes().into_values());
+        seeds.extend(self.peers.addresses().into_values());
+        if let Role::Joiner(address) = &self.role {
+            seeds.insert(address.clone());
+        }
+        seeds.remove(&self.own.peer);
+        seeds.into_iter().collect()
+    }
+
+    async fn locate(&self, seed: &str) {
+        match self.peers.ask(seed, Request::Locate(Locate {}), TIMEOUT).await {
+            Ok(Response::Located(located)) => self.learn(located.addresses),
+            Ok(_) => {}
+            Err(error) => tracing::debug!(seed, %error, "failed to ask for peer addresses"),
+        }
+    }
+
+    /// Adds the nodes that are new, and takes the other addresses as hints.
+    fn learn(&self, addresses: impl IntoIterator<Item = (i32, String)>) {
+        let mut nodes = self.nodes.lock();
+        let count = nodes.len();
+        for (node, address) in addresses {
+            if nodes.contains_key(&node) {
+                self.peers.suggest(node, &address);
+            } else if node >= 0 && is_address(&address) && nodes.len() < NODES_MAX {
+                nodes.insert(node, address);
+            }
+        }
+        if nodes.len() > count {
+            self.peers.set_addresses(nodes.clone());
+        }
+    }
+
+    /// A controller of version 1 ignores announced addresses, and this node cannot learn who the controller is until it is
+    /// reachable. So the registration goes to every such peer; those that do not lead decline it.
+    async fn register_with_old_peers(&self, own: &Broker) {
+        let register = RegisterBroker { broker: Some(own.to_proto()) };
+        let command = Command { command: Some(command::Command::RegisterBroker(register)) };
+        let request = Request::Forward(Forward { command: command.encode_to_vec().into() });
+        let is_old = |node: &i32| self.peers.version(*node) == version::OLDEST;
+        let send =
+            |node| self.peers.call(node, Lane::Control, request.clone(), Vec::new(), TIMEOUT);
+        let calls: Vec<_> = self.nodes().into_keys().filter(is_old).map(send).collect();
+        // The regular registration follows and reports errors.
+        join_all(calls).await;
+    }
+}
+
+/// The peer addresses in this node's copy of the metadata.
+fn registered(controller: &Controller) -> BTreeMap<i32, String> {
+    controller.image().brokers.values().map(|broker| (broker.id, broker.peer.clone())).collect()
+}
