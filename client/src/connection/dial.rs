@@ -1,0 +1,62 @@
+//! Resolves a broker's name and connects to whichever of its addresses accepts first.
+
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use tokio::net::{TcpStream, lookup_host};
+use tokio::time::{sleep, timeout};
+
+/// Between the starts of two attempts, unless the first one fails sooner (RFC 8305).
+const STAGGER: Duration = Duration::from_millis(250);
+/// Addresses of one name that are tried.
+const ADDRESSES_MAX: usize = 16;
+
+/// The addresses of `host:port`.
+pub(super) async fn resolve(name: &str, limit: Duration) -> io::Result<Vec<SocketAddr>> {
+    let found = timeout(limit, lookup_host(name)).await.map_err(|_| {
+        io::Error::other(format!("name resolution timed out after {} ms", limit.as_millis()))
+    })?;
+    Ok(found?.take(ADDRESSES_MAX).collect())
+}
+
+/// The first connection that is established, or the last error.
+pub(super) async fn connect(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
+    let mut addresses = addresses.into_iter();
+    let mut attempts = FuturesUnordered::new();
+    let mut error = io::Error::other("the name has no address");
+    loop {
+        if let Some(address) = addresses.next() {
+            attempts.push(TcpStream::connect(address));
+        }
+        tokio::select! {
+            attempt = attempts.next() => match attempt {
+                Some(Ok(stream)) => return Ok(stream),
+                Some(Err(failed)) => error = failed,
+                None => return Err(error),
+            },
+            () = sleep(STAGGER), if addresses.len() > 0 => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::{TcpListener, TcpSocket};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn an_address_that_drops_packets_does_not_hide_the_next_one() {
+        // Linux drops SYNs while the accept queue is full.
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let full = socket.listen(0).unwrap();
+        let _queued = TcpStream::connect(full.local_addr().unwrap()).await.unwrap();
+        let open = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let addresses = vec![full.local_addr().unwrap(), open.local_addr().unwrap()];
+        let stream = timeout(Duration::from_secs(60), connect(addresses)).await.unwrap().unwrap();
+        assert_eq!(stream.peer_addr().unwrap(), open.local_addr().unwrap());
+    }
+}
