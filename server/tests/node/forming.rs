@@ -59,12 +59,7 @@ impl Plan {
 
     /// Starts all nodes and waits until they serve.
     pub(crate) async fn start_all(&self, order: [usize; 3]) -> Vec<Node> {
-        let mut nodes = Vec::new();
-        for starting in order.map(|node| self.start(node)) {
-            nodes.push(started(starting).await);
-        }
-        nodes.sort_by_key(Node::id);
-        nodes
+        start_together(order.map(|node| self.config(node))).await
     }
 
     /// Waits until a node that is starting says this about what it waits for.
@@ -92,6 +87,16 @@ pub(crate) fn start(config: Config) -> Start {
 pub(crate) async fn started(starting: Start) -> Node {
     let started = tokio::time::timeout(PATIENCE, starting).await.expect("a start in time");
     started.unwrap().unwrap()
+}
+
+/// Starts nodes that wait for each other, and returns them in the order of their ids.
+pub(crate) async fn start_together<const N: usize>(configs: [Config; N]) -> Vec<Node> {
+    let mut nodes = Vec::new();
+    for starting in configs.map(start) {
+        nodes.push(started(starting).await);
+    }
+    nodes.sort_by_key(Node::id);
+    nodes
 }
 
 pub(crate) async fn stop_all(nodes: Vec<Node>) {
