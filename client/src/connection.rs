@@ -8,6 +8,8 @@
 //!
 //! Not here: which broker to ask and when to try again (`cluster.rs`).
 
+mod dial;
+
 use std::collections::HashMap;
 use std::io::IoSlice;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -100,28 +102,30 @@ impl Connection {
     /// # Errors
     /// [`Error::Unreachable`], [`Error::Timeout`], or whatever the broker answers.
     pub(crate) async fn open(address: &str, config: &Config) -> Result<Self> {
+        let opened = Self::connect(address, config).await;
+        let what = if opened.is_ok() { Count::Connections } else { Count::ConnectionsFailed };
+        config.metrics.count(what, 1);
+        opened
+    }
+
+    async fn connect(address: &str, config: &Config) -> Result<Self> {
+        let unreachable =
+            |reason| Error::Unreachable { about: None, brokers: address.to_owned(), reason };
+        // Not within the connect timeout: glibc takes 5 s to pass over a name server that is down.
+        let limit = config.request_timeout.max(config.connect_timeout);
+        let addresses = dial::resolve(address, limit).await;
+        let addresses = addresses.map_err(|error| unreachable(error.to_string()))?;
         let opening = async {
-            let stream = TcpStream::connect(address).await.map_err(|error| Error::Unreachable {
-                about: None,
-                brokers: address.to_owned(),
-                reason: error.to_string(),
-            })?;
+            let stream = dial::connect(addresses).await;
+            let stream = stream.map_err(|error| unreachable(error.to_string()))?;
             let _ = stream.set_nodelay(true);
             let mut connection = Self::start(stream, address, config);
             connection.negotiate().await?;
             Ok(connection)
         };
         let opened = tokio::time::timeout(config.connect_timeout, opening).await;
-        let opened = opened.unwrap_or_else(|_| {
-            Err(Error::Unreachable {
-                about: None,
-                brokers: address.to_owned(),
-                reason: format!("no response within {} ms", config.connect_timeout.as_millis()),
-            })
-        });
-        let what = if opened.is_ok() { Count::Connections } else { Count::ConnectionsFailed };
-        config.metrics.count(what, 1);
-        opened
+        let ms = config.connect_timeout.as_millis();
+        opened.unwrap_or_else(|_| Err(unreachable(format!("no response within {ms} ms"))))
     }
 
     fn start(stream: TcpStream, address: &str, config: &Config) -> Self {

@@ -32,7 +32,7 @@ pub struct Config {
     pub advertise: Option<String>,
     /// The HTTP port: `/healthz`, `/readyz`, `/metrics`. Default `127.0.0.1:9600`.
     pub http: SocketAddr,
-    /// This node's id, 1 or more. Never changes for a data directory. Default: the data directory's, 1 for a new one; with
+    /// This node's id, 0 or more. Never changes for a data directory. Default: the data directory's, 1 for a new one; with
     /// `join` the cluster gives it.
     pub node: Option<i32>,
     /// The nodes that form a cluster, `1@HOST:PORT,2@HOST:PORT,...`: their ids, and where they listen for each other. The
@@ -217,7 +217,7 @@ impl Config {
     /// contradicts itself.
     pub fn validate(&self) -> Result<(), Error> {
         let node = self.node.unwrap_or(1);
-        check(node >= 1, "node", &node, "at least 1")?;
+        check(node >= 0, "node", &node, "at least 0")?;
         check(self.connections_max >= 1, "connections_max", &self.connections_max, "at least 1")?;
         let request_bytes = (1 << 20)..=(1 << 30);
         check(
@@ -377,7 +377,7 @@ mod tests {
 
     #[test]
     fn values_out_of_bounds_name_their_key() {
-        let config = Config { node: Some(0), ..Config::default() };
+        let config = Config { node: Some(-1), ..Config::default() };
         assert!(config.validate().unwrap_err().to_string().contains("`node`"));
         let config = Config { num_partitions: PARTITIONS_MAX + 1, ..Config::default() };
         assert!(config.validate().unwrap_err().to_string().contains("`num_partitions`"));

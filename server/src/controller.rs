@@ -45,7 +45,7 @@ pub(crate) const METADATA: PartitionId = PartitionId(0);
 
 /// The replica id of a partition's first assignment to a broker.
 pub(crate) fn replica_id(broker: i32) -> ReplicaId {
-    // Broker ids are checked to be positive where they enter.
+    // Broker ids are checked not to be negative where they enter.
     ReplicaId::new(u32::try_from(broker).unwrap_or_default(), 0)
 }
 
@@ -215,7 +215,7 @@ impl Controller {
         self.submit(Command::InitCluster(command)).await.map(|_| ())
     }
 
-    /// Records where a broker can be reached, and returns its id. A broker with the id 0 gets one, the same one
+    /// Records where a broker can be reached, and returns its id. A broker with a negative id gets one, the same one
     /// for the same directory.
     ///
     /// # Errors

@@ -5,6 +5,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may fail where it stands")]
 
+#[path = "node/addresses.rs"]
+mod addresses;
 #[path = "node/administration.rs"]
 mod administration;
 #[path = "node/ageing.rs"]
@@ -45,6 +47,8 @@ mod limits;
 mod metrics;
 #[path = "node/migration.rs"]
 mod migration;
+#[path = "node/node_zero.rs"]
+mod node_zero;
 #[path = "node/overload.rs"]
 mod overload;
 #[path = "node/own_process.rs"]

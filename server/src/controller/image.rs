@@ -42,7 +42,7 @@ impl Broker {
     pub(crate) fn to_proto(&self) -> proto::Broker {
         let known = self.directory != [0; 16];
         proto::Broker {
-            id: self.id,
+            id: Some(self.id).filter(|id| *id >= 0),
             host: self.host.clone(),
             port: u32::from(self.port),
             rack: self.rack.clone(),
@@ -59,7 +59,7 @@ impl Broker {
             bytes => bytes.try_into().ok()?,
         };
         Some(Self {
-            id: broker.id,
+            id: broker.id.unwrap_or(-1),
             host: broker.host,
             port: u16::try_from(broker.port).ok()?,
             rack: broker.rack,

@@ -39,7 +39,7 @@ pub(crate) struct TopicPartition {
 
 /// The replica of a broker with an epoch.
 fn replica((broker, epoch): (i32, u32)) -> ReplicaId {
-    // Broker ids are positive: they are given out or checked where they enter.
+    // Broker ids are not negative: they are given out or checked where they enter.
     ReplicaId::new(u32::try_from(broker).unwrap_or_default(), epoch)
 }
 

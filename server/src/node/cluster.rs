@@ -7,6 +7,7 @@
 //! Not here: the wire (`peer.rs`), Raft's messages (`consensus`), commands (`controller`).
 
 mod addresses;
+mod discovery;
 mod form;
 mod heal;
 mod identity;
@@ -48,7 +49,7 @@ const LOOKUPS_ADMITTED_MAX: usize = 1024;
 /// Where this node can be reached.
 #[derive(Debug, Clone)]
 pub(crate) struct Own {
-    /// Its id as it was started; 0 for one that the cluster is to give.
+    /// Its id as it was started; `NO_NODE` for one that the cluster is to give.
     pub(crate) node: i32,
     /// `host:port` for clients.
     pub(crate) kafka: String,
@@ -106,6 +107,7 @@ impl Cluster {
             incarnation,
             version_min: version::OLDEST,
         });
+        peers.advertise(own.peer.clone());
         let nodes = role.nodes();
         let network = Network::new(peers.clone());
         network.disks.watch(directory.engine.clone(), peers.clone());

@@ -131,6 +131,7 @@ impl Opened {
         self.cluster.take_part(&standing);
         let address = self.address(standing.node);
         let controller = self.start_controller(&standing, &address).await?;
+        let _discovery = self.cluster.discover(&controller, &address);
         self.wait_for_metadata(&controller, &standing).await?;
         let found = self.agree_on_cluster(&controller, &standing).await?;
         if standing.cluster_id.is_empty() {

@@ -85,7 +85,7 @@ impl ReplicaId {
 
     /// The broker it is on.
     pub(crate) fn broker(self) -> i32 {
-        // Broker ids are positive where they enter; another one is no broker that anybody knows.
+        // Broker ids are not negative where they enter; another one is no broker that anybody knows.
         i32::try_from(self.0 >> 32).unwrap_or(-1)
     }
 }

@@ -6,6 +6,7 @@ mod member;
 mod nodes;
 mod rows;
 
+mod addresses;
 mod bench;
 mod cli;
 mod client;

@@ -74,6 +74,13 @@ impl Cluster {
         self.nodes[at] = Some(ready(self.spawn(at)));
     }
 
+    /// Gives a node another peer address in the list that later starts use.
+    pub(crate) fn change_peer_address(&mut self, at: usize) {
+        let mut entries: Vec<String> = self.list.split(',').map(str::to_owned).collect();
+        entries[at] = format!("{}@{}", at + 1, free_addresses::<1>()[0]);
+        self.list = entries.join(",");
+    }
+
     /// The process of a node that runs.
     #[allow(dead_code, reason = "only some of the tests look at processes")]
     pub(crate) fn pid(&self, at: usize) -> u32 {

@@ -9,7 +9,7 @@ use crate::protocol::proto::metadata::{self as proto, outcome::Error};
 /// Takes a broker's addresses, and gives it an id if it has none. Asking again gets the same id.
 pub(super) fn register(data: &mut Data, broker: proto::Broker) -> Result<i32, Error> {
     let mut broker = Broker::from_proto(broker).ok_or(Error::UnknownBroker)?;
-    if broker.id <= 0 {
+    if broker.id < 0 {
         broker.id = id_of(data, &broker.directory)?;
     }
     if data.removed.contains(&broker.id) {

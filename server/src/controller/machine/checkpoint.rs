@@ -109,7 +109,7 @@ fn insert_topic(data: &mut Data, topic: proto::Topic) -> Result<(), String> {
     });
     for p in told {
         let (group, term) = (PartitionId(p.group), Term(p.leader_term));
-        if p.leader > 0 {
+        if p.leader > 0 || p.leader_term > 0 {
             data.set_leader(group, p.leader, term);
         }
         let behind: Vec<_> = p.behind.into_iter().map(ReplicaId).collect();

@@ -55,7 +55,7 @@ fn command() -> impl Strategy<Value = Command> {
             cluster_id,
             last_broker: 0
         })),
-        (any::<i32>(), "[a-z]{0,3}", any::<u32>()).prop_map(|(id, host, port)| {
+        (any::<Option<i32>>(), "[a-z]{0,3}", any::<u32>()).prop_map(|(id, host, port)| {
             let broker = proto::Broker { id, host, port, ..proto::Broker::default() };
             Command::RegisterBroker(proto::RegisterBroker { broker: Some(broker) })
         }),

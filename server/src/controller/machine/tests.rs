@@ -171,18 +171,18 @@ fn a_broker_without_an_id_gets_one_that_nobody_had_and_gets_it_again() {
     let formed = proto::InitCluster { cluster_id: "c".into(), last_broker: 3 };
     apply(&mut data, Command::InitCluster(formed));
     assert_eq!(
-        register(&mut data, 0, 7).broker,
+        register(&mut data, -1, 7).broker,
         4,
         "1 to 3 belong to those the cluster is formed by"
     );
-    assert_eq!(register(&mut data, 0, 8).broker, 5);
-    assert_eq!(register(&mut data, 0, 7).broker, 4);
+    assert_eq!(register(&mut data, -1, 8).broker, 5);
+    assert_eq!(register(&mut data, -1, 7).broker, 4);
     let remove = |broker| Command::RemoveBroker(proto::RemoveBroker { broker });
     assert_eq!(error_of(&apply(&mut data, remove(5))), outcome::Error::None);
     assert_eq!(error_of(&apply(&mut data, remove(5))), outcome::Error::None);
-    assert_eq!(register(&mut data, 0, 8).broker, 6, "an id is never given out again");
+    assert_eq!(register(&mut data, -1, 8).broker, 6, "an id is never given out again");
     assert_eq!(error_of(&register(&mut data, 5, 8)), outcome::Error::UnknownBroker);
-    assert_eq!(error_of(&register(&mut data, 0, 0)), outcome::Error::UnknownBroker);
+    assert_eq!(error_of(&register(&mut data, -1, 0)), outcome::Error::UnknownBroker);
 }
 
 #[test]
@@ -357,6 +357,16 @@ fn the_newest_leader_says_which_replicas_are_behind() {
 }
 
 #[test]
+fn broker_zero_registers_and_leads_across_a_checkpoint() {
+    let mut data = cluster();
+    assert_eq!(register(&mut data, 0, 9).broker, 0);
+    assert_eq!(report(&mut data, 0, 5), outcome::Error::None);
+    let restored = decode(&encode(&data), &Holder::default()).unwrap();
+    assert_eq!(restored.brokers, data.brokers);
+    assert_eq!(restored.leader(PartitionId(1)), Some((0, Term(5))));
+}
+
+#[test]
 fn a_checkpoint_restores_everything() {
     let mut data = cluster();
     let formed = proto::InitCluster { cluster_id: "c".into(), last_broker: 9 };
@@ -416,12 +426,17 @@ fn a_state_stored_by_a_cluster_of_one_loads() {
     let stored = proto::State {
         cluster_id: "c".into(),
         next_group: 2,
-        brokers: vec![proto::Broker { id: 1, host: "h".into(), port: 9092, ..Default::default() }],
+        brokers: vec![proto::Broker {
+            id: Some(1),
+            host: "h".into(),
+            port: 9092,
+            ..Default::default()
+        }],
         topics: vec![proto::Topic { name: "a".into(), id, partitions, ..Default::default() }],
         ..proto::State::default()
     };
     let mut data = decode(&stored.encode_to_vec(), &Holder::default()).unwrap();
     assert_eq!(placement(&data), TopicPartition::new(PartitionId(1), vec![1]));
     assert_eq!(data.leader(PartitionId(1)), None);
-    assert_eq!(register(&mut data, 0, 7).broker, 2);
+    assert_eq!(register(&mut data, -1, 7).broker, 2);
 }
