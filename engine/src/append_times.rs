@@ -10,7 +10,7 @@
 
 use rocksdb::{Direction, IteratorMode, ReadOptions};
 
-use crate::db::{Db, failed};
+use crate::db::Db;
 use crate::keys::{self, Tag};
 use crate::rows::{self, AppendTimeRow};
 use crate::{Error, Index, Offset, PartitionId, Result, clock};
@@ -75,7 +75,7 @@ pub(crate) fn scan(db: &Db, id: PartitionId) -> impl Iterator<Item = Result<Appe
     let start = keys::append_time(id, Offset(0));
     let mode = IteratorMode::From(&start, Direction::Forward);
     db.raw().iterator_cf_opt(&db.meta(), options, mode).map(move |item| {
-        let (key, value) = item.map_err(failed("reading append times"))?;
+        let (key, value) = item.map_err(db.unreadable(id, Index(0)))?;
         let row = keys::position(&key).and_then(|first| rows::decode_append_time(first, &value));
         row.ok_or_else(|| corrupt(id))
     })

@@ -198,6 +198,10 @@ impl Buckets {
             return None;
         };
         let row = self.rows.get_mut(&id)?;
+        if row.state == BucketState::Dropping {
+            // A request to close it was overtaken.
+            return None;
+        }
         row.state = to;
         batch.put_cf(&db.meta(), keys::bucket(id), rows::bucket(row));
         let was_active = self.active.get(&id.class) == Some(&id);

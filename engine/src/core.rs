@@ -54,7 +54,7 @@ pub(crate) struct Core {
     pub(crate) counters: Counters,
     pub(crate) write_latency: Latency,
     pub(crate) sync_latency: Latency,
-    pub(crate) corrupt_reads: CorruptReads,
+    pub(crate) corrupt_reads: Arc<CorruptReads>,
     pub(crate) read_gate: ReadGate,
     /// Where logs with a key index begin.
     pub(crate) starts: Starts,
@@ -86,7 +86,7 @@ impl std::ops::Deref for Reading<'_> {
 impl Core {
     /// A core over an open database.
     pub(crate) fn new(db: Arc<Db>, buckets: Buckets, options: &crate::Options) -> Self {
-        let starts = db.starts.clone();
+        let (starts, corrupt_reads) = (db.starts.clone(), Arc::clone(&db.corrupt_reads));
         Self {
             starts,
             freed: AtomicBool::new(false),
@@ -102,7 +102,7 @@ impl Core {
             counters: Counters::default(),
             write_latency: Latency::default(),
             sync_latency: Latency::default(),
-            corrupt_reads: CorruptReads::default(),
+            corrupt_reads,
             read_gate: ReadGate::default(),
             failure: Mutex::new(None),
             closed: AtomicBool::new(false),

@@ -17,6 +17,8 @@ const PLACES_MAX: usize = 1024;
 pub(crate) struct CorruptReads {
     count: AtomicU64,
     places: Mutex<HashSet<(PartitionId, Index)>>,
+    /// At most one element for each log, whatever the number of places.
+    partitions: Mutex<BTreeSet<PartitionId>>,
 }
 
 impl CorruptReads {
@@ -24,8 +26,9 @@ impl CorruptReads {
     pub(crate) fn note(&self, error: &Error) {
         let Error::Corrupt { partition, index, what } = error else { return };
         self.count.fetch_add(1, Ordering::Relaxed);
+        let is_first = self.partitions.lock().insert(*partition);
         let mut places = self.places.lock();
-        if places.len() < PLACES_MAX && places.insert((*partition, *index)) {
+        if (places.len() < PLACES_MAX && places.insert((*partition, *index))) || is_first {
             tracing::error!(
                 %partition, %index, what = %what,
                 "stored data is corrupt; reads of this range fail, other data is unaffected"
@@ -33,14 +36,23 @@ impl CorruptReads {
         }
     }
 
+    /// As [`CorruptReads::note`] for an error that may have been noted where it arose.
+    pub(crate) fn note_if_new(&self, error: &Error) {
+        let Error::Corrupt { partition, .. } = error else { return };
+        if !self.partitions.lock().contains(partition) {
+            self.note(error);
+        }
+    }
+
     /// The partitions whose damage is remembered.
     pub(crate) fn partitions(&self) -> BTreeSet<PartitionId> {
-        self.places.lock().iter().map(|(partition, _)| *partition).collect()
+        self.partitions.lock().clone()
     }
 
     /// Forgets the damage of a log that is gone.
     pub(crate) fn forget(&self, partition: PartitionId) {
         self.places.lock().retain(|(of, _)| *of != partition);
+        self.partitions.lock().remove(&partition);
     }
 
     /// Reads that met damage.

@@ -27,9 +27,11 @@ use self::backlog::Backlog;
 use self::options::{Kinds, database_options};
 use self::trash::Trash;
 
+use crate::corrupt::CorruptReads;
 use crate::descriptors::{self, Budget};
 use crate::keys::{self, BucketId};
 use crate::queue::Room;
+use crate::read_error::is_damage;
 use crate::table::starts::Starts;
 use crate::watermark::{self, Stated, Watermark};
 use crate::{Error, Index, Options, PartitionId, Result, format, rows};
@@ -38,8 +40,8 @@ use crate::{Error, Index, Options, PartitionId, Result, format, rows};
 pub(crate) const BLOCK_BYTES: u64 = 32 << 10;
 
 const META: &str = "meta";
-const KEYS: &str = "keys";
-const COMPACTED: &str = "compacted";
+pub(crate) const KEYS: &str = "keys";
+pub(crate) const COMPACTED: &str = "compacted";
 /// The node value that every opening writes: the number of the last change it found.
 const OPENED: &str = "opened";
 
@@ -62,6 +64,9 @@ pub(crate) struct Db {
     /// Buckets created since the start; RocksDB keeps a directory open for each.
     created: Mutex<HashSet<BucketId>>,
     pub(crate) backlog: Backlog,
+    pub(crate) corrupt_reads: Arc<CorruptReads>,
+    /// Column families that must not be compacted, because they have a damaged file.
+    pub(crate) uncompacted: Mutex<HashSet<String>>,
 }
 
 /// A column family of an open RocksDB.
@@ -78,15 +83,15 @@ pub(crate) fn failed(operation: &'static str) -> impl FnOnce(rocksdb::Error) -> 
     move |source| Error::Storage { operation, source }
 }
 
-/// Wraps what RocksDB said about entries from `index` on: blocks that fail RocksDB's checksum are as
+/// Wraps what RocksDB said about entries from `index` on: blocks that cannot be read or fail RocksDB's checksum are as
 /// corrupt as entries that fail ours.
 pub(crate) fn unreadable(
     partition: PartitionId,
     index: Index,
 ) -> impl FnOnce(rocksdb::Error) -> Error {
     move |source| {
-        if source.kind() != ErrorKind::Corruption {
-            return Error::Storage { operation: "reading entries", source };
+        if !is_damage(&source) {
+            return Error::Storage { operation: "reading stored data", source };
         }
         Error::Corrupt { partition, index, what: format!("block ({source})").into() }
     }
@@ -172,6 +177,8 @@ impl Db {
             reading: Room::new(budget.reading()),
             created: Mutex::default(),
             backlog: Backlog::default(),
+            corrupt_reads: Arc::default(),
+            uncompacted: Mutex::default(),
         }
     }
 
@@ -403,9 +410,25 @@ impl Db {
         self.inner.raw_iterator_cf_opt(&self.keys(), options)
     }
 
-    /// Reads a row of `meta`.
+    /// As [`unreadable`], and marks the log if the error is damage.
+    pub(crate) fn unreadable(
+        &self,
+        partition: PartitionId,
+        index: Index,
+    ) -> impl FnOnce(rocksdb::Error) -> Error {
+        move |source| self.noted(unreadable(partition, index)(source))
+    }
+
+    /// Marks the log that `error` names, if it is damage.
+    pub(crate) fn noted(&self, error: Error) -> Error {
+        self.corrupt_reads.note(&error);
+        error
+    }
+
+    /// Reads a partition's row of `meta`.
     pub(crate) fn row(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
-        self.inner.get_cf(&self.meta(), key).map_err(failed("reading a metadata row"))
+        let id = keys::partition(key).unwrap_or_default();
+        self.inner.get_cf(&self.meta(), key).map_err(self.unreadable(id, Index(0)))
     }
 
     /// Writes a batch, without a sync.
@@ -492,7 +515,7 @@ fn refused(dir: &Path, source: rocksdb::Error) -> Error {
     if source.kind() == ErrorKind::IOError && denied.iter().any(|part| text.contains(part)) {
         return Error::Directory { dir, reason: text };
     }
-    if source.kind() == ErrorKind::Corruption {
+    if is_damage(&source) {
         return Error::Damaged { dir, reason: text };
     }
     Error::Storage { operation: "opening the data directory", source }

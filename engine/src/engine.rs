@@ -140,7 +140,7 @@ impl Engine {
         ids
     }
 
-    /// The logs in which reads have met damage since the start.
+    /// The logs in which reads or the scrub have met damage since the start.
     #[must_use]
     pub fn damaged(&self) -> BTreeSet<PartitionId> {
         self.handle.core.corrupt_reads.partitions()
@@ -155,6 +155,13 @@ impl Engine {
         let opening = self.handle.opening.lock();
         let Some(partition) = self.handle.deletable(id)? else { return Ok(()) };
         let core = &self.handle.core;
+        if self.damaged().contains(&id) {
+            // A rebuilt log has the same keys, so it must not share a bucket with the damaged blocks.
+            let mut buckets: Vec<_> =
+                partition.segments.lock().iter().map(|at| at.bucket).collect();
+            buckets.retain(|bucket| core.read().is_ok_and(|db| db.bucket_tables(*bucket) > 0));
+            self.close_buckets(|bucket| buckets.contains(&bucket))?;
+        }
         log::wait(|done| {
             core.submit(&partition, 0, Some(done), |state| Ok(Some(state.delete())))?;
             core.corrupt_reads.forget(id);

@@ -31,7 +31,7 @@ pub enum Error {
         /// What is wrong with the entries.
         reason: String,
     },
-    /// Stored bytes do not decode or fail their checksum.
+    /// Stored bytes do not decode, fail their checksum, or cannot be read from the disk.
     #[error("corrupt {what} at index {index} of partition {partition}")]
     Corrupt {
         /// The partition read.

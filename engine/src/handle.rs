@@ -44,12 +44,12 @@ impl Handle {
             Some(Known { class, replica, .. }) => (*class, *replica),
         };
         let mut found = recovery::find(&*self.core.read()?, id)
-            .inspect_err(|error| self.core.corrupt_reads.note(error))?;
+            .inspect_err(|error| self.core.corrupt_reads.note_if_new(error))?;
         let segments = std::mem::take(&mut found.segments);
         let is_noted = found.truncated.is_some();
         let mut state = State::recovered(found);
         let (append_times, has_time_row) = AppendTimes::recover(&*self.core.read()?, id)
-            .inspect_err(|error| self.core.corrupt_reads.note(error))?;
+            .inspect_err(|error| self.core.corrupt_reads.note_if_new(error))?;
         state.append_times = append_times;
         if state.table.keyed {
             self.core.starts.set(id, state.bounds());

@@ -16,6 +16,7 @@ use crate::handle::Handle;
 use crate::keys::{self, Tag};
 use crate::partition::Partition;
 use crate::read::{Walk, Want};
+use crate::read_error::{ENTRIES_RETRY_MAX, WRITE_RETRY_MAX, retry};
 use crate::record::Head;
 use crate::rows::SPARSE_BYTES;
 use crate::sparse::SparseIndex;
@@ -86,7 +87,7 @@ impl PartitionLog {
             .map(|entry| Prepared::new(entry, keyed))
             .collect::<std::result::Result<_, _>>()
             .map_err(invalid)?;
-        self.totals()?;
+        retry(WRITE_RETRY_MAX, || self.totals())?;
         let bytes = prepared.iter().map(Prepared::bytes).sum();
         self.handle.core.submit(&self.partition, bytes, Some(done), |state| {
             state.append(self.id(), prepared).map(Some).map_err(invalid)
@@ -161,7 +162,7 @@ impl PartitionLog {
     /// [`crate::Error::Closed`].
     pub fn purge(&self, upto: LogId) -> Result<()> {
         loop {
-            let boundary = self.boundary(upto.index)?;
+            let boundary = retry(WRITE_RETRY_MAX, || self.boundary(upto.index))?;
             let mut outdated = false;
             self.handle.core.submit(&self.partition, 0, None, |state| {
                 outdated = state.generation != boundary.generation;
@@ -258,10 +259,12 @@ impl PartitionLog {
             return Ok(Some(checkpoint.clone()));
         }
         recovery::opaque(&*self.handle.core.read()?, self.id(), Tag::Checkpoint)
+            .inspect_err(|error| self.handle.core.corrupt_reads.note_if_new(error))
     }
 
     /// Entries with `start <= index < end`, stopping after `bytes_max` of payload but returning at
-    /// least one if there is one. Also those not yet durable. May read the disk.
+    /// least one if there is one. Also those not yet durable. May read the disk, and waits out a lack of
+    /// file descriptors.
     ///
     /// # Errors
     /// [`crate::Error::Corrupt`], [`crate::Error::Storage`], [`crate::Error::Deleted`].
@@ -275,10 +278,10 @@ impl PartitionLog {
         self.check_open()?;
         loop {
             let generation = self.partition.live()?.generation;
-            let mut budget = Budget::new(bytes_max);
-            let taken = self
-                .walk(generation, bytes_max)
-                .run(start, end, |head| budget.wants(head, part))?;
+            let taken = retry(ENTRIES_RETRY_MAX, || {
+                let mut budget = Budget::new(bytes_max);
+                self.walk(generation, bytes_max).run(start, end, |head| budget.wants(head, part))
+            })?;
             if let Some(taken) = taken {
                 return Ok(taken);
             }
@@ -531,7 +534,13 @@ impl PartitionLog {
 
     /// A read that is likely to take `bytes`.
     pub(crate) fn walk(&self, generation: u64, bytes: usize) -> Walk<'_> {
-        Walk { core: &self.handle.core, partition: &self.partition, generation, bytes }
+        Walk {
+            core: &self.handle.core,
+            partition: &self.partition,
+            generation,
+            bytes,
+            fill_cache: true,
+        }
     }
 
     fn row(&self, tag: Tag, bytes: &[u8]) -> (Vec<u8>, Vec<u8>) {
@@ -581,7 +590,7 @@ impl PartitionLog {
         mut change: impl FnMut(&mut State, Option<Head>) -> Option<Change>,
     ) -> Result<()> {
         loop {
-            let (generation, head) = self.head(index)?;
+            let (generation, head) = retry(WRITE_RETRY_MAX, || self.head(index))?;
             let mut outdated = false;
             self.handle.core.submit(&self.partition, 0, None, |state| {
                 outdated = state.generation != generation;

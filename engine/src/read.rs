@@ -45,6 +45,8 @@ pub(crate) struct Walk<'a> {
     /// What the read is likely to take: as much is read from a table at once behind the block that is asked for, up to
     /// the read's end.
     pub(crate) bytes: usize,
+    /// Whether data blocks enter the block cache. Index blocks always do.
+    pub(crate) fill_cache: bool,
 }
 
 /// Whether a read goes on behind what it has seen.
@@ -193,6 +195,15 @@ impl Walk<'_> {
         options.set_readahead_size(self.bytes.min(READ_AT_ONCE_MAX));
         options.set_auto_readahead_size(true);
         options.set_background_purge_on_iterator_cleanup(true);
+        if !self.fill_cache {
+            // Without its indexes in the cache, every iterator over the bucket would read them all again. A seek past the
+            // last key loads them and no data block.
+            let mut indexes = ReadOptions::default();
+            indexes.set_total_order_seek(true);
+            indexes.set_background_purge_on_iterator_cleanup(true);
+            db.raw().raw_iterator_cf_opt(&family, indexes).seek([u8::MAX; keys::DATA_KEY_BYTES]);
+            options.fill_cache(false);
+        }
         let mut iterator = db.raw().raw_iterator_cf_opt(&family, options);
         iterator.seek(start);
         Ok(iterator)

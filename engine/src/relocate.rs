@@ -127,12 +127,13 @@ impl PartitionLog {
             let index = Index(index);
             let missing =
                 || Error::Corrupt { partition: id, index, what: "entry (missing)".into() };
+            iterator.status().map_err(db.unreadable(id, index))?;
+            // Not marked as damage: the last entries may still be in the write queue.
             let (key, value) = iterator.item().ok_or_else(missing)?;
             if keys::data_index(id, key) != Some(index) {
                 return Err(missing());
             }
-            let corrupt =
-                |what: &'static str| Error::Corrupt { partition: id, index, what: what.into() };
+            let corrupt = |what: &'static str| self.mark_damaged(index, what.to_owned());
             let head = record::decode(id, index, value).map_err(corrupt)?;
             let payload = value.get(RECORD_HEADER_BYTES..).unwrap_or_default();
             if bytes >= PIECE_BYTES {

@@ -224,7 +224,7 @@ impl Engine {
     }
 
     /// Changes a bucket's row through the writer, durable on return.
-    fn change_bucket(&self, id: BucketId, to: Option<BucketState>) -> Result<()> {
+    pub(crate) fn change_bucket(&self, id: BucketId, to: Option<BucketState>) -> Result<()> {
         self.through_writer(Op::Bucket { id, to }, 0)
     }
 

@@ -4,7 +4,7 @@
 
 use rocksdb::{DBRawIterator, ReadOptions};
 
-use crate::db::{BLOCK_BYTES, Db, failed};
+use crate::db::{BLOCK_BYTES, Db};
 use crate::keys::{self, Tag};
 use crate::rows::SPARSE_BYTES;
 use crate::rows::{self, SparseRow};
@@ -44,6 +44,7 @@ fn worth_reading(start: &SparseRow, end: &SparseRow) -> usize {
 
 /// The sparse index of one log.
 pub(crate) struct SparseIndex<'db> {
+    db: &'db Db,
     iterator: DBRawIterator<'db>,
     id: PartitionId,
 }
@@ -55,7 +56,7 @@ impl<'db> SparseIndex<'db> {
         let mut options = ReadOptions::default();
         options.set_iterate_lower_bound(start);
         options.set_iterate_upper_bound(end);
-        Self { iterator: db.raw().raw_iterator_cf_opt(&db.meta(), options), id }
+        Self { db, iterator: db.raw().raw_iterator_cf_opt(&db.meta(), options), id }
     }
 
     /// The last row at or below `offset`.
@@ -115,14 +116,13 @@ impl<'db> SparseIndex<'db> {
 
     fn row(&self) -> Result<Option<SparseRow>> {
         let Some((key, value)) = self.iterator.item() else {
-            self.iterator.status().map_err(failed("reading the offset index"))?;
+            self.iterator.status().map_err(self.db.unreadable(self.id, Index(0)))?;
             return Ok(None);
         };
         let row = keys::position(key).and_then(|offset| rows::decode_sparse(offset, value));
-        row.map(Some).ok_or(Error::Corrupt {
-            partition: self.id,
-            index: Index(0),
-            what: "offset index row".into(),
+        row.map(Some).ok_or_else(|| {
+            let what = "offset index row".into();
+            self.db.noted(Error::Corrupt { partition: self.id, index: Index(0), what })
         })
     }
 

@@ -27,7 +27,7 @@ impl Backlog {
         self.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
-    pub(super) fn partial_flush(&self) {
+    pub(crate) fn partial_flush(&self) {
         self.partial_flushes.fetch_add(1, Ordering::Relaxed);
     }
 

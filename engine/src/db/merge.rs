@@ -49,7 +49,7 @@ impl Db {
     pub(crate) fn merge_small_tables(&self, small_bytes: u64) -> Result<()> {
         let mut levels: BTreeMap<(String, i32), Vec<LiveFile>> = BTreeMap::new();
         for table in self.inner.live_files().map_err(failed("listing SST files"))? {
-            if table.level > 0 {
+            if table.level > 0 && !self.uncompacted.lock().contains(&table.column_family_name) {
                 let level = (table.column_family_name.clone(), table.level);
                 levels.entry(level).or_default().push(table);
             }

@@ -14,7 +14,7 @@ use super::readiness;
 use super::row::{self, RowKey, RowValue};
 use super::{KeyIndex, KeyPage, KeyRecord};
 use crate::batch::{HEADER_BYTES, Header};
-use crate::db::failed;
+use crate::db::unreadable;
 use crate::keys::{Area, behind};
 use crate::log::PartitionLog;
 use crate::read::Want;
@@ -95,7 +95,9 @@ impl PartitionLog {
             if view.below <= Offset(0) {
                 return Ok(T::default());
             }
-            if let Some(found) = look(&view)?.filter(|_| !self.is_over(&view)) {
+            let found = look(&view)
+                .inspect_err(|error| self.handle.core.corrupt_reads.note_if_new(error))?;
+            if let Some(found) = found.filter(|_| !self.is_over(&view)) {
                 return Ok(found);
             }
         }
@@ -118,12 +120,12 @@ impl PartitionLog {
         if view.below < view.bound {
             // Asked for the past: one that is newer than that may have superseded what was there.
             iterator.seek(row::row_key(view.area, key, Offset(view.bound.0 - 1)));
-            let newest = current(&iterator)?.and_then(|(at, _)| RowKey::decode(at));
+            let newest = current(&iterator, view)?.and_then(|(at, _)| RowKey::decode(at));
             is_superseded = newest.is_some_and(|newest| newest.offset >= view.below);
         }
         iterator.seek(start);
         let (mut found, mut bytes) = (Vec::new(), 0);
-        while let Some((at, value)) = current(&iterator)? {
+        while let Some((at, value)) = current(&iterator, view)? {
             let Some(at) = RowKey::decode(at) else { return Err(self.bad_row(at)) };
             let has_gone = is_superseded && at.offset < view.settled;
             if has_gone || at.offset < view.log_start || found.len() >= count_max {
@@ -185,7 +187,7 @@ impl PartitionLog {
         // The rows of the key behind which the next page begins, and that key.
         let (mut looks, mut last) = (0, None);
         while found.len() < count_max {
-            let Some((at, value)) = current(&iterator)? else {
+            let Some((at, value)) = current(&iterator, view)? else {
                 return Ok(Some(KeyPage::last(found)));
             };
             let Some(at) = RowKey::decode(at) else { return Err(self.bad_row(at)) };
@@ -343,10 +345,13 @@ fn in_batch<T>(
     Some(with(&header, &record))
 }
 
-fn current<'a>(iterator: &'a DBRawIterator<'_>) -> Result<Option<(&'a [u8], &'a [u8])>> {
+fn current<'a>(
+    iterator: &'a DBRawIterator<'_>,
+    view: &View,
+) -> Result<Option<(&'a [u8], &'a [u8])>> {
     match iterator.item() {
         Some(item) => Ok(Some(item)),
-        None => iterator.status().map(|()| None).map_err(failed("reading the key index")),
+        None => iterator.status().map(|()| None).map_err(unreadable(view.area.id, Index(0))),
     }
 }
 

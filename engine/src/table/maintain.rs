@@ -10,12 +10,12 @@ use rocksdb::DBRawIterator;
 
 use super::row::{self, Mark, RowKey};
 use crate::command::{Home, Op, RowChange};
-use crate::db::{Db, failed};
+use crate::db::Db;
 use crate::keys::Area;
 use crate::log::{self, PartitionLog};
 use crate::rows::TableRow;
 use crate::state::{Change, State, put_table};
-use crate::{Offset, Result};
+use crate::{Index, Offset, Result};
 
 /// The rows that one step changes, in this order.
 #[derive(Debug, Default)]
@@ -71,6 +71,7 @@ impl Step {
 
 /// The rows of an area's keys, for looking up one after the other.
 pub(crate) struct Rows<'db> {
+    db: &'db Db,
     iterator: DBRawIterator<'db>,
     area: Area,
 }
@@ -78,7 +79,7 @@ pub(crate) struct Rows<'db> {
 impl<'db> Rows<'db> {
     pub(crate) fn new(db: &'db Db, area: Area) -> Self {
         let (_, end) = row::all_rows(area);
-        Self { iterator: db.key_rows(end), area }
+        Self { db, iterator: db.key_rows(end), area }
     }
 
     /// The newest record of `key` below `below` that has a row.
@@ -105,7 +106,7 @@ impl<'db> Rows<'db> {
         self.iterator.seek([rows.as_slice(), &row::newest_first(Offset(below.0 - 1))].concat());
         loop {
             let Some(at) = self.iterator.key() else {
-                return self.iterator.status().map_err(failed("reading the key index"));
+                return self.iterator.status().map_err(self.db.unreadable(self.area.id, Index(0)));
             };
             match RowKey::decode(at) {
                 Some(at) if at.rows == rows && wants(at.offset) => self.iterator.next(),

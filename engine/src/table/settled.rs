@@ -13,7 +13,7 @@ use rocksdb::{DBRawIterator, ReadOptions};
 
 use crate::batch::{HEADER_BYTES, Header};
 use crate::command::{Home, Op, RowChange};
-use crate::db::{Db, unreadable};
+use crate::db::Db;
 use crate::keys::{self, Area};
 use crate::log::{self, Budget, PartitionLog};
 use crate::read::{READ_AT_ONCE_MAX, Want, kept_bytes};
@@ -87,14 +87,25 @@ fn place(last: Offset) -> Index {
 
 /// An iterator over the settled batches that end at `from` or behind it.
 pub(crate) struct Batches<'db> {
+    db: &'db Db,
     iterator: DBRawIterator<'db>,
     id: PartitionId,
 }
 
 impl<'db> Batches<'db> {
     pub(crate) fn new(db: &'db Db, area: Area, from: Offset, bytes: usize) -> Self {
-        let (_, end) = area.bounds();
+        Self::with(ReadOptions::default(), db, area, from, bytes)
+    }
+
+    /// For batches that are read once: they do not enter the block cache.
+    pub(crate) fn uncached(db: &'db Db, area: Area, from: Offset) -> Self {
         let mut options = ReadOptions::default();
+        options.fill_cache(false);
+        Self::with(options, db, area, from, READ_AT_ONCE_MAX)
+    }
+
+    fn with(mut options: ReadOptions, db: &'db Db, area: Area, from: Offset, bytes: usize) -> Self {
+        let (_, end) = area.bounds();
         options.set_iterate_lower_bound(area.settled(from));
         options.set_iterate_upper_bound(end);
         options.set_verify_checksums(true);
@@ -102,19 +113,21 @@ impl<'db> Batches<'db> {
         options.set_auto_readahead_size(true);
         let mut iterator = db.raw().raw_iterator_cf_opt(&db.compacted(), options);
         iterator.seek(area.settled(from));
-        Self { iterator, id: area.id }
+        Self { db, iterator, id: area.id }
     }
 
     /// The batch it stands at, with its bytes.
     pub(crate) fn current(&self) -> Result<Option<(Head, &[u8])>> {
         let Some((key, value)) = self.iterator.item() else {
-            self.iterator.status().map_err(unreadable(self.id, Index(0)))?;
+            self.iterator.status().map_err(self.db.unreadable(self.id, Index(0)))?;
             return Ok(None);
         };
-        let corrupt = |what: &'static str| Error::Corrupt {
-            partition: self.id,
-            index: Index(0),
-            what: format!("compacted batch ({what}), key {}", key.escape_ascii()).into(),
+        let corrupt = |what: &'static str| {
+            self.db.noted(Error::Corrupt {
+                partition: self.id,
+                index: Index(0),
+                what: format!("compacted batch ({what}), key {}", key.escape_ascii()).into(),
+            })
         };
         let last = keys::settled_offset(key).ok_or_else(|| corrupt("key"))?;
         let head = record::decode(self.id, place(last), value).map_err(corrupt)?;
@@ -197,15 +210,13 @@ impl PartitionLog {
                 return Ok((Vec::new(), Some(from)));
             }
             let mut left = budget.clone();
-            let (taken, enough) = self
-                .walk_settled(&view, from, left.left, |head| {
-                    if head.next_offset() > until {
-                        Want::Stop
-                    } else {
-                        left.wants(head, PayloadPart::Full)
-                    }
-                })
-                .inspect_err(|error| self.handle.core.corrupt_reads.note(error))?;
+            let (taken, enough) = self.walk_settled(&view, from, left.left, |head| {
+                if head.next_offset() > until {
+                    Want::Stop
+                } else {
+                    left.wants(head, PayloadPart::Full)
+                }
+            })?;
             if self.is_outdated(&view)? {
                 continue;
             }

@@ -11,10 +11,10 @@ use std::ops::Range;
 use std::sync::{Arc, Weak};
 
 use super::view::View;
-use crate::db::{Db, failed};
+use crate::db::Db;
 use crate::partition::Partition;
 use crate::table::row::{self, RowKey};
-use crate::{Offset, Result};
+use crate::{Index, Offset, Result};
 
 /// Offsets that one survey covers: 8 MiB. A longer pass has several.
 const OFFSETS_MAX: i64 = 32 << 20;
@@ -89,7 +89,7 @@ impl Survey {
             }
             rows.next();
         }
-        rows.status().map_err(failed("reading the key index"))?;
+        rows.status().map_err(db.unreadable(view.area.id, Index(0)))?;
         self.fates.end(!rows.valid());
         Ok(bytes)
     }

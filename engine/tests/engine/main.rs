@@ -14,5 +14,6 @@ mod logs;
 mod model;
 mod opening;
 mod retention;
+mod scrub;
 mod space;
 mod table;

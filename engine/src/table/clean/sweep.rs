@@ -8,7 +8,7 @@ use super::{ROWS_MAX, View};
 use crate::batch::Header;
 use crate::command::{Home, RowChange};
 use crate::cursors::Sweep;
-use crate::db::{Db, failed};
+use crate::db::Db;
 use crate::keys::behind;
 use crate::log::PartitionLog;
 use crate::rows::SPARSE_BYTES;
@@ -95,7 +95,7 @@ impl PartitionLog {
             marks.push((at, Mark::decode(value).ok_or_else(corrupt)?));
             iterator.next();
         }
-        iterator.status().map_err(failed("reading compaction markers"))?;
+        iterator.status().map_err(db.unreadable(self.id(), Index(0)))?;
         Ok((marks, true))
     }
 }

@@ -1,0 +1,248 @@
+//! Verifies the block checksums of an SST file without RocksDB, whose reads are served from its caches when possible.
+//!
+//! ```text
+//! data blocks | filter, index, range deletions, properties | metaindex | footer (53 bytes)
+//! block:  contents | compression type u8 | checksum u32
+//! footer: checksum type u8 | marker u32 | checksum u32 | salt u32 | metaindex size u32 | padding | version u32 | magic u64
+//! ```
+//!
+//! Invariant: only a wrong checksum is `InvalidData`. Intact bytes that do not parse are `Unsupported`, never damage.
+//!
+//! Source: `table/format.cc` of RocksDB, format versions 6 and 7.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::Path;
+
+use rustix::fs::{Advice, OFlags};
+
+use super::xxh3;
+
+const FOOTER_BYTES: u64 = 53;
+const TRAILER_BYTES: u64 = 5;
+const MAGIC: u64 = 0x88e2_41b7_85f4_cff7;
+const XXH3: u8 = 4;
+const LZ4: u8 = 4;
+/// Direct reads are aligned to this in the file and in memory.
+const ALIGN: usize = 4096;
+/// The largest index that is decompressed.
+const INDEX_BYTES_MAX: i32 = 256 << 20;
+
+/// A block with its trailer, as a range of the file.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Extent {
+    pub(super) start: u64,
+    pub(super) end: u64,
+}
+
+/// A data block. Its keys are at most `last_key`, and at least `first_key` where the index has that.
+#[derive(Debug)]
+pub(super) struct Block {
+    pub(super) extent: Extent,
+    pub(super) first_key: Option<Vec<u8>>,
+    pub(super) last_key: Vec<u8>,
+}
+
+/// The data blocks of a file, in order.
+#[derive(Debug)]
+pub(super) struct Layout {
+    pub(super) salt: u32,
+    pub(super) blocks: Vec<Block>,
+}
+
+/// An SST file that is read past the page cache.
+pub(super) struct Reader {
+    file: File,
+    size: u64,
+    buffer: Vec<u8>,
+}
+
+impl Reader {
+    pub(super) fn open(path: &Path, size: u64) -> io::Result<Self> {
+        let direct = OFlags::DIRECT.bits().cast_signed();
+        let file = match File::options().read(true).custom_flags(direct).open(path) {
+            Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
+                let file = File::open(path)?;
+                // Without direct I/O, evicting the file is the only way to reach the disk.
+                let _ = rustix::fs::fadvise(&file, 0, None, Advice::DontNeed);
+                file
+            }
+            opened => opened?,
+        };
+        Ok(Self { file, size, buffer: Vec::new() })
+    }
+
+    pub(super) fn read(&mut self, Extent { start, end }: Extent) -> io::Result<&[u8]> {
+        if start > end || end > self.size {
+            return Err(unsupported());
+        }
+        let from = start - start % ALIGN as u64;
+        let length = |to: u64| usize::try_from(to - from).map_err(|_| unsupported());
+        let (skipped, wanted) = (length(start)?, length(end)?);
+        let padded = wanted.next_multiple_of(ALIGN);
+        self.buffer.resize(self.buffer.len().max(padded + ALIGN), 0);
+        let shift = self.buffer.as_ptr().addr().wrapping_neg() % ALIGN;
+        let buffer = &mut self.buffer[shift..shift + padded];
+        let mut filled = 0;
+        while filled < wanted {
+            let read = self.file.read_at(&mut buffer[filled..], from + filled as u64)?;
+            filled += read;
+            if filled < wanted && (read == 0 || !read.is_multiple_of(512)) {
+                return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the file is truncated"));
+            }
+        }
+        Ok(&buffer[skipped..wanted])
+    }
+
+    /// The verified and decompressed contents of a block.
+    fn contents(&mut self, extent: Extent, salt: u32) -> io::Result<Vec<u8>> {
+        let block = self.read(extent)?;
+        match verify(block, extent.start, salt)? {
+            (contents, 0) => Ok(contents.to_vec()),
+            (mut contents, LZ4) => {
+                let size = varint(&mut contents).and_then(|size| i32::try_from(size).ok());
+                let size = size.filter(|size| *size <= INDEX_BYTES_MAX).ok_or_else(unsupported)?;
+                lz4::block::decompress(contents, Some(size)).map_err(|_| unsupported())
+            }
+            _ => Err(unsupported()),
+        }
+    }
+
+    /// Verifies everything but the data blocks, and lists those. The index of a bucket has `first_keys`.
+    pub(super) fn layout(&mut self, first_keys: bool) -> io::Result<Layout> {
+        let (salt, metaindex) = self.footer()?;
+        let metaindex = self.contents(metaindex, salt)?;
+        let mut blocks = None;
+        for (name, extent) in named_blocks(&metaindex).ok_or_else(unsupported)? {
+            if name == b"rocksdb.index" {
+                blocks = data_blocks(&self.contents(extent, salt)?, first_keys);
+            } else {
+                verify(self.read(extent)?, extent.start, salt)?;
+            }
+        }
+        Ok(Layout { salt, blocks: blocks.ok_or_else(unsupported)? })
+    }
+
+    /// The salt of the file's checksums, and where its metaindex is.
+    fn footer(&mut self) -> io::Result<(u32, Extent)> {
+        let start = self.size.checked_sub(FOOTER_BYTES).ok_or_else(unsupported)?;
+        let mut footer = self.read(Extent { start, end: self.size })?.to_vec();
+        let field = |at: usize| footer[at..].first_chunk().copied().map_or(0, u32::from_le_bytes);
+        let (stored, salt, metaindex_bytes, version) = (field(5), field(9), field(13), field(41));
+        footer[5..9].fill(0);
+        let is_known = footer[0] == XXH3 && (6..=7).contains(&version);
+        if checksum(&footer, start, salt) != Some(stored) {
+            // One flipped bit can change the version or the checksum type, but not the marker as well.
+            let is_foreign = footer.ends_with(&MAGIC.to_le_bytes())
+                && version < 6
+                && footer[1..5] != [0x3e, 0, 0x7a, 0];
+            return Err(if is_foreign { unsupported() } else { mismatch(start) });
+        }
+        let metaindex = start.checked_sub(u64::from(metaindex_bytes) + TRAILER_BYTES);
+        let metaindex = metaindex.filter(|_| is_known).ok_or_else(unsupported)?;
+        Ok((salt, Extent { start: metaindex, end: start }))
+    }
+}
+
+/// Checks a block with its trailer, read at `offset`; returns its contents and compression type.
+pub(super) fn verify(block: &[u8], offset: u64, salt: u32) -> io::Result<(&[u8], u8)> {
+    let (covered, stored) = block.split_last_chunk::<4>().ok_or_else(unsupported)?;
+    let (compression, contents) = covered.split_last().ok_or_else(unsupported)?;
+    if checksum(covered, offset, salt).ok_or_else(unsupported)? != u32::from_le_bytes(*stored) {
+        return Err(mismatch(offset));
+    }
+    Ok((contents, *compression))
+}
+
+#[allow(clippy::cast_possible_truncation, reason = "the format keeps the lower 32 bits")]
+fn checksum(bytes: &[u8], offset: u64, salt: u32) -> Option<u32> {
+    let (last, rest) = bytes.split_last()?;
+    let hash = xxh3::hash(rest)? as u32 ^ u32::from(*last).wrapping_mul(0x6b90_83d9);
+    let place = (offset as u32).wrapping_add((offset >> 32) as u32);
+    Some(hash.wrapping_add(if salt == 0 { 0 } else { salt ^ place }))
+}
+
+/// The entries of a block, without the restart points that follow them.
+fn entries(contents: &[u8]) -> Option<&[u8]> {
+    let (rest, restarts) = contents.split_last_chunk::<4>()?;
+    // The upper four bits are flags.
+    let restarts = usize::try_from(u32::from_le_bytes(*restarts) & 0x0fff_ffff).ok()?;
+    rest.get(..rest.len().checked_sub(restarts.checked_mul(4)?)?)
+}
+
+/// The blocks that a metaindex lists. Every entry is a restart point, so keys share no prefix.
+fn named_blocks(metaindex: &[u8]) -> Option<Vec<(&[u8], Extent)>> {
+    let (mut rest, mut found) = (entries(metaindex)?, Vec::new());
+    while !rest.is_empty() {
+        varint(&mut rest).filter(|shared| *shared == 0)?;
+        let (key_bytes, value_bytes) = (varint(&mut rest)?, varint(&mut rest)?);
+        let name = take(&mut rest, key_bytes)?;
+        found.push((name, extent(&mut take(&mut rest, value_bytes)?)?));
+    }
+    Some(found)
+}
+
+/// The blocks that an index lists, which must be contiguous. Its entries have no value length.
+fn data_blocks(index: &[u8], first_keys: bool) -> Option<Vec<Block>> {
+    let (mut rest, mut found, mut end) = (entries(index)?, Vec::new(), 0);
+    while !rest.is_empty() {
+        varint(&mut rest).filter(|shared| *shared == 0)?;
+        let last_key = prefixed(&mut rest)?;
+        let extent = extent(&mut rest).filter(|extent| extent.start == end)?;
+        let first_key = if first_keys { Some(prefixed(&mut rest)?) } else { None };
+        end = extent.end;
+        found.push(Block { extent, first_key, last_key });
+    }
+    Some(found)
+}
+
+fn extent(rest: &mut &[u8]) -> Option<Extent> {
+    let (start, bytes) = (varint(rest)?, varint(rest)?);
+    Some(Extent { start, end: start.checked_add(bytes)?.checked_add(TRAILER_BYTES)? })
+}
+
+fn prefixed(rest: &mut &[u8]) -> Option<Vec<u8>> {
+    let bytes = varint(rest)?;
+    take(rest, bytes).map(<[u8]>::to_vec)
+}
+
+fn take<'a>(rest: &mut &'a [u8], bytes: u64) -> Option<&'a [u8]> {
+    rest.split_off(..usize::try_from(bytes).ok()?)
+}
+
+fn varint(rest: &mut &[u8]) -> Option<u64> {
+    let mut value = 0;
+    for shift in (0..64).step_by(7) {
+        let byte = *rest.split_off_first()?;
+        value |= u64::from(byte & 0x7f) << shift;
+        if byte < 0x80 {
+            return Some(value);
+        }
+    }
+    None
+}
+
+fn mismatch(offset: u64) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, format!("checksum mismatch at byte {offset}"))
+}
+
+fn unsupported() -> io::Error {
+    io::Error::new(io::ErrorKind::Unsupported, "unsupported SST file layout")
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::{any, proptest};
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn arbitrary_bytes_never_panic(mut bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
+            let _ = verify(&bytes, 0, 1);
+            bytes.extend([0; 4]);
+            let _ = (named_blocks(&bytes), data_blocks(&bytes, true), data_blocks(&bytes, false));
+        }
+    }
+}
