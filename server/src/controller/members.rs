@@ -80,14 +80,15 @@ impl Controller {
 }
 
 fn step(members: &Members, seen: &Seen<'_>) -> Option<Step> {
-    let known = |replica: &ReplicaId| {
-        members.voters.contains(replica) || members.learners.contains(replica)
-    };
+    let all = || members.voters.iter().chain(&members.learners);
+    let known = |replica: &ReplicaId| all().any(|member| member.broker() == replica.broker());
     let unheard = seen.brokers.iter().map(|broker| replica_id(broker.id)).find(|id| !known(id));
     if let Some(replica) = unheard {
         return Some(Step::AddLearner(replica));
     }
-    let removed = |replica: &&ReplicaId| seen.removed.contains(&replica.broker());
+    let removed = |replica: &&ReplicaId| {
+        seen.removed.contains(&replica.broker()) || is_replaced(**replica, all())
+    };
     let voters = voters(members, seen);
     if !voters.is_empty() && (voters != members.voters || members.joint) {
         return Some(Step::ChangeVoters(voters));
@@ -95,10 +96,17 @@ fn step(members: &Members, seen: &Seen<'_>) -> Option<Step> {
     members.learners.iter().find(removed).copied().map(Step::RemoveLearner)
 }
 
+/// Whether one of `members` is a later replica on the same broker (`replace.rs`).
+fn is_replaced<'a>(replica: ReplicaId, mut members: impl Iterator<Item = &'a ReplicaId>) -> bool {
+    members.any(|other| other.broker() == replica.broker() && *other > replica)
+}
+
 /// Who is to vote next.
 fn voters(members: &Members, seen: &Seen<'_>) -> Vec<ReplicaId> {
     let mut able = able(members, seen).into_iter();
-    let stays = |voter: &&ReplicaId| !seen.removed.contains(&voter.broker());
+    let stays = |voter: &&ReplicaId| {
+        !seen.removed.contains(&voter.broker()) && !is_replaced(**voter, members.voters.iter())
+    };
     let mut voters: Vec<ReplicaId> = members.voters.iter().filter(stays).copied().collect();
     // A change that was broken off leaves the voters of both sides.
     if voters.len() < members.voters.len() || members.joint {
@@ -130,7 +138,16 @@ fn voters(members: &Members, seen: &Seen<'_>) -> Vec<ReplicaId> {
 fn able(members: &Members, seen: &Seen<'_>) -> Vec<ReplicaId> {
     let fits = |replica: &&ReplicaId| {
         let id = replica.broker();
-        seen.alive.contains(&id) && seen.level.contains(&id) && !seen.removed.contains(&id)
+        // A broker has two replicas while one replaces the other; it gets one vote at most.
+        let is_only = members
+            .voters
+            .iter()
+            .chain(&members.learners)
+            .all(|other| other == *replica || other.broker() != id);
+        is_only
+            && seen.alive.contains(&id)
+            && seen.level.contains(&id)
+            && !seen.removed.contains(&id)
     };
     let mut able: Vec<ReplicaId> = members.learners.iter().filter(fits).copied().collect();
     let draining = |id: i32| seen.brokers.iter().any(|broker| broker.id == id && broker.draining);
@@ -161,6 +178,10 @@ mod tests {
 
     fn step_of(voters: &[i32], learners: &[i32], of: &Brokers<'_>, joint: bool) -> Option<Step> {
         let members = Members { voters: replicas(voters), learners: replicas(learners), joint };
+        step_for(&members, of)
+    }
+
+    fn step_for(members: &Members, of: &Brokers<'_>) -> Option<Step> {
         let broker = |id: &i32| Broker { id: *id, draining: *id == 8, ..Broker::default() };
         let brokers: Vec<_> = of.registered.iter().map(broker).collect();
         let brokers: Vec<_> = brokers.iter().collect();
@@ -168,7 +189,7 @@ mod tests {
         let alive = &set(of.registered) - &set(of.dead);
         let (removed, lost) = (&set(of.removed), &set(of.lost));
         let level = alive.clone();
-        step(&members, &Seen { own: 1, brokers: &brokers, removed, lost, alive, level })
+        step(members, &Seen { own: 1, brokers: &brokers, removed, lost, alive, level })
     }
 
     fn all(registered: &[i32]) -> Brokers<'_> {
@@ -246,6 +267,19 @@ mod tests {
         assert_eq!(step_of(&[1, 2, 3, 4], &[], &lost, true), vote(&[1, 2, 4]));
         assert_eq!(step_of(&[1, 2, 3], &[], &all(&[1, 2, 3]), true), vote(&[1, 2, 3]));
         assert_eq!(step_of(&[1, 2, 3], &[], &all(&[1, 2, 3]), false), None);
+    }
+
+    #[test]
+    fn a_rebuilt_replica_takes_the_place_of_its_predecessor_and_of_no_other() {
+        let ([a, old, c], new) = ([1, 2, 3].map(replica_id), ReplicaId::new(2, 1));
+        let next = |voters: &[ReplicaId], learners: &[ReplicaId], joint| {
+            let members = Members { voters: voters.to_vec(), learners: learners.to_vec(), joint };
+            step_for(&members, &all(&[1, 2, 3]))
+        };
+        assert_eq!(next(&[a, new, c], &[], false), None);
+        assert_eq!(next(&[a, old, c], &[new], false), None);
+        assert_eq!(next(&[a, old, new, c], &[], true), Some(Step::ChangeVoters(vec![a, new, c])));
+        assert_eq!(next(&[a], &[old, new, c], false), Some(Step::RemoveLearner(old)));
     }
 
     #[test]

@@ -3,6 +3,7 @@
 //!
 //! Batches are stored as they came, so a byte of a known value can be found in RocksDB's tables and flipped.
 
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::Duration;
 
@@ -15,17 +16,18 @@ use super::harness::{Client, NO_SEQUENCE, batch, http_get, records, start};
 use super::metrics::samples;
 use super::replication::{create, described, leader, produce, topic, until};
 use super::restart::ready;
+use super::scrub::configure;
 
 const NOT_LEADER_OR_FOLLOWER: i16 = 6;
 const KAFKA_STORAGE_ERROR: i16 = 56;
 const BATCHES: i64 = 20;
 
-fn value(topic: &str, number: i64) -> String {
+pub(crate) fn value(topic: &str, number: i64) -> String {
     format!("{topic}-{number:03}-{}", "x".repeat(60_000))
 }
 
 /// Two topics whose batches lie in tables.
-async fn fill(dir: &Path) {
+pub(crate) async fn fill(dir: &Path) {
     let node = start(dir).await;
     let mut client = Client::connect(&node).await;
     for topic in ["good", "bad"] {
@@ -47,10 +49,10 @@ pub(crate) fn damage(dir: &Path, value: &str) {
     for entry in std::fs::read_dir(dir.join("store")).unwrap() {
         let path = entry.unwrap().path();
         if path.extension().is_some_and(|extension| extension == "sst") {
-            let mut bytes = std::fs::read(&path).unwrap();
+            let Ok(bytes) = std::fs::read(&path) else { continue };
             if let Some(at) = bytes.windows(wanted.len()).position(|window| window == wanted) {
-                bytes[at + 50] ^= 4;
-                std::fs::write(&path, bytes).unwrap();
+                let file = std::fs::File::options().write(true).open(&path).unwrap();
+                file.write_all_at(&[bytes[at + 50] ^ 4], at as u64 + 50).unwrap();
                 found += 1;
             }
         }
@@ -115,9 +117,11 @@ async fn a_partition_whose_end_is_damaged_is_fenced_and_the_node_starts() {
 }
 
 /// Fills topics that have a replica on each node, the first of which leads, so that their batches lie in tables.
-async fn fill_on_three(plan: &Plan, topics: [&'static str; 2]) {
+pub(crate) async fn fill_on_three(plan: &Plan, topics: [&'static str; 2]) {
     let nodes = plan.start_all([1, 2, 3]).await;
     tells(&nodes[0], &[1, 2, 3]).await;
+    // Each test decides who meets the damage.
+    configure(&nodes[0], "interval.ms", "0").await;
     for name in topics {
         let assignment =
             CreatableReplicaAssignment::default().with_broker_ids([1, 2, 3].map(BrokerId).into());

@@ -1,15 +1,23 @@
 //! What the scrub has verified and found on this node.
 
-use std::time::SystemTime;
+use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime};
 
+use jangbu_engine::PartitionId;
 use parking_lot::Mutex;
+use tokio::time::Instant;
+
+/// Findings that are remembered; more are only counted and logged.
+const FINDINGS_MAX: usize = 1000;
+/// A replica whose rebuild has not begun after this long is listed as unresolved.
+const REBUILD_WAIT: Duration = Duration::from_secs(120);
 
 /// Totals since the process started.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ScrubSummary {
     pub(crate) bytes: u64,
     pub(crate) passes: u64,
-    /// Replicas that failed verification.
+    /// Replicas and shared files that failed verification, each counted once per pass.
     pub(crate) errors: u64,
     /// Comparisons in which replicas disagreed.
     pub(crate) mismatches: u64,
@@ -18,13 +26,120 @@ pub(crate) struct ScrubSummary {
     pub(crate) unresolved: Vec<String>,
 }
 
+/// What a finding is about.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::broker) enum Subject {
+    /// The local replica of a partition, by its epoch, is damaged.
+    Replica(PartitionId, u32),
+    /// The replicas of a partition differ; the epoch is that of the local one.
+    Comparison(PartitionId, u32),
+    /// An SST file that several partitions share, by its number.
+    File(u64),
+}
+
+#[derive(Debug)]
+struct Finding {
+    text: String,
+    /// From when on it is listed as unresolved.
+    listed_at: Instant,
+    /// The number of completed passes when it was last seen.
+    pass: u64,
+}
+
+/// The scrub's share of the disk, which its own pass and the requests of other nodes both use.
+#[derive(Debug, Default)]
+pub(in crate::broker) struct Budget {
+    /// When the reads so far are paid for, and at which rate they were charged.
+    pub(in crate::broker) paid_at: Option<(Instant, u64)>,
+    /// When the node's traffic was last sampled, its bytes appended, and its disk reads.
+    pub(in crate::broker) sample: Option<(Instant, u64, u64)>,
+    pub(in crate::broker) is_busy: bool,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    totals: ScrubSummary,
+    findings: BTreeMap<Subject, Finding>,
+}
+
 /// Written by the scrub task.
 #[derive(Debug, Default)]
-pub(crate) struct Scrub(Mutex<ScrubSummary>);
+pub(crate) struct Scrub {
+    state: Mutex<State>,
+    pub(in crate::broker) budget: Mutex<Budget>,
+}
 
 impl Scrub {
     /// The totals so far.
     pub(crate) fn summary(&self) -> ScrubSummary {
-        self.0.lock().clone()
+        let (state, now) = (self.state.lock(), Instant::now());
+        let listed = state.findings.values().filter(|finding| finding.listed_at <= now);
+        let unresolved = listed.map(|finding| finding.text.clone()).collect();
+        ScrubSummary { unresolved, ..state.totals.clone() }
+    }
+
+    /// Changes the totals.
+    pub(in crate::broker) fn count(&self, change: impl FnOnce(&mut ScrubSummary)) {
+        change(&mut self.state.lock().totals);
+    }
+
+    /// Records a finding and counts it once per pass; returns whether it is new. `is_final` means that no rebuild is expected.
+    pub(in crate::broker) fn found(&self, subject: Subject, text: String, is_final: bool) -> bool {
+        let State { totals, findings } = &mut *self.state.lock();
+        let known = findings.remove(&subject);
+        if known.as_ref().is_none_or(|known| known.pass != totals.passes) {
+            match subject {
+                Subject::Comparison(..) => totals.mismatches += 1,
+                Subject::Replica(..) | Subject::File(_) => totals.errors += 1,
+            }
+        }
+        let due = Instant::now() + if is_final { Duration::ZERO } else { REBUILD_WAIT };
+        let listed_at = known.as_ref().map_or(due, |known| known.listed_at.min(due));
+        if findings.len() < FINDINGS_MAX {
+            findings.insert(subject, Finding { text, listed_at, pass: totals.passes });
+        }
+        known.is_none()
+    }
+
+    pub(in crate::broker) fn has_findings(&self) -> bool {
+        !self.state.lock().findings.is_empty()
+    }
+
+    /// Forgets the findings about replicas that are gone; `epoch` gives the current local replica of a partition.
+    pub(in crate::broker) fn forget_replaced(&self, epoch: impl Fn(PartitionId) -> Option<u32>) {
+        self.state.lock().findings.retain(|subject, _| match *subject {
+            Subject::Replica(id, was) | Subject::Comparison(id, was) => epoch(id) == Some(was),
+            Subject::File(_) => true,
+        });
+    }
+
+    /// Counts a pass, and forgets the findings that it did not repeat.
+    pub(in crate::broker) fn finish_pass(&self) {
+        let State { totals, findings } = &mut *self.state.lock();
+        findings.retain(|_, finding| finding.pass == totals.passes);
+        totals.passes += 1;
+        totals.last_pass = Some(SystemTime::now());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_finding_is_unresolved_until_it_is_rebuilt_or_no_longer_seen() {
+        let scrub = Scrub::default();
+        for _ in 0..2 {
+            scrub.found(Subject::Replica(PartitionId(1), 0), "rebuilding".into(), false);
+            scrub.found(Subject::File(7), "file".into(), true);
+        }
+        assert_eq!((scrub.summary().errors, scrub.summary().unresolved), (2, vec!["file".into()]));
+        scrub.finish_pass();
+        tokio::time::advance(REBUILD_WAIT).await;
+        assert_eq!(scrub.summary().unresolved, ["rebuilding", "file"]);
+        scrub.forget_replaced(|_| Some(1));
+        assert_eq!(scrub.summary().unresolved, ["file"]);
+        scrub.finish_pass();
+        assert!(!scrub.has_findings());
     }
 }

@@ -1,6 +1,6 @@
 //! Tells the metadata group which replicas here are damaged, so that others lead and they are rebuilt.
 //!
-//! Damage is what a read has met, a partition that could not be started, and a group that has ended because of what is
+//! Damage is what a read or the scrub has met, a partition that could not be started, and a group that has ended because of what is
 //! stored of it. The only replica of a partition is never told of: what is whole of it goes on answering.
 //!
 //! Not here: who leads then (`leaders.rs`), what is rebuilt when (`controller/healing.rs`).
@@ -24,6 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) async fn run(broker: &Arc<Broker>) {
     for look in 1_u64.. {
         tokio::time::sleep(LOOK).await;
+        broker.scrub.forget_replaced(|id| broker.engine.replica(id));
         for some in unknown(broker, look.is_multiple_of(ENDED_EVERY)).chunks(BATCH) {
             for (id, replica, stopped) in some {
                 tracing::warn!(

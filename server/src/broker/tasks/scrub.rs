@@ -1,0 +1,68 @@
+//! The background scrub: finds damage before a client or a follower needs the data.
+//!
+//! A pass has three phases: every SST file is read from the disk; the entries of each log are verified and compared with
+//! the other replicas, bucket by bucket; compacted batches are verified. No phase involves a Raft instance, so idle
+//! partitions stay quiesced.
+//!
+//! Not here: the checks (the engine's `scrub.rs`), reporting and rebuilding (`health/damage.rs`, `node/cluster/rebuild.rs`).
+
+mod compare;
+mod pace;
+mod pass;
+mod progress;
+mod replica;
+
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+use tokio::time::Instant;
+
+pub(crate) use compare::serve;
+
+use crate::broker::{Broker, now_ms};
+use pace::Settings;
+use pass::Pass;
+use progress::Progress;
+
+/// Startup has the disk to itself for this long, unless the interval is shorter.
+const START_DELAY: Duration = Duration::from_secs(20);
+/// The same when a pass was interrupted.
+const RESUME_DELAY: Duration = Duration::from_secs(2);
+
+/// Runs until the node drains.
+pub(crate) async fn run(broker: Arc<Broker>) {
+    let progress = Progress::load(&broker.engine).await;
+    let last_pass = progress.last_pass_ms.and_then(|ms| u64::try_from(ms).ok());
+    let last_pass = last_pass.and_then(|ms| UNIX_EPOCH.checked_add(Duration::from_millis(ms)));
+    broker.scrub.count(|totals| totals.last_pass = last_pass);
+    let mut pass = Pass::new(&broker, progress);
+    tokio::select! {
+        () = broker.draining.cancelled() => {}
+        () = repeat(&broker, &mut pass) => {}
+    }
+    if pass.progress.position.is_some() {
+        pass.save().await;
+    }
+}
+
+async fn repeat(broker: &Broker, pass: &mut Pass<'_>) {
+    let started = Instant::now();
+    let Progress { position, cost_bytes, has_findings, last_pass_ms } = pass.progress;
+    let age_ms = last_pass_ms.and_then(|ms| u64::try_from(now_ms().saturating_sub(ms)).ok());
+    // Findings are kept in memory only, so a restart must repeat them soon.
+    let age = age_ms.filter(|_| !has_findings).map_or(Duration::MAX, Duration::from_millis);
+    pace::wait(broker, started, |settings: Settings| match position {
+        Some(_) => RESUME_DELAY.min(settings.interval),
+        None => {
+            settings.pause(cost_bytes).saturating_sub(age).max(START_DELAY.min(settings.interval))
+        }
+    })
+    .await;
+    let mut has_lost_findings = position.is_some() && has_findings;
+    loop {
+        pass.run().await;
+        let is_urgent = std::mem::take(&mut has_lost_findings);
+        let cost_bytes = if is_urgent { 0 } else { pass.progress.cost_bytes };
+        pace::wait(broker, Instant::now(), |settings| settings.pause(cost_bytes)).await;
+    }
+}

@@ -1,0 +1,212 @@
+//! Rebuilds this node's metadata log from the other nodes when it is damaged, at startup or later.
+//!
+//! ```text
+//! store the next replica epoch → the controller commits the new replica in place of the old → delete the log → catch up
+//! ```
+//!
+//! Every step can be repeated after a crash. Until the controller has confirmed, the old replica keeps its log and its vote,
+//! and runs if it can.
+//!
+//! Not here: the membership change (`controller/replace.rs`).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use jangbu_engine::{Engine, Index, PartitionLog, RetentionClass, is_resource_shortage};
+use tokio_util::sync::CancellationToken;
+
+use super::Cluster;
+use crate::controller::{Controller, Holder, METADATA};
+use crate::node::error::Error;
+use crate::protocol::proto::peer::{ReplaceReplica, ReplicaReplaced};
+use crate::replication::consensus::ReplicaId;
+use crate::replication::peer::{Lane, Request, Response};
+
+/// The node value with the epoch that the metadata replica has or is about to get.
+const EPOCH: &str = "metadata.replica";
+/// The peer protocol version that has the request.
+const VERSION: u32 = 2;
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// A rebuilt replica names itself to the controller at every so many looks.
+const ANNOUNCE_EVERY: u64 = 5;
+const TIMEOUT: Duration = Duration::from_secs(30);
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(5);
+/// Rebuilds in one process. Each leaves a stopped replica in memory, and so many mean that the disk is failing.
+const REBUILDS_MAX: u32 = 100;
+
+/// Starts the metadata replica and keeps it intact.
+#[derive(Debug)]
+pub(crate) struct Rebuilder {
+    pub(crate) cluster: Arc<Cluster>,
+    pub(crate) holder: Holder,
+}
+
+impl Rebuilder {
+    fn engine(&self) -> &Engine {
+        &self.cluster.directory.engine
+    }
+
+    fn replica(&self, epoch: u32) -> ReplicaId {
+        ReplicaId::new(self.holder.broker.unsigned_abs(), epoch)
+    }
+
+    fn stored_epoch(&self) -> Result<u32, Error> {
+        let stored = self.engine().node_value(EPOCH)?;
+        Ok(stored.and_then(|bytes| bytes.try_into().ok()).map_or(0, u32::from_be_bytes))
+    }
+
+    fn log(&self, epoch: u32) -> Result<PartitionLog, Error> {
+        Ok(self.engine().log_of(METADATA, RetentionClass::from_retention_ms(-1), epoch)?)
+    }
+
+    async fn blocking(
+        &self,
+        work: impl FnOnce(Engine) -> jangbu_engine::Result<()> + Send + 'static,
+    ) -> Result<(), Error> {
+        let engine = self.engine().clone();
+        let done = tokio::task::spawn_blocking(move || work(engine)).await;
+        Ok(done.map_err(|error| Error::Start(error.to_string()))??)
+    }
+
+    async fn store_epoch(&self, epoch: u32) -> Result<(), Error> {
+        self.blocking(move |engine| engine.set_node_value(EPOCH, &epoch.to_be_bytes())).await
+    }
+
+    async fn open(&self, epoch: u32) -> Result<Controller, Error> {
+        let (log, holder, peers) =
+            (self.log(epoch)?, self.holder.clone(), self.cluster.peers.clone());
+        let started =
+            Controller::start(self.replica(epoch), log, holder, &self.cluster.network, peers);
+        started.await.map_err(Error::Start)
+    }
+
+    /// Starts the metadata replica. If it is damaged, waits until the controller has replaced it.
+    ///
+    /// # Errors
+    /// Failures that are not damage, and damage on a node without peers.
+    pub(crate) async fn start(&self) -> Result<Controller, Error> {
+        let stored = self.stored_epoch()?;
+        let epoch = self.engine().replica(METADATA).unwrap_or(stored);
+        let error = match self.open(epoch).await {
+            Err(error) if is_damage(&error) && self.cluster.nodes().len() > 1 => error,
+            other => return other,
+        };
+        tracing::error!(%error, "the metadata log is corrupt; rebuilding it from the other nodes");
+        let epoch = epoch.saturating_add(1);
+        self.store_epoch(epoch).await?;
+        while self.ask(epoch, None).await.is_none() {
+            self.cluster.status.wait_for(format!(
+                "a majority of the other metadata voters, to rebuild the corrupt metadata log ({error})"
+            ));
+            tokio::time::sleep(LOOK_EVERY / 4).await;
+        }
+        self.blocking(|engine| engine.delete(METADATA)).await?;
+        self.open(epoch).await
+    }
+
+    /// Runs until the node drains. The node fails if it is left without a metadata replica; a restart continues the rebuild.
+    pub(crate) async fn watch(
+        self,
+        controller: Arc<Controller>,
+        draining: CancellationToken,
+        failed: CancellationToken,
+    ) {
+        tokio::select! {
+            () = draining.cancelled() => {}
+            Err(error) = self.keep_intact(&controller) => {
+                tracing::error!(%error, "failed to rebuild the metadata log; exiting");
+                failed.cancel();
+            }
+        }
+    }
+
+    async fn keep_intact(&self, controller: &Controller) -> Result<(), Error> {
+        let (mut wanted, mut rebuilds) = (self.stored_epoch()?, 0);
+        for look in 0_u64.. {
+            tokio::time::sleep(LOOK_EVERY).await;
+            let epoch = controller.replica().epoch();
+            let is_damaged = controller.is_broken() || self.engine().damaged().contains(&METADATA);
+            if is_damaged && wanted <= epoch {
+                tracing::error!(
+                    "the metadata log is corrupt; it is rebuilt once a majority of the other voters is up"
+                );
+                wanted = epoch.saturating_add(1);
+                self.store_epoch(wanted).await?;
+            }
+            if wanted > epoch {
+                rebuilds += u32::from(self.rebuild(controller, wanted).await?);
+            } else if epoch > 0 && look.is_multiple_of(ANNOUNCE_EVERY) && !controller.leads() {
+                // A broker that was voted out while it was down is added again with epoch 0.
+                self.ask(epoch, controller.leader()).await;
+            }
+            if rebuilds >= REBUILDS_MAX {
+                break;
+            }
+        }
+        Err(Error::Start(format!("it was corrupt {rebuilds} times; replace the disk")))
+    }
+
+    /// One attempt; whether the replica was replaced.
+    async fn rebuild(&self, controller: &Controller, epoch: u32) -> Result<bool, Error> {
+        let states = self.cluster.peers.states().borrow().clone();
+        let is_able =
+            |id| states.get(&id).is_some_and(|peer| peer.alive && peer.version >= VERSION);
+        let voters = controller.voters();
+        // Without such a majority the next leader would refuse, and leadership would move for nothing.
+        if 2 * voters.iter().filter(|id| is_able(**id)).count() > voters.len() {
+            controller.hand_over(is_able, HAND_OVER_TIMEOUT).await;
+        }
+        let Some(index) = self.ask(epoch, controller.leader()).await else { return Ok(false) };
+        controller.stop_replica().await;
+        self.blocking(|engine| engine.delete(METADATA)).await?;
+        let new = (self.replica(epoch), self.log(epoch)?);
+        let restarted = controller.restart_as(new, index, &self.holder, &self.cluster.network);
+        restarted.await.map_err(Error::Start)?;
+        tracing::info!(epoch, "rebuilt the metadata log");
+        Ok(true)
+    }
+
+    /// Asks the other nodes, `leader` first, until the controller confirms the replica with this epoch.
+    async fn ask(&self, epoch: u32, leader: Option<i32>) -> Option<Index> {
+        let peers = &self.cluster.peers;
+        let states = peers.states().borrow().clone();
+        let able = states.iter().filter(|(_, peer)| peer.alive && peer.version >= VERSION);
+        let mut nodes: Vec<i32> = able.map(|(id, _)| *id).collect();
+        nodes.sort_by_key(|id| Some(*id) != leader);
+        for node in nodes {
+            let request = Request::ReplaceReplica(ReplaceReplica { epoch });
+            match peers.call(node, Lane::Control, request, Vec::new(), TIMEOUT).await {
+                Ok(Response::ReplicaReplaced(replaced)) => return Some(Index(replaced.index)),
+                Ok(_) => {}
+                Err(error) => tracing::debug!(%error, "the metadata replica was not replaced"),
+            }
+        }
+        None
+    }
+}
+
+fn is_damage(error: &Error) -> bool {
+    match error {
+        Error::Engine(error) => matches!(error, jangbu_engine::Error::Corrupt { .. }),
+        Error::Start(reason) => !is_resource_shortage(reason),
+        _ => false,
+    }
+}
+
+impl Cluster {
+    /// Replaces the metadata replica of the node `from`, if this node is the controller.
+    pub(super) async fn answer_replace(
+        &self,
+        from: i32,
+        request: ReplaceReplica,
+    ) -> Result<ReplicaReplaced, String> {
+        let controller = self.controller().ok_or("the node is starting")?;
+        let is_known = from != controller.broker() && self.nodes().contains_key(&from);
+        let broker =
+            u32::try_from(from).ok().filter(|_| is_known).ok_or("the sender is not a broker")?;
+        let replacing = controller.replace_member(ReplicaId::new(broker, request.epoch));
+        let index =
+            tokio::time::timeout(TIMEOUT, replacing).await.map_err(|error| error.to_string())??;
+        Ok(ReplicaReplaced { index: index.0 })
+    }
+}
