@@ -149,7 +149,10 @@ impl<'a> Pass<'a> {
                 tracing::warn!(%error, number, "scrub: skipped an SST file");
                 Default::default()
             });
-            let next = Position::File { number, offset: step.next.unwrap_or(u64::MAX) };
+            let next = match step.next {
+                Some(offset) => Position::File { number, offset },
+                None => Position::File { number: number + 1, offset: 0 },
+            };
             self.stepped(next, (step.bytes, took), Duration::ZERO).await;
             let Some(next) = step.next else { return };
             (file, offset) = (returned, next);
