@@ -13,6 +13,7 @@ mod names;
 mod partition;
 mod placement;
 mod quorum;
+mod replace;
 mod reports;
 mod submit;
 mod version;
@@ -101,7 +102,7 @@ pub(crate) struct NewTopic {
 /// The metadata group of this node.
 #[derive(Debug)]
 pub(crate) struct Controller {
-    group: Group<MetadataMachine>,
+    group: replace::Current,
     image: Arc<SharedImage>,
     /// The broker this runs on.
     broker: i32,
@@ -128,7 +129,7 @@ impl Controller {
         let machine = MetadataMachine::new(Arc::clone(&image), holder);
         let group = Group::start(replica, log, machine, network, Clock::Own).await?;
         Ok(Self {
-            group,
+            group: replace::Current::new(replica, group),
             image,
             broker,
             peers,

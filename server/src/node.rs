@@ -27,7 +27,7 @@ use crate::api::kafka::listener;
 use crate::broker::Broker;
 use crate::broker::fetch_sessions::{FetchSessions, Limits};
 use crate::broker::replicas::Replicas;
-use crate::broker::tasks::{compaction, health, housekeeping, idle};
+use crate::broker::tasks::{compaction, health, housekeeping, idle, scrub};
 use crate::config::Config;
 use crate::controller::Controller;
 use crate::coordinator::Coordinators;
@@ -158,6 +158,7 @@ impl Node {
         self.tasks.spawn(idle::run(Arc::clone(broker)));
         self.tasks.spawn(housekeeping::run(Arc::clone(broker)));
         self.tasks.spawn(compaction::background::run(Arc::clone(broker)));
+        self.tasks.spawn(scrub::run(Arc::clone(broker)));
         self.tasks.spawn(health::run(Arc::clone(broker)));
         self.tasks.spawn(async move { coordinators.run().await });
         let watching = Arc::clone(broker);

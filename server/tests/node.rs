@@ -67,5 +67,7 @@ mod replication;
 mod restart;
 #[path = "node/retention.rs"]
 mod retention;
+#[path = "node/scrub.rs"]
+mod scrub;
 #[path = "node/time.rs"]
 mod time;

@@ -175,7 +175,12 @@ impl Replicas {
         for id in &leftovers.unknown {
             tracing::debug!(partition = %id, "the local metadata is older than the replica; deferring its start");
         }
+        let ids: Vec<_> = wanted.keys().copied().collect();
         self.start_missing(wanted, &leftovers.unknown).await?;
+        let is_settled = |id: &PartitionId| {
+            self.get(*id).is_some() || self.is_fenced(*id) || leftovers.unknown.contains(id)
+        };
+        done &= ids.iter().all(is_settled);
         self.version.send_modify(|version| *version += 1);
         Ok(done)
     }
@@ -252,6 +257,10 @@ impl Replicas {
     async fn start_or_fence(&self, wanted: Wanted) -> Result<(), String> {
         let (id, replica) = (wanted.partition.group, wanted.replica);
         if let Err(error) = self.start(wanted).await {
+            if jangbu_engine::is_resource_shortage(&error) {
+                tracing::warn!(%error, partition = %id, "cannot start the partition yet; retrying");
+                return Ok(());
+            }
             tracing::error!(
                 %error, partition = %id,
                 "the partition is offline and returns KAFKA_STORAGE_ERROR until the node \

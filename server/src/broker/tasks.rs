@@ -6,3 +6,4 @@ pub(crate) mod compaction;
 pub(crate) mod health;
 pub(crate) mod housekeeping;
 pub(crate) mod idle;
+pub(crate) mod scrub;

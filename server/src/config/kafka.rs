@@ -21,7 +21,9 @@ mod topic;
 mod value;
 
 pub use broker::{BrokerConfigs, BrokerValues, broker_config, broker_configs, is_dynamic};
-pub(crate) use broker::{DRAINING, FOLLOWER_RATE, LEADER_RATE, says_draining};
+pub(crate) use broker::{
+    DRAINING, FOLLOWER_RATE, LEADER_RATE, SCRUB_INTERVAL, SCRUB_RATE, says_draining,
+};
 pub(crate) use change::normal;
 pub use change::{Change, Edit, Operation, Rejected, Scope};
 pub use describe::{

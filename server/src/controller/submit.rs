@@ -116,7 +116,11 @@ impl Controller {
             Ok(Response::Forwarded(answer)) => {
                 // Should it take longer, the command is carried out all the same.
                 let applied = self.group.wait_for_applied(Index(answer.index));
-                let _ = tokio::time::timeout_at(deadline, applied).await;
+                let applied = tokio::time::timeout_at(deadline, applied).await;
+                // A replica that is being rebuilt must not take its partial image for the current one.
+                if command.is_empty() && !matches!(applied, Ok(Ok(()))) {
+                    return Err(Missed::NotDone);
+                }
                 Ok(answer.outcome)
             }
             Ok(_) => Err(Missed::Unknown),

@@ -13,6 +13,7 @@ mod heal;
 mod identity;
 mod join;
 mod lead;
+mod rebuild;
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -26,11 +27,12 @@ use uuid::Uuid;
 pub(crate) use addresses::keep as keep_addresses;
 pub(crate) use identity::{Directory, Standing, new_cluster_id};
 pub(crate) use lead::run as lead;
+pub(crate) use rebuild::Rebuilder;
 
 use crate::api::status::Status;
 use crate::broker::Broker;
 use crate::broker::lookup;
-use crate::broker::tasks::health;
+use crate::broker::tasks::{health, scrub};
 use crate::config::{Config, Role};
 use crate::controller::Controller;
 use crate::node::error::Error;
@@ -285,6 +287,18 @@ impl Service for Answers {
             Request::Leading(leading) => cluster.spawn(incoming, async move |cluster| {
                 cluster.answer_leading(&leading).map(Response::Led)
             }),
+            Request::Checksum(checksum) => cluster.spawn(incoming, async move |cluster| {
+                let broker = cluster.broker.get().and_then(Weak::upgrade);
+                scrub::serve(broker.ok_or("the node is starting")?, checksum)
+                    .await
+                    .map(Response::Checksummed)
+            }),
+            Request::ReplaceReplica(replace) => {
+                let from = incoming.from;
+                cluster.spawn(incoming, async move |cluster| {
+                    cluster.answer_replace(from, replace).await.map(Response::ReplicaReplaced)
+                });
+            }
             Request::Quorum(_) => {
                 let controller = cluster.controller.get().ok_or("the node is starting".to_owned());
                 let state = controller.map(|controller| controller.quorum_here());

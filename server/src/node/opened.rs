@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use jangbu_engine::{Engine, RetentionClass};
+use jangbu_engine::Engine;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -17,9 +17,9 @@ use crate::api::http;
 use crate::api::status::Status;
 use crate::config::Config;
 use crate::config::memory::Sizes;
+use crate::controller::replica_id;
 use crate::controller::{self, Broker as Address, Controller, Holder};
-use crate::controller::{METADATA, replica_id};
-use crate::node::cluster::{Answers, Cluster, Directory, Own, Standing, new_cluster_id};
+use crate::node::cluster::{Answers, Cluster, Directory, Own, Rebuilder, Standing, new_cluster_id};
 use crate::node::error::Error;
 use crate::protocol::version;
 use crate::replication::consensus;
@@ -167,19 +167,21 @@ impl Opened {
         standing: &Standing,
         address: &Address,
     ) -> Result<Arc<Controller>, Error> {
-        let replica = replica_id(standing.node);
-        let log = self.engine.log(METADATA, RetentionClass::from_retention_ms(-1))?;
         let started = parts::broker_values(&self.config, self.kafka_addr, address);
         let holder = Holder { broker: standing.node, started };
-        let (network, peers) = (&self.cluster.network, self.cluster.peers.clone());
-        let controller = Controller::start(replica, log, holder, network, peers).await;
-        let controller = Arc::new(controller.map_err(Error::Start)?);
+        let rebuilder = Rebuilder { cluster: Arc::clone(&self.cluster), holder };
+        let controller = Arc::new(rebuilder.start().await?);
         self.cluster.set_controller(Arc::clone(&controller));
         check_version(&controller)?;
         self.cluster.peers.require_version(controller.image().metadata_version);
-        if !standing.voters.is_empty() {
+        // A rebuilt replica is empty too, but its group exists.
+        if !standing.voters.is_empty() && controller.replica().epoch() == 0 {
             let voters: Vec<_> = standing.voters.iter().map(|id| replica_id(*id)).collect();
             controller.bootstrap(&voters).await.map_err(|e| Error::Start(e.to_string()))?;
+        }
+        if self.has_peers {
+            let (draining, failed) = (self.draining.clone(), self.failed.clone());
+            self.tasks.spawn(rebuilder.watch(Arc::clone(&controller), draining, failed));
         }
         Ok(controller)
     }
@@ -211,6 +213,8 @@ impl Opened {
                 "" => "the metadata quorum to elect a leader".to_owned(),
                 _ => missing,
             });
+            // Nothing above waits while the replica is stopped for a rebuild.
+            tokio::time::sleep(LOOK_EVERY / 100).await;
         }
     }
 

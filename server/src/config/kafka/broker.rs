@@ -18,14 +18,22 @@ use std::sync::LazyLock;
 use super::describe::Source;
 use super::topic::topic_configs;
 use super::value::{ConfigDef, Invalid, boolean};
-pub(crate) use cluster::{DRAINING, FOLLOWER_RATE, LEADER_RATE};
+pub(crate) use cluster::{DRAINING, FOLLOWER_RATE, LEADER_RATE, SCRUB_INTERVAL, SCRUB_RATE};
 pub(super) use coordination::DYNAMIC as GROUP_DYNAMIC;
 use coordination::PRODUCER_EXPIRATION;
 use storage::{CLEANER_BACKOFF, CLEANER_RATE};
 
 /// Broker configs that a running node takes, beside the defaults of topics.
-const DYNAMIC: [&str; 6] =
-    [CLEANER_BACKOFF, CLEANER_RATE, FOLLOWER_RATE, DRAINING, LEADER_RATE, PRODUCER_EXPIRATION];
+const DYNAMIC: [&str; 8] = [
+    CLEANER_BACKOFF,
+    CLEANER_RATE,
+    FOLLOWER_RATE,
+    DRAINING,
+    LEADER_RATE,
+    PRODUCER_EXPIRATION,
+    SCRUB_INTERVAL,
+    SCRUB_RATE,
+];
 
 static SORTED: LazyLock<Vec<&'static ConfigDef>> = LazyLock::new(|| {
     let parts = [cluster::ROWS, coordination::ROWS, network::ROWS, node::ROWS, storage::ROWS];

@@ -33,11 +33,13 @@ const BROKER_DIFFERS: [&str; 8] = [
 ];
 
 /// Kafka knows the first two, and describes them only where they are set; the others are jangbu's.
-const BROKER_MORE: [&str; 4] = [
+const BROKER_MORE: [&str; 6] = [
     "follower.replication.throttled.rate",
     "leader.replication.throttled.rate",
     "jangbu.draining",
     "jangbu.heal.after.ms",
+    "jangbu.scrub.interval.ms",
+    "jangbu.scrub.rate.bytes.per.second",
 ];
 
 fn fixture(text: &'static str) -> impl Iterator<Item = [&'static str; 4]> {
@@ -346,7 +348,7 @@ fn a_broker_reports_what_it_was_started_with_and_hides_secrets() {
     let ask = Ask { synonyms: true, ..Ask::default() };
     let broker = broker(&[("node.id", "1"), ("broker.id", "1"), ("ssl.key.password", "secret")]);
     let rows = describe_broker(&broker, &ask);
-    assert_eq!(rows.len(), 344);
+    assert_eq!(rows.len(), 346);
     let changeable = rows.iter().filter(|row| !row.read_only).map(|row| row.name);
     let mut taken: BTreeSet<_> =
         topic_configs().iter().filter_map(|def| def.broker_synonym).collect();

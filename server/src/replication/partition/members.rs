@@ -21,6 +21,11 @@ impl<L: Log> Partition<L> {
         self.log.state().last.map(|last| last.index)
     }
 
+    /// The entry applied last.
+    pub(crate) fn applied_index(&self) -> Option<Index> {
+        self.group.applied_index()
+    }
+
     /// Gives a new partition its replicas; does nothing when it has some.
     ///
     /// # Errors

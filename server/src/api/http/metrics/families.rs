@@ -511,6 +511,39 @@ pub(super) static FAMILIES: &[Family] = &[
         "Reads that found corrupt data; alert on any nonzero value.",
         |from, page| page.value(from.engine.corrupt_reads),
     ),
+    counter(
+        "jangbu_scrub_bytes_total",
+        "Bytes that the background scrub has read and verified.",
+        |from, page| page.value(from.broker.scrub.summary().bytes),
+    ),
+    counter(
+        "jangbu_scrub_passes_total",
+        "Completed scrub passes over all replicas on this node.",
+        |from, page| page.value(from.broker.scrub.summary().passes),
+    ),
+    counter(
+        "jangbu_scrub_errors_total",
+        "Replicas and files on this node that failed the scrub, counted once per pass.",
+        |from, page| page.value(from.broker.scrub.summary().errors),
+    ),
+    counter(
+        "jangbu_scrub_mismatches_total",
+        "Scrub comparisons, made by this node as leader, in which replicas differed.",
+        |from, page| page.value(from.broker.scrub.summary().mismatches),
+    ),
+    gauge(
+        "jangbu_scrub_last_pass_timestamp_seconds",
+        "Unix time of the last completed scrub pass; 0 if none is known.",
+        |from, page| {
+            let since = from
+                .broker
+                .scrub
+                .summary()
+                .last_pass
+                .and_then(|at| at.duration_since(std::time::UNIX_EPOCH).ok());
+            page.value(since.map_or(0, |since| since.as_secs()));
+        },
+    ),
     gauge(
         "jangbu_partitions_fenced",
         "Partitions that are offline on this node because their stored data is corrupt.",
