@@ -1,6 +1,8 @@
 //! Topics: Kafka's rules for names, creating one and waiting for it.
 
-use std::collections::BTreeMap;
+pub(crate) mod factor;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
@@ -87,13 +89,6 @@ pub(crate) fn check_name(broker: &Broker, name: &str) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Replicas of a topic that is created without saying how many: as configured, or one on each live broker that is not
-/// being emptied if there are fewer of those.
-pub(crate) fn default_replication_factor(broker: &Broker) -> usize {
-    let live = broker.live_brokers().iter().filter(|live| !live.draining).count();
-    usize::try_from(broker.config.default_replication_factor).unwrap_or(1).clamp(1, live.max(1))
-}
-
 /// Replicas for `count` more partitions of a topic that has `existing` ones.
 ///
 /// # Errors
@@ -104,10 +99,36 @@ pub(crate) fn assign(
     existing: &[TopicPartition],
     count: usize,
 ) -> Result<Vec<Vec<i32>>, Refusal> {
-    let candidates = candidates(&broker.controller.image());
+    let mut candidates = candidates(&broker.controller.image());
     check_factor(&candidates, replication_factor)?;
+    narrow(&mut candidates, &suspects(broker), replication_factor);
     let existing: Vec<Vec<i32>> = existing.iter().map(|p| p.brokers.clone()).collect();
     Ok(place(&candidates, &existing, replication_factor, count))
+}
+
+/// Brokers that this node has lost contact with, or that give up leadership, for example because they are stopping. The
+/// metadata marks a broker as dead only later.
+fn suspects(broker: &Broker) -> BTreeSet<i32> {
+    let own = broker.steps_back().then_some(broker.id());
+    let states = broker.peers.states();
+    let states = states.borrow();
+    // Incarnation 0: this node has just started and has not connected to the peer yet.
+    let peers = states.iter().filter(|(_, s)| s.steps_back || (!s.alive && s.incarnation != 0));
+    peers.map(|(id, _)| *id).chain(own).collect()
+}
+
+/// Leaves out draining brokers and makes suspects the last resort, as far as the others suffice. A partition whose first
+/// replica is unreachable takes seconds to elect its first leader.
+fn narrow(candidates: &mut Vec<Candidate>, suspects: &BTreeSet<i32>, replication_factor: usize) {
+    if candidates.iter().filter(|candidate| !candidate.draining).count() >= replication_factor {
+        candidates.retain(|candidate| !candidate.draining);
+    }
+    let is_sound = |candidate: &Candidate| candidate.usable && !suspects.contains(&candidate.id);
+    if candidates.iter().filter(|candidate| is_sound(candidate)).count() > replication_factor / 2 {
+        for candidate in candidates {
+            candidate.usable = is_sound(candidate);
+        }
+    }
 }
 
 fn check_factor(candidates: &[Candidate], replication_factor: usize) -> Result<(), Refusal> {
@@ -201,7 +222,11 @@ pub(crate) async fn create(
 ) -> Result<Uuid, Refusal> {
     let full = |text| Refusal::new(ResponseError::KafkaStorageError, text);
     broker.disk.admit(0).map_err(full)?;
-    Ok(broker.controller.create_topic(NewTopic { name, partitions, configs }).await?)
+    let replication_factor = partitions.first().map_or(0, Vec::len);
+    let topic = NewTopic { name: name.clone(), partitions, configs };
+    let id = broker.controller.create_topic(topic).await?;
+    factor::log_warning(&name, replication_factor);
+    Ok(id)
 }
 
 /// Waits until all partitions of the topic have leaders; those that run here run, and the others' are reported.
@@ -261,6 +286,20 @@ mod tests {
         );
         assert!(refused(&[true, false, false], 3).unwrap().contains("only 1 broker(s) are alive"));
         assert!(refused(&[false], 1).unwrap().contains("All brokers are currently fenced."));
+    }
+
+    #[test]
+    fn a_suspect_leads_nothing_and_a_dead_broker_is_chosen_before_a_draining_one() {
+        let placed = |mut candidates: Vec<Candidate>, suspects: &[i32]| {
+            narrow(&mut candidates, &suspects.iter().copied().collect(), 3);
+            place(&candidates, &[], 3, 2)
+        };
+        assert_eq!(placed(brokers(&[true; 3]), &[1]), [[2, 3, 1], [3, 2, 1]]);
+        let needed = placed(brokers(&[false, false, true, true]), &[4]);
+        assert!(needed.iter().all(|replicas| replicas.contains(&4)), "{needed:?}");
+        let mut four = brokers(&[false, true, true, false]);
+        four[0].draining = true;
+        assert_eq!(placed(four, &[]), [[2, 3, 4], [3, 2, 4]]);
     }
 
     #[test]

@@ -19,6 +19,7 @@ pub(crate) struct Candidate {
     pub(crate) rack: String,
     /// It is alive and not draining.
     pub(crate) usable: bool,
+    pub(crate) draining: bool,
     /// Partitions over all topics that prefer it as leader.
     pub(crate) leaders: usize,
     /// Replicas over all topics.
@@ -31,6 +32,7 @@ pub(crate) fn candidates(data: &Data) -> Vec<Candidate> {
         id: broker.id,
         rack: broker.rack.clone(),
         usable: !broker.dead && !broker.draining,
+        draining: broker.draining,
         ..Candidate::default()
     };
     let mut by_id: BTreeMap<i32, Candidate> =
@@ -88,6 +90,26 @@ pub(crate) fn replace(
         }
     }
     (replaced != replicas).then_some(replaced)
+}
+
+/// The replicas followed by usable brokers, up to `replication_factor` in all: on other racks first, then the least loaded.
+/// The candidates' replica counts are updated.
+pub(crate) fn extend(
+    candidates: &mut [Candidate],
+    replicas: &[i32],
+    replication_factor: usize,
+) -> Vec<i32> {
+    let mut extended = replicas.to_vec();
+    while extended.len() < replication_factor {
+        let held = candidates.iter().filter(|c| extended.contains(&c.id) && !c.rack.is_empty());
+        let racks: BTreeSet<String> = held.map(|candidate| candidate.rack.clone()).collect();
+        let free = candidates.iter_mut().filter(|c| c.usable && !extended.contains(&c.id));
+        let best = free.min_by_key(|c| (racks.contains(&c.rack), c.replicas, c.id));
+        let Some(best) = best else { break };
+        best.replicas += 1;
+        extended.push(best.id);
+    }
+    extended
 }
 
 /// What one topic's partitions have got so far, by the position of the broker among the candidates.
@@ -242,7 +264,14 @@ mod tests {
         let brokers = proptest::collection::vec(broker, 1..9).prop_map(|brokers| {
             let candidate =
                 |(id, (rack, usable, leaders, more)): (i32, (String, bool, usize, usize))| {
-                    Candidate { id, rack, usable, leaders, replicas: leaders + more }
+                    Candidate {
+                        id,
+                        rack,
+                        usable,
+                        leaders,
+                        replicas: leaders + more,
+                        draining: false,
+                    }
                 };
             (1..).zip(brokers).map(candidate).collect::<Vec<_>>()
         });

@@ -8,7 +8,7 @@ use kafka_protocol::ResponseError;
 use super::Error;
 use crate::broker::{Broker, topics};
 use crate::config::kafka::BrokerConfigs;
-use crate::controller::{Topic, candidates};
+use crate::controller::Topic;
 
 /// A topic in which a coordinator stores its records.
 #[derive(Debug)]
@@ -29,6 +29,11 @@ pub(crate) fn partition_of(key: &str, partitions: usize) -> usize {
 }
 
 impl InternalTopic {
+    /// The configured replication factor, which the topic has once the cluster is large enough.
+    pub(crate) fn replication_factor(&self, configs: &BrokerConfigs) -> usize {
+        (self.shape)(configs).1
+    }
+
     /// The topic, created if there is none.
     ///
     /// # Errors
@@ -60,14 +65,12 @@ impl InternalTopic {
         broker.topic(name).ok_or(Error::NoTopic)
     }
 
-    /// Partitions and replicas of the topic: as configured, with no more replicas than there are brokers. Nothing while brokers
-    /// that vote have not registered: a new cluster would keep too few replicas for ever.
+    /// The partition count and replication factor: as configured, with no more replicas than registered brokers, dead or
+    /// alive. `None` while brokers of a new cluster have yet to register.
     fn possible_shape(&self, broker: &Broker) -> Option<(usize, usize)> {
-        let voters = broker.controller.voters().len();
-        let image = broker.controller.image();
-        let (partitions, wanted) = (self.shape)(image.own_configs());
-        let brokers = candidates(&image).len();
-        (brokers >= wanted.min(voters)).then(|| (partitions, wanted.min(brokers)))
+        let (partitions, wanted) = (self.shape)(broker.controller.image().own_configs());
+        topics::factor::check_registered(broker, wanted).ok()?;
+        Some((partitions, wanted.min(broker.controller.image().brokers.len())))
     }
 }
 

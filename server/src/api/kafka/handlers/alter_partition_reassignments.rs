@@ -3,6 +3,8 @@
 //! The answer means that the moves are under way; ListPartitionReassignments tells when they are done. Null
 //! replicas turn a move back.
 
+use std::collections::BTreeSet;
+
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::alter_partition_reassignments_request::ReassignablePartition;
 use kafka_protocol::messages::alter_partition_reassignments_response::{
@@ -35,15 +37,22 @@ pub(crate) async fn handle(
     let mut responses = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
+        let mut factors = BTreeSet::new();
         for asked in topic.partitions {
             let entry = ReassignablePartitionResponse::default()
                 .with_partition_index(asked.partition_index);
             partitions.push(match alter(broker, &topic.name, &asked, may_change_factor).await {
-                Ok(()) => entry.with_error_message(None),
+                Ok(()) => {
+                    factors.extend(asked.replicas.as_ref().map(Vec::len));
+                    entry.with_error_message(None)
+                }
                 Err(refusal) => entry
                     .with_error_code(refusal.code.code())
                     .with_error_message(Some(StrBytes::from_string(refusal.message))),
             });
+        }
+        for factor in factors {
+            topics::factor::log_warning(&topic.name, factor);
         }
         let entry = ReassignableTopicResponse::default().with_name(topic.name);
         responses.push(entry.with_partitions(partitions));

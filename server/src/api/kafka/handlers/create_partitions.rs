@@ -56,7 +56,9 @@ async fn add(
         return Ok(());
     }
     let existing = u32::try_from(existing).unwrap_or(u32::MAX);
+    let replication_factor = partitions.first().map_or(0, Vec::len);
     broker.controller.create_partitions(topic.id, existing, partitions).await?;
+    topics::factor::log_warning(&topic.name, replication_factor);
     topics::wait_until_ready(broker, topic.id).await;
     Ok(())
 }
@@ -83,7 +85,8 @@ fn new_partitions(
     if asked.count.unsigned_abs() > PARTITIONS_MAX {
         return Err(invalid(format!("a topic can have at most {PARTITIONS_MAX} partitions")));
     }
-    let factor = topic.partitions.first().map_or(1, |p| p.brokers.len());
+    // The final replicas count: a partition has one fewer while a damaged replica is rebuilt.
+    let factor = topic.partitions.first().map_or(1, |p| p.heading().len());
     let Some(assignments) = &asked.assignments else {
         return topics::assign(broker, factor, &topic.partitions, count - existing);
     };

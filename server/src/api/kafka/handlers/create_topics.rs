@@ -1,4 +1,6 @@
 //! CreateTopics (19), versions 0 to 7: each topic by itself, with Kafka's checks and messages.
+//!
+//! A topic with two replicas is created with error code 0 and a warning in `error_message`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +19,7 @@ use uuid::Uuid;
 use super::topics::each_once;
 use crate::api::kafka::call::{Answer, Call, Refused};
 use crate::broker::Broker;
-use crate::broker::topics::{self, Refusal};
+use crate::broker::topics::{self, Refusal, factor};
 use crate::config::PARTITIONS_MAX;
 use crate::config::kafka::{self as configs, Ask, Scope};
 use crate::protocol::legacy::topics::{
@@ -53,6 +55,8 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
 }
 
 async fn create_all(broker: &Broker, request: CreateTopicsRequest) -> CreateTopicsResponse {
+    let largest = request.topics.iter().map(|topic| wanted_factor(broker, topic)).max();
+    factor::wait_for_registrations(broker, largest.unwrap_or(0)).await;
     let mut done = Vec::with_capacity(request.topics.len());
     for (topic, twice) in each_once(request.topics, |topic| topic.name.clone()) {
         let result = if twice {
@@ -69,6 +73,15 @@ async fn create_all(broker: &Broker, request: CreateTopicsRequest) -> CreateTopi
     join_all(ids.map(|id| topics::wait_until_ready(broker, id))).await;
     let results = done.into_iter().map(|(topic, result)| answer(broker, topic, result));
     CreateTopicsResponse::default().with_topics(results.collect())
+}
+
+/// The number of brokers that a topic asks for.
+fn wanted_factor(broker: &Broker, topic: &CreatableTopic) -> usize {
+    match (topic.assignments.first(), topic.replication_factor) {
+        (Some(assignment), _) => assignment.broker_ids.len(),
+        (None, -1) => factor::configured(&broker.config),
+        (None, given) => usize::try_from(given).unwrap_or(0),
+    }
 }
 
 /// What was created.
@@ -124,7 +137,7 @@ fn assignments(broker: &Broker, topic: &CreatableTopic) -> Result<Vec<Vec<i32>>,
     }
     check_count(count)?;
     let factor = match topic.replication_factor {
-        -1 => topics::default_replication_factor(broker),
+        -1 => factor::resolve_default(broker)?,
         given => usize::try_from(given).unwrap_or(0),
     };
     if factor == 0 {
@@ -189,6 +202,10 @@ fn answer(
                     .with_config_source(row.source.code())
                     .with_is_sensitive(row.sensitive)
                     .with_value(row.value.map(StrBytes::from_string))
+            };
+            let entry = match factor::warning(created.replication_factor) {
+                Some(warning) => entry.with_error_message(Some(StrBytes::from_static_str(warning))),
+                None => entry,
             };
             entry
                 .with_topic_id(created.id)

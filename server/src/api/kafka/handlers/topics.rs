@@ -8,8 +8,7 @@ use kafka_protocol::ResponseError;
 
 use crate::broker::Broker;
 use crate::broker::topics::{
-    OFFSETS_TOPIC, Refusal, assign, check_name, create, default_replication_factor, is_internal,
-    wait_until_ready,
+    OFFSETS_TOPIC, Refusal, assign, check_name, create, factor, is_internal, wait_until_ready,
 };
 use crate::controller::Topic;
 use crate::coordinator::groups::find_or_create;
@@ -51,7 +50,11 @@ pub(crate) async fn auto_create(broker: &Broker, name: &str) -> Result<Arc<Topic
     }
     check_name(broker, name)?;
     let count = usize::try_from(broker.config.num_partitions).unwrap_or(1);
-    let partitions = assign(broker, default_replication_factor(broker), &[], count)?;
+    // Clients retry this code, and the brokers of a new cluster register within moments.
+    let not_yet =
+        |refusal: Refusal| Refusal::new(ResponseError::LeaderNotAvailable, refusal.message);
+    let replication_factor = factor::resolve_default(broker).map_err(not_yet)?;
+    let partitions = assign(broker, replication_factor, &[], count)?;
     match create(broker, name.to_owned(), partitions, BTreeMap::new()).await {
         Ok(id) => wait_until_ready(broker, id).await,
         // Somebody else was faster.
