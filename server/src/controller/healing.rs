@@ -149,7 +149,7 @@ fn renew(placed: &TopicPartition, bad: i32, candidates: &mut [Candidate]) -> Opt
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use jangbu_engine::Term;
     use proptest::collection::vec;
     use proptest::prelude::{Strategy, any, prop_assert, prop_assert_eq, proptest};
@@ -162,7 +162,11 @@ mod tests {
     const NOBODY: BTreeSet<i32> = BTreeSet::new();
 
     /// Brokers from 1 on, those in `dead` dead, and a topic with partitions on these.
-    fn cluster(brokers: i32, dead: &[i32], partitions: &[Vec<i32>]) -> Data {
+    pub(in crate::controller) fn cluster(
+        brokers: i32,
+        dead: &[i32],
+        partitions: &[Vec<i32>],
+    ) -> Data {
         let mut data = Data::default();
         for id in 1..=brokers {
             let broker = Broker { id, dead: dead.contains(&id), ..Broker::default() };

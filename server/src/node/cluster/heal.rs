@@ -1,4 +1,5 @@
-//! When a broker counts as lost, and having its replicas rebuilt elsewhere.
+//! When a broker counts as lost, and having its replicas rebuilt elsewhere. Also adds replicas to
+//! `__consumer_offsets` when the cluster has grown.
 //!
 //! Every node notes since when the metadata say that a broker is dead, by its own clock. So the time goes on when another
 //! node comes to lead the metadata, and begins anew only on a node that has itself just started.
@@ -11,7 +12,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::broker::Broker;
-use crate::controller::{Data, HealingPlan, healing_plan};
+use crate::controller::{Data, HealingPlan, healing_plan, top_up_plan};
+use crate::coordinator::groups::Machine;
+use crate::coordinator::runtime::{InternalTopic, StateMachine};
 
 /// How often it is looked what is to be healed.
 const LOOK: Duration = Duration::from_millis(500);
@@ -90,6 +93,7 @@ impl Healing {
                 }
             }
         }
+        top_up(broker, &Machine::TOPIC, &spared).await;
     }
 
     fn say(&mut self, lost: BTreeSet<i32>, plan: &HealingPlan) {
@@ -119,6 +123,25 @@ impl Healing {
             );
         }
         self.said = said;
+    }
+}
+
+/// Starts the next reassignments that bring an internal topic up to its configured replication factor.
+async fn top_up(broker: &Broker, topic: &InternalTopic, spared: &BTreeSet<i32>) {
+    let plan = {
+        let image = broker.controller.image();
+        let wanted = topic.replication_factor(image.own_configs());
+        top_up_plan(&image, topic.name, wanted, spared, HEALS_MAX)
+    };
+    for step in plan {
+        let (partition, to) = (step.group, step.target.clone());
+        match broker.controller.reassign(step.group, step.seen, step.target).await {
+            Ok(()) => tracing::info!(%partition, ?to, "adding replicas to {}", topic.name),
+            Err(error) => {
+                tracing::debug!(%error, %partition, "failed to add replicas; will retry");
+                return;
+            }
+        }
     }
 }
 
