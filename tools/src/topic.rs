@@ -1,6 +1,7 @@
-//! `jangbu topic`: create, list, describe, grow, trim and delete topics.
+//! `jangbu topic`: create, list, describe, alter, grow, trim and delete topics.
 
 mod partitions;
+pub(crate) mod warning;
 
 use jangbu_client::{
     BrokerId, Client, Config, ConfigEntry, ConfigResource, ConfigSource, NewTopic, Partition,
@@ -9,7 +10,7 @@ use jangbu_client::{
 use serde_json::{Value, json};
 
 use crate::cli::{Brokers, CreateArgs, TopicCommand};
-use crate::{clusters, output};
+use crate::{cluster, clusters, output};
 
 /// Runs one of the topic commands.
 pub(crate) async fn run(command: &TopicCommand, json: bool) -> anyhow::Result<()> {
@@ -20,6 +21,7 @@ pub(crate) async fn run(command: &TopicCommand, json: bool) -> anyhow::Result<()
         TopicCommand::Describe(args) => {
             describe(&connect(&args.brokers).await?, &args.name, json).await
         }
+        TopicCommand::Alter(args) => cluster::factor::alter(args, json).await,
         TopicCommand::Grow(args) => partitions::grow(args, json).await,
         TopicCommand::Trim(args) => partitions::trim(args, json).await,
         TopicCommand::Delete(args) => {
@@ -53,9 +55,12 @@ async fn create(args: &CreateArgs, json: bool) -> anyhow::Result<()> {
         configs: args.configs.clone(),
     };
     client.create_topic(&topic).await?;
-    let partitions = client.topic(&args.name).await?.partitions.len();
+    let created = client.topic(&args.name).await?;
+    let partitions = created.partitions.len();
+    let factor = created.partitions.first().map_or(0, |partition| partition.replicas.len());
     let text = format!("created {} with {partitions} partitions", args.name);
-    say(json, &text, json!({ "created": args.name, "partitions": partitions }))
+    let result = json!({ "created": args.name, "partitions": partitions });
+    warning::report(&client, &args.name, factor, json, &text, result).await
 }
 
 async fn list(brokers: &Brokers, json: bool) -> anyhow::Result<()> {

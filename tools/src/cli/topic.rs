@@ -6,13 +6,14 @@ use super::group::Partitions;
 use super::{Brokers, key_value};
 use crate::timestamp::Timestamp;
 
-/// Create, list, describe, grow, trim and delete topics.
+/// Create, list, describe, alter, grow, trim and delete topics.
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 Examples:
   jangbu topic create flights --partitions 4
   jangbu topic describe flights
   jangbu topic sizes
+  jangbu topic alter flights --replication-factor 3
   jangbu topic trim flights --before-time 2026-01-31T12:00:00Z
   jangbu topic delete flights")]
 pub(crate) enum TopicCommand {
@@ -31,6 +32,14 @@ Examples:
     /// Show each topic's size and how much disk space is waiting to be reclaimed.
     #[command(after_help = "Examples:\n  jangbu topic sizes\n  jangbu topic sizes --json")]
     Sizes(Brokers),
+    /// Change a topic's replication factor, and wait until its partitions are reassigned.
+    #[command(after_help = "\
+Examples:
+  jangbu topic alter flights --replication-factor 3
+  jangbu topic alter scratch --replication-factor 1 --json
+
+To add partitions, use `jangbu topic grow`; to change configs, `jangbu config set`.")]
+    Alter(AlterArgs),
     /// Increase a topic's partition count. Existing keys may then map to different partitions.
     #[command(after_help = "Examples:\n  jangbu topic grow flights --partitions 8")]
     Grow(GrowArgs),
@@ -54,12 +63,24 @@ pub(crate) struct CreateArgs {
     /// Number of partitions [default: the broker's default]
     #[arg(long, value_parser = clap::value_parser!(i32).range(1..))]
     pub partitions: Option<i32>,
-    /// Replication factor [default: the broker's default]
+    /// Replication factor; 3 tolerates one broker failure, 2 tolerates none [default: the broker's default]
     #[arg(long, value_parser = clap::value_parser!(i16).range(1..))]
     pub replication_factor: Option<i16>,
     /// Topic config; may be repeated
     #[arg(long = "config", value_name = "KEY=VALUE", value_parser = key_value)]
     pub configs: Vec<(String, String)>,
+    #[command(flatten)]
+    pub brokers: Brokers,
+}
+
+/// A topic and its new replication factor.
+#[derive(Debug, Args)]
+pub(crate) struct AlterArgs {
+    /// Topic name
+    pub name: String,
+    /// New number of replicas per partition; 3 tolerates one broker failure, 2 tolerates none
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
+    pub replication_factor: u16,
     #[command(flatten)]
     pub brokers: Brokers,
 }

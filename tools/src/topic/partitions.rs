@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use jangbu_client::{Position, TopicPartition};
 use serde_json::json;
 
-use super::{connect, say};
+use super::{connect, warning};
 use crate::cli::{GrowArgs, TrimArgs};
 use crate::output;
 
@@ -13,7 +13,10 @@ pub(super) async fn grow(args: &GrowArgs, json: bool) -> anyhow::Result<()> {
     let client = connect(&args.brokers).await?;
     client.add_partitions(&args.name, args.partitions).await?;
     let text = format!("{} has {} partitions", args.name, args.partitions);
-    say(json, &text, json!({ "topic": args.name, "partitions": args.partitions }))
+    let grown = client.topic(&args.name).await?;
+    let factor = grown.partitions.last().map_or(0, |partition| partition.replicas.len());
+    let result = json!({ "topic": args.name, "partitions": args.partitions });
+    warning::report(&client, &args.name, factor, json, &text, result).await
 }
 
 pub(super) async fn trim(args: &TrimArgs, json: bool) -> anyhow::Result<()> {

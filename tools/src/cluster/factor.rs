@@ -1,0 +1,105 @@
+//! `jangbu topic alter`: changes a topic's replication factor through reassignments.
+//!
+//! Every check runs before the first reassignment starts. An interrupted run leaves partitions with the old or the new
+//! factor, and running the command again completes it.
+//!
+//! Not here: which replicas are added or removed (`plan/factor.rs`).
+
+use std::time::{Duration, Instant};
+
+use anyhow::bail;
+use jangbu_client::{Client, ConfigResource};
+use serde_json::json;
+
+use super::view::View;
+use super::{LOOK, carry_out, plan};
+use crate::cli::AlterArgs;
+use crate::topic::{connect, warning};
+
+const OFFSETS_TOPIC: &str = "__consumer_offsets";
+const OFFSETS_FACTOR: &str = "offsets.topic.replication.factor";
+/// How long the metadata of a broker may lag behind a completed reassignment.
+const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub(crate) async fn alter(args: &AlterArgs, json: bool) -> anyhow::Result<()> {
+    let client = connect(&args.brokers).await?;
+    let (name, factor) = (args.name.as_str(), usize::from(args.replication_factor));
+    let view = View::of(&client).await?;
+    let topic = client.topic(name).await?;
+    let moving = view.moving.iter().filter(|moving| moving.topic == name).count();
+    if moving > 0 {
+        bail!(
+            "a reassignment of {moving} partitions of {name} is in progress; follow it with `jangbu cluster status` and \
+             retry when it is done, or cancel it with `kafka-reassign-partitions --cancel`"
+        );
+    }
+    if topic.partitions.iter().any(|partition| partition.replicas.len() > factor) {
+        check_lowering(&client, &view, name, factor).await?;
+    }
+    let moves =
+        plan::factor::change(&view.cluster.brokers, &view.placed, name, &topic.partitions, factor)?;
+    carry_out(&client, &moves).await?;
+    confirm(&client, name, factor).await?;
+    let text =
+        format!("{name} has replication factor {factor}; reassigned {} partitions", moves.len());
+    let result = json!({ "topic": name, "replication_factor": factor, "moved": moves.len() });
+    warning::report(&client, name, factor, json, &text, result).await
+}
+
+/// Rejects a factor that contradicts the topic's or the brokers' configs.
+async fn check_lowering(
+    client: &Client,
+    view: &View,
+    name: &str,
+    factor: usize,
+) -> anyhow::Result<()> {
+    let topic = ConfigResource::Topic(name.to_owned());
+    if let Some(minimum) = number(client, &topic, "min.insync.replicas").await?
+        && factor < minimum
+    {
+        bail!(
+            "replication factor {factor} is below the topic's min.insync.replicas of {minimum}; lower that first with \
+             `jangbu config set topic {name} min.insync.replicas={factor}`"
+        );
+    }
+    if name == OFFSETS_TOPIC
+        && let Some(controller) = view.cluster.controller
+        && let Some(minimum) =
+            number(client, &ConfigResource::Broker(controller), OFFSETS_FACTOR).await?
+        && factor < minimum
+    {
+        bail!(
+            "the controller keeps {name} at {minimum} replicas; lower that first with \
+             `jangbu config set broker every {OFFSETS_FACTOR}={factor}`"
+        );
+    }
+    Ok(())
+}
+
+async fn number(
+    client: &Client,
+    resource: &ConfigResource,
+    name: &str,
+) -> anyhow::Result<Option<usize>> {
+    let config = client.configs(resource).await?.into_iter().find(|config| config.name == name);
+    Ok(config.and_then(|config| config.value?.parse().ok()))
+}
+
+/// Checks the outcome: a reassignment also ends when it is cancelled or replaced.
+async fn confirm(client: &Client, name: &str, factor: usize) -> anyhow::Result<()> {
+    let started = Instant::now();
+    loop {
+        let topic = client.topic(name).await?;
+        let other = topic.partitions.iter().filter(|p| p.replicas.len() != factor).count();
+        if other == 0 {
+            return Ok(());
+        }
+        if started.elapsed() >= METADATA_TIMEOUT {
+            bail!(
+                "{other} partitions of {name} do not have {factor} replicas, because their reassignment was cancelled or \
+                 the topic changed meanwhile; run the command again"
+            );
+        }
+        tokio::time::sleep(LOOK).await;
+    }
+}
