@@ -1,6 +1,9 @@
 //! What tools ask about a cluster: its metadata group, its producers, what has configs, its features.
 
 use jangbu_server::{Config, Node};
+use kafka_protocol::messages::alter_replica_log_dirs_request::{
+    AlterReplicaLogDir, AlterReplicaLogDirTopic,
+};
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
@@ -11,16 +14,17 @@ use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::{
-    CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, DescribeProducersRequest,
-    DescribeQuorumRequest, DescribeQuorumResponse, DescribeUserScramCredentialsRequest,
-    ListConfigResourcesRequest, ListOffsetsRequest, MetadataRequest, UpdateFeaturesRequest,
+    AlterReplicaLogDirsRequest, ApiVersionsRequest, CreatePartitionsRequest, CreateTopicsRequest,
+    DeleteTopicsRequest, DescribeLogDirsRequest, DescribeProducersRequest, DescribeQuorumRequest,
+    DescribeQuorumResponse, DescribeUserScramCredentialsRequest, ListConfigResourcesRequest,
+    ListOffsetsRequest, MetadataRequest, UpdateFeaturesRequest,
 };
 use kafka_protocol::protocol::StrBytes;
 use tempfile::tempdir;
 
 use super::forming::{Plan, stop_all};
 use super::harness::{Client, Sequence, batch, config, start, topic_name};
-use super::replication::until;
+use super::replication::{create, described, topic, until};
 
 const INVALID_REQUEST: i16 = 42;
 
@@ -205,6 +209,64 @@ async fn topics_and_brokers_are_listed_as_what_has_configs() {
     let metrics = client.ask(&ListConfigResourcesRequest::default(), 0).await;
     assert_eq!((metrics.error_code, metrics.config_resources.len()), (0, 0));
     node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn api_versions_reports_kafkas_metadata_version_and_the_clusters_own() {
+    let dir = tempdir().unwrap();
+    let node = start(dir.path()).await;
+    let mut client = Client::connect(&node).await;
+    let request = ApiVersionsRequest::default()
+        .with_client_software_name(StrBytes::from_static_str("test"))
+        .with_client_software_version(StrBytes::from_static_str("1"));
+    for version in [3, 4] {
+        let response = until("the controller has raised the version", async || {
+            Some(client.ask(&request, version).await).filter(|r| r.finalized_features_epoch == 2)
+        })
+        .await;
+        let supported = response.supported_features.iter();
+        let supported: Vec<_> =
+            supported.map(|f| (&*f.name, f.min_version, f.max_version)).collect();
+        assert_eq!(supported[1..], [("jangbu.version", 1, 2), ("metadata.version", 30, 30)]);
+        let finalized = response.finalized_features.iter();
+        let finalized: Vec<_> = finalized.map(|f| (&*f.name, f.max_version_level)).collect();
+        assert_eq!(finalized[1..], [("jangbu.version", 2), ("metadata.version", 30)]);
+        let same = finalized.iter().map(|(name, level)| {
+            let name = StrBytes::from_string((*name).to_owned());
+            FeatureUpdateKey::default().with_feature(name).with_max_version_level(*level)
+        });
+        let update = UpdateFeaturesRequest::default().with_feature_updates(same.collect());
+        assert_eq!(client.ask(&update, 2).await.error_code, 0);
+    }
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_can_be_moved_only_to_the_log_directory_that_it_is_in() {
+    let plan = Plan::new();
+    let nodes = plan.start_all([1, 2, 3]).await;
+    assert_eq!(create(&nodes[0], topic("t", 1, 1)).await, (0, 1));
+    let holder = described(&nodes[0], "t").await[0].replica_nodes[0].0;
+    for (node, version) in nodes.iter().flat_map(|node| [(node, 1), (node, 2)]) {
+        let mut client = Client::connect(node).await;
+        let dirs = client.ask(&DescribeLogDirsRequest::default(), 4).await;
+        let own = dirs.results[0].log_dir.clone();
+        let mut code = async |path: &StrBytes, name: &str, index: i32| {
+            let topic = AlterReplicaLogDirTopic::default().with_name(topic_name(name));
+            let topics = vec![topic.with_partitions(vec![index])];
+            let dir = AlterReplicaLogDir::default().with_path(path.clone()).with_topics(topics);
+            let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]);
+            let result = client.ask(&request, version).await.results.remove(0);
+            assert_eq!((&**result.topic_name, result.partitions[0].partition_index), (name, index));
+            result.partitions[0].error_code
+        };
+        assert_eq!(code(&own, "t", 0).await, if node.id() == holder { 0 } else { 9 });
+        for (name, index) in [("t", 1), ("t", -1), ("missing", 0)] {
+            assert_eq!(code(&own, name, index).await, 3);
+        }
+        assert_eq!(code(&StrBytes::from_static_str("/elsewhere"), "t", 0).await, 57);
+    }
+    stop_all(nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -9,7 +9,7 @@ import re
 import time
 
 from cluster.failed import wait_for
-from cluster.tools import CONFIGS, ELECT, REASSIGN, TOPICS
+from cluster.tools import CONFIGS, ELECT, LOG_DIRS, REASSIGN, TOPICS
 from cluster.writers import goes_on
 from crash import report
 
@@ -41,8 +41,8 @@ class Steps:
 
     def go_through(self, writers):
         self.writers = writers
-        for step in (self.generate, self.move, self.move_slowly, self.cancel, self.refused, self.grow, self.elect,
-                     self.without_a_node):
+        for step in (self.generate, self.move, self.move_slowly, self.cancel, self.refused, self.move_to_log_dir,
+                     self.grow, self.elect, self.without_a_node):
             goes_on(writers)
             step()
         goes_on(writers)
@@ -151,6 +151,21 @@ class Steps:
         self.expect("execute-starts", self.execute(assignment), 0, *self.started(self.as_json(FIRST)))
         self.wait_moved("verify-tells-when-it-is-done", assignment)
         self.expect("topics-describe-after-the-move", self.describe(), 0, *self.described(SECOND))
+
+    def move_to_log_dir(self) -> None:
+        """The tool repeats AlterReplicaLogDirs until the reassignment has created the replica on the new broker."""
+        topic = "log-dirs"
+        self.make(topic, [[1]])
+        _, lines = self.tools.run(LOG_DIRS, "--describe", "--broker-list", "2")
+        directory = json.loads(next(line for line in lines if line.startswith("{")))["brokers"][0]["logDirs"][0]["logDir"]
+        assignment = self.tools.file({"version": 1, "partitions": [
+            {"topic": topic, "partition": 0, "replicas": [2], "log_dirs": [directory]}]})
+        code, lines = self.execute(assignment)
+        self.expect("execute-with-a-log-dir", (code, lines[-1:]), 0,
+                    f"Successfully started moving log directory to {directory} for replica {topic}-0 with broker 2")
+        done = {f"Reassignment of partition {topic}-0 is completed.", f"Reassignment of replica {topic}-0-2 completed successfully."}
+        wait_for(lambda: done <= set(self.verify(assignment)[1]), MOVED_WITHIN, "--verify reports the log directory")
+        self.expect("topics-delete-log-dirs", self.tools.run(TOPICS, "--delete", "--topic", topic), 0)
 
     def configs(self, name, rate, brokers=(), replicas=()):
         """What kafka-configs shows of the throttle: the rate of each broker, and the replicas of each topic."""

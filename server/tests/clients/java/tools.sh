@@ -99,6 +99,14 @@ check configs-broker-delete "^Completed" alter --entity-type brokers --entity-na
 check configs-default-delete "^Completed" alter --entity-type brokers --entity-default --delete-config log.retention.bytes
 log_dirs() { tool org.apache.kafka.tools.LogDirsCommand --describe --topic-list "$TOPIC"; }
 check log-dirs "\"partition\":\"$TOPIC-0\",\"size\":[1-9][0-9]*,\"offsetLag\":0,\"isFuture\":false" log_dirs
+LOG_DIR="$(log_dirs | sed -n 's/.*"logDir":"\([^"]*\)".*/\1/p')"
+to_dir() { # to_dir DIRECTORY ACTION: reassigns partition 0 to that log directory of broker 1
+  printf '{"version":1,"partitions":[{"topic":"%s","partition":0,"replicas":[1],"log_dirs":["%s"]}]}' "$TOPIC" "$1" >"$WORK/dirs.json"
+  tool org.apache.kafka.tools.reassign.ReassignPartitionsCommand "$2" --reassignment-json-file "$WORK/dirs.json"
+}
+check reassign-log-dir "^Successfully started moving log directory to .* for replica $TOPIC-0 with broker 1" to_dir "$LOG_DIR" --execute
+check reassign-log-dir-verify "^Reassignment of replica $TOPIC-0-1 completed successfully" to_dir "$LOG_DIR" --verify
+check reassign-log-dir-unknown "Failed to alter dir for $TOPIC-0-1" refused to_dir /no/such/directory --execute
 GROUP="group-$TOPIC"
 groups() { tool org.apache.kafka.tools.consumer.group.ConsumerGroupCommand "$@"; }
 group_consume() { tool org.apache.kafka.tools.consumer.ConsoleConsumer --topic "$TOPIC" --group "$GROUP" --timeout-ms 20000 "$@"; }
@@ -194,7 +202,9 @@ check metadata-quorum-leader "^LeaderId: +1$" quorum --status
 check metadata-quorum-lag "^MaxFollowerLag: +0$" quorum --status
 check metadata-quorum-replication "^1\s+\S{22}\s+[0-9]+\s+0\s+[0-9]+\s+[0-9]+\s+Leader" quorum --replication
 features() { sub org.apache.kafka.tools.FeatureCommand "$@"; }
-check features-describe "^$|^Feature: " features describe
+check features-describe "^Feature: metadata.version .*SupportedMaxVersion: 4.3-IV0\s+FinalizedVersionLevel: 4.3-IV0" features describe
+check features-upgrade-to-the-current-level "metadata.version was upgraded to 30" features upgrade --feature metadata.version=30
+check features-upgrade-too-far "only supports versions [0-9]+-30" refused features upgrade --feature metadata.version=99
 check features-upgrade-refused "Invalid update version 3 for feature nonsense" refused features upgrade --feature nonsense=3
 cluster() { tool org.apache.kafka.tools.ClusterTool "$@"; }
 check cluster-id "^Cluster ID: \S{22}$" cluster cluster-id

@@ -9,19 +9,18 @@ use kafka_protocol::messages::api_versions_response::{
 };
 use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
+use super::features::{Feature, features};
 use super::groups::text;
 use crate::api::kafka::call::{Answer, Call, Refused};
+use crate::broker::Broker;
 
-/// Whether groups of the consumer protocol are there (KIP-848): level 1 says that they are.
-pub(super) const GROUP_VERSION: &str = "group.version";
-/// Its level: there are groups of the consumer protocol.
-pub(super) const GROUP_VERSION_LEVEL: i16 = 1;
 /// Features are told from this version on.
 const VERSION_FEATURES: i16 = 3;
 /// A feature that may be at level 0 is told as it is from this version on; older clients would not take it.
 const VERSION_LEVEL_ZERO: i16 = 4;
 
 pub(crate) fn handle(
+    broker: &Broker,
     call: &Call,
     request: &ApiVersionsRequest,
     keys: Vec<ApiVersion>,
@@ -31,23 +30,36 @@ pub(crate) fn handle(
             .with_error_code(ResponseError::InvalidRequest.code());
     }
     let response = ApiVersionsResponse::default().with_api_keys(keys);
-    if call.version >= VERSION_FEATURES { with_features(response, call.version) } else { response }
+    if call.version >= VERSION_FEATURES {
+        with_features(broker, response, call.version)
+    } else {
+        response
+    }
 }
 
-/// What the cluster's features are: every node has them, and they never change.
-fn with_features(response: ApiVersionsResponse, version: i16) -> ApiVersionsResponse {
-    let supported = SupportedFeatureKey::default()
-        .with_name(text(GROUP_VERSION))
-        .with_min_version(i16::from(version < VERSION_LEVEL_ZERO))
-        .with_max_version(GROUP_VERSION_LEVEL);
-    let finalized = FinalizedFeatureKey::default()
-        .with_name(text(GROUP_VERSION))
-        .with_min_version_level(GROUP_VERSION_LEVEL)
-        .with_max_version_level(GROUP_VERSION_LEVEL);
+/// Adds this broker's supported features and the cluster's finalized levels.
+fn with_features(
+    broker: &Broker,
+    response: ApiVersionsResponse,
+    version: i16,
+) -> ApiVersionsResponse {
+    let (features, epoch) = features(broker);
+    let supported = |feature: &Feature| {
+        SupportedFeatureKey::default()
+            .with_name(text(feature.name))
+            .with_min_version(feature.min.max(i16::from(version < VERSION_LEVEL_ZERO)))
+            .with_max_version(feature.max)
+    };
+    let finalized = |feature: &Feature| {
+        FinalizedFeatureKey::default()
+            .with_name(text(feature.name))
+            .with_min_version_level(feature.finalized)
+            .with_max_version_level(feature.finalized)
+    };
     response
-        .with_supported_features(vec![supported])
-        .with_finalized_features(vec![finalized])
-        .with_finalized_features_epoch(0)
+        .with_supported_features(features.iter().map(supported).collect())
+        .with_finalized_features(features.iter().map(finalized).collect())
+        .with_finalized_features_epoch(epoch)
 }
 
 /// From version 3 on a client says what it is (KIP-511).

@@ -81,13 +81,18 @@ async fn describe(
     }
     broker.disk.look();
     let signed = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
-    let dir = std::path::absolute(&broker.config.data).unwrap_or(broker.config.data.clone());
     let result = DescribeLogDirsResult::default()
-        .with_log_dir(StrBytes::from_string(dir.display().to_string()))
+        .with_log_dir(StrBytes::from_string(log_dir(broker)))
         .with_topics(found)
         .with_total_bytes(signed(broker.disk.total_bytes()))
         .with_usable_bytes(signed(broker.disk.free_bytes()));
     DescribeLogDirsResponse::default().with_results(vec![result])
+}
+
+/// The path of the broker's only log directory, as clients see it.
+pub(super) fn log_dir(broker: &Broker) -> String {
+    let dir = std::path::absolute(&broker.config.data).unwrap_or(broker.config.data.clone());
+    dir.display().to_string()
 }
 
 async fn measure(

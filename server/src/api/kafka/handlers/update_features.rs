@@ -1,7 +1,7 @@
 //! UpdateFeatures (57), versions 0 to 2: no feature can be changed (KIP-584, KIP-1022).
 //!
-//! Which features a node of jangbu has goes with its version, and all nodes of a cluster have the same ones. So an update to the
-//! level that a feature has is done, and any other one refused as Kafka refuses one that it does not support: before version 2 each by itself, then all together.
+//! Kafka's feature levels are fixed by the release, and the controller raises `jangbu.version` by itself. An update to the
+//! current level succeeds. Any other fails with the reason: for each feature before version 2, then for the whole request.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
@@ -9,7 +9,7 @@ use kafka_protocol::messages::update_features_response::UpdatableFeatureResult;
 use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use super::api_versions::{GROUP_VERSION, GROUP_VERSION_LEVEL};
+use super::features::{Feature, JANGBU_VERSION, features};
 use crate::api::kafka::call::Call;
 use crate::broker::Broker;
 
@@ -22,11 +22,12 @@ pub(crate) async fn handle(
         let message = "Can not provide empty FeatureUpdates.";
         return refused(ResponseError::InvalidRequest, message.to_owned());
     }
+    let (features, _) = features(broker);
+    let reason = |update: &FeatureUpdateKey| rejection(broker.id(), &features, update);
     if call.version >= 2 {
-        let Some(first) = request.feature_updates.iter().find(|update| !is_so(update)) else {
+        let Some(why) = request.feature_updates.iter().find_map(reason) else {
             return UpdateFeaturesResponse::default();
         };
-        let why = reason(broker, first);
         let message = format!(
             "The update failed for all features since the following feature had an error: {why}"
         );
@@ -34,12 +35,10 @@ pub(crate) async fn handle(
     }
     let result = |update: &FeatureUpdateKey| {
         let result = UpdatableFeatureResult::default().with_feature(update.feature.clone());
-        if is_so(update) {
-            return result;
-        }
+        let Some(why) = reason(update) else { return result };
         result
             .with_error_code(ResponseError::InvalidUpdateVersion.code())
-            .with_error_message(Some(StrBytes::from_string(reason(broker, update))))
+            .with_error_message(Some(StrBytes::from_string(why)))
     };
     UpdateFeaturesResponse::default()
         .with_results(request.feature_updates.iter().map(result).collect())
@@ -54,26 +53,49 @@ const OFF: [&str; 5] = [
     "transaction.version",
 ];
 
-/// Whether a feature has the level already that it is to have.
-fn is_so(update: &FeatureUpdateKey) -> bool {
-    match update.feature.as_str() {
-        GROUP_VERSION => update.max_version_level == GROUP_VERSION_LEVEL,
-        feature => update.max_version_level == 0 && OFF.contains(&feature),
-    }
-}
-
 fn refused(code: ResponseError, message: String) -> UpdateFeaturesResponse {
     UpdateFeaturesResponse::default()
         .with_error_code(code.code())
         .with_error_message(Some(StrBytes::from_string(message)))
 }
 
-fn reason(broker: &Broker, update: &FeatureUpdateKey) -> String {
-    format!(
-        "Invalid update version {} for feature {}. Broker {} does not support changing this \
-         feature: feature versions are fixed by the jangbu version.",
-        update.max_version_level,
-        update.feature.as_str(),
-        broker.id()
-    )
+/// Why an update fails; `None` if the feature already has that level.
+fn rejection(broker: i32, features: &[Feature], update: &FeatureUpdateKey) -> Option<String> {
+    let (name, level) = (update.feature.as_str(), update.max_version_level);
+    let why = match features.iter().find(|feature| feature.name == name) {
+        Some(feature) if level == feature.finalized => return None,
+        None if level == 0 && OFF.contains(&name) => return None,
+        Some(Feature { min, max, .. }) if !(*min..=*max).contains(&level) => {
+            format!("Broker {broker} only supports versions {min}-{max}.")
+        }
+        Some(feature) if name == JANGBU_VERSION && level > feature.finalized => {
+            "The controller raises this feature automatically once every registered broker supports the level; \
+             upgrade or remove the older brokers."
+                .to_owned()
+        }
+        Some(_) if name == JANGBU_VERSION => "This feature cannot be downgraded.".to_owned(),
+        _ => format!(
+            "Broker {broker} does not support changing this feature: feature versions are fixed by the jangbu version."
+        ),
+    };
+    Some(format!("Invalid update version {level} for feature {name}. {why}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_own_version_is_neither_raised_nor_lowered_on_request() {
+        let features = [Feature { name: JANGBU_VERSION, min: 1, max: 3, finalized: 2 }];
+        let why = |level| {
+            let name = StrBytes::from_static_str(JANGBU_VERSION);
+            let update = FeatureUpdateKey::default().with_feature(name);
+            rejection(7, &features, &update.with_max_version_level(level))
+        };
+        assert_eq!(why(2), None);
+        assert!(why(1).unwrap().contains("cannot be downgraded"));
+        assert!(why(3).unwrap().contains("once every registered broker supports"));
+        assert!(why(4).unwrap().contains("Broker 7 only supports versions 1-3"));
+    }
 }
