@@ -71,8 +71,8 @@ pub struct Config {
     pub idle_ms: u64,
     /// Partitions of a topic that is created without saying how many. Default 1.
     pub num_partitions: u32,
-    /// Replicas of topics that are created without saying how many, or one on each live broker if those are fewer.
-    /// Default 3.
+    /// Replicas of topics that are created without saying how many, capped at the number of brokers that are not
+    /// draining. Default 3.
     pub default_replication_factor: u32,
     /// Whether producing to, or asking for, a missing topic creates it. Default true as in Kafka.
     pub auto_create_topics: bool,

@@ -16,6 +16,7 @@ mod quorum;
 mod replace;
 mod reports;
 mod submit;
+mod top_up;
 mod version;
 
 use std::collections::BTreeMap;
@@ -34,6 +35,7 @@ pub(crate) use healing::{Plan as HealingPlan, plan as healing_plan};
 pub(crate) use image::{Broker, Data, Holder, Image, SharedImage, Topic, TopicPartition};
 pub(crate) use placement::{Candidate, candidates, place};
 pub(crate) use reports::{Behind, Damaged};
+pub(crate) use top_up::plan as top_up_plan;
 
 use crate::protocol::proto::metadata::{self as proto, command::Command, outcome};
 use crate::replication::consensus::{self, Clock, Group, Network, ReplicaId};

@@ -76,6 +76,7 @@ impl Node {
         stop: impl Future<Output = ()> + Send,
     ) -> Result<Option<Self>, Error> {
         config.validate()?;
+        crate::broker::topics::factor::log_config_warning(&config);
         let (opened, ports) = Opened::open(config).await?;
         let started = tokio::select! {
             started = Self::serve(&opened, ports) => started.map(Some),

@@ -63,6 +63,8 @@ mod quotas;
 mod racks;
 #[path = "node/replication.rs"]
 mod replication;
+#[path = "node/replication_factor.rs"]
+mod replication_factor;
 #[path = "node/restart.rs"]
 mod restart;
 #[path = "node/retention.rs"]

@@ -24,7 +24,7 @@ pub(crate) use get::GetArgs;
 pub(crate) use inspect::{DumpArgs, InspectCommand};
 pub(crate) use produce::{InputFormat, ProduceArgs};
 pub(crate) use serve::{LogStyle, ServeArgs};
-pub(crate) use topic::{CreateArgs, GrowArgs, TopicCommand, TrimArgs};
+pub(crate) use topic::{AlterArgs, CreateArgs, GrowArgs, TopicCommand, TrimArgs};
 
 const EXIT_CODES: &str = "\
 Exit codes:
@@ -73,7 +73,7 @@ pub(crate) struct Cli {
 pub(crate) enum Command {
     /// Run a node.
     Serve(Box<ServeArgs>),
-    /// Create, list, describe, grow, trim and delete topics.
+    /// Create, list, describe, alter, grow, trim and delete topics.
     #[command(subcommand)]
     Topic(TopicCommand),
     /// Show and change topic, broker and group configs.

@@ -1,5 +1,6 @@
 //! `jangbu cluster`: who is there, what lives where, and moving it.
 
+pub(crate) mod factor;
 mod plan;
 mod status;
 mod view;

@@ -315,7 +315,6 @@ async fn the_protocol_is_a_finalized_feature() {
         assert_eq!(&*supported.name, "group.version");
         assert_eq!((supported.min_version, supported.max_version), (least, 1));
         assert_eq!(answer.finalized_features[0].max_version_level, 1);
-        assert_eq!(answer.finalized_features_epoch, 0);
     }
     node.shutdown().await;
 }

@@ -252,7 +252,7 @@ async fn a_partition_without_a_majority_acknowledges_nothing_and_goes_on_with_on
     .await;
     assert_eq!(refused, NOT_ENOUGH_REPLICAS);
     assert_eq!(create(&nodes[0], topic("four", 1, 4)).await.0, INVALID_REPLICATION_FACTOR);
-    assert_eq!(create(&nodes[0], topic("default", 1, -1)).await, (0, 2), "as many as are alive");
+    assert_eq!(create(&nodes[0], topic("default", 1, -1)).await, (0, 3), "dead brokers count");
     nodes.push(started(plan.start(3)).await);
     tells(&nodes[0], &[1, 2, 3]).await;
     assert_eq!(produce(&nodes, "all", "two").await, 1);

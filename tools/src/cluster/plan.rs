@@ -8,6 +8,8 @@
 //! - A replica goes to a rack that holds none of the partition's others, where there is such a broker.
 //! - A plan made after another one was carried out is empty.
 
+pub(super) mod factor;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use jangbu_client::{Broker, BrokerId, Move};

@@ -15,4 +15,5 @@ mod everyday;
 mod full_disk;
 mod healing;
 mod node;
+mod replication_factor;
 mod top;

@@ -94,6 +94,7 @@ pub(crate) static APIS: &[Api] = &[
     api!(OffsetForLeaderEpoch, 2..=4, handlers::offset_for_leader_epoch::handle),
     api!(DescribeConfigs, 1..=4, handlers::describe_configs::handle),
     api!(AlterConfigs, 0..=2, handlers::alter_configs::handle),
+    api!(AlterReplicaLogDirs, 1..=2, handlers::alter_replica_log_dirs::handle),
     api!(DescribeLogDirs, 1..=5, raw handlers::describe_log_dirs::handle),
     api!(CreatePartitions, 0..=3, handlers::create_partitions::handle),
     api!(DeleteGroups, 0..=2, handlers::delete_groups::handle),
@@ -149,8 +150,12 @@ fn advertised() -> Vec<ApiVersion> {
     APIS.iter().map(entry).collect()
 }
 
-async fn api_versions(_: &Broker, call: &Call, request: ApiVersionsRequest) -> ApiVersionsResponse {
-    handlers::api_versions::handle(call, &request, advertised())
+async fn api_versions(
+    broker: &Broker,
+    call: &Call,
+    request: ApiVersionsRequest,
+) -> ApiVersionsResponse {
+    handlers::api_versions::handle(broker, call, &request, advertised())
 }
 
 fn find(key: Key) -> Option<&'static Api> {

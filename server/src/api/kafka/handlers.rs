@@ -3,6 +3,7 @@
 pub(crate) mod alter_client_quotas;
 pub(crate) mod alter_configs;
 pub(crate) mod alter_partition_reassignments;
+pub(crate) mod alter_replica_log_dirs;
 pub(crate) mod api_versions;
 mod config_resources;
 pub(crate) mod consumer_group_describe;
@@ -22,6 +23,7 @@ pub(crate) mod describe_quorum;
 pub(crate) mod describe_topic_partitions;
 pub(crate) mod describe_user_scram_credentials;
 pub(crate) mod elect_leaders;
+mod features;
 pub(crate) mod fetch;
 pub(crate) mod find_coordinator;
 pub(crate) mod get_keys;

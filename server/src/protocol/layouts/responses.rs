@@ -163,6 +163,7 @@ pub(super) mod tests {
             AlterClientQuotas AlterClientQuotasResponse,
             AlterConfigs AlterConfigsResponse,
             AlterPartitionReassignments AlterPartitionReassignmentsResponse,
+            AlterReplicaLogDirs AlterReplicaLogDirsResponse,
             ConsumerGroupDescribe ConsumerGroupDescribeResponse,
             ConsumerGroupHeartbeat ConsumerGroupHeartbeatResponse,
             CreatePartitions CreatePartitionsResponse,

@@ -244,9 +244,11 @@ class AdminSteps:
         self.bad |= report("broker-api-newest", "; ".join(older))
 
     def features(self):
-        """jangbu has one of Kafka's features; the number of changes differs."""
+        """jangbu has two of Kafka's features; the number of changes and the oldest metadata version differ."""
         code, lines = self.tools.run(FEATURES, "describe")
         self.compare("features-describe-group-version", code, [re.sub(r"Epoch: \d+", "", line) for line in lines if "group.version" in line])
+        self.compare("features-describe-metadata-version", code,
+                     [re.sub(r"Epoch: \d+|SupportedMinVersion: \S+", "", line) for line in lines if "metadata.version" in line])
         self.step("features-upgrade-of-an-unknown-one", FEATURES, "upgrade", "--feature", "nonsense=3", numbers=False)
 
     def quorum(self):

@@ -5,7 +5,7 @@ use proptest::prelude::{Strategy, any, prop_assert, prop_assert_eq, proptest};
 
 use super::*;
 
-fn brokers(racks: &[&str]) -> Vec<Broker> {
+pub(super) fn brokers(racks: &[&str]) -> Vec<Broker> {
     let broker = |(id, rack): (i32, &&str)| Broker {
         id: BrokerId(id),
         address: String::new(),
@@ -16,7 +16,7 @@ fn brokers(racks: &[&str]) -> Vec<Broker> {
     (1..).zip(racks).map(broker).collect()
 }
 
-fn placed(replicas: &[&[i32]]) -> Vec<Placed> {
+pub(super) fn placed(replicas: &[&[i32]]) -> Vec<Placed> {
     let partition = |(partition, ids): (i32, &&[i32])| Placed {
         topic: "t".to_owned(),
         partition,
@@ -26,7 +26,7 @@ fn placed(replicas: &[&[i32]]) -> Vec<Placed> {
     (0..).zip(replicas).map(partition).collect()
 }
 
-fn targets(moves: &[Move]) -> Vec<Vec<i32>> {
+pub(super) fn targets(moves: &[Move]) -> Vec<Vec<i32>> {
     let ids = |m: &Move| m.to.iter().flatten().map(|broker| broker.0).collect();
     moves.iter().map(ids).collect()
 }

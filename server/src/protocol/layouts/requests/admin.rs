@@ -7,6 +7,12 @@ use super::super::layout::{BOOLEAN, INT8, INT16, INT32, Kind, Layout, Request, f
 /// These requests.
 pub(super) static REQUESTS: &[Request] = &[
     Request {
+        key: ApiKey::AlterReplicaLogDirs,
+        versions: 1..=2,
+        flexible: 2,
+        body: layout(&[field("dirs", Kind::Array(&Kind::Struct(&LOG_DIR)))]),
+    },
+    Request {
         key: ApiKey::DescribeQuorum,
         versions: 0..=2,
         flexible: 0,
@@ -35,6 +41,14 @@ pub(super) static REQUESTS: &[Request] = &[
         body: layout(&[field("resource_types", Kind::Array(&INT8)).since(1)]),
     },
 ];
+
+static LOG_DIR: Layout = layout(&[
+    field("path", Kind::String),
+    field("topics", Kind::Array(&Kind::Struct(&LOG_DIR_TOPIC))),
+]);
+
+static LOG_DIR_TOPIC: Layout =
+    layout(&[field("name", Kind::String), field("partitions", Kind::Array(&INT32))]);
 
 static QUORUM_TOPIC: Layout = layout(&[
     field("topic_name", Kind::String),

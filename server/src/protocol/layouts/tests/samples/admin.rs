@@ -1,17 +1,33 @@
 //! Requests about the metadata group, features, producers and config resources.
 
 use bytes::Bytes;
+use kafka_protocol::messages::alter_replica_log_dirs_request::{
+    AlterReplicaLogDir, AlterReplicaLogDirTopic,
+};
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::{
-    DescribeProducersRequest, DescribeQuorumRequest, ListConfigResourcesRequest,
-    UpdateFeaturesRequest,
+    AlterReplicaLogDirsRequest, DescribeProducersRequest, DescribeQuorumRequest,
+    ListConfigResourcesRequest, UpdateFeaturesRequest,
 };
 
 use super::{Sample, encode, tags, text, topic};
 
 impl Sample {
+    pub(super) fn alter_replica_log_dirs(&self) -> Vec<Bytes> {
+        let named = AlterReplicaLogDirTopic::default()
+            .with_name(topic("eins"))
+            .with_partitions(vec![0, 7])
+            .with_unknown_tagged_fields(self.since(2, tags(), Default::default()));
+        let dir = AlterReplicaLogDir::default()
+            .with_path(text("/data"))
+            .with_topics(vec![named, AlterReplicaLogDirTopic::default()]);
+        let empty = AlterReplicaLogDirsRequest::default();
+        let full = empty.clone().with_dirs(vec![dir, AlterReplicaLogDir::default()]);
+        vec![encode(&full, self.version), encode(&empty, self.version)]
+    }
+
     pub(super) fn describe_quorum(&self) -> Vec<Bytes> {
         let partition =
             PartitionData::default().with_partition_index(7).with_unknown_tagged_fields(tags());
