@@ -7,11 +7,11 @@ use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, ConsumerGroupDescribeRequest,
     ConsumerGroupHeartbeatRequest, CreatePartitionsRequest, CreateTopicsRequest,
     DeleteGroupsRequest, DeleteRecordsRequest, DeleteTopicsRequest, DescribeClusterRequest,
-    DescribeConfigsRequest, DescribeGroupsRequest, DescribeLogDirsRequest, ElectLeadersRequest,
-    FetchRequest, FindCoordinatorRequest, HeartbeatRequest, IncrementalAlterConfigsRequest,
-    InitProducerIdRequest, JoinGroupRequest, LeaveGroupRequest, ListGroupsRequest,
-    ListOffsetsRequest, ListPartitionReassignmentsRequest, MetadataRequest, OffsetCommitRequest,
-    OffsetDeleteRequest, OffsetFetchRequest, ProduceRequest, SyncGroupRequest,
+    DescribeConfigsRequest, DescribeGroupsRequest, DescribeLogDirsRequest, DescribeQuorumRequest,
+    ElectLeadersRequest, FetchRequest, FindCoordinatorRequest, HeartbeatRequest,
+    IncrementalAlterConfigsRequest, InitProducerIdRequest, JoinGroupRequest, LeaveGroupRequest,
+    ListGroupsRequest, ListOffsetsRequest, ListPartitionReassignmentsRequest, MetadataRequest,
+    OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, ProduceRequest, SyncGroupRequest,
     UnregisterBrokerRequest,
 };
 
@@ -41,6 +41,7 @@ apis! {
     DescribeConfigsRequest, "DescribeConfigs", 4, layouts::DESCRIBE_CONFIGS;
     DescribeLogDirsRequest, "DescribeLogDirs", 4, layouts::DESCRIBE_LOG_DIRS;
     DescribeClusterRequest, "DescribeCluster", 2, layouts::DESCRIBE_CLUSTER;
+    DescribeQuorumRequest, "DescribeQuorum", 1, layouts::DESCRIBE_QUORUM;
     AlterPartitionReassignmentsRequest, "AlterPartitionReassignments", 1, layouts::ALTER_PARTITION_REASSIGNMENTS;
     ListPartitionReassignmentsRequest, "ListPartitionReassignments", 0, layouts::LIST_PARTITION_REASSIGNMENTS;
     IncrementalAlterConfigsRequest, "IncrementalAlterConfigs", 1, layouts::INCREMENTAL_ALTER_CONFIGS;

@@ -405,7 +405,7 @@ fn read_topic(topic: MetadataResponseTopic) -> Result<Topic> {
 }
 
 /// `host:port`, with brackets around an IPv6 address.
-fn format_address(host: &str, port: i32) -> String {
+pub(crate) fn format_address(host: &str, port: i32) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 

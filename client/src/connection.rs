@@ -128,6 +128,24 @@ impl Connection {
         opened.unwrap_or_else(|_| Err(unreachable(format!("no response within {ms} ms"))))
     }
 
+    /// Connects without version negotiation, for the one request of jangbu's own that a starting broker serves.
+    ///
+    /// # Errors
+    /// [`Error::Unreachable`]. The caller bounds the time.
+    pub(crate) async fn open_for(key: i16, address: &str, config: &Config) -> Result<Self> {
+        let dialing =
+            async { dial::connect(dial::resolve(address, config.request_timeout).await?).await };
+        let stream = dialing.await.map_err(|error| Error::Unreachable {
+            about: None,
+            brokers: address.to_owned(),
+            reason: error.to_string(),
+        })?;
+        let _ = stream.set_nodelay(true);
+        let mut connection = Self::start(stream, address, config);
+        connection.versions.insert(key, (0, 0));
+        Ok(connection)
+    }
+
     fn start(stream: TcpStream, address: &str, config: &Config) -> Self {
         let (reader, writer) = stream.into_split();
         let (outgoing, requests) = mpsc::unbounded_channel();

@@ -68,10 +68,12 @@ mod connection;
 mod consumer;
 mod error;
 mod frame;
+mod health;
 mod keys;
 mod metrics;
 mod partitioner;
 mod producer;
+mod protobuf;
 mod record;
 mod setters;
 mod sizes;
@@ -89,6 +91,7 @@ pub use consumer::{
     ListenerFuture, OffsetReset, RebalanceListener, RecordBatch, TopicPartition,
 };
 pub use error::{About, Error, ErrorCode, Result};
+pub use health::{ClusterHealth, HealthCheck, HealthFinding, HealthStatus};
 pub use keys::{KeyAnswer, KeyQuery, KeySearch};
 pub use metrics::{Count, Metrics};
 pub use partitioner::{Partitioner, murmur2, partition_for_key};

@@ -1,6 +1,7 @@
 //! `jangbu cluster`: who is there, what lives where, and moving it.
 
 pub(crate) mod factor;
+mod health;
 mod plan;
 mod status;
 mod view;
@@ -26,6 +27,7 @@ const LOOK: Duration = Duration::from_millis(200);
 pub(crate) async fn run(command: &ClusterCommand, json: bool) -> anyhow::Result<()> {
     match command {
         ClusterCommand::Status(brokers) => status::run(brokers, json).await,
+        ClusterCommand::Health(args) => health::run(args, json).await,
         ClusterCommand::Add(args) => add(args, json).await,
         ClusterCommand::Drain(args) if args.cancel => cancel(&args.broker, json).await,
         ClusterCommand::Drain(DrainArgs { broker, .. }) => drain(broker, json).await,

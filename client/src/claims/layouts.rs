@@ -467,3 +467,26 @@ pub(crate) static UNREGISTER_BROKER: Response = response(
         field("error_message", Kind::Text),
     ],
 );
+
+pub(crate) static DESCRIBE_QUORUM: Response =
+    response(0, &[field("error_code", INT16), field("topics", Kind::Array(&QUORUM_TOPIC))]);
+
+static QUORUM_TOPIC: Layout =
+    layout(&[field("topic_name", Kind::Text), field("partitions", Kind::Array(&QUORUM_PARTITION))]);
+
+static QUORUM_PARTITION: Layout = layout(&[
+    field("partition_index", INT32),
+    field("error_code", INT16),
+    field("leader_id", INT32),
+    field("leader_epoch", INT32),
+    field("high_watermark", INT64),
+    field("current_voters", Kind::Array(&QUORUM_REPLICA)),
+    field("observers", Kind::Array(&QUORUM_REPLICA)),
+]);
+
+static QUORUM_REPLICA: Layout = layout(&[
+    field("replica_id", INT32),
+    field("log_end_offset", INT64),
+    field("last_fetch_timestamp", INT64).since(1),
+    field("last_caught_up_timestamp", INT64).since(1),
+]);

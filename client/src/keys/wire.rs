@@ -4,11 +4,10 @@
 //!
 //! Invariant: an answer is decoded only once it is known to hold no more than [`ELEMENTS_MAX`] records and headers.
 
-use bytes::{Buf, Bytes};
-use prost::encoding::{WireType, decode_key, decode_varint};
+use bytes::Bytes;
 use prost::{Message, Oneof};
 
-use crate::{Error, Result};
+use crate::{Error, Result, protobuf};
 
 /// Records and headers of one answer.
 const ELEMENTS_MAX: usize = 1 << 16;
@@ -102,36 +101,8 @@ pub(super) fn decode(bytes: Bytes) -> Result<GetResponse> {
 }
 
 /// How many records and headers an answer has; `None` when it is no message.
-fn elements(mut message: &[u8]) -> Option<usize> {
-    let mut count = 0;
-    while message.has_remaining() {
-        if let (RECORDS, Some(mut record)) = field(&mut message)? {
-            count += 1;
-            while record.has_remaining() {
-                let (number, value) = field(&mut record)?;
-                count += usize::from(number == HEADERS && value.is_some());
-            }
-        }
-    }
-    Some(count)
-}
-
-/// The next field's number, and its value where that can be a message.
-fn field<'a>(message: &mut &'a [u8]) -> Option<(u32, Option<&'a [u8]>)> {
-    let (number, wire) = decode_key(message).ok()?;
-    let bytes = match wire {
-        WireType::Varint => {
-            decode_varint(message).ok()?;
-            return Some((number, None));
-        }
-        WireType::LengthDelimited => usize::try_from(decode_varint(message).ok()?).ok()?,
-        WireType::ThirtyTwoBit => 4,
-        WireType::SixtyFourBit => 8,
-        WireType::StartGroup | WireType::EndGroup => return None,
-    };
-    let (value, rest) = message.split_at_checked(bytes)?;
-    *message = rest;
-    Some((number, (wire == WireType::LengthDelimited).then_some(value)))
+fn elements(message: &[u8]) -> Option<usize> {
+    protobuf::count(message, RECORDS, HEADERS)
 }
 
 #[cfg(test)]

@@ -1,0 +1,192 @@
+//! The health of a cluster: one broker observes its state, and pure functions derive the findings from that.
+//!
+//! Not here: finding a broker that responds (`health/fetch.rs`), and brokers without DescribeHealth (`health/fallback.rs`).
+
+mod brokers;
+mod fallback;
+mod fetch;
+mod partitions;
+mod quorum;
+mod stop;
+#[cfg(test)]
+mod tests;
+mod text;
+mod view;
+mod wire;
+
+use self::view::View;
+use crate::{BrokerId, Config, Result};
+
+const QUORUM: &str = "quorum";
+const BROKERS: &str = "brokers";
+const OFFLINE: &str = "offline_partitions";
+const UNDER_REPLICATED: &str = "under_replicated_partitions";
+const MIN_INSYNC: &str = "min_insync_replicas";
+const CORRUPT: &str = "corrupt_replicas";
+const FAULT_TOLERANCE: &str = "fault_tolerance";
+const DISKS: &str = "disks";
+const CLOCK_SKEW: &str = "clock_skew";
+const VERSIONS: &str = "versions";
+const SCRUB: &str = "scrub";
+
+/// The state of a cluster at one moment.
+///
+/// ```no_run
+/// use jangbu_client::{ClusterHealth, Config};
+///
+/// # async fn example() -> jangbu_client::Result<()> {
+/// let health = ClusterHealth::fetch(&Config::for_brokers("a:9092,b:9092")).await?;
+/// for check in health.checks().iter().filter(|check| !check.status().is_healthy()) {
+///     println!("{}: {}", check.name, check.findings[0].reason);
+/// }
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Debug, Clone)]
+pub struct ClusterHealth {
+    view: View,
+}
+
+/// How serious a finding is, in ascending order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum HealthStatus {
+    /// Nothing was found.
+    Ok,
+    /// The check could not cover the whole cluster.
+    Unknown,
+    /// Worth knowing, but no risk.
+    Notice,
+    /// The cluster serves, but with less redundancy or performance than it should.
+    Warning,
+    /// Some requests fail.
+    Critical,
+}
+
+/// The result of one check.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct HealthCheck {
+    /// One of [`HealthCheck::NAMES`].
+    pub name: &'static str,
+    /// Empty if the check passed.
+    pub findings: Vec<HealthFinding>,
+}
+
+/// One kind of problem, with everything that it affects.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct HealthFinding {
+    /// How serious it is.
+    pub status: HealthStatus,
+    /// What is wrong. The wording may change between releases.
+    pub reason: String,
+    /// What to do; empty if there is nothing to do.
+    pub remedy: String,
+    /// The brokers that cause it.
+    pub brokers: Vec<BrokerId>,
+    /// How many partitions it affects.
+    pub partition_count: usize,
+    /// The first five of them, as `topic-number`.
+    pub partitions: Vec<String>,
+}
+
+impl ClusterHealth {
+    /// Requests the state from the bootstrap brokers, all at once. One that responds is enough, even if it is still starting
+    /// or the cluster has lost its quorum. Kafka and jangbu 0.1.0 do not report disks, clocks, versions and the scrub.
+    ///
+    /// # Errors
+    /// [`crate::Error::Unreachable`] if no broker responds, and those of the connection.
+    pub async fn fetch(config: &Config) -> Result<Self> {
+        Ok(Self { view: fetch::from_any(config).await? })
+    }
+
+    /// The broker that observed this state.
+    pub fn reported_by(&self) -> BrokerId {
+        BrokerId(self.view.snapshot.node)
+    }
+
+    /// The number of brokers, including those that are down.
+    pub fn broker_count(&self) -> usize {
+        self.view.snapshot.nodes.len()
+    }
+
+    /// The number of partitions, including those of internal topics.
+    pub fn partition_count(&self) -> usize {
+        self.view.partitions().count()
+    }
+
+    /// Every check, in the order of [`HealthCheck::NAMES`]. The cluster is healthy if all of them are.
+    pub fn checks(&self) -> Vec<HealthCheck> {
+        let view = &self.view;
+        let mut tolerance = quorum::fault_tolerance(view);
+        tolerance.extend(partitions::fault_tolerance(view));
+        vec![
+            HealthCheck { name: QUORUM, findings: quorum::check(view) },
+            HealthCheck { name: BROKERS, findings: brokers::liveness(view) },
+            partitions::check(view, OFFLINE, partitions::offline(view)),
+            partitions::check(view, UNDER_REPLICATED, partitions::under_replicated(view)),
+            partitions::check(view, MIN_INSYNC, partitions::below_min_insync(view)),
+            partitions::check(view, CORRUPT, partitions::corrupt(view)),
+            partitions::check(view, FAULT_TOLERANCE, tolerance),
+            HealthCheck { name: DISKS, findings: brokers::disks(view) },
+            HealthCheck { name: CLOCK_SKEW, findings: brokers::clock_skew(view) },
+            HealthCheck { name: VERSIONS, findings: brokers::versions(view) },
+            HealthCheck { name: SCRUB, findings: brokers::scrub(view) },
+        ]
+    }
+
+    /// What would fail if `broker` stopped now; stopping it is safe if all checks are healthy. `None` if the cluster has no
+    /// such broker.
+    pub fn checks_for_stopping(&self, broker: BrokerId) -> Option<Vec<HealthCheck>> {
+        stop::checks(&self.view, broker.0)
+    }
+}
+
+impl HealthStatus {
+    /// Whether it is below [`HealthStatus::Warning`].
+    pub fn is_healthy(self) -> bool {
+        self < Self::Warning
+    }
+
+    /// Its stable name, in lower case.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Ok => "ok",
+            Self::Unknown => "unknown",
+            Self::Notice => "notice",
+            Self::Warning => "warning",
+            Self::Critical => "critical",
+        }
+    }
+}
+
+impl HealthCheck {
+    /// The stable names of all checks. Later releases may add names.
+    pub const NAMES: &'static [&'static str] = &[
+        QUORUM,
+        BROKERS,
+        OFFLINE,
+        UNDER_REPLICATED,
+        MIN_INSYNC,
+        CORRUPT,
+        FAULT_TOLERANCE,
+        DISKS,
+        CLOCK_SKEW,
+        VERSIONS,
+        SCRUB,
+    ];
+
+    /// The status of its most serious finding.
+    pub fn status(&self) -> HealthStatus {
+        self.findings.iter().map(|finding| finding.status).max().unwrap_or(HealthStatus::Ok)
+    }
+}
+
+impl HealthFinding {
+    fn new(status: HealthStatus, reason: String, remedy: &str, brokers: &[i32]) -> Self {
+        let brokers = brokers.iter().copied().map(BrokerId).collect();
+        let remedy = remedy.to_owned();
+        Self { status, reason, remedy, brokers, partition_count: 0, partitions: Vec::new() }
+    }
+}

@@ -1,0 +1,83 @@
+//! Obtains the best available view of the cluster within seconds, whichever bootstrap brokers hang.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::fallback;
+use super::view::{Source, View};
+use super::wire::{self, State};
+use crate::connection::Connection;
+use crate::{Config, Error, Result};
+
+/// The delay between requests to the first few bootstrap brokers, so that a healthy cluster is usually surveyed once.
+const STAGGER: Duration = Duration::from_millis(100);
+const STAGGERED_MAX: u32 = 5;
+/// A broker that has not responded to ApiVersions after this time may be starting.
+const STARTING_AFTER: Duration = Duration::from_millis(400);
+/// After a view without a quorum, how long other brokers have to deliver a better one: the first may be cut off.
+const SECOND_OPINION: Duration = Duration::from_secs(1);
+/// A survey takes a broker at most about four seconds.
+const REQUEST_MAX: Duration = Duration::from_secs(8);
+
+/// # Errors
+/// The most informative error, if no broker delivers a view.
+pub(super) async fn from_any(config: &Config) -> Result<View> {
+    let config = &config.clone().with_request_timeout(config.request_timeout.min(REQUEST_MAX));
+    let attempts = (0..).zip(&config.bootstrap).map(|(position, address): (u32, _)| async move {
+        sleep(STAGGER * position.min(STAGGERED_MAX)).await;
+        from_one(address, config).await
+    });
+    let mut attempts: FuturesUnordered<_> = attempts.collect();
+    let (mut reason, mut failure) = ("no bootstrap address configured".to_owned(), None);
+    while let Some(attempt) = attempts.next().await {
+        match attempt {
+            Ok(mut best) => {
+                let deadline = Instant::now() + SECOND_OPINION;
+                while !best.is_current()
+                    && let Ok(Some(other)) = timeout_at(deadline, attempts.next()).await
+                {
+                    best = other.ok().filter(|other| rank(other) > rank(&best)).unwrap_or(best);
+                }
+                return Ok(best);
+            }
+            Err(Error::Unreachable { reason: why, .. }) => reason = why,
+            Err(error) => failure = Some(error),
+        }
+    }
+    let brokers = config.bootstrap.join(", ");
+    Err(failure.unwrap_or(Error::Unreachable { about: None, brokers, reason }))
+}
+
+fn rank(view: &View) -> (bool, usize, bool) {
+    let up = view.snapshot.nodes.iter().filter(|node| node.state() != State::Down);
+    (view.is_current(), up.count(), view.serves(view.snapshot.node))
+}
+
+async fn from_one(address: &str, config: &Config) -> Result<View> {
+    let opening = pin!(Connection::open(address, config));
+    // A starting broker leaves ApiVersions waiting, and serves DescribeHealth only as a connection's first request.
+    let starting = async {
+        sleep(STARTING_AFTER).await;
+        survey(&Connection::open_for(wire::KEY, address, config).await?).await
+    };
+    let connection = tokio::select! {
+        opened = opening => opened?,
+        Ok(view) = starting => return Ok(view),
+    };
+    if connection.lists(wire::KEY) {
+        return survey(&connection).await;
+    }
+    match fallback::observe(&connection, address, config).await? {
+        fallback::Observed::View(view) => Ok(view),
+        fallback::Observed::Upgraded(connection) => survey(&connection).await,
+    }
+}
+
+async fn survey(connection: &Connection) -> Result<View> {
+    let response = connection.call_own(wire::KEY, wire::NAME, &[]).await?;
+    Ok(View::new(wire::decode(response)?, Source::Survey))
+}

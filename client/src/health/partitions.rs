@@ -1,0 +1,133 @@
+//! The checks of the partitions.
+
+use super::HealthStatus::{Critical, Unknown, Warning};
+use super::text::Affected;
+use super::view::View;
+use super::{HealthCheck, HealthFinding};
+
+pub(super) const CATCH_UP: &str =
+    "start the brokers that are down, and let the others catch up (`jangbu cluster health --wait`)";
+const RAISE: &str =
+    "raise the replication factor to 3, or accept the risk with `--ignore fault_tolerance`";
+
+/// A check that cannot pass on stale metadata, which may lack topics.
+pub(super) fn check(
+    view: &View,
+    name: &'static str,
+    mut findings: Vec<HealthFinding>,
+) -> HealthCheck {
+    if findings.is_empty() && !view.is_current() {
+        let reason = "not fully checked: the topic list may be out of date without a quorum";
+        findings.push(HealthFinding::new(Unknown, reason.to_owned(), "", &[]));
+    }
+    HealthCheck { name, findings }
+}
+
+pub(super) fn offline(view: &View) -> Vec<HealthFinding> {
+    let (mut lost, mut leaderless) = (Affected::default(), Affected::default());
+    for placed in view.partitions().filter(|placed| !view.is_online(*placed)) {
+        let missing = placed.voter_sets().flatten().copied().filter(|id| !view.votes(placed, *id));
+        match view.has_majority(placed) {
+            true => leaderless.add(placed, missing),
+            false => lost.add(placed, missing),
+        }
+    }
+    let what = match view.is_kafka() {
+        true => "offline, with no replica left",
+        false => "offline, without a majority of replicas",
+    };
+    let lost = lost.finding(
+        Critical,
+        (what, "unavailable on"),
+        "start these brokers; if their data is lost for good, see `jangbu cluster recover --help`",
+    );
+    let leaderless = leaderless.finding(
+        Critical,
+        ("offline, without a leader", "unavailable on"),
+        "retry, since an election takes a few seconds; then check the brokers' logs and peer connections",
+    );
+    lost.into_iter().chain(leaderless).collect()
+}
+
+pub(super) fn under_replicated(view: &View) -> Vec<HealthFinding> {
+    let mut affected = Affected::default();
+    for placed in view.partitions().filter(|placed| view.is_online(*placed)) {
+        let behind = view.out_of_sync(placed);
+        if !behind.is_empty() {
+            affected.add(placed, behind);
+        }
+    }
+    Vec::from_iter(affected.finding(Warning, ("under-replicated", "out of sync on"), CATCH_UP))
+}
+
+pub(super) fn below_min_insync(view: &View) -> Vec<HealthFinding> {
+    let mut affected = Affected::default();
+    for placed in view.partitions().filter(|placed| view.is_online(*placed)) {
+        let behind = view.out_of_sync(placed);
+        // The leader always counts for this setting, even while it is corrupt.
+        if (placed.replication_factor() - behind.len()).max(1) < placed.min_insync() {
+            affected.add(placed, behind);
+        }
+    }
+    let what = "below min.insync.replicas and rejecting writes with acks=all";
+    Vec::from_iter(affected.finding(Critical, (what, "out of sync on"), CATCH_UP))
+}
+
+pub(super) fn corrupt(view: &View) -> Vec<HealthFinding> {
+    let (mut some, mut all) = (Affected::default(), Affected::default());
+    for placed in view.partitions().filter(|placed| !placed.state.corrupt.is_empty()) {
+        let corrupt = &placed.state.corrupt;
+        let has_intact = placed.state.replicas.iter().any(|id| !corrupt.contains(id));
+        let affected = if has_intact { &mut some } else { &mut all };
+        affected.add(placed, corrupt.iter().copied());
+    }
+    let all = all.finding(
+        Critical,
+        ("without an intact replica", "corrupt on"),
+        "stop the broker and run `jangbu inspect verify` on its data directory; repair or restore it",
+    );
+    let some = some.finding(
+        Warning,
+        ("with a corrupt replica", "corrupt on"),
+        "check the disk; the replica is rebuilt automatically unless --heal-after is 0 or no majority remains without it",
+    );
+    all.into_iter().chain(some).collect()
+}
+
+/// Partitions that the failure of one broker would make unavailable. A standalone broker is not expected to tolerate that.
+pub(super) fn fault_tolerance(view: &View) -> Vec<HealthFinding> {
+    if view.snapshot.nodes.len() < 2 {
+        return Vec::new();
+    }
+    let [mut single, mut pair, mut strict, mut degraded]: [Affected; 4] = Default::default();
+    for placed in view.partitions() {
+        let replicas = placed.replication_factor();
+        let (required, behind) = (view.required(replicas), view.out_of_sync(placed));
+        if replicas == 1 {
+            single.add(placed, []);
+        } else if required == replicas {
+            pair.add(placed, []);
+        } else if placed.min_insync() == replicas {
+            strict.add(placed, []);
+        } else if view.is_online(placed)
+            && replicas - behind.len() <= required.max(placed.min_insync())
+        {
+            degraded.add(placed, behind);
+        }
+    }
+    let lower = "lower min.insync.replicas or add a replica, or accept the risk with `--ignore fault_tolerance`";
+    let findings = [
+        (single, "cannot lose a broker: replication factor 1", RAISE),
+        (
+            pair,
+            "cannot lose a broker: with replication factor 2, a majority is both replicas",
+            RAISE,
+        ),
+        (strict, "cannot lose a broker: min.insync.replicas requires every replica", lower),
+        (degraded, "cannot lose another broker", CATCH_UP),
+    ];
+    let findings = findings.into_iter().filter_map(|(affected, what, remedy)| {
+        affected.finding(Warning, (what, "out of sync on"), remedy)
+    });
+    findings.collect()
+}

@@ -1,0 +1,238 @@
+//! The findings for snapshots of each kind of fault.
+
+use super::HealthStatus::{Critical, Notice, Unknown, Warning};
+use super::view::{Source, View};
+use super::wire::{Node, Partition, Snapshot, State, Topic, Vitals};
+use super::*;
+
+/// Healthy brokers with ids from 0, and one partition with a replica on each of the first `replicas`.
+fn cluster(brokers: i32, replicas: i32) -> Snapshot {
+    let vitals =
+        Vitals { disk_free_bytes: 100 << 30, disk_reserve_bytes: 5 << 30, ..Vitals::default() };
+    let node = |id| Node {
+        id,
+        address: format!("host{id}:9092"),
+        state: State::Running.into(),
+        release: "0.2.0".to_owned(),
+        version_max: 2,
+        vitals: Some(vitals.clone()),
+        refuses_leadership: false,
+    };
+    let replicas: Vec<i32> = (0..replicas).collect();
+    let partition =
+        Partition { in_sync: replicas.clone(), replicas, leader: Some(0), ..Partition::default() };
+    let voters: Vec<i32> = (0..if brokers < 3 { 1 } else { 3 }).collect();
+    Snapshot {
+        nodes: (0..brokers).map(node).collect(),
+        topics: vec![Topic {
+            name: "t".to_owned(),
+            min_insync_replicas: 1,
+            partitions: vec![partition],
+        }],
+        voters_in_sync: voters.clone(),
+        voters,
+        controller: Some(0),
+        metadata_version: 2,
+        ..Snapshot::default()
+    }
+}
+
+fn health(snapshot: &Snapshot) -> ClusterHealth {
+    ClusterHealth { view: View::new(snapshot.clone(), Source::Survey) }
+}
+
+fn failing(checks: &[HealthCheck]) -> Vec<&'static str> {
+    checks.iter().filter(|check| !check.status().is_healthy()).map(|check| check.name).collect()
+}
+
+fn problems(snapshot: &Snapshot) -> Vec<&'static str> {
+    failing(&health(snapshot).checks())
+}
+
+fn obstacles(snapshot: &Snapshot, broker: i32) -> Vec<&'static str> {
+    failing(&health(snapshot).checks_for_stopping(BrokerId(broker)).unwrap())
+}
+
+fn finding(snapshot: &Snapshot, name: &str) -> HealthFinding {
+    let checks = health(snapshot).checks();
+    checks.into_iter().find(|check| check.name == name).unwrap().findings.remove(0)
+}
+
+fn kill(snapshot: &mut Snapshot, broker: usize) {
+    snapshot.nodes[broker].set_state(State::Down);
+    snapshot.nodes[broker].vitals = None;
+}
+
+fn vitals(snapshot: &mut Snapshot, broker: usize) -> &mut Vitals {
+    snapshot.nodes[broker].vitals.as_mut().unwrap()
+}
+
+fn partition(snapshot: &mut Snapshot) -> &mut Partition {
+    &mut snapshot.topics[0].partitions[0]
+}
+
+const NONE: [&str; 0] = [];
+
+#[test]
+fn a_healthy_cluster_passes_every_named_check_and_can_stop_any_broker() {
+    let snapshot = cluster(3, 3);
+    let checks = health(&snapshot).checks();
+    assert_eq!(checks.iter().map(|check| check.name).collect::<Vec<_>>(), HealthCheck::NAMES);
+    assert!(checks.iter().all(|check| check.findings.is_empty()), "{checks:?}");
+    (0..3).for_each(|broker| assert_eq!(obstacles(&snapshot, broker), NONE));
+    assert_eq!(health(&snapshot).checks_for_stopping(BrokerId(3)), None);
+}
+
+#[test]
+fn a_standalone_broker_is_healthy_but_cannot_be_stopped_safely() {
+    assert_eq!(problems(&cluster(1, 1)), NONE);
+    assert_eq!(obstacles(&cluster(1, 1), 0), [FAULT_TOLERANCE]);
+}
+
+#[test]
+fn layouts_that_tolerate_no_failure_are_warnings() {
+    let mut strict = cluster(3, 3);
+    strict.topics[0].min_insync_replicas = 5;
+    for snapshot in [cluster(3, 1), cluster(3, 2), cluster(2, 2), strict] {
+        assert_eq!(problems(&snapshot), [FAULT_TOLERANCE]);
+        assert_eq!(obstacles(&snapshot, 0), [FAULT_TOLERANCE]);
+    }
+    assert_eq!(obstacles(&cluster(3, 2), 2), NONE, "it holds no replica");
+    let kafka = ClusterHealth { view: View::new(cluster(3, 2), Source::Kafka) };
+    assert_eq!(failing(&kafka.checks()), NONE, "Kafka needs no majority");
+}
+
+#[test]
+fn with_one_broker_down_no_other_can_stop() {
+    let mut snapshot = cluster(3, 3);
+    kill(&mut snapshot, 2);
+    assert_eq!(problems(&snapshot), [QUORUM, BROKERS, UNDER_REPLICATED, FAULT_TOLERANCE]);
+    assert_eq!(finding(&snapshot, BROKERS).reason, "not responding: broker 2 (host2:9092)");
+    assert_eq!(obstacles(&snapshot, 1), [QUORUM, OFFLINE]);
+    assert_eq!(obstacles(&snapshot, 2), NONE);
+}
+
+#[test]
+fn a_lost_majority_is_named_although_the_metadata_shows_a_leader_and_a_full_isr() {
+    let mut snapshot = cluster(4, 3);
+    kill(&mut snapshot, 1);
+    kill(&mut snapshot, 2);
+    for controller in [Some(0), None] {
+        snapshot.controller = controller;
+        let quorum = finding(&snapshot, QUORUM);
+        assert!(quorum.reason.contains("lost its majority: 1 of 3 voters"), "{quorum:?}");
+        assert_eq!((quorum.status, quorum.brokers), (Critical, vec![BrokerId(1), BrokerId(2)]));
+        assert_eq!(finding(&snapshot, OFFLINE).partitions, ["t-0"]);
+        assert_eq!(obstacles(&snapshot, 3), [QUORUM], "it could not start again");
+    }
+    assert_eq!(finding(&snapshot, CORRUPT).status, Unknown);
+}
+
+#[test]
+fn only_followers_that_could_acknowledge_a_write_now_count() {
+    let faults: [fn(&mut Snapshot); 6] = [
+        |snapshot| partition(snapshot).catching_up = vec![2],
+        |snapshot| partition(snapshot).in_sync = vec![0, 1],
+        |snapshot| snapshot.nodes[2].set_state(State::Starting),
+        |snapshot| snapshot.nodes[2].set_state(State::Stopping),
+        |snapshot| vitals(snapshot, 2).sync_ms = 600,
+        |snapshot| vitals(snapshot, 2).unreachable = vec![1],
+    ];
+    for (number, fault) in faults.iter().enumerate() {
+        let mut snapshot = cluster(3, 3);
+        fault(&mut snapshot);
+        assert!(obstacles(&snapshot, 0).contains(&OFFLINE), "fault {number}");
+        assert_eq!(obstacles(&snapshot, 2), NONE, "fault {number}");
+    }
+    let lagging_voter = Snapshot { voters_in_sync: vec![0, 1], ..cluster(3, 3) };
+    assert_eq!(obstacles(&lagging_voter, 1), [QUORUM]);
+}
+
+#[test]
+fn min_insync_replicas_counts_beside_the_majority() {
+    let mut snapshot = cluster(5, 5);
+    snapshot.topics[0].min_insync_replicas = 4;
+    assert_eq!(obstacles(&snapshot, 3), NONE);
+    partition(&mut snapshot).in_sync = vec![0, 1, 2, 3];
+    assert_eq!(obstacles(&snapshot, 3), [MIN_INSYNC]);
+    partition(&mut snapshot).in_sync = vec![0, 1, 2];
+    assert_eq!(finding(&snapshot, MIN_INSYNC).status, Critical);
+}
+
+#[test]
+fn both_sets_of_voters_need_a_majority_during_a_reassignment() {
+    let mut snapshot = cluster(5, 3);
+    partition(&mut snapshot).target = vec![0, 3, 4];
+    partition(&mut snapshot).in_sync = vec![0, 1, 2, 3];
+    assert_eq!((obstacles(&snapshot, 3), obstacles(&snapshot, 1)), (vec![OFFLINE], vec![]));
+}
+
+#[test]
+fn corruption_is_critical_once_no_intact_replica_is_left() {
+    let (mut replicated, mut single) = (cluster(3, 3), cluster(1, 1));
+    for snapshot in [&mut replicated, &mut single] {
+        partition(snapshot).corrupt = vec![0];
+        partition(snapshot).in_sync.remove(0);
+    }
+    assert_eq!(finding(&replicated, CORRUPT).status, Warning);
+    assert_eq!(finding(&single, CORRUPT).status, Critical);
+    partition(&mut replicated).stopped = vec![1, 2];
+    assert!(problems(&replicated).contains(&OFFLINE));
+}
+
+#[test]
+fn each_fault_of_a_broker_is_attributed_to_it() {
+    type Fault = fn(&mut Vitals);
+    let faults: [(Fault, &str, HealthStatus); 9] = [
+        (|v| v.disk_full = true, DISKS, Critical),
+        (|v| v.disk_free_bytes = 6 << 30, DISKS, Notice),
+        (|v| v.sync_ms = 600, DISKS, Warning),
+        (|v| v.sync_ms = 60_000, DISKS, Warning),
+        (|v| v.disk_slow = true, DISKS, Warning),
+        (|v| v.clock_offset_ms = i64::MIN, CLOCK_SKEW, Warning),
+        (|v| v.scrub_unresolved = 1, SCRUB, Warning),
+        (|v| v.scrub_errors = 1, SCRUB, Notice),
+        (|v| v.unreachable = vec![2], BROKERS, Warning),
+    ];
+    for (fault, name, status) in faults {
+        let mut snapshot = cluster(3, 3);
+        fault(vitals(&mut snapshot, 1));
+        let found = finding(&snapshot, name);
+        assert_eq!((found.status, &found.brokers[..]), (status, &[BrokerId(1)][..]), "{found:?}");
+    }
+}
+
+#[test]
+fn skew_is_measured_from_the_median_and_beyond_the_error() {
+    let mut snapshot = cluster(3, 3);
+    vitals(&mut snapshot, 1).clock_offset_ms = 5_000;
+    vitals(&mut snapshot, 2).clock_offset_ms = 5_000;
+    assert_eq!(finding(&snapshot, CLOCK_SKEW).reason, "clock skew: broker 0 (5000 ms behind)");
+    vitals(&mut snapshot, 1).clock_error_ms = 4_500;
+    vitals(&mut snapshot, 2).clock_error_ms = 4_500;
+    assert_eq!(problems(&snapshot), NONE);
+}
+
+#[test]
+fn a_rolling_upgrade_is_reported_and_healthy() {
+    let mut snapshot = Snapshot { metadata_version: 1, ..cluster(3, 3) };
+    assert!(finding(&snapshot, VERSIONS).reason.starts_with("the metadata version is 1"));
+    let old = &mut snapshot.nodes[2];
+    (old.version_max, old.release, old.vitals) = (1, String::new(), None);
+    assert_eq!(finding(&snapshot, VERSIONS).brokers, [BrokerId(2)]);
+    assert_eq!(finding(&snapshot, DISKS).status, Unknown);
+    assert_eq!((problems(&snapshot), obstacles(&snapshot, 1)), (vec![], vec![]));
+}
+
+#[test]
+fn findings_stay_short_with_many_partitions_and_brokers() {
+    let mut snapshot = cluster(100, 3);
+    let one = partition(&mut snapshot).clone();
+    snapshot.topics[0].partitions = vec![one; 10_000];
+    (1..100).for_each(|broker| kill(&mut snapshot, broker));
+    let offline = finding(&snapshot, OFFLINE);
+    assert_eq!((offline.partition_count, offline.partitions.len()), (10_000, 5));
+    for check in health(&snapshot).checks() {
+        assert!(check.findings.len() <= 2 && check.findings.iter().all(|f| f.reason.len() < 300));
+    }
+}
