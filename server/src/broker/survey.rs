@@ -1,0 +1,156 @@
+//! Observes the whole cluster for DescribeHealth: the metadata quorum, every node and every partition.
+//!
+//! Invariants:
+//! - A survey needs no quorum and no running replicas, and waits at most [`TIMEOUT`] per round for other nodes.
+//! - Liveness and leadership come from the nodes themselves, never from the metadata image.
+//!
+//! Not here: the verdict, which the client derives (`client/src/health.rs`).
+
+mod partitions;
+mod poll;
+mod report;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep, timeout};
+
+use self::poll::Polled;
+pub(crate) use self::report::report;
+use crate::broker::Broker;
+use crate::controller::{self, Controller};
+use crate::protocol::proto::health::{Node, Snapshot, node::State};
+use crate::protocol::proto::peer::QuorumState;
+use crate::replication::peer::Peers;
+
+/// Surveys that one node runs at the same time; further requests wait.
+pub(crate) const SURVEYS_MAX: usize = 8;
+/// How long a peer may take to report, and the quorum to confirm its leader.
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a follower may take to reach the commit index and still count as caught up.
+const CATCH_UP: Duration = Duration::from_millis(500);
+/// The interval at which its progress is checked.
+const CATCH_UP_POLL: Duration = Duration::from_millis(50);
+/// The pause before the second round, which outlasts a leadership transfer.
+const TRANSFER: Duration = Duration::from_millis(300);
+
+/// Bounds the work that health requests cause on a node.
+#[derive(Debug)]
+pub(crate) struct Surveys {
+    /// One permit for each survey in progress.
+    pub(crate) turns: Semaphore,
+    /// Held while a disk probe runs, so that a hung disk blocks only one thread.
+    probe: Arc<Semaphore>,
+}
+
+impl Default for Surveys {
+    fn default() -> Self {
+        Self { turns: Semaphore::new(SURVEYS_MAX), probe: Arc::new(Semaphore::new(1)) }
+    }
+}
+
+/// The parts of the surveying node that exist so far.
+#[derive(Debug)]
+pub(crate) struct Observer<'a> {
+    pub(crate) peers: &'a Peers,
+    /// `None` until the node is part of a cluster.
+    pub(crate) controller: Option<&'a Controller>,
+    /// `None` until the node runs its replicas.
+    pub(crate) broker: Option<&'a Broker>,
+    /// Peer addresses, for nodes that the metadata of a starting node may lack.
+    pub(crate) addresses: BTreeMap<i32, String>,
+}
+
+impl Observer<'_> {
+    /// The state of the cluster now.
+    pub(crate) async fn survey(&self) -> Snapshot {
+        let Some(controller) = self.controller else {
+            let node = self.peers.identity().node;
+            let own = Node { id: node, state: State::Starting.into(), ..Node::default() };
+            return Snapshot { node, nodes: vec![own], ..Snapshot::default() };
+        };
+        let begun = Instant::now();
+        let snapshot = self.round(controller).await;
+        // Nodes report at different instants, so during a transfer neither may claim the partition.
+        let mut partitions = snapshot.topics.iter().flat_map(|topic| &topic.partitions);
+        if begun.elapsed() < TIMEOUT / 2 && partitions.any(|partition| partition.leader.is_none()) {
+            sleep(TRANSFER).await;
+            return self.round(controller).await;
+        }
+        snapshot
+    }
+
+    async fn round(&self, controller: &Controller) -> Snapshot {
+        let polls = self
+            .members(controller)
+            .into_iter()
+            .map(|id| async move { (id, poll::poll(self, controller, id).await) });
+        let (quorum, polled) = tokio::join!(confirm_quorum(controller), join_all(polls));
+        let polled: BTreeMap<i32, Polled> = polled.into_iter().collect();
+        let (leader, voters_in_sync) = quorum.unzip();
+        let voters = controller.voters();
+        let image = controller.image();
+        let node = |(id, polled): (&i32, &Polled)| self.node(*id, image.brokers.get(id), polled);
+        Snapshot {
+            node: controller.broker(),
+            nodes: polled.iter().map(node).collect(),
+            topics: partitions::topics(&image, leader.is_some(), &polled),
+            voters,
+            controller: leader,
+            voters_in_sync: voters_in_sync.unwrap_or_default(),
+            metadata_version: image.metadata_version,
+            waiting_for: String::new(),
+        }
+    }
+
+    fn members(&self, controller: &Controller) -> BTreeSet<i32> {
+        let mut members: BTreeSet<i32> = controller.voters().into_iter().collect();
+        members.insert(controller.broker());
+        let image = controller.image();
+        members.extend(image.brokers.keys());
+        members.extend(self.addresses.keys().filter(|id| !image.removed.contains(id)));
+        members
+    }
+
+    fn node(&self, id: i32, registered: Option<&controller::Broker>, polled: &Polled) -> Node {
+        let address = registered.map(|broker| match broker.host.contains(':') {
+            true => format!("[{}]:{}", broker.host, broker.port),
+            false => format!("{}:{}", broker.host, broker.port),
+        });
+        Node {
+            id,
+            address: address.or_else(|| self.addresses.get(&id).cloned()).unwrap_or_default(),
+            state: polled.report.state,
+            release: polled.report.release.clone(),
+            version_max: polled.report.version_max,
+            vitals: polled.report.vitals.clone(),
+            refuses_leadership: polled.refuses_leadership,
+        }
+    }
+}
+
+/// The controller and the voters that have its committed log, if a majority confirms it in time. The local image is then
+/// up to date.
+async fn confirm_quorum(controller: &Controller) -> Option<(i32, Vec<i32>)> {
+    let confirmed = async {
+        controller.linearize().await.ok()?;
+        controller.quorum().await
+    };
+    let mut state = timeout(TIMEOUT, confirmed).await.ok()??;
+    let committed = state.committed;
+    let lags = |state: &QuorumState| state.members.iter().any(|m| m.voter && m.end < committed);
+    let catching_up = async {
+        while lags(&state) {
+            sleep(CATCH_UP_POLL).await;
+            let Some(later) = controller.quorum().await else { return };
+            state = later;
+        }
+    };
+    // A voter that is still behind after the timeout is left out below.
+    let _ = timeout(CATCH_UP, catching_up).await;
+    let in_sync = state.members.iter().filter(|member| member.voter && member.end >= committed);
+    Some((state.leader, in_sync.map(|member| member.broker).collect()))
+}

@@ -1,0 +1,143 @@
+//! This node's report: its disk, clock and scrub, its corrupt replicas, and the followers of the partitions it leads.
+//!
+//! Invariant: it waits at most [`PROBE_WAIT`] for the disk, so a node whose disk hangs still reports.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use jangbu_engine::{Index, PartitionId};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{CATCH_UP, CATCH_UP_POLL};
+use crate::broker::{Broker, now_ms};
+use crate::protocol::proto::health::{Report, Vitals, node::State};
+use crate::protocol::version;
+use crate::replication::consensus::ReplicaId;
+use crate::replication::partition::Partition;
+
+/// Longer than the latency at which the client calls a disk slow.
+const PROBE_WAIT: Duration = Duration::from_millis(600);
+const PROBE_KEY: &str = "disk.probe";
+
+/// A follower that has not reached the index that was committed when the report began.
+struct Lagging {
+    partition: Arc<Partition>,
+    follower: ReplicaId,
+    committed: Option<Index>,
+}
+
+impl Lagging {
+    fn matching(&self) -> Option<Index> {
+        self.partition.replication().get(&self.follower).copied().flatten()
+    }
+}
+
+/// How a [`Report`] names a node's replica of a group.
+pub(super) fn replica_key(group: PartitionId, node: i32) -> u64 {
+    (u64::from(group.0) << 32) | u64::from(node.cast_unsigned())
+}
+
+/// The report of a node; `broker` is `None` while it starts. Waits up to [`CATCH_UP`] for followers.
+pub(crate) async fn report(broker: Option<&Broker>) -> Report {
+    let mut report = Report {
+        state: State::Starting.into(),
+        release: env!("CARGO_PKG_VERSION").to_owned(),
+        version_max: version::CURRENT,
+        received_ms: now_ms(),
+        ..Report::default()
+    };
+    let Some(broker) = broker else { return report };
+    let mut lagging = Vec::new();
+    for partition in broker.replicas.all() {
+        if partition.is_broken() {
+            report.stopped.push(partition.id().0);
+        } else if partition.leads() && broker.hears_majority(&partition) {
+            add_leader(broker, &partition, &mut report, &mut lagging);
+        }
+    }
+    report.stopped.extend(broker.replicas.fenced().iter().map(|(group, _)| group.0));
+    report.corrupt = broker.replicas.damaged().iter().map(|partition| partition.id().0).collect();
+    let (lagging, _) =
+        tokio::join!(wait_for_followers(broker, lagging), timeout(PROBE_WAIT, probe_disk(broker)));
+    for one in lagging {
+        let list = match one.matching() {
+            Some(_) => &mut report.catching_up,
+            None => &mut report.out_of_sync,
+        };
+        list.push(replica_key(one.partition.id(), one.follower.broker()));
+    }
+    report.set_state(if broker.is_stopping() { State::Stopping } else { State::Running });
+    report.vitals = Some(vitals(broker));
+    report.sent_ms = now_ms();
+    report
+}
+
+fn add_leader(
+    broker: &Broker,
+    partition: &Arc<Partition>,
+    report: &mut Report,
+    lagging: &mut Vec<Lagging>,
+) {
+    let group = partition.id();
+    let Some(placed) = broker.controller.image().placement(group).cloned() else { return };
+    report.led.push(group.0);
+    report.terms.push(partition.leadership().term.0);
+    let (voters, replicas) = (partition.members().voters, placed.replicas());
+    if voters.len() != replicas.len() || !replicas.iter().all(|replica| voters.contains(replica)) {
+        report.changing.push(group.0);
+    }
+    let (committed, matching) = (partition.applied_index(), partition.replication());
+    for (node, follower) in placed.members().filter(|(node, _)| *node != broker.id()) {
+        if broker.in_sync.contains(group, follower) {
+            report.out_of_sync.push(replica_key(group, node));
+        } else if matching.get(&follower).copied().flatten() < committed {
+            lagging.push(Lagging { partition: Arc::clone(partition), follower, committed });
+        }
+    }
+}
+
+/// The followers that still lag after [`CATCH_UP`]. Under load, a healthy one is always a few entries behind.
+async fn wait_for_followers(broker: &Broker, mut lagging: Vec<Lagging>) -> Vec<Lagging> {
+    let deadline = Instant::now() + CATCH_UP;
+    let states = broker.peers.states().borrow().clone();
+    let is_alive = |one: &Lagging| states.get(&one.follower.broker()).is_some_and(|s| s.alive);
+    while lagging.iter().any(is_alive) && Instant::now() < deadline {
+        sleep(CATCH_UP_POLL).await;
+        lagging.retain(|one| one.matching() < one.committed);
+    }
+    lagging
+}
+
+/// Syncs one small write, because the latency of an idle disk is that of its last sync, however long ago.
+async fn probe_disk(broker: &Broker) {
+    if broker.disk.is_short() {
+        return;
+    }
+    let Ok(permit) = Arc::clone(&broker.surveys.probe).acquire_owned().await else { return };
+    let engine = broker.engine.clone();
+    let probe = tokio::task::spawn_blocking(move || {
+        let _permit = permit;
+        engine.set_node_value(PROBE_KEY, &[])
+    });
+    if let Ok(Err(error)) = probe.await {
+        tracing::debug!(%error, "the disk probe failed");
+    }
+}
+
+fn vitals(broker: &Broker) -> Vitals {
+    let scrub = broker.scrub.summary();
+    let states = broker.peers.states().borrow().clone();
+    Vitals {
+        disk_free_bytes: broker.disk.free_bytes(),
+        disk_reserve_bytes: broker.disk.reserve_bytes(),
+        disk_full: broker.disk.is_short(),
+        disk_slow: broker.is_disk_slow(),
+        sync_ms: u64::try_from(broker.sync_latency().as_millis()).unwrap_or(u64::MAX),
+        clock_offset_ms: 0,
+        clock_error_ms: 0,
+        scrub_errors: scrub.errors.saturating_add(scrub.mismatches),
+        scrub_unresolved: scrub.unresolved.len() as u64,
+        scrub_example: scrub.unresolved.into_iter().next().unwrap_or_default(),
+        unreachable: states.iter().filter(|(_, state)| !state.alive).map(|(id, _)| *id).collect(),
+    }
+}

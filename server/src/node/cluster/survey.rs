@@ -1,0 +1,30 @@
+//! Health requests that a node serves from the moment its ports are open: a peer's, and a client's during startup.
+
+use std::sync::{Arc, Weak};
+
+use prost::Message;
+
+use super::Cluster;
+use crate::broker::survey::{self, Observer};
+use crate::protocol::proto::health::Snapshot;
+use crate::protocol::proto::peer::HealthReport;
+
+impl Cluster {
+    /// This node's report to a peer.
+    pub(super) async fn health_report(&self) -> HealthReport {
+        let broker = self.broker.get().and_then(Weak::upgrade);
+        HealthReport { report: survey::report(broker.as_deref()).await.encode_to_vec().into() }
+    }
+
+    /// The state of the cluster, as far as this node can observe it before it serves clients.
+    pub(crate) async fn survey_while_starting(self: Arc<Self>) -> Snapshot {
+        let observer = Observer {
+            peers: &self.peers,
+            controller: self.controller().map(Arc::as_ref),
+            broker: None,
+            addresses: self.nodes(),
+        };
+        let snapshot = observer.survey().await;
+        Snapshot { waiting_for: self.status.waiting().unwrap_or_default(), ..snapshot }
+    }
+}
