@@ -96,7 +96,7 @@ pub(super) fn versions(view: &View) -> Vec<HealthFinding> {
     if releases.len() > 1 {
         let each = releases.iter().map(|((version, release), ids)| {
             let release = if release.is_empty() { "an earlier release" } else { *release };
-            format!("{release} (protocol version {version}) on {}", brokers(ids))
+            format!("{release} with protocol version {version} ({})", brokers(ids))
         });
         let reason = format!("mixed versions: {}", list(&each.collect::<Vec<_>>()));
         return vec![HealthFinding::new(Notice, reason, "finish the rolling upgrade", oldest)];

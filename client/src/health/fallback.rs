@@ -22,7 +22,7 @@ use crate::client::topic_name;
 use crate::cluster::format_address;
 use crate::connection::Connection;
 use crate::keys::GET_KEYS;
-use crate::{Config, Error, Result};
+use crate::{Config, Error, ErrorCode, Result};
 
 /// How long a broker may take to accept a connection, and the quorum to describe itself.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -167,6 +167,9 @@ async fn min_insync(
     let mut values = HashMap::new();
     for result in connection.call(&request).await?.results {
         let name = result.resource_name.to_string();
+        if result.error_code == ErrorCode::UnknownTopicOrPartition.code() {
+            continue; // Deleted meanwhile.
+        }
         let about = || format!("configs of topic {name}");
         Error::check(result.error_code, result.error_message.as_deref(), about)?;
         let config = result.configs.iter().find(|config| config.name.as_str() == MIN_INSYNC);
