@@ -1,5 +1,7 @@
 //! Three processes that are one cluster, and what is left when some of them are killed: everything acknowledged.
 
+mod health;
+
 use std::sync::mpsc;
 
 use jangbu_client::{BrokerId, Client, Config};
