@@ -5,6 +5,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let files = [
         "proto/consensus.proto",
         "proto/get.proto",
+        "proto/health.proto",
         "proto/metadata.proto",
         "proto/partition.proto",
         "proto/peer.proto",

@@ -7,6 +7,7 @@ pub(crate) mod fetch_sessions;
 pub(crate) mod lookup;
 pub(crate) mod replicas;
 mod state;
+pub(crate) mod survey;
 pub(crate) mod tasks;
 pub(crate) mod topics;
 
@@ -79,6 +80,7 @@ pub(crate) struct Broker {
     pub(crate) quotas: Quotas,
     /// Bounds how many batches are decompressed at a time.
     pub(crate) recoding: Semaphore,
+    pub(crate) surveys: survey::Surveys,
     /// When a client was first not told a dead broker's death.
     pub(crate) departed: Mutex<BTreeMap<i32, Instant>>,
     /// Cancelled when the connections that clients have now are to be closed.

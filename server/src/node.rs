@@ -17,13 +17,13 @@ use std::sync::atomic::AtomicBool;
 use std::thread;
 use std::time::Duration;
 
-use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::api::kafka::dispatch::APIS;
 use crate::api::kafka::listener;
+use crate::api::kafka::starting::Starting;
 use crate::broker::Broker;
 use crate::broker::fetch_sessions::{FetchSessions, Limits};
 use crate::broker::replicas::Replicas;
@@ -92,6 +92,9 @@ impl Node {
     }
 
     async fn serve(opened: &Opened, ports: Ports) -> Result<Self, Error> {
+        let cluster = Arc::clone(&opened.cluster);
+        let survey = move || Arc::clone(&cluster).survey_while_starting();
+        let kafka = Starting::listen(ports.kafka, survey, &opened.tasks, &opened.draining);
         let controller = opened.take_part().await?;
         let metrics = Arc::new(Metrics::new(APIS.iter().map(|api| api.key)));
         let replicas = Replicas::new(
@@ -123,6 +126,7 @@ impl Node {
             disk: ports.disk,
             sessions: FetchSessions::new(Limits::default()),
             recoding: Semaphore::new(thread::available_parallelism().map_or(1, usize::from)),
+            surveys: Default::default(),
             quotas: crate::resources::quotas::Quotas::default(),
             departed: parking_lot::Mutex::default(),
             clients: parking_lot::Mutex::new(opened.draining.child_token()),
@@ -139,12 +143,12 @@ impl Node {
             http_addr: opened.http_addr,
             failed: opened.failed.clone(),
         };
-        node.spawn(ports.kafka, opened);
+        node.spawn(kafka, opened);
         node.spawn_cluster(&controller, opened);
         Ok(node)
     }
 
-    fn spawn(&self, kafka: TcpListener, opened: &Opened) {
+    fn spawn(&self, kafka: Starting, opened: &Opened) {
         let broker = &self.broker;
         let tasks = self.tasks.clone();
         let coordinators = Arc::new(Coordinators::new(broker, &opened.sizes));

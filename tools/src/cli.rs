@@ -7,6 +7,7 @@ pub(crate) mod config;
 mod consume;
 mod get;
 pub(crate) mod group;
+pub(crate) mod health;
 mod inspect;
 mod produce;
 mod serve;

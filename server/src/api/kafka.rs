@@ -6,3 +6,4 @@ pub(crate) mod dispatch;
 pub(crate) mod handlers;
 pub(crate) mod listener;
 pub(crate) mod order;
+pub(crate) mod starting;

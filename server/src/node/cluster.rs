@@ -14,6 +14,7 @@ mod identity;
 mod join;
 mod lead;
 mod rebuild;
+mod survey;
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -299,6 +300,9 @@ impl Service for Answers {
                     cluster.answer_replace(from, replace).await.map(Response::ReplicaReplaced)
                 });
             }
+            Request::Health(_) => cluster.spawn(incoming, async move |cluster| {
+                Ok(Response::Health(cluster.health_report().await))
+            }),
             Request::Quorum(_) => {
                 let controller = cluster.controller.get().ok_or("the node is starting".to_owned());
                 let state = controller.map(|controller| controller.quorum_here());

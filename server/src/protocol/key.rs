@@ -1,4 +1,4 @@
-//! The number of an API: Kafka's, and the one of jangbu's own.
+//! The number of an API: Kafka's, and jangbu's own.
 
 use std::fmt;
 
@@ -6,6 +6,8 @@ use kafka_protocol::messages::ApiKey;
 
 /// The number of [`Key::GetKeys`]. Kafka counts from 0 on and has come to about a hundred.
 const GET_KEYS: i16 = 10_000;
+/// The number of [`Key::DescribeHealth`].
+const DESCRIBE_HEALTH: i16 = 10_001;
 
 /// An API.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -14,6 +16,8 @@ pub(crate) enum Key {
     Kafka(ApiKey),
     /// Asking for keys; every version is flexible.
     GetKeys,
+    /// The state of the cluster; every version is flexible.
+    DescribeHealth,
 }
 
 impl Key {
@@ -21,6 +25,7 @@ impl Key {
     pub(crate) fn find(number: i16) -> Option<Self> {
         match number {
             GET_KEYS => Some(Self::GetKeys),
+            DESCRIBE_HEALTH => Some(Self::DescribeHealth),
             number => ApiKey::try_from(number).ok().map(Self::Kafka),
         }
     }
@@ -30,6 +35,7 @@ impl Key {
         match self {
             Self::Kafka(key) => key as i16,
             Self::GetKeys => GET_KEYS,
+            Self::DescribeHealth => DESCRIBE_HEALTH,
         }
     }
 
@@ -37,7 +43,7 @@ impl Key {
     pub(crate) fn request_header_version(self, version: i16) -> i16 {
         match self {
             Self::Kafka(key) => key.request_header_version(version),
-            Self::GetKeys => 2,
+            Self::GetKeys | Self::DescribeHealth => 2,
         }
     }
 
@@ -45,7 +51,7 @@ impl Key {
     pub(crate) fn response_header_version(self, version: i16) -> i16 {
         match self {
             Self::Kafka(key) => key.response_header_version(version),
-            Self::GetKeys => 1,
+            Self::GetKeys | Self::DescribeHealth => 1,
         }
     }
 }
@@ -61,6 +67,7 @@ impl fmt::Debug for Key {
         match self {
             Self::Kafka(key) => key.fmt(f),
             Self::GetKeys => f.write_str("GetKeys"),
+            Self::DescribeHealth => f.write_str("DescribeHealth"),
         }
     }
 }

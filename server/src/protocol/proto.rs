@@ -17,6 +17,10 @@ pub(crate) mod get {
     include!(concat!(env!("OUT_DIR"), "/jangbu.get.rs"));
 }
 
+pub(crate) mod health {
+    include!(concat!(env!("OUT_DIR"), "/jangbu.health.rs"));
+}
+
 pub(crate) mod metadata {
     include!(concat!(env!("OUT_DIR"), "/jangbu.metadata.rs"));
 }

@@ -184,6 +184,7 @@ impl Metrics {
 pub(crate) fn index(key: Key) -> usize {
     match key {
         Key::Kafka(key) => usize::try_from(key as i16).unwrap_or(0),
+        Key::DescribeHealth => 254,
         Key::GetKeys => 255,
     }
 }

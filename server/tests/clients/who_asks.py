@@ -31,7 +31,11 @@ SUITES = ["kcat", "librdkafka", "kafka-python", "kafka-python-old", "java", "too
 NAMES = {"java": "Java", "tools": "Kafka's tools", "kafkajs": "KafkaJS", "streams": "Streams", "connect": "Connect", "kafka-python-old": "kafka-python",
          "kcat": "librdkafka", "jangbu-client": "jangbu-client"}
 # What no suite behind the relay asks for: the first three are cluster-tools.sh's, the last is tools/tests/tools/node.rs's.
-ELSEWHERE = {**dict.fromkeys((43, 45, 50), "Kafka's tools (three-node suite)"), 10000: "`jangbu get`"}
+ELSEWHERE = {
+    **dict.fromkeys((43, 45, 50), "Kafka's tools (three-node suite)"),
+    10000: "`jangbu get`",
+    10001: "`jangbu cluster health`",
+}
 CRATE = ["cargo", "test", "--release", "--locked", "-q", "-p", "jangbu-tools", "--test", "tools", "--", "client::"]
 
 

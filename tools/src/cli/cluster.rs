@@ -3,12 +3,14 @@
 use clap::{Args, Subcommand};
 
 use super::Brokers;
+use super::health::HealthArgs;
 
 /// List brokers and reassign partitions.
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 Examples:
   jangbu cluster status
+  jangbu cluster health
   jangbu cluster add 4          (assign replicas to a new broker)
   jangbu cluster drain 2        (move all replicas off a broker)
   jangbu cluster remove 2       (permanently remove a stopped broker)
@@ -17,6 +19,8 @@ pub(crate) enum ClusterCommand {
     /// List brokers with their replica and leader counts, reassignments and partition health.
     #[command(after_help = "Examples:\n  jangbu cluster status\n  jangbu cluster status --json")]
     Status(Brokers),
+    /// Check whether the cluster is healthy, or whether a broker can be stopped; exit with 0 only if so.
+    Health(HealthArgs),
     /// Reassign a share of the replicas to a broker that has joined, cancelling any drain of it.
     #[command(after_help = "\
 Examples:

@@ -70,6 +70,22 @@ impl Cluster {
         node.0.wait().unwrap();
     }
 
+    /// Stops a node with SIGTERM and waits for it to exit.
+    pub(crate) fn terminate(&mut self, at: usize) {
+        self.signal(at, "-TERM");
+        assert!(self.nodes[at].take().unwrap().0.wait().unwrap().success());
+    }
+
+    pub(crate) fn signal(&self, at: usize, signal: &str) {
+        let pid = self.pid(at).to_string();
+        assert!(Command::new("kill").args([signal, &pid]).status().unwrap().success());
+    }
+
+    /// Starts a node without waiting until it is ready.
+    pub(crate) fn launch(&mut self, at: usize) {
+        self.nodes[at] = Some(Node(self.spawn(at)));
+    }
+
     pub(crate) fn restart(&mut self, at: usize) {
         self.nodes[at] = Some(ready(self.spawn(at)));
     }
@@ -82,7 +98,6 @@ impl Cluster {
     }
 
     /// The process of a node that runs.
-    #[allow(dead_code, reason = "only some of the tests look at processes")]
     pub(crate) fn pid(&self, at: usize) -> u32 {
         self.nodes[at].as_ref().unwrap().0.id()
     }

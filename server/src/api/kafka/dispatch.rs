@@ -116,6 +116,7 @@ pub(crate) static APIS: &[Api] = &[
     api!(ConsumerGroupDescribe, 0..=1, handlers::consumer_group_describe::handle),
     api!(DescribeTopicPartitions, 0..=0, handlers::describe_topic_partitions::handle),
     api!(own GetKeys, 0..=0, raw handlers::get_keys::handle),
+    api!(own DescribeHealth, 0..=0, raw handlers::describe_health::handle),
 ];
 
 /// Looks up the API and version that a request frame names.

@@ -9,11 +9,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::api::kafka::connection;
+use crate::api::kafka::starting::Starting;
 use crate::broker::Broker;
 use crate::coordinator::Coordinators;
 use crate::resources::descriptors::Descriptors;
@@ -56,14 +57,18 @@ struct Acceptor {
 pub(crate) async fn run(
     broker: Arc<Broker>,
     coordinators: Arc<Coordinators>,
-    listener: TcpListener,
+    port: Starting,
     tasks: TaskTracker,
     has_peers: bool,
 ) {
+    let Some((listener, waiting)) = port.finish().await else { return };
     let (draining, open) = (broker.draining.clone(), Open::default());
     let mut acceptor =
         Acceptor { broker, coordinators, tasks, has_peers, open, next_id: 0, warned: None };
     acceptor.log_bound();
+    for (stream, peer) in waiting {
+        acceptor.admit(stream, peer);
+    }
     loop {
         acceptor.close_surplus();
         let accepted = tokio::select! {

@@ -21,7 +21,7 @@ impl<L: Log> Partition<L> {
         self.log.state().last.map(|last| last.index)
     }
 
-    /// The entry applied last.
+    /// The last entry applied here, which is committed.
     pub(crate) fn applied_index(&self) -> Option<Index> {
         self.group.applied_index()
     }
