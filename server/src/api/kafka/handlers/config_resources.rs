@@ -12,10 +12,10 @@ use crate::api::kafka::call::Call;
 use crate::broker::Broker;
 use crate::broker::topics::{Refusal, catch_up, is_valid_name};
 use crate::config::kafka::{
-    ASSIGNMENT_INTERVAL, Change, DRAINING, HEARTBEAT_INTERVAL, Invalid, Rejected, SESSION_TIMEOUT,
-    Scope,
+    ASSIGNMENT_INTERVAL, Change, DRAINING, HEARTBEAT_INTERVAL, Invalid, InvalidSubscription,
+    Rejected, SESSION_TIMEOUT, Scope, change_subscription,
 };
-use crate::controller::{Error, Topic};
+use crate::controller::{Error, SUBSCRIPTIONS_MAX, SUBSCRIPTIONS_VERSION, Topic};
 use crate::coordinator::groups::Limits;
 use crate::coordinator::groups::consumer::ConsumerLimits;
 use crate::protocol::STRING_BYTES_MAX;
@@ -23,6 +23,7 @@ use crate::protocol::STRING_BYTES_MAX;
 /// Kafka's `ConfigResource.Type`.
 pub(super) const RESOURCE_TOPIC: i8 = 2;
 pub(super) const RESOURCE_BROKER: i8 = 4;
+pub(super) const RESOURCE_CLIENT_METRICS: i8 = 16;
 pub(super) const RESOURCE_GROUP: i8 = 32;
 
 /// How often a change that somebody else got in front of is tried again: each time somebody else's has
@@ -45,8 +46,9 @@ pub(super) async fn change_all(
     validate_only: bool,
 ) -> Vec<Result<(), Refusal>> {
     let twice = named_twice(wishes.iter().map(|wish| (wish.resource_type, wish.name)));
-    if wishes.iter().any(|wish| wish.resource_type == RESOURCE_TOPIC) {
-        // A topic may have been made again through another broker.
+    let kinds = [RESOURCE_TOPIC, RESOURCE_CLIENT_METRICS];
+    if wishes.iter().any(|wish| kinds.contains(&wish.resource_type)) {
+        // A topic may have been recreated through another broker, or the metadata version raised.
         catch_up(broker).await;
     }
     let mut results = Vec::with_capacity(wishes.len());
@@ -80,6 +82,7 @@ async fn change(
             RESOURCE_TOPIC => change_topic(broker, wish, validate_only).await,
             RESOURCE_BROKER => change_broker(broker, wish, validate_only).await,
             RESOURCE_GROUP => change_group(broker, call, wish, validate_only).await,
+            RESOURCE_CLIENT_METRICS => change_client_metrics(broker, wish, validate_only).await,
             other => return Err(no_configs(other)),
         };
         match tried? {
@@ -181,6 +184,49 @@ async fn change_group(
         return Ok(Ok(()));
     }
     Ok(broker.controller.set_group_configs(group.to_owned(), seen, configs).await)
+}
+
+async fn change_client_metrics(
+    broker: &Broker,
+    wish: &Wish<'_>,
+    validate_only: bool,
+) -> Result<Result<(), Error>, Refusal> {
+    if wish.name.is_empty() || wish.name.len() > STRING_BYTES_MAX {
+        let text = match wish.name {
+            "" => "Subscription name can't be empty".to_owned(),
+            _ => format!("The subscription name must be at most {STRING_BYTES_MAX} bytes."),
+        };
+        return Err(Refusal::new(ResponseError::InvalidRequest, text));
+    }
+    let (seen, count, version) = {
+        let image = broker.controller.image();
+        (image.subscription_configs(wish.name), image.subscriptions.len(), image.metadata_version)
+    };
+    let configs = change_subscription(&wish.change, &seen).map_err(|invalid| match invalid {
+        InvalidSubscription::Request(text) => Refusal::new(ResponseError::InvalidRequest, text),
+        InvalidSubscription::Config(text) => Refusal::new(ResponseError::InvalidConfig, text),
+    })?;
+    if version < SUBSCRIPTIONS_VERSION {
+        let text = format!(
+            "client metrics subscriptions need metadata version {SUBSCRIPTIONS_VERSION}, but the \
+             cluster has version {version}; upgrade every broker first"
+        );
+        return Err(Refusal::new(ResponseError::UnsupportedVersion, text));
+    }
+    let result = if seen.is_empty() && !configs.is_empty() && count >= SUBSCRIPTIONS_MAX {
+        Err(Error::Exhausted)
+    } else if validate_only {
+        Ok(())
+    } else {
+        broker.controller.set_subscription(wish.name.to_owned(), seen, configs).await
+    };
+    if result == Err(Error::Exhausted) {
+        let text = format!(
+            "the cluster has the maximum of {SUBSCRIPTIONS_MAX} client metrics subscriptions; delete one first"
+        );
+        return Err(Refusal::new(ResponseError::PolicyViolation, text));
+    }
+    Ok(result)
 }
 
 /// The group whose configs are meant.
@@ -325,7 +371,7 @@ fn any_id(broker: &Broker, name: &str) -> Result<i32, Refusal> {
 /// The refusal of a resource that has no configs here.
 pub(super) fn no_configs(resource_type: i8) -> Refusal {
     let text = format!(
-        "resource type {resource_type} is not supported; supported types are topic (2), broker (4) and group (32)"
+        "resource type {resource_type} is not supported; supported types are topic (2), broker (4), client metrics (16) and group (32)"
     );
     Refusal::new(ResponseError::InvalidRequest, text)
 }

@@ -1,20 +1,23 @@
-//! DescribeConfigs (32), versions 1 to 4: every config a topic, a broker or a group has, with its default and
-//! where its value comes from.
+//! DescribeConfigs (32), versions 1 to 4: every config a topic, a broker, a group or a client metrics subscription has, with its
+//! default and where its value comes from.
 
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use kafka_protocol::messages::describe_configs_response::DescribeConfigsResult;
+use kafka_protocol::messages::describe_configs_response::{
+    DescribeConfigsResourceResult, DescribeConfigsResult,
+};
 use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use super::config_resources::{
-    RESOURCE_BROKER, RESOURCE_GROUP, RESOURCE_TOPIC, existing_topic, named_broker, named_group,
-    no_configs,
+    RESOURCE_BROKER, RESOURCE_CLIENT_METRICS, RESOURCE_GROUP, RESOURCE_TOPIC, existing_topic,
+    named_broker, named_group, no_configs,
 };
 use super::topics::each_once;
 use crate::api::kafka::call::Call;
 use crate::broker::Broker;
 use crate::broker::topics::Refusal;
-use crate::config::kafka::{self as configs, Ask, Row};
+use crate::config::kafka::{self as configs, Ask};
 
 pub(crate) async fn handle(
     broker: &Broker,
@@ -43,7 +46,7 @@ pub(crate) async fn handle(
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name.clone());
         match rows {
-            Ok(rows) => result.with_configs(rows.into_iter().map(Into::into).collect()),
+            Ok(rows) => result.with_configs(rows),
             Err(refusal) => result
                 .with_error_code(refusal.code.code())
                 .with_error_message(Some(StrBytes::from_string(refusal.message))),
@@ -56,27 +59,36 @@ fn describe(
     broker: &Broker,
     resource: &DescribeConfigsResource,
     ask: &Ask<'_>,
-) -> Result<Vec<Row>, Refusal> {
+) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
     let name = resource.resource_name.as_str();
-    match resource.resource_type {
+    let rows = match resource.resource_type {
         RESOURCE_TOPIC => {
             let topic = existing_topic(broker, name)?;
             let image = broker.controller.image();
-            Ok(configs::describe_topic(&topic.configs, image.own_configs(), ask))
+            configs::describe_topic(&topic.configs, image.own_configs(), ask)
         }
         RESOURCE_BROKER => {
             let every = named_broker(broker, name)?.is_none();
             let image = broker.controller.image();
-            Ok(match every {
+            match every {
                 true => configs::describe_every_broker(image.own_configs(), ask),
                 false => configs::describe_broker(image.own_configs(), ask),
-            })
+            }
         }
         RESOURCE_GROUP => {
             let image = broker.controller.image();
             let own = image.set_for_group(named_group(name)?);
-            Ok(configs::describe_group(&own, image.own_configs(), ask))
+            configs::describe_group(&own, image.own_configs(), ask)
         }
-        other => Err(no_configs(other)),
-    }
+        RESOURCE_CLIENT_METRICS if name.is_empty() => {
+            let text = "Client metrics subscription name must not be empty";
+            return Err(Refusal::new(ResponseError::InvalidRequest, text));
+        }
+        RESOURCE_CLIENT_METRICS => {
+            let own = broker.controller.image().subscription_configs(name);
+            return Ok(configs::describe_subscription(&own, ask));
+        }
+        other => return Err(no_configs(other)),
+    };
+    Ok(rows.into_iter().map(Into::into).collect())
 }

@@ -1,36 +1,34 @@
-//! ListConfigResources (74), versions 0 and 1: what has configs, by type (KIP-1142). Version 0 asks for client metrics alone,
-//! of which there are none.
+//! ListConfigResources (74), versions 0 and 1: what has configs, by type (KIP-1142). Version 0 lists only client metrics
+//! subscriptions.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::list_config_resources_response::ConfigResource;
 use kafka_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use super::config_resources::{RESOURCE_BROKER, RESOURCE_GROUP, RESOURCE_TOPIC};
+use super::config_resources::{
+    RESOURCE_BROKER, RESOURCE_CLIENT_METRICS, RESOURCE_GROUP, RESOURCE_TOPIC,
+};
 use crate::api::kafka::call::Call;
 use crate::broker::Broker;
 
-/// Kafka's `ConfigResource.Type`: a broker's loggers, client metrics. Nothing has such configs here.
-const WITHOUT_CONFIGS: [i8; 2] = [8, 16];
+/// Kafka's `ConfigResource.Type`: a broker's loggers. Nothing has such configs here.
+const RESOURCE_LOGGER: i8 = 8;
 
 pub(crate) async fn handle(
     broker: &Broker,
     call: &Call,
     request: ListConfigResourcesRequest,
 ) -> ListConfigResourcesResponse {
-    if call.version == 0 {
-        return ListConfigResourcesResponse::default();
-    }
-    let known = |kind: &i8| {
-        matches!(*kind, RESOURCE_TOPIC | RESOURCE_BROKER | RESOURCE_GROUP)
-            || WITHOUT_CONFIGS.contains(kind)
-    };
-    if !request.resource_types.iter().all(known) {
+    let kinds =
+        if call.version == 0 { vec![RESOURCE_CLIENT_METRICS] } else { request.resource_types };
+    let known =
+        [RESOURCE_TOPIC, RESOURCE_BROKER, RESOURCE_LOGGER, RESOURCE_CLIENT_METRICS, RESOURCE_GROUP];
+    if !kinds.iter().all(|kind| known.contains(kind)) {
         return ListConfigResourcesResponse::default()
             .with_error_code(ResponseError::UnsupportedVersion.code());
     }
-    let asked =
-        |kind: i8| request.resource_types.is_empty() || request.resource_types.contains(&kind);
+    let asked = |kind: i8| kinds.is_empty() || kinds.contains(&kind);
     let resource = |kind: i8, name: String| {
         ConfigResource::default()
             .with_resource_type(kind)
@@ -43,6 +41,10 @@ pub(crate) async fn handle(
     }
     if asked(RESOURCE_BROKER) {
         resources.extend(image.brokers.keys().map(|id| resource(RESOURCE_BROKER, id.to_string())));
+    }
+    if asked(RESOURCE_CLIENT_METRICS) {
+        let names = image.subscriptions.keys();
+        resources.extend(names.map(|name| resource(RESOURCE_CLIENT_METRICS, name.clone())));
     }
     if asked(RESOURCE_GROUP) {
         // As in Kafka, those of which something was set.
