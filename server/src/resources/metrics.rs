@@ -3,7 +3,7 @@
 //! Invariants:
 //! - Counting costs a few atomic additions a request or batch, never one a record, and takes no lock
 //!   but for answers with an error.
-//! - The number of series is bounded: labels are APIs, error codes, levels, never topics or clients.
+//! - Label values that clients choose are bounded by [`LABEL_BYTES_MAX`], and their series by `jangbu.metrics.max.series`.
 //!
 //! Not here: the `/metrics` page (`api/http/metrics.rs`), what the metrics mean (`docs/metrics.md`).
 
@@ -73,6 +73,26 @@ impl Counter {
     pub(crate) fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
+}
+
+/// The traffic of one topic through this node.
+#[derive(Debug, Default)]
+pub(crate) struct Traffic {
+    pub(crate) produced_records: Counter,
+    pub(crate) produced_bytes: Counter,
+    pub(crate) fetched_bytes: Counter,
+}
+
+/// Bytes of a label value, before escaping. Every topic name fits.
+pub(crate) const LABEL_BYTES_MAX: usize = 255;
+
+/// `text` as a label value. A longer text is cut, and ends with `~` and its checksum so that it stays distinct.
+pub(crate) fn bounded_label(text: &str) -> String {
+    if text.len() <= LABEL_BYTES_MAX {
+        return text.to_owned();
+    }
+    let suffix = format!("~{:08x}", crc32c::crc32c(text.as_bytes()));
+    format!("{}{suffix}", &text[..text.floor_char_boundary(LABEL_BYTES_MAX - suffix.len())])
 }
 
 /// Why a connection ended before its client closed it.
@@ -190,11 +210,16 @@ pub(crate) fn index(key: Key) -> usize {
 }
 
 impl Metrics {
-    /// Counts a batch that was taken in.
-    pub(crate) fn produced(&self, header: &Header) {
+    /// Counts an accepted batch, for the node and for its topic.
+    pub(crate) fn produced(&self, header: &Header, topic: Option<&Traffic>) {
+        let records = u64::try_from(header.record_count).unwrap_or(0);
         self.produced_batches.add(1);
-        self.produced_records.add(u64::try_from(header.record_count).unwrap_or(0));
+        self.produced_records.add(records);
         self.produced_bytes.add(header.batch_bytes as u64);
+        if let Some(topic) = topic {
+            topic.produced_records.add(records);
+            topic.produced_bytes.add(header.batch_bytes as u64);
+        }
     }
 
     /// Counts what a fetch sends to its consumer.

@@ -21,6 +21,18 @@ pub(crate) async fn samples(node: &Node) -> BTreeMap<String, f64> {
         .collect()
 }
 
+/// The samples whose value is a whole number.
+pub(crate) async fn whole_samples(node: &Node) -> BTreeMap<String, i64> {
+    let all = samples(node).await.into_iter();
+    all.filter_map(|(series, value)| Some((series, value.to_string().parse().ok()?))).collect()
+}
+
+/// The sample lines that begin with `prefix`, sorted.
+pub(crate) async fn series(node: &Node, prefix: &str) -> Vec<String> {
+    let found = samples(node).await.into_iter().map(|(series, value)| format!("{series} {value}"));
+    found.filter(|line| line.starts_with(prefix)).collect()
+}
+
 /// Whole numbers are exact in an f64.
 fn whole(samples: &BTreeMap<String, f64>, series: &str) -> i64 {
     let value = samples.get(series).unwrap_or_else(|| panic!("{series} is not in {samples:?}"));

@@ -1,17 +1,29 @@
 //! The `/metrics` page: the node's counters and the engine's statistics in Prometheus' text format.
 //!
-//! Names, types and descriptions: `metrics/families.rs`. The format: `metrics/page.rs`.
+//! Names, types and descriptions: `metrics/families.rs` and the files it lists. The format: `metrics/page.rs`.
 
+mod clients;
+mod errors;
 mod families;
+mod groups;
+mod health;
 mod page;
 mod process;
+mod topics;
+
+use std::sync::Arc;
 
 use jangbu_engine::{EngineSpace, EngineStats, StoreStats};
+use tokio::task::JoinError;
 
 use crate::broker::Broker;
+use crate::coordinator::Coordinators;
+use crate::coordinator::groups::LagReport;
 use crate::resources::metrics::Metrics;
+use clients::Clients;
 use page::Page;
 use process::Process;
+use topics::Topics;
 
 /// Where the page's numbers come from.
 struct Sources<'a> {
@@ -22,10 +34,31 @@ struct Sources<'a> {
     store: Option<StoreStats>,
     space: EngineSpace,
     process: Process,
+    /// The limit on the series of each of `topics`, `lag` and `clients`.
+    series_max: usize,
+    topics: Topics,
+    lag: LagReport,
+    clients: Clients,
 }
 
-/// All metrics in Prometheus' text format. Asks RocksDB and the file system, so it may block.
-pub(crate) fn render(broker: &Broker) -> String {
+/// All metrics in Prometheus' text format. Waits at most a second for other nodes.
+///
+/// # Errors
+/// If the thread that renders the page fails.
+pub(crate) async fn scrape(
+    broker: Arc<Broker>,
+    coordinators: Option<Arc<Coordinators>>,
+) -> Result<String, JoinError> {
+    let series_max = broker.controller.image().own_configs().series_max();
+    let lag = match coordinators {
+        Some(coordinators) => coordinators.groups.lag(&broker, series_max).await,
+        None => LagReport::default(),
+    };
+    tokio::task::spawn_blocking(move || render(&broker, series_max, lag)).await
+}
+
+/// Queries RocksDB and the file system, so it may block.
+fn render(broker: &Broker, series_max: usize, lag: LagReport) -> String {
     let sources = Sources {
         broker,
         metrics: &broker.metrics,
@@ -33,9 +66,13 @@ pub(crate) fn render(broker: &Broker) -> String {
         store: broker.engine.store_stats().ok(),
         space: broker.engine.space().unwrap_or_default(),
         process: Process::read(),
+        series_max,
+        topics: Topics::read(broker, series_max),
+        lag,
+        clients: Clients::read(broker, series_max),
     };
     let mut page = Page::default();
-    for family in families::FAMILIES {
+    for family in families::all() {
         page.begin(family.name, family.kind, family.help);
         (family.collect)(&sources, &mut page);
     }

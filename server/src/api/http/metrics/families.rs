@@ -1,16 +1,13 @@
 //! Every metric: its name, its type, what it means, and where its number comes from.
 //!
-//! The table of `docs/metrics.md` is made from this one, and the dashboard in `docs/grafana` may name
+//! The table of `docs/metrics.md` is made from this one, and the dashboard and the alert rules may name
 //! nothing else. To add a metric: a line here, and what the test then asks for in the page.
 
-use std::collections::BTreeMap;
-
-use super::Sources;
 use super::page::{Kind, Page, plain, seconds};
+use super::{Sources, clients, errors, groups, health, topics};
 use crate::api::kafka::dispatch::APIS;
 use crate::broker::{Broker, now_ms};
 use crate::controller::TopicPartition;
-use crate::protocol::codes;
 use crate::resources::metrics::{LookupResult, index};
 use crate::resources::quotas::Kind as Quota;
 
@@ -23,7 +20,13 @@ pub(super) struct Family {
 }
 
 /// Every metric, in the order of the page.
-pub(super) static FAMILIES: &[Family] = &[
+pub(super) fn all() -> impl Iterator<Item = &'static Family> {
+    let lists = [FAMILIES, health::FAMILIES, topics::FAMILIES, groups::FAMILIES, clients::FAMILIES];
+    lists.into_iter().flatten()
+}
+
+/// The metrics that have no file of their own.
+static FAMILIES: &[Family] = &[
     gauge(
         "jangbu_build_info",
         "Always 1; the version label holds the jangbu version.",
@@ -48,7 +51,12 @@ pub(super) static FAMILIES: &[Family] = &[
     counter(
         "jangbu_request_errors_total",
         "Errors in responses, by API and Kafka error name; counted once per partition or topic.",
-        request_errors,
+        errors::by_api,
+    ),
+    counter(
+        "jangbu_errors_total",
+        "The same errors by Kafka error name alone; has a series for every Kafka error from startup.",
+        errors::by_error,
     ),
     gauge(
         "jangbu_request_bytes",
@@ -600,11 +608,11 @@ pub(super) static FAMILIES: &[Family] = &[
 
 type Collect = fn(&Sources<'_>, &mut Page);
 
-const fn counter(name: &'static str, help: &'static str, collect: Collect) -> Family {
+pub(super) const fn counter(name: &'static str, help: &'static str, collect: Collect) -> Family {
     Family { name, kind: Kind::Counter, help, collect }
 }
 
-const fn gauge(name: &'static str, help: &'static str, collect: Collect) -> Family {
+pub(super) const fn gauge(name: &'static str, help: &'static str, collect: Collect) -> Family {
     Family { name, kind: Kind::Gauge, help, collect }
 }
 
@@ -620,15 +628,6 @@ fn under_replicated(broker: &Broker) -> usize {
     placed.filter(is_under).count()
 }
 
-fn request_errors(from: &Sources<'_>, page: &mut Page) {
-    let errors: BTreeMap<_, _> = from.metrics.errors.lock().clone();
-    for ((key, code), count) in errors {
-        let Some(api) = APIS.iter().find(|api| api.key.number() == key) else { continue };
-        let (api, error) = (format!("{:?}", api.key), codes::name(code));
-        page.labelled(&[("api", &api), ("error", &error)], count);
-    }
-}
-
 fn levels(from: &Sources<'_>, page: &mut Page, value: fn(&jangbu_engine::LevelStats) -> u64) {
     for level in from.store.iter().flat_map(|store| &store.levels) {
         let number = level.level.to_string();
@@ -640,13 +639,13 @@ fn levels(from: &Sources<'_>, page: &mut Page, value: fn(&jangbu_engine::LevelSt
 mod tests {
     use std::collections::BTreeSet;
 
-    use super::FAMILIES;
+    use super::all;
     use crate::api::http::metrics::page::Kind;
 
-    /// The table of `docs/metrics.md`, made from [`FAMILIES`].
+    /// The table of `docs/metrics.md`, made from [`all`].
     fn table() -> String {
         let mut table = String::from("| Metric | Type | Meaning |\n|---|---|---|\n");
-        for family in FAMILIES {
+        for family in all() {
             let line = format!("| `{}` | {} | {} |\n", family.name, family.kind, family.help);
             table.push_str(&line);
         }
@@ -664,7 +663,7 @@ mod tests {
     #[test]
     fn names_are_as_prometheus_expects_them() {
         let mut names = BTreeSet::new();
-        for family in FAMILIES {
+        for family in all() {
             let name = family.name;
             assert!(names.insert(name), "{name} stands twice");
             assert_eq!(name.ends_with("_total"), family.kind == Kind::Counter, "{name}");
@@ -682,31 +681,41 @@ mod tests {
             .collect()
     }
 
+    fn assert_exist(text: &str) -> usize {
+        let names = named(text);
+        for name in &names {
+            let suffixes = ["_bucket", "_sum", "_count"];
+            let histogram = suffixes.iter().find_map(|suffix| name.strip_suffix(suffix));
+            let exists = all().any(|family| match family.kind {
+                Kind::Histogram => Some(family.name) == histogram,
+                Kind::Counter | Kind::Gauge => family.name == *name,
+            });
+            assert!(exists, "{name} does not exist");
+        }
+        names.len()
+    }
+
     #[test]
     fn the_dashboard_shows_only_metrics_that_exist() {
         let text = include_str!("../../../../../docs/grafana/jangbu.json");
         let dashboard: serde_json::Value = serde_json::from_str(text).expect("valid JSON");
         let panels = dashboard["panels"].as_array().expect("panels");
-        let mut seen = 0;
-        for target in
-            panels.iter().flat_map(|panel| panel["targets"].as_array().into_iter().flatten())
-        {
+        for target in panels.iter().filter_map(|panel| panel["targets"].as_array()).flatten() {
             let expression = target["expr"].as_str().expect("an expression");
-            let names = named(expression);
-            assert!(!names.is_empty(), "{expression} names no metric of ours");
-            for name in names {
-                let histogram = ["_bucket", "_sum", "_count"]
-                    .iter()
-                    .find_map(|suffix| name.strip_suffix(suffix));
-                let known = |kind: Option<Kind>, name: &str| {
-                    FAMILIES.iter().any(|f| f.name == name && kind.is_none_or(|k| k == f.kind))
-                };
-                let exists = known(None, name)
-                    || histogram.is_some_and(|name| known(Some(Kind::Histogram), name));
-                assert!(exists, "{name} in {expression} does not exist");
-                seen += 1;
-            }
+            assert!(assert_exist(expression) > 0, "{expression} names no metric of ours");
         }
-        assert!(seen >= 20, "{seen} metrics on the dashboard");
+        assert!(assert_exist(text) >= 20);
+    }
+
+    #[test]
+    fn every_alert_uses_metrics_that_exist_and_is_documented_and_tested() {
+        let rules = include_str!("../../../../../docs/prometheus/alerts.yml");
+        let tests = include_str!("../../../../../docs/prometheus/alerts.test.yml");
+        let page = include_str!("../../../../../docs/metrics.md");
+        assert!(assert_exist(rules) >= 20 && assert_exist(tests) >= 20);
+        for alert in rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")) {
+            assert!(page.contains(&format!("`{alert}`")), "{alert} is not in docs/metrics.md");
+            assert!(tests.contains(&format!("\"{alert}\"")), "{alert} has no test");
+        }
     }
 }

@@ -25,8 +25,22 @@ impl Display for Kind {
     }
 }
 
-/// A label and its value. Values are ours: they hold nothing that would have to be escaped.
+/// A label and its value. The name must be valid; the value is escaped when it is written.
 pub(super) type Label<'a> = (&'a str, &'a str);
+
+/// A label value. The format has no escape for control characters other than a newline, so those become visible text.
+struct Escaped<'a>(&'a str);
+
+impl Display for Escaped<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.0.chars().try_for_each(|letter| match letter {
+            '\\' | '"' => write!(f, "\\{letter}"),
+            '\n' => f.write_str("\\n"),
+            _ if letter.is_control() => write!(f, "\\{}", letter.escape_unicode()),
+            _ => f.write_char(letter),
+        })
+    }
+}
 
 /// The page as it is written.
 #[derive(Debug, Default)]
@@ -87,7 +101,7 @@ impl Page {
 
     fn sample(&mut self, name: &str, suffix: &str, labels: &[Label<'_>], value: impl Display) {
         let labels: Vec<_> =
-            labels.iter().map(|(name, value)| format!("{name}=\"{value}\"")).collect();
+            labels.iter().map(|(name, value)| format!("{name}=\"{}\"", Escaped(value))).collect();
         if labels.is_empty() {
             self.line(format_args!("{name}{suffix} {value}"));
         } else {
@@ -118,6 +132,13 @@ mod tests {
     use jangbu_engine::Histogram;
 
     use super::*;
+
+    #[test]
+    fn a_label_value_cannot_end_its_label_or_its_line() {
+        let mut page = Page { name: "x", ..Page::default() };
+        page.labelled(&[("group", "a\"} 1\n\\\u{1b}장")], 2);
+        assert_eq!(page.finish().trim_end(), r#"x{group="a\"} 1\n\\\\u{1b}장"} 2"#);
+    }
 
     #[test]
     fn buckets_count_everything_below_their_bound() {
