@@ -1,0 +1,256 @@
+# Unit tests of alerts.yml for `promtool test rules`.
+#
+# In each test, "ok" is healthy and "bad" has the fault: the alert must fire for "bad" and for nothing else.
+rule_files:
+  - alerts.yml
+evaluation_interval: 1m
+tests:
+  - name: JangbuDown
+    interval: 1m
+    input_series:
+      - { series: 'up{job="jangbu", instance="ok"}', values: '1+0x60' }
+      - { series: 'up{job="jangbu", instance="bad"}', values: '0+0x60' }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JangbuDown", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: JangbuNoMetadataLeader
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_metadata_has_leader{job="jangbu", instance="ok"}', values: '1+0x60' }
+      - { series: 'jangbu_metadata_has_leader{job="jangbu", instance="bad"}', values: '0+0x60' }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JangbuNoMetadataLeader", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: JangbuPartitionsOffline
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_partitions_offline{job="jangbu", instance="ok"}', values: '0+0x60' }
+      - { series: 'jangbu_partitions_offline{job="jangbu", instance="bad"}', values: '1+0x60' }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JangbuPartitionsOffline", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: JangbuUnderMinIsr
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_partitions_under_min_isr{job="jangbu", instance="ok"}', values: '0+0x60' }
+      - { series: 'jangbu_partitions_under_min_isr{job="jangbu", instance="bad"}', values: '1+0x60' }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JangbuUnderMinIsr", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: JangbuUnderReplicated
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_partitions_under_replicated{job="jangbu", instance="ok"}', values: '0+0x60' }
+      - { series: 'jangbu_partitions_under_replicated{job="jangbu", instance="bad"}', values: '1+0x60' }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JangbuUnderReplicated", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: JangbuBrokerUnreachable
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_brokers_unreachable{job="jangbu", instance="ok"}', values: '0+0x60' }
+      - { series: 'jangbu_brokers_unreachable{job="jangbu", instance="bad"}', values: '1+0x60' }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JangbuBrokerUnreachable", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: JangbuUpgradeIncomplete
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_metadata_version{job="jangbu", instance="ok"}', values: '2+0x400' }
+      - { series: 'jangbu_metadata_version{job="jangbu", instance="bad"}', values: '1+0x400' }
+      - { series: 'jangbu_metadata_version_supported{job="jangbu", instance="ok"}', values: '2+0x400' }
+      - { series: 'jangbu_metadata_version_supported{job="jangbu", instance="bad"}', values: '2+0x400' }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JangbuUpgradeIncomplete", alertstate="firing"})
+        eval_time: 370m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: JangbuDiskNearlyFull
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_disk_short{job="jangbu", instance="ok"}', values: '0+0x60' }
+      - { series: 'jangbu_disk_short{job="jangbu", instance="bad"}', values: '1+0x60' }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JangbuDiskNearlyFull", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: JangbuDiskFillingUp
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_disk_free_bytes{job="jangbu", instance="ok"}', values: '300+0x60' }
+      - { series: 'jangbu_disk_free_bytes{job="jangbu", instance="bad"}', values: '300-2x60' }
+      - { series: 'jangbu_disk_reserve_bytes{job="jangbu", instance="ok"}', values: '50+0x60' }
+      - { series: 'jangbu_disk_reserve_bytes{job="jangbu", instance="bad"}', values: '50+0x60' }
+      - { series: 'jangbu_disk_bytes{job="jangbu", instance="ok"}', values: '1000+0x60' }
+      - { series: 'jangbu_disk_bytes{job="jangbu", instance="bad"}', values: '1000+0x60' }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JangbuDiskFillingUp", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: JangbuDiskSlow
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_disk_slow{job="jangbu", instance="ok"}', values: '0+0x60' }
+      - { series: 'jangbu_disk_slow{job="jangbu", instance="bad"}', values: '0+0x27 1 0x31' }
+      - { series: 'jangbu_disk_sync_latency_seconds{job="jangbu", instance="ok"}', values: '0.01+0x60' }
+      - { series: 'jangbu_disk_sync_latency_seconds{job="jangbu", instance="bad"}', values: '0.01+0x60' }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JangbuDiskSlow", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: JangbuSlowSyncs
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_engine_sync_duration_seconds_bucket{job="jangbu", instance="ok", le="0.1"}', values: '0+100x60' }
+      - { series: 'jangbu_engine_sync_duration_seconds_bucket{job="jangbu", instance="bad", le="0.1"}', values: '0+50x60' }
+      - { series: 'jangbu_engine_sync_duration_seconds_bucket{job="jangbu", instance="ok", le="1"}', values: '0+100x60' }
+      - { series: 'jangbu_engine_sync_duration_seconds_bucket{job="jangbu", instance="bad", le="1"}', values: '0+100x60' }
+      - { series: 'jangbu_engine_sync_duration_seconds_bucket{job="jangbu", instance="ok", le="+Inf"}', values: '0+100x60' }
+      - { series: 'jangbu_engine_sync_duration_seconds_bucket{job="jangbu", instance="bad", le="+Inf"}', values: '0+100x60' }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JangbuSlowSyncs", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: JangbuStorageErrors
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_errors_total{job="jangbu", instance="ok", error="KAFKA_STORAGE_ERROR"}', values: '0+0x60' }
+      - { series: 'jangbu_errors_total{job="jangbu", instance="bad", error="KAFKA_STORAGE_ERROR"}', values: '0+0x27 1x32' }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JangbuStorageErrors", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: JangbuCorruptData
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_engine_corrupt_reads_total{job="jangbu", instance="ok"}', values: '0+0x60' }
+      - { series: 'jangbu_engine_corrupt_reads_total{job="jangbu", instance="bad"}', values: '0+0x27 1x32' }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JangbuCorruptData", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: JangbuScrubErrors
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_scrub_errors_total{job="jangbu", instance="ok"}', values: '0+0x60' }
+      - { series: 'jangbu_scrub_errors_total{job="jangbu", instance="bad"}', values: '0+0x27 1x32' }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JangbuScrubErrors", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: JangbuReplicasDiffer
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_scrub_mismatches_total{job="jangbu", instance="ok"}', values: '0+0x60' }
+      - { series: 'jangbu_scrub_mismatches_total{job="jangbu", instance="bad"}', values: '0+0x27 1x32' }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JangbuReplicasDiffer", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: JangbuScrubOverdue
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_scrub_last_pass_timestamp_seconds{job="jangbu", instance="ok"}', values: '0+0x60' }
+      - { series: 'jangbu_scrub_last_pass_timestamp_seconds{job="jangbu", instance="bad"}', values: '-2000000+0x60' }
+      - { series: 'process_start_time_seconds{job="jangbu", instance="ok"}', values: '-2000000+0x60' }
+      - { series: 'process_start_time_seconds{job="jangbu", instance="bad"}', values: '-2000000+0x60' }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JangbuScrubOverdue", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: JangbuStalled
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_engine_rocksdb_stalled{job="jangbu", instance="ok"}', values: '0+0x60' }
+      - { series: 'jangbu_engine_rocksdb_stalled{job="jangbu", instance="bad"}', values: '1+0x60' }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JangbuStalled", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: JangbuCompactionFailing
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_compaction_failing_partitions{job="jangbu", instance="ok"}', values: '0+0x60' }
+      - { series: 'jangbu_compaction_failing_partitions{job="jangbu", instance="bad"}', values: '1+0x60' }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JangbuCompactionFailing", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: JangbuServerErrors
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_errors_total{job="jangbu", instance="ok", error="UNKNOWN_SERVER_ERROR"}', values: '0+0x60' }
+      - { series: 'jangbu_errors_total{job="jangbu", instance="bad", error="UNKNOWN_SERVER_ERROR"}', values: '0+0x27 1x32' }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JangbuServerErrors", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: JangbuConnectionsRefused
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_connections_refused_total{job="jangbu", instance="ok"}', values: '0+0x60' }
+      - { series: 'jangbu_connections_refused_total{job="jangbu", instance="bad"}', values: '0+0x27 1x32' }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JangbuConnectionsRefused", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: JangbuConsumerGroupStalled
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_consumer_group_lag_records{job="jangbu", group="ok"}', values: '5+0x60' }
+      - { series: 'jangbu_consumer_group_lag_records{job="jangbu", group="bad"}', values: '5+0x60' }
+      - { series: 'jangbu_consumer_group_committed_offsets{job="jangbu", group="ok"}', values: '0+9x60' }
+      - { series: 'jangbu_consumer_group_committed_offsets{job="jangbu", group="bad"}', values: '7+0x60' }
+    promql_expr_test:
+      - expr: count by (group) (ALERTS{alertname="JangbuConsumerGroupStalled", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{group="bad"}', value: 1 }]
+  - name: JangbuConsumerGroupFallingBehind
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_consumer_group_lag_records{job="jangbu", group="ok"}', values: '90000-100x60' }
+      - { series: 'jangbu_consumer_group_lag_records{job="jangbu", group="bad"}', values: '20000+100x60' }
+    promql_expr_test:
+      - expr: count by (group) (ALERTS{alertname="JangbuConsumerGroupFallingBehind", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{group="bad"}', value: 1 }]
+  - name: JangbuSeriesLimitReached
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_metrics_series_omitted{job="jangbu", instance="ok", kind="group"}', values: '9+0x60' }
+      - { series: 'jangbu_metrics_series_omitted{job="jangbu", instance="bad", kind="group"}', values: '9+0x60' }
+      - { series: 'jangbu_metrics_series_limit{job="jangbu", instance="ok"}', values: '0+0x60' }
+      - { series: 'jangbu_metrics_series_limit{job="jangbu", instance="bad"}', values: '10+0x60' }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JangbuSeriesLimitReached", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: an election fires nothing
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_metadata_has_leader{job="jangbu", instance="ok"}', values: '1 1 0 1 1' }
+      - { series: 'jangbu_partitions_offline{job="jangbu", instance="ok"}', values: '0 0 7 0 0' }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[5m])
+        eval_time: 4m
+        exp_samples: []
+  - name: a change of coordinator does not reset the alert of a stalled group
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_consumer_group_lag_records{job="jangbu", instance="a", group="g", topic="t"}', values: '5+0x10 stale' }
+      - { series: 'jangbu_consumer_group_committed_offsets{job="jangbu", instance="a", group="g", topic="t"}', values: '7+0x10 stale' }
+      - { series: 'jangbu_consumer_group_lag_records{job="jangbu", instance="b", group="g", topic="t"}', values: '_x11 5+0x10' }
+      - { series: 'jangbu_consumer_group_committed_offsets{job="jangbu", instance="b", group="g", topic="t"}', values: '_x11 7+0x10' }
+    alert_rule_test:
+      - alertname: JangbuConsumerGroupStalled
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: jangbu, group: g, topic: t }
+            exp_annotations:
+              summary: Group g has stopped consuming t, 5 records behind.
+              description: Check its consumers, or delete the group if it is no longer used.

@@ -1,0 +1,193 @@
+# Prometheus alert rules for jangbu. docs/metrics.md describes them; scripts/check-alerts tests them.
+groups:
+  - name: jangbu-availability
+    rules:
+      - alert: JangbuDown
+        expr: up{job=~".*jangbu.*"} == 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} cannot be scraped."
+          description: "The process is down, or is still starting; /readyz says what it waits for."
+      - alert: JangbuNoMetadataLeader
+        expr: jangbu_metadata_has_leader == 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} reaches no leader of the metadata quorum."
+          description: "Run `jangbu cluster health` and restore a majority of the voters."
+      - alert: JangbuPartitionsOffline
+        expr: jangbu_partitions_offline > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $value }} partitions are offline, as seen from {{ $labels.instance }}."
+          description: "`jangbu cluster health` names the partitions and the brokers they need."
+      - alert: JangbuUnderMinIsr
+        expr: jangbu_partitions_under_min_isr > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $value }} partitions led by {{ $labels.instance }} reject acks=all."
+          description: "Restore the missing replicas, or lower min.insync.replicas."
+      - alert: JangbuUnderReplicated
+        expr: jangbu_partitions_under_replicated > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} partitions led by {{ $labels.instance }} have out-of-sync replicas."
+          description: "Run `jangbu cluster health`. Do not stop another broker until they catch up."
+      - alert: JangbuBrokerUnreachable
+        expr: jangbu_brokers_unreachable > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} does not reach {{ $value }} brokers."
+          description: "Check those brokers and their peer port. Remove a broker that is gone for good."
+      - alert: JangbuUpgradeIncomplete
+        expr: jangbu_metadata_version < jangbu_metadata_version_supported
+        for: 6h
+        labels:
+          severity: warning
+        annotations:
+          summary: "The cluster uses an older metadata version than {{ $labels.instance }} supports."
+          description: "Upgrade or remove the remaining brokers; `jangbu cluster health` shows their versions."
+  - name: jangbu-storage
+    rules:
+      - alert: JangbuDiskNearlyFull
+        expr: jangbu_disk_short > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} rejects writes because its disk is nearly full."
+          description: "Add space, lower retention, or move partitions to other brokers."
+      - alert: JangbuDiskFillingUp
+        expr: |
+          predict_linear(jangbu_disk_free_bytes[1h], 4 * 3600) < jangbu_disk_reserve_bytes
+          and jangbu_disk_free_bytes < 0.4 * jangbu_disk_bytes
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The disk of {{ $labels.instance }} will be full within four hours."
+          description: "Add space or lower retention; jangbu_topic_size_bytes shows the largest topics."
+      - alert: JangbuDiskSlow
+        expr: max_over_time(jangbu_disk_slow[5m]) > 0 or jangbu_disk_sync_latency_seconds > 10
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The disk of {{ $labels.instance }} hangs or is far slower than those of the other brokers."
+          description: "Check the device. If it does not recover, drain the broker and replace the disk."
+      - alert: JangbuSlowSyncs
+        expr: histogram_quantile(0.99, rate(jangbu_engine_sync_duration_seconds_bucket[5m])) > 0.1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The 99th percentile of syncs on {{ $labels.instance }} is {{ $value | humanizeDuration }}."
+          description: "Every acknowledgement waits for a sync. Check for other load on the device."
+      - alert: JangbuStorageErrors
+        expr: increase(jangbu_errors_total{error="KAFKA_STORAGE_ERROR"}[5m]) > 0 or jangbu_engine_rocksdb_errors > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} has storage errors."
+          description: "The disk is full, failing or corrupt. The node's log has the cause."
+      - alert: JangbuCorruptData
+        expr: jangbu_partitions_fenced > 0 or increase(jangbu_engine_corrupt_reads_total[15m]) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} found corrupt data."
+          description: "Check the disk. `jangbu cluster health` shows whether the replica is being rebuilt."
+      - alert: JangbuScrubErrors
+        expr: increase(jangbu_scrub_errors_total[1h]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "The scrub found a damaged replica on {{ $labels.instance }}."
+          description: "Check the disk. `jangbu cluster health` shows whether the replica is being rebuilt."
+      - alert: JangbuReplicasDiffer
+        expr: increase(jangbu_scrub_mismatches_total[1h]) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "The scrub on {{ $labels.instance }} found replicas with different contents."
+          description: "Run `jangbu cluster health`. The node's log names the partition."
+      - alert: JangbuScrubOverdue
+        expr: |
+          time() - jangbu_scrub_last_pass_timestamp_seconds > 14 * 86400
+          and time() - process_start_time_seconds > 14 * 86400
+        labels:
+          severity: warning
+        annotations:
+          summary: "The scrub on {{ $labels.instance }} has completed no pass for two weeks."
+          description: "The scrub is disabled, or its rate limit is too low for the amount of data."
+      - alert: JangbuStalled
+        expr: jangbu_engine_rocksdb_stalled > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "RocksDB is delaying writes on {{ $labels.instance }}."
+          description: "This indicates a bug in jangbu. Report it with the node's log."
+      - alert: JangbuCompactionFailing
+        expr: jangbu_compaction_failing_partitions > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Compaction fails for {{ $value }} partitions on {{ $labels.instance }}."
+          description: "/readyz lists the partitions and the errors."
+  - name: jangbu-clients
+    rules:
+      - alert: JangbuServerErrors
+        expr: increase(jangbu_errors_total{error="UNKNOWN_SERVER_ERROR"}[5m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} returned UNKNOWN_SERVER_ERROR."
+          description: "jangbu_request_errors_total shows the API."
+      - alert: JangbuConnectionsRefused
+        expr: increase(jangbu_connections_refused_total[5m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} refuses client connections."
+          description: "Raise connections_max or the open files limit, or find the client that leaks connections."
+      - alert: JangbuConsumerGroupStalled
+        expr: |
+          max by (job, group, topic) (jangbu_consumer_group_lag_records) > 0
+          and max by (job, group, topic) (jangbu_consumer_group_committed_offsets)
+            == max by (job, group, topic) (jangbu_consumer_group_committed_offsets offset 5m)
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Group {{ $labels.group }} has stopped consuming {{ $labels.topic }}, {{ $value }} records behind."
+          description: "Check its consumers, or delete the group if it is no longer used."
+      - alert: JangbuConsumerGroupFallingBehind
+        expr: |
+          max by (job, group, topic) (jangbu_consumer_group_lag_records) > 10000
+          and max by (job, group, topic) (jangbu_consumer_group_lag_records)
+            > max by (job, group, topic) (jangbu_consumer_group_lag_records offset 10m)
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Group {{ $labels.group }} is {{ $value }} records behind on {{ $labels.topic }}, and the lag is growing."
+          description: "Add consumers or speed them up before retention deletes unread records."
+      - alert: JangbuSeriesLimitReached
+        expr: jangbu_metrics_series_omitted > 0 and on (job, instance) jangbu_metrics_series_limit > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} omits {{ $value }} {{ $labels.kind }} series, so alerts do not cover them."
+          description: "Raise the broker config jangbu.metrics.max.series."
