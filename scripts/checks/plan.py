@@ -161,6 +161,7 @@ def everything() -> list[Step]:
         *docs(),
         unittest("tests of the benchmark report", "benches/side-by-side"),
         unittest("tests of the soak test's checker", f"{CLIENTS}/cluster", "-t", CLIENTS),
+        Step("alert rules and dashboard", ["scripts/check-alerts"], has_tests=True),
         Step("dependency licences and duplicates", ["scripts/check-deps"]),
         cargo("public API of the client crate", ["scripts/check-api"]),
         replace(cargo("doctests", [*rust.CARGO_TEST, "--doc"]), needs=[TEST_BUILD.name], has_tests=True),

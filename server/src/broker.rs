@@ -9,7 +9,9 @@ pub(crate) mod replicas;
 mod state;
 pub(crate) mod survey;
 pub(crate) mod tasks;
+pub(crate) mod telemetry;
 pub(crate) mod topics;
+mod watermarks;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -76,6 +78,10 @@ pub(crate) struct Broker {
     /// Silent nodes that are not merely stalled.
     pub(crate) lost_nodes: LostNodes,
     pub(crate) metrics: Arc<Metrics>,
+    /// The clients that push their metrics here.
+    pub(crate) telemetry: telemetry::Telemetry,
+    /// The last known high watermarks, for consumer lag.
+    pub(crate) watermarks: watermarks::Watermarks,
     /// What clients with quotas have taken of late.
     pub(crate) quotas: Quotas,
     /// Bounds how many batches are decompressed at a time.

@@ -17,6 +17,7 @@ mod replace;
 mod reports;
 mod submit;
 mod top_up;
+mod subscriptions;
 mod version;
 
 use std::collections::BTreeMap;
@@ -36,6 +37,7 @@ pub(crate) use image::{Broker, Data, Holder, Image, SharedImage, Topic, TopicPar
 pub(crate) use placement::{Candidate, candidates, place};
 pub(crate) use reports::{Behind, Damaged};
 pub(crate) use top_up::plan as top_up_plan;
+pub(crate) use subscriptions::{SUBSCRIPTIONS_MAX, SUBSCRIPTIONS_VERSION, Subscriptions};
 
 use crate::protocol::proto::metadata::{self as proto, command::Command, outcome};
 use crate::replication::consensus::{self, Clock, Group, Network, ReplicaId};

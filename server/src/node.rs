@@ -112,6 +112,8 @@ impl Node {
             spill: Default::default(),
             lost_nodes: Default::default(),
             metrics,
+            telemetry: Default::default(),
+            watermarks: Default::default(),
             config: opened.config.clone(),
             engine: opened.engine.clone(),
             controller: Arc::clone(&controller),
@@ -152,6 +154,7 @@ impl Node {
         let broker = &self.broker;
         let tasks = self.tasks.clone();
         let coordinators = Arc::new(Coordinators::new(broker, &opened.sizes));
+        opened.status.set_coordinators(&coordinators);
         let listening = listener::run(
             Arc::clone(broker),
             Arc::clone(&coordinators),

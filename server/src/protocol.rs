@@ -8,6 +8,7 @@ pub(crate) mod frame;
 mod key;
 pub(crate) mod layouts;
 pub(crate) mod legacy;
+pub(crate) mod otlp;
 pub(crate) mod proto;
 pub(crate) mod version;
 

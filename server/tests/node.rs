@@ -11,6 +11,8 @@ mod addresses;
 mod administration;
 #[path = "node/ageing.rs"]
 mod ageing;
+#[path = "node/client_metrics.rs"]
+mod client_metrics;
 #[path = "node/compaction.rs"]
 mod compaction;
 #[path = "node/compression.rs"]
@@ -47,6 +49,8 @@ mod limits;
 mod metrics;
 #[path = "node/migration.rs"]
 mod migration;
+#[path = "node/monitoring.rs"]
+mod monitoring;
 #[path = "node/node_zero.rs"]
 mod node_zero;
 #[path = "node/overload.rs"]

@@ -70,6 +70,20 @@ pub fn decompress(codec: u8, body: &[u8]) -> Result<Cow<'_, [u8]>, String> {
     }
 }
 
+/// Like [`decompress`], to at most `bytes_max` bytes.
+///
+/// # Errors
+/// [`io::ErrorKind::FileTooLarge`] beyond `bytes_max`; any other kind for a malformed body.
+pub fn decompress_within(codec: u8, body: &[u8], bytes_max: u64) -> io::Result<Cow<'_, [u8]>> {
+    if codec == 0 {
+        let fits = body.len() as u64 <= bytes_max;
+        return if fits { Ok(body.into()) } else { Err(io::ErrorKind::FileTooLarge.into()) };
+    }
+    let mut bytes = Vec::new();
+    super::inflate::Inflater::new(codec, body, bytes_max)?.read_to_end(&mut bytes)?;
+    Ok(bytes.into())
+}
+
 fn read<'a>(reader: &mut dyn Read) -> Result<Cow<'a, [u8]>, String> {
     let mut bytes = Vec::new();
     let read = reader.take(DECOMPRESSED_BYTES_MAX).read_to_end(&mut bytes);

@@ -63,9 +63,7 @@ async fn show_metrics(State(shared): State<Shared>) -> impl IntoResponse {
     let Some(broker) = shared.status.broker().cloned() else {
         return (StatusCode::SERVICE_UNAVAILABLE, content_type, String::new());
     };
-    // RocksDB and the file system are asked, which may take a while.
-    let page = tokio::task::spawn_blocking(move || metrics::render(&broker)).await;
-    match page {
+    match metrics::scrape(broker, shared.status.coordinators()).await {
         Ok(page) => (StatusCode::OK, content_type, page),
         Err(error) => {
             tracing::error!(%error, "failed to collect metrics");

@@ -7,3 +7,4 @@ pub(crate) mod handlers;
 pub(crate) mod listener;
 pub(crate) mod order;
 pub(crate) mod starting;
+mod origin;

@@ -1,12 +1,13 @@
 //! How far the node's start has come, for `/readyz`, `/metrics` and the log.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::broker::Broker;
+use crate::coordinator::Coordinators;
 
 /// The log says again what the node still waits for.
 const REMIND_EVERY: Duration = Duration::from_secs(10);
@@ -15,6 +16,7 @@ const REMIND_EVERY: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub(crate) struct Status {
     broker: OnceLock<Arc<Broker>>,
+    coordinators: OnceLock<Weak<Coordinators>>,
     waiting: Mutex<Waiting>,
 }
 
@@ -29,7 +31,11 @@ impl Default for Status {
     fn default() -> Self {
         let text = Some("starting".to_owned());
         let waiting = Waiting { text, logged: Instant::now() };
-        Self { broker: OnceLock::new(), waiting: Mutex::new(waiting) }
+        Self {
+            broker: OnceLock::new(),
+            coordinators: OnceLock::new(),
+            waiting: Mutex::new(waiting),
+        }
     }
 }
 
@@ -69,6 +75,16 @@ impl Status {
     /// The node's parts, once they are there.
     pub(crate) fn broker(&self) -> Option<&Arc<Broker>> {
         self.broker.get()
+    }
+
+    /// Makes the coordinators available to `/metrics`.
+    pub(crate) fn set_coordinators(&self, coordinators: &Arc<Coordinators>) {
+        self.coordinators.get_or_init(|| Arc::downgrade(coordinators));
+    }
+
+    /// The coordinators, while they run.
+    pub(crate) fn coordinators(&self) -> Option<Arc<Coordinators>> {
+        self.coordinators.get()?.upgrade()
     }
 }
 

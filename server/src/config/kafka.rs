@@ -10,6 +10,7 @@
 
 mod broker;
 mod change;
+mod client_metrics;
 mod describe;
 mod effective;
 mod group;
@@ -26,6 +27,10 @@ pub(crate) use broker::{
 };
 pub(crate) use change::normal;
 pub use change::{Change, Edit, Operation, Rejected, Scope};
+pub(crate) use client_metrics::{
+    ALL_METRICS, INTERVAL_MS_DEFAULT, InvalidSubscription, Selectors, Subscription,
+    change_subscription, describe_subscription,
+};
 pub use describe::{
     Ask, Row, Source, Synonym, describe_broker, describe_every_broker, describe_topic,
 };

@@ -182,6 +182,7 @@ pub(super) mod tests {
             configs: Default::default(),
             settings: TopicSettings::defaults(),
             extra: ExtraSettings::defaults(),
+            traffic: Default::default(),
         });
         data
     }

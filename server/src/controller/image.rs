@@ -19,6 +19,7 @@ use crate::config::kafka::{
 use crate::protocol::proto::metadata as proto;
 use crate::protocol::version;
 use crate::replication::consensus::ReplicaId;
+use crate::resources::metrics::Traffic;
 use crate::resources::quotas::Table;
 
 /// A broker, and where clients and other nodes reach it.
@@ -84,6 +85,8 @@ pub(crate) struct Topic {
     pub(crate) settings: TopicSettings,
     /// Further settings, resolved together with `settings`.
     pub(crate) extra: ExtraSettings,
+    /// This node's counters. They are not metadata, but live here so that counting needs no lookup and they end with the topic.
+    pub(crate) traffic: Arc<Traffic>,
 }
 
 impl Topic {
@@ -126,6 +129,8 @@ pub(crate) struct Data {
     pub(crate) last_term: Term,
     /// The quotas of clients.
     pub(crate) quotas: Arc<Table>,
+    /// The client metrics subscriptions.
+    pub(crate) subscriptions: Arc<super::Subscriptions>,
     /// Changes with topics, placements and configs; not with leaders and liveness.
     pub(crate) layout: u64,
     holder: i32,

@@ -77,6 +77,7 @@ fn apply(data: &mut Data, command: Command) -> proto::Outcome {
             | Command::ReportDamaged(_)
             | Command::AllocateProducerIds(_)
             | Command::AlterQuotas(_)
+            | Command::SetSubscription(_)
             | Command::SetMetadataVersion(_)
     );
     data.layout += u64::from(!fleeting);
@@ -95,6 +96,7 @@ fn apply(data: &mut Data, command: Command) -> proto::Outcome {
         Command::SetTopicConfigs(c) => set_topic_configs(data, c),
         Command::SetBrokerConfigs(c) => set_broker_configs(data, c),
         Command::SetGroupConfigs(c) => set_group_configs(data, c),
+        Command::SetSubscription(c) => super::subscriptions::apply(data, c),
         Command::AlterQuotas(c) => quotas::alter(data, c),
         Command::SetLiveness(c) => brokers::set_liveness(data, &c),
         Command::RemoveBroker(c) => brokers::remove(data, c.broker),
@@ -143,6 +145,7 @@ fn create_topic(data: &mut Data, command: proto::CreateTopic) -> Result<(), outc
         configs: command.configs,
         settings: TopicSettings::defaults(),
         extra: ExtraSettings::defaults(),
+        traffic: Arc::default(),
     });
     Ok(())
 }

@@ -5,7 +5,7 @@
 //! | Command | Given twice |
 //! |---|---|
 //! | InitCluster, RegisterBroker, RemoveBroker, SetLiveness, AlterQuotas, SetMetadataVersion, ReportLeaders, ReportInSync, ReportDamaged | changes nothing more |
-//! | CreateTopic, SetTopicConfigs, SetBrokerConfigs, SetGroupConfigs, Reassign, FinishReassignment | is recognized by what it has done |
+//! | CreateTopic, SetTopicConfigs, SetBrokerConfigs, SetGroupConfigs, SetSubscription, Reassign, FinishReassignment | is recognized by what it has done |
 //! | DeleteTopic, CreatePartitions | is refused; whoever gave it looks whether that is why (`controller.rs`) |
 //! | AllocateProducerIds | skips ids |
 //!

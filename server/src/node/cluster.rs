@@ -303,6 +303,11 @@ impl Service for Answers {
             Request::Health(_) => cluster.spawn(incoming, async move |cluster| {
                 Ok(Response::Health(cluster.health_report().await))
             }),
+            Request::ReadHighWatermarks(read) => cluster.spawn(incoming, async move |cluster| {
+                let broker = cluster.broker.get().and_then(Weak::upgrade);
+                let broker = broker.ok_or("the node is starting")?;
+                Ok(Response::HighWatermarks(broker.serve_high_watermarks(&read.groups)))
+            }),
             Request::Quorum(_) => {
                 let controller = cluster.controller.get().ok_or("the node is starting".to_owned());
                 let state = controller.map(|controller| controller.quorum_here());

@@ -87,6 +87,8 @@ codes!(DescribeClientQuotasResponse: []);
 codes!(DescribeProducersResponse: [topics.partitions]);
 codes!(DescribeQuorumResponse: [] [topics.partitions]);
 codes!(ListConfigResourcesResponse: []);
+codes!(kafka_protocol::messages::GetTelemetrySubscriptionsResponse: []);
+codes!(kafka_protocol::messages::PushTelemetryResponse: []);
 codes!(UpdateFeaturesResponse: [] [results]);
 
 impl ErrorCodes for Vec<TopicV0> {

@@ -12,6 +12,7 @@ use kafka_protocol::messages::{ApiKey, RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 
 use super::order::ProduceOrder;
+use super::origin::Origin;
 use crate::coordinator::{Coordinators, groups};
 use crate::protocol::codes::ErrorCodes;
 use crate::protocol::{Key, layouts};
@@ -52,6 +53,8 @@ pub(crate) struct Call {
     pub(crate) client_id: Option<StrBytes>,
     /// Where the client is, as Kafka writes it: `/` and its address.
     pub(crate) client_host: StrBytes,
+    /// The address and software of the client.
+    pub(super) origin: Arc<Origin>,
     /// Of the request.
     pub(crate) bytes: usize,
     pub(crate) body: Bytes,
@@ -166,6 +169,7 @@ impl Call {
         mut frame: Bytes,
         Format { key, version, header_version }: Format,
         client_host: StrBytes,
+        origin: Arc<Origin>,
         coordinators: Arc<Coordinators>,
     ) -> Result<Self, Refused> {
         let bytes = frame.len();
@@ -181,6 +185,7 @@ impl Call {
             correlation_id,
             client_id,
             client_host,
+            origin,
             bytes,
             body,
             order,

@@ -33,6 +33,7 @@ use tokio_util::sync::CancellationToken;
 use crate::api::kafka::call::{Answer, Call, Refused, Response};
 use crate::api::kafka::dispatch;
 use crate::api::kafka::order::ProduceOrder;
+use crate::api::kafka::origin::Origin;
 use crate::broker::Broker;
 use crate::coordinator::Coordinators;
 use crate::protocol::Key;
@@ -95,6 +96,7 @@ struct Connection {
     coordinators: Arc<Coordinators>,
     /// Where the client is, as Kafka writes it.
     host: StrBytes,
+    origin: Arc<Origin>,
     frames: FrameReader<OwnedReadHalf>,
     responses: Responses,
     order: Arc<ProduceOrder>,
@@ -143,6 +145,7 @@ pub(crate) async fn serve(
         broker,
         coordinators,
         host,
+        origin: Arc::new(Origin::new(peer)),
         frames,
         responses,
         order,
@@ -254,8 +257,8 @@ impl Connection {
             self.responses.beside(&broker, receiving).await??
         };
         let format = dispatch::format_of(&body)?;
-        let mut call =
-            Call::parse(body, format, self.host.clone(), Arc::clone(&self.coordinators))?;
+        let (host, origin) = (self.host.clone(), Arc::clone(&self.origin));
+        let mut call = Call::parse(body, format, host, origin, Arc::clone(&self.coordinators))?;
         let (key, begun) = (call.key, Instant::now());
         call.order = (key == PRODUCE).then(|| Arc::clone(&self.order));
         if self.last.replace(key) != Some(key) {

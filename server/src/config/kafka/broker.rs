@@ -21,10 +21,11 @@ use super::value::{ConfigDef, Invalid, boolean};
 pub(crate) use cluster::{DRAINING, FOLLOWER_RATE, LEADER_RATE, SCRUB_INTERVAL, SCRUB_RATE};
 pub(super) use coordination::DYNAMIC as GROUP_DYNAMIC;
 use coordination::PRODUCER_EXPIRATION;
+use node::SERIES_MAX;
 use storage::{CLEANER_BACKOFF, CLEANER_RATE};
 
 /// Broker configs that a running node takes, beside the defaults of topics.
-const DYNAMIC: [&str; 8] = [
+const DYNAMIC: [&str; 9] = [
     CLEANER_BACKOFF,
     CLEANER_RATE,
     FOLLOWER_RATE,
@@ -33,6 +34,7 @@ const DYNAMIC: [&str; 8] = [
     PRODUCER_EXPIRATION,
     SCRUB_INTERVAL,
     SCRUB_RATE,
+    SERIES_MAX,
 ];
 
 static SORTED: LazyLock<Vec<&'static ConfigDef>> = LazyLock::new(|| {
@@ -124,6 +126,11 @@ impl BrokerConfigs {
     /// The bytes a second that the cleaner may read and write.
     pub(crate) fn cleaner_rate(&self) -> f64 {
         self.number(CLEANER_RATE).unwrap_or(f64::MAX)
+    }
+
+    /// The limit on each kind of labelled series on `/metrics`.
+    pub(crate) fn series_max(&self) -> usize {
+        self.number(SERIES_MAX).unwrap_or(10_000)
     }
 
     /// The value of a config that is a number. Values were checked when they were set.

@@ -104,21 +104,7 @@ impl Change<'_> {
         scope: Scope,
         current: &BTreeMap<String, String>,
     ) -> Result<BTreeMap<String, String>, Rejected> {
-        let edits = self.edits();
-        check_names(&edits)?;
-        let mut configs = match self {
-            Self::Edit(_) => current.clone(),
-            Self::Replace(_) => BTreeMap::new(),
-        };
-        if scope == Scope::Broker {
-            check_broker_names(&edits)?;
-        }
-        for edit in &edits {
-            match edited(scope, edit, configs.get(edit.name).map(String::as_str))? {
-                Some(value) => configs.insert(edit.name.to_owned(), value),
-                None => configs.remove(edit.name),
-            };
-        }
+        let configs = self.merge(scope, current, |name| definition(scope, name))?;
         match scope {
             Scope::Topic => validate_topic_configs(
                 configs.iter().map(|(name, value)| (name.as_str(), Some(value.as_str()))),
@@ -132,6 +118,32 @@ impl Change<'_> {
             }
         }
         Ok(normal(scope, configs))
+    }
+
+    /// Applies the edits without validating the values. `scope` selects the rules for names and the error messages.
+    pub(super) fn merge(
+        &self,
+        scope: Scope,
+        current: &BTreeMap<String, String>,
+        definition: impl Fn(&str) -> Option<&'static ConfigDef>,
+    ) -> Result<BTreeMap<String, String>, Rejected> {
+        let edits = self.edits();
+        check_names(&edits)?;
+        let mut configs = match self {
+            Self::Edit(_) => current.clone(),
+            Self::Replace(_) => BTreeMap::new(),
+        };
+        if scope == Scope::Broker {
+            check_broker_names(&edits)?;
+        }
+        for edit in &edits {
+            let before = configs.get(edit.name).map(String::as_str);
+            match edited(scope, definition(edit.name), edit, before)? {
+                Some(value) => configs.insert(edit.name.to_owned(), value),
+                None => configs.remove(edit.name),
+            };
+        }
+        Ok(configs)
     }
 
     fn edits(&self) -> Vec<Edit<'_>> {
@@ -171,6 +183,7 @@ fn check_broker_names(edits: &[Edit<'_>]) -> Result<(), Rejected> {
 /// The value after one edit; `None` is that there is none.
 fn edited(
     scope: Scope,
+    def: Option<&ConfigDef>,
     edit: &Edit<'_>,
     current: Option<&str>,
 ) -> Result<Option<String>, Rejected> {
@@ -183,7 +196,7 @@ fn edited(
         Operation::Append => true,
         Operation::Subtract => false,
     };
-    let def = definition(scope, edit.name).filter(|def| def.kind == Kind::List);
+    let def = def.filter(|def| def.kind == Kind::List);
     let def = def.ok_or_else(|| no_list(scope, edit.name, adds))?;
     let mut list: Vec<&str> = elements(current.or(def.default).unwrap_or_default()).collect();
     for element in elements(value) {

@@ -33,13 +33,14 @@ const BROKER_DIFFERS: [&str; 8] = [
 ];
 
 /// Kafka knows the first two, and describes them only where they are set; the others are jangbu's.
-const BROKER_MORE: [&str; 6] = [
+const BROKER_MORE: [&str; 7] = [
     "follower.replication.throttled.rate",
     "leader.replication.throttled.rate",
     "jangbu.draining",
     "jangbu.heal.after.ms",
     "jangbu.scrub.interval.ms",
     "jangbu.scrub.rate.bytes.per.second",
+    "jangbu.metrics.max.series",
 ];
 
 fn fixture(text: &'static str) -> impl Iterator<Item = [&'static str; 4]> {
@@ -340,7 +341,7 @@ fn what_a_running_broker_takes_kafka_takes_too_but_for_groups() {
     let (groups, others): (Vec<&ConfigDef>, Vec<&ConfigDef>) =
         dynamic.partition(|def| DYNAMIC.contains(&def.name));
     assert!(others.iter().all(|def| !def.read_only));
-    assert_eq!((groups.len(), others.len()), (DYNAMIC.len(), 34));
+    assert_eq!((groups.len(), others.len()), (DYNAMIC.len(), 35));
 }
 
 #[test]
@@ -348,7 +349,7 @@ fn a_broker_reports_what_it_was_started_with_and_hides_secrets() {
     let ask = Ask { synonyms: true, ..Ask::default() };
     let broker = broker(&[("node.id", "1"), ("broker.id", "1"), ("ssl.key.password", "secret")]);
     let rows = describe_broker(&broker, &ask);
-    assert_eq!(rows.len(), 346);
+    assert_eq!(rows.len(), 347);
     let changeable = rows.iter().filter(|row| !row.read_only).map(|row| row.name);
     let mut taken: BTreeSet<_> =
         topic_configs().iter().filter_map(|def| def.broker_synonym).collect();

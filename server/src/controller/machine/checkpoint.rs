@@ -12,6 +12,7 @@ use uuid::Uuid;
 use super::quotas;
 use crate::config::kafka::{ExtraSettings, TopicSettings};
 use crate::controller::image::{Broker, Data, Holder, Topic, TopicPartition};
+use crate::controller::subscriptions;
 use crate::protocol::proto::metadata as proto;
 use crate::protocol::version;
 use crate::replication::consensus::ReplicaId;
@@ -55,6 +56,7 @@ pub(super) fn encode(data: &Data) -> Vec<u8> {
         removed: data.removed.iter().copied().collect(),
         last_term: data.last_term.0,
         quotas: quotas::all(&data.quotas),
+        subscriptions: subscriptions::encode(&data.subscriptions),
     }
     .encode_to_vec()
 }
@@ -84,6 +86,7 @@ pub(super) fn decode(bytes: &[u8], holder: &Holder) -> Result<Data, String> {
         quotas::set(&mut table, quota).ok_or("invalid client quota")?;
     }
     data.quotas = Arc::new(table);
+    data.subscriptions = Arc::new(subscriptions::decode(stored.subscriptions));
     for topic in stored.topics {
         insert_topic(&mut data, topic)?;
     }
@@ -106,6 +109,7 @@ fn insert_topic(data: &mut Data, topic: proto::Topic) -> Result<(), String> {
         configs: topic.configs,
         settings: TopicSettings::defaults(),
         extra: ExtraSettings::defaults(),
+        traffic: Arc::default(),
     });
     for p in told {
         let (group, term) = (PartitionId(p.group), Term(p.leader_term));

@@ -85,6 +85,10 @@ fn command() -> impl Strategy<Value = Command> {
         (broker(), configs(), configs()).prop_map(|(broker, seen, configs)| {
             Command::SetBrokerConfigs(proto::SetBrokerConfigs { broker, seen, configs })
         }),
+        ("[st]", configs(), configs()).prop_map(|(name, seen, configs)| {
+            let subscription = Some(proto::Subscription { name, configs });
+            Command::SetSubscription(proto::SetSubscription { subscription, seen })
+        }),
         ("[gh]", configs(), configs()).prop_map(|(group, seen, configs)| {
             Command::SetGroupConfigs(proto::SetGroupConfigs { group, seen, configs })
         }),

@@ -53,6 +53,11 @@ impl Offsets {
         }
     }
 
+    /// The offsets by topic and partition.
+    pub(super) fn topics(&self) -> &BTreeMap<String, BTreeMap<i32, Committed>> {
+        &self.topics
+    }
+
     /// All of them, in the order of topics and partitions.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, i32, &Committed)> {
         self.topics.iter().flat_map(|(topic, partitions)| {

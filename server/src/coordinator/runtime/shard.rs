@@ -164,6 +164,16 @@ impl<M: StateMachine> Shard<M> {
         Ok(answer)
     }
 
+    /// Reads the table, but only if this node is the coordinator and reaches a majority of the partition's replicas.
+    pub(crate) fn inspect(&self, read: impl FnOnce(&M::Table)) {
+        if self.broker.hears_majority(&self.partition) {
+            let mut state = self.state.lock();
+            if self.machine(&mut state.leading).is_ok() {
+                read(&state.table);
+            }
+        }
+    }
+
     /// The state machine, if it runs here.
     fn machine<'a>(&self, leading: &'a mut Option<(i32, M)>) -> Result<&'a mut M, Error> {
         if !self.partition.leads() {

@@ -7,6 +7,7 @@
 
 mod admin;
 mod quotas;
+mod telemetry;
 
 use kafka_protocol::messages::ApiKey;
 
@@ -21,7 +22,7 @@ pub(super) fn find(key: ApiKey, version: i16) -> Option<&'static Request> {
 
 /// Every request, the most frequent first.
 pub(super) fn all() -> impl Iterator<Item = &'static Request> {
-    REQUESTS.iter().chain(admin::REQUESTS).chain(quotas::REQUESTS)
+    REQUESTS.iter().chain(admin::REQUESTS).chain(quotas::REQUESTS).chain(telemetry::REQUESTS)
 }
 
 /// All but those of the files under this one.

@@ -71,6 +71,11 @@ impl Partition {
         self.on_disk(|log| log.size()).await
     }
 
+    /// Like [`Partition::size`], on the calling thread, which may block.
+    pub(crate) fn size_blocking(&self) -> Result<LogSize, Error> {
+        Ok(self.log.size()?)
+    }
+
     /// Whole batches from the one that holds `from`, below the high watermark; from memory when they are
     /// there, else on a bounded number of threads for blocking work. Empty batches are skipped as in
     /// [`PartitionLog::read_records`].

@@ -210,7 +210,31 @@ cluster() { tool org.apache.kafka.tools.ClusterTool "$@"; }
 check cluster-id "^Cluster ID: \S{22}$" cluster cluster-id
 check cluster-endpoints "^1 .* broker" cluster list-endpoints
 check cluster-unregister-unknown "Broker ID 99 is not currently registered" refused cluster unregister --id 99
-check client-metrics-list "^$" sub org.apache.kafka.tools.ClientMetricsCommand --list
+client_metrics() { sub org.apache.kafka.tools.ClientMetricsCommand "$@"; }
+check client-metrics-alter "^Altered client metrics config for $TOPIC" client_metrics --alter --name "$TOPIC" \
+  --metrics org.apache.kafka.producer. --interval 200 --match "client_id=$TOPIC-.*"
+check client-metrics-list "^$TOPIC\$" client_metrics --list
+check client-metrics-describe "^ +interval.ms=200\$" client_metrics --describe --name "$TOPIC"
+check client-metrics-configs "interval.ms=200 .*DYNAMIC_CLIENT_METRICS_CONFIG:interval.ms=200" \
+  configs --describe --entity-type client-metrics --entity-name "$TOPIC"
+check client-metrics-refused "interval must be between 100 and 3600000" refused client_metrics --alter --name "$TOPIC" --interval 99
+java_pushes() { # the last values of a closed client stay on the page for a minute
+  for _ in 1 2 3 4 5; do
+    tool org.apache.kafka.tools.ProducerPerformance --topic "$TOPIC-pushed" --num-records 20 --record-size 10 --throughput 10 \
+      --command-property client.id="$TOPIC-java" >&2
+    curl -s "http://$HTTP/metrics" | grep "record.send.total.*client_id=\"$TOPIC-java\"" && return
+  done
+}
+librdkafka_pushes() {
+  venv librdkafka "$HERE/librdkafka/requirements.txt" &&
+    "$CLIENTS_DIR/venv-librdkafka/bin/python" "$HERE/librdkafka/push_metrics.py" "$BROKER" "$HTTP" "$TOPIC-rd" "$TOPIC-pushed"
+}
+if [ -n "${HTTP:-}" ]; then # jangbu's HTTP port, from scripts/with-node
+  check client-metrics-java '^jangbu_client_metric_total\{name="org.apache.kafka.producer.record.send.total".*\} [1-9]' java_pushes
+  check client-metrics-librdkafka '^jangbu_client_metric_total\{name="org.apache.kafka.producer.connection.creation.total"' librdkafka_pushes
+fi
+check client-metrics-delete "^Deleted client metrics config for $TOPIC" client_metrics --delete --name "$TOPIC"
+check client-metrics-deleted "^$" client_metrics --list
 CLIENT="client-$TOPIC"
 check quota-alter "^Completed updating config for client $CLIENT" alter --entity-type clients --entity-name "$CLIENT" --add-config producer_byte_rate=200000
 check quota-alter-both "^Completed updating config for user $CLIENT" \

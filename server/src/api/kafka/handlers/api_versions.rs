@@ -29,6 +29,9 @@ pub(crate) fn handle(
         return ApiVersionsResponse::default()
             .with_error_code(ResponseError::InvalidRequest.code());
     }
+    if call.version >= 3 {
+        call.origin.set_software(&request.client_software_name, &request.client_software_version);
+    }
     let response = ApiVersionsResponse::default().with_api_keys(keys);
     if call.version >= VERSION_FEATURES {
         with_features(broker, response, call.version)

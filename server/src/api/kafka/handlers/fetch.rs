@@ -84,6 +84,7 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
         Err(error) => return refuse(&call, error.code()),
     };
     broker.metrics.fetched(read.records.iter().map(Vec::len).sum(), read.bytes);
+    count_by_topic(&broker, &read);
     let pause = quotas.map_or(Duration::ZERO, |table| {
         broker.quotas.charge(&table, Kind::Fetch, call.client(), as_number(read.bytes))
     });
@@ -107,6 +108,22 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
     })?;
     let response = call.respond_raw(body, call.version)?.with_errors_of(&response);
     Ok(Answer::Now(Some(response.holding(read.room).resting(pause))))
+}
+
+/// Adds the bytes of a response to the counters of its topics.
+fn count_by_topic(broker: &Broker, read: &Read) {
+    let mut records = read.records.iter();
+    for entry in &read.topics {
+        let filled = entry.partitions.iter().filter_map(|partition| partition.records.as_ref());
+        let batches = records.by_ref().take(filled.filter(|first| !first.is_empty()).count());
+        let bytes: usize = batches.flatten().map(Bytes::len).sum();
+        if bytes > 0
+            && let Some(topic) =
+                broker.topic_by_id(entry.topic_id).or_else(|| broker.topic(&entry.topic))
+        {
+            topic.traffic.fetched_bytes.add(bytes as u64);
+        }
+    }
 }
 
 fn find_sources(broker: &Broker, wanted: &[PartitionFetch], rack: &str) -> Vec<Source> {

@@ -194,7 +194,7 @@ async fn finish(context: Context<'_>, topics: Vec<BegunTopic>) -> ProduceRespons
     for topic in topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for begun in topic.partitions {
-            let mut response = finish_partition(context, begun).await;
+            let mut response = finish_partition(context, topic.topic.as_deref(), begun).await;
             let code = response.error_code;
             if let Some(leader) = leaders.find(broker, topic.topic.as_deref(), response.index, code)
             {
@@ -217,7 +217,11 @@ async fn finish(context: Context<'_>, topics: Vec<BegunTopic>) -> ProduceRespons
     ProduceResponse::default().with_responses(responses).with_node_endpoints(endpoints)
 }
 
-async fn finish_partition(context: Context<'_>, begun: Begun) -> PartitionProduceResponse {
+async fn finish_partition(
+    context: Context<'_>,
+    topic: Option<&Topic>,
+    begun: Begun,
+) -> PartitionProduceResponse {
     let response = PartitionProduceResponse::default()
         .with_index(begun.index)
         .with_base_offset(-1)
@@ -229,7 +233,7 @@ async fn finish_partition(context: Context<'_>, begun: Begun) -> PartitionProduc
     };
     match context.commit(&batch, proposal).await {
         Ok(appended) => {
-            context.broker.metrics.produced(&batch.header);
+            context.broker.metrics.produced(&batch.header, topic.map(|topic| &*topic.traffic));
             response
                 .with_base_offset(appended.offset.0)
                 // A batch sent again has the time it was first stamped with.

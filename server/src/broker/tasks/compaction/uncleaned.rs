@@ -107,6 +107,7 @@ mod tests {
             settings: TopicSettings::new(&configs, &broker).unwrap(),
             extra: ExtraSettings::new(&configs, &broker).unwrap(),
             configs,
+            traffic: Default::default(),
         });
         (ms, bytes)
     }

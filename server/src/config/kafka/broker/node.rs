@@ -7,6 +7,9 @@
 use crate::config::kafka::table::rows;
 use crate::config::kafka::value::{ConfigDef, Kind, Valid};
 
+/// The limit on each kind of labelled series on `/metrics`.
+pub(super) const SERIES_MAX: &str = "jangbu.metrics.max.series";
+
 pub(super) static ROWS: &[ConfigDef] = rows! {
     "alter.log.dirs.replication.quota.window.num" Int "11" (min 1) ro "Number of samples retained to compute the directory move quota.";
     "alter.log.dirs.replication.quota.window.size.seconds" Int "1" (min 1) ro "Duration of one sample of the directory move quota, in s.";
@@ -41,6 +44,7 @@ pub(super) static ROWS: &[ConfigDef] = rows! {
     "fetch.purgatory.purge.interval.requests" Int "1000" () ro "Purge interval of the Fetch purgatory, in requests.";
     "follower.fetch.last.tiered.offset.enable" Boolean "false" () rw "Whether a new follower starts at the last offset in remote storage.";
     "initial.broker.registration.timeout.ms" Int "60000" () ro "Timeout for the initial registration with the controller, in ms.";
+    "jangbu.metrics.max.series" Int "10000" (0, 1000000) rw "Maximum number of series on /metrics for each of topics, consumer groups and client metrics.";
     "kafka.metrics.polling.interval.secs" Int "10" (min 1) ro "Polling interval of the metrics reporters, in s.";
     "kafka.metrics.reporters" List "" () ro "Legacy metrics reporter classes.";
     "leader.imbalance.check.interval.seconds" Long "300" (min 1) ro "Interval between checks of the leader balance, in s.";

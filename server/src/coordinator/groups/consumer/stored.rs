@@ -32,6 +32,10 @@ fn set<V>(map: &mut BTreeMap<String, V>, key: String, value: Option<V>) {
 }
 
 impl Stored {
+    pub(in crate::coordinator::groups) fn member_count(&self) -> usize {
+        self.members.len()
+    }
+
     pub(in crate::coordinator::groups) fn apply(&mut self, piece: Piece) {
         match piece {
             Piece::Epoch(value) => self.epoch = value,

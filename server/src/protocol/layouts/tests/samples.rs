@@ -3,10 +3,12 @@
 mod admin;
 mod groups;
 mod quotas;
+mod telemetry;
 
 use std::collections::BTreeMap;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use kafka_protocol::messages::{GetTelemetrySubscriptionsRequest, PushTelemetryRequest};
 use kafka_protocol::{
     messages::{
         AlterClientQuotasRequest, AlterConfigsRequest, AlterPartitionReassignmentsRequest,
@@ -84,6 +86,8 @@ pub(super) fn bodies(key: ApiKey, version: i16) -> Vec<Bytes> {
         ApiKey::DescribeProducers => sample.describe_producers(),
         ApiKey::ListConfigResources => sample.list_config_resources(),
         ApiKey::DescribeTopicPartitions => sample.describe_topic_partitions(),
+        ApiKey::GetTelemetrySubscriptions => sample.get_telemetry_subscriptions(),
+        ApiKey::PushTelemetry => sample.push_telemetry(),
         ApiKey::OffsetCommit => sample.offset_commit(),
         ApiKey::OffsetFetch => sample.offset_fetch(),
         ApiKey::JoinGroup => sample.join_group(),
@@ -157,6 +161,10 @@ pub(super) fn decode(key: ApiKey, version: i16, body: &Bytes) -> Result<usize, S
         ApiKey::DescribeTopicPartitions => {
             decode_as::<DescribeTopicPartitionsRequest>(version, body)
         }
+        ApiKey::GetTelemetrySubscriptions => {
+            decode_as::<GetTelemetrySubscriptionsRequest>(version, body)
+        }
+        ApiKey::PushTelemetry => decode_as::<PushTelemetryRequest>(version, body),
         ApiKey::OffsetCommit if version == 1 => decode_by(offsets::decode_commit_v1, body),
         ApiKey::OffsetCommit if version == 10 => decode_by(offsets::decode_commit_v10, body),
         ApiKey::OffsetCommit => decode_as::<OffsetCommitRequest>(version, body),
