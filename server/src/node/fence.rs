@@ -1,0 +1,114 @@
+//! Keeps a node from serving after the cluster was recovered without it, or while its own recovery is incomplete.
+//!
+//! Invariants:
+//! - A node contacts every peer it knows before it serves clients, so a reachable survivor stops even an old majority.
+//! - A node that has learned of a recovery remembers it across restarts.
+//!
+//! Not here: refusing connections (`replication/peer/lineage.rs`).
+
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use jangbu_engine::Engine;
+use tokio_util::sync::CancellationToken;
+
+use super::cluster::Directory;
+use super::error::Error;
+use super::opened::Opened;
+use crate::replication::peer::{Peers, Request, lineage};
+
+/// Node value: the surveys of a recovery that has begun; empty once it is complete.
+pub(super) const PENDING: &str = "recovery.pending";
+/// Node value: the id of the cluster that has superseded this node.
+pub(super) const SUCCESSOR: &str = "cluster.successor";
+
+/// How long a starting node waits for an unresponsive peer. One that responds later still stops it.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(1);
+
+const SUPERSEDED: &str = "the cluster was recovered from a lost majority without this node, so \
+    its data is obsolete; start it with an empty data directory and --join HOST:PORT, without \
+    --node and --cluster (if the recovery lists it as a survivor, run `jangbu cluster recover` \
+    on it instead)";
+
+/// Checks what the data directory says about recoveries.
+///
+/// # Errors
+/// [`Error::Start`] if the node must not start, [`Error::Engine`].
+pub(super) fn check(engine: &Engine, directory: &Directory) -> Result<(), Error> {
+    if engine.node_value(PENDING)?.is_some_and(|pending| !pending.is_empty()) {
+        let text = "the recovery of this data directory was interrupted; run `jangbu cluster \
+                    recover` again to complete it";
+        return Err(Error::Start(text.to_owned()));
+    }
+    let cluster_id = directory.cluster_id()?.unwrap_or_default();
+    match is_superseded(engine.node_value(SUCCESSOR)?, &cluster_id) {
+        true => Err(Error::Start(SUPERSEDED.to_owned())),
+        false => Ok(()),
+    }
+}
+
+/// Whether the stored [`SUCCESSOR`] applies. It does not once the node itself has been recovered.
+pub(super) fn is_superseded(successor: Option<Vec<u8>>, cluster_id: &str) -> bool {
+    successor.is_some_and(|id| lineage::supersedes(&String::from_utf8_lossy(&id), cluster_id))
+}
+
+/// Runs `start`, and contacts the known peers meanwhile.
+///
+/// # Errors
+/// Those of `start`, or [`Error::Start`] if a peer belongs to a recovered cluster.
+pub(super) async fn guard<T>(
+    opened: &Opened,
+    start: impl Future<Output = Result<T, Error>>,
+) -> Result<T, Error> {
+    let (cluster, peers) = (&opened.cluster, &opened.cluster.peers);
+    let mut addresses = cluster.directory.nodes()?.unwrap_or_default();
+    if !addresses.is_empty() {
+        addresses.extend(cluster.nodes());
+    }
+    let (started, _) = tokio::join!(start, running(peers, addresses, STARTUP_TIMEOUT));
+    error(peers).map_or(started, Err)
+}
+
+/// The other nodes at whose address a member of this node's cluster responds.
+pub(super) async fn running(
+    peers: &Peers,
+    mut addresses: BTreeMap<i32, String>,
+    timeout: Duration,
+) -> BTreeMap<i32, String> {
+    addresses.remove(&peers.identity().node);
+    let pings = addresses.into_iter().map(async |(id, address)| {
+        let response = peers.ask(&address, Request::Ping(Default::default()), timeout).await;
+        response.ok().map(|_| (id, address))
+    });
+    join_all(pings).await.into_iter().flatten().collect()
+}
+
+/// The error for a node that has been superseded since it started.
+pub(super) fn error(peers: &Peers) -> Option<Error> {
+    let superseded = peers.successor().borrow().is_some();
+    superseded.then(|| Error::Start(SUPERSEDED.to_owned()))
+}
+
+/// Fails the node as soon as a peer shows that it has been superseded.
+pub(super) async fn watch(
+    engine: Engine,
+    peers: Peers,
+    draining: CancellationToken,
+    failed: CancellationToken,
+) {
+    let mut successor = peers.successor();
+    let seen = async { successor.wait_for(Option::is_some).await.ok().and_then(|id| id.clone()) };
+    let id = tokio::select! {
+        biased;
+        Some(id) = seen => id,
+        () = draining.cancelled() => return,
+    };
+    tracing::error!("{SUPERSEDED}; exiting");
+    let storing = move || engine.set_node_value(SUCCESSOR, id.as_bytes());
+    if let Ok(Err(error)) = tokio::task::spawn_blocking(storing).await {
+        tracing::warn!(%error, "failed to record the recovery in the data directory");
+    }
+    failed.cancel();
+}

@@ -1,0 +1,90 @@
+//! Applies one survivor's part of a recovery plan to its data directory.
+//!
+//! The engine makes writes durable in order, so an interruption leaves a prefix of them. Every step can be repeated.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use jangbu_engine::{Engine, RetentionClass};
+use prost::Message;
+
+use super::Error;
+use crate::config::Config;
+use crate::config::memory::Sizes;
+use crate::controller::recovery::{PartitionPlan, Plan};
+use crate::controller::{METADATA, replica_id};
+use crate::node::cluster::Directory;
+use crate::node::{fence, parts};
+use crate::protocol::proto::recovery::Surveys;
+use crate::replication::consensus::force;
+
+/// A plan, and the survivor that it is applied to.
+#[derive(Debug)]
+pub(super) struct Change<'a> {
+    pub(super) node: i32,
+    pub(super) surveys: &'a Surveys,
+    pub(super) plan: &'a Plan,
+    pub(super) cluster_id: &'a str,
+}
+
+impl Change<'_> {
+    pub(super) fn apply(&self, dir: &Path) -> Result<(), Error> {
+        let engine = open(dir)?;
+        let written = self.write(&engine);
+        // After a failed write, this has the cause.
+        engine.close()?;
+        written
+    }
+
+    fn write(&self, engine: &Engine) -> Result<(), Error> {
+        let directory = Directory::open(engine.clone())?;
+        engine.set_node_value(fence::PENDING, &self.surveys.encode_to_vec())?;
+        directory.set_cluster_id(self.cluster_id)?;
+        for partition in &self.plan.partitions {
+            self.write_partition(engine, partition)?;
+        }
+        self.write_metadata(engine)?;
+        let mut peers = self.plan.peers.clone();
+        peers.retain(|id, _| self.plan.survivors.contains(id));
+        if !peers.is_empty() {
+            directory.set_nodes(&peers)?;
+        }
+        Ok(engine.set_node_value(fence::PENDING, &[])?)
+    }
+
+    /// A log that the plan does not keep still has its old replica epoch, so the node deletes it when it starts.
+    fn write_partition(&self, engine: &Engine, plan: &PartitionPlan) -> Result<(), Error> {
+        let (group, term) = (plan.after.group, self.plan.term);
+        let Some(replica) = plan.after.replica_of(self.node) else { return Ok(()) };
+        if plan.holders.contains(&self.node) {
+            engine.renumber(group, replica.epoch())?;
+        } else if plan.source == self.node {
+            engine.delete(group)?;
+        } else {
+            return Ok(());
+        }
+        let log = engine.log_of(group, plan.class, replica.epoch())?;
+        force::raise_term(&log, replica, term)?;
+        if plan.source == self.node {
+            force::set_voters(&log, &plan.after.replicas(), term)?;
+        }
+        Ok(())
+    }
+
+    fn write_metadata(&self, engine: &Engine) -> Result<(), Error> {
+        let Plan { term, index, voters, survivors, metadata, .. } = self.plan;
+        let replicas = |ids: &[i32]| ids.iter().copied().map(replica_id).collect::<Vec<_>>();
+        engine.delete(METADATA)?;
+        let log = engine.log(METADATA, RetentionClass::from_retention_ms(-1))?;
+        force::raise_term(&log, replica_id(self.node), *term)?;
+        let (voters, members) = (replicas(voters), replicas(survivors));
+        Ok(force::install(&log, (*term, *index), (&voters, &members), metadata.clone())?)
+    }
+}
+
+fn open(dir: &Path) -> Result<Engine, Error> {
+    let config = Config { data: dir.to_owned(), ..Config::default() };
+    let options = parts::engine_options(&config, &Sizes::of(&config))?;
+    // A failure also fails every later write, and closing.
+    Ok(Engine::open(dir, options, Arc::new(|_| {}))?)
+}

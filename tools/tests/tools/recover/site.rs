@@ -1,0 +1,265 @@
+//! Broker processes and their data directories, for tests that lose some of them for good.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Output, Stdio};
+use std::time::{Duration, Instant};
+
+use jangbu_client::{BrokerId, Client, Config, Move};
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::nodes::free_addresses;
+use crate::rows;
+
+/// Longer than anything here takes on a busy machine.
+const PATIENCE: Duration = Duration::from_secs(120);
+
+/// Polls until `ask` returns something.
+pub(super) fn until<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
+    let begun = Instant::now();
+    loop {
+        if let Some(found) = ask() {
+            return found;
+        }
+        assert!(begun.elapsed() < PATIENCE, "timed out waiting until {what}");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+fn jangbu() -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_jangbu"));
+    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    command
+}
+
+/// The standard output of a command that must have succeeded.
+pub(super) fn stdout(output: Output) -> String {
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).unwrap()
+}
+
+/// Machines numbered from 1. The first `founders` are started with `--cluster`, the others with `--join`.
+pub(super) struct Site {
+    root: TempDir,
+    founders: usize,
+    /// The client and peer address of each machine.
+    addresses: BTreeMap<usize, [String; 2]>,
+    running: BTreeMap<usize, Child>,
+}
+
+impl Drop for Site {
+    fn drop(&mut self) {
+        self.kill(&self.running.keys().copied().collect::<Vec<_>>());
+        for machine in self.addresses.keys().filter(|_| std::thread::panicking()) {
+            let log = fs::read_to_string(self.path(&format!("{machine}.log")));
+            let _ = writeln!(std::io::stderr(), "machine {machine}:\n{}", log.unwrap_or_default());
+        }
+    }
+}
+
+impl Site {
+    /// A running cluster, and two spare machines.
+    pub(super) fn start(founders: usize) -> Self {
+        let addresses =
+            (1..=founders + 2).map(|at| (at, free_addresses().map(|a| a.to_string()))).collect();
+        let mut site =
+            Self { root: TempDir::new().unwrap(), founders, addresses, running: BTreeMap::new() };
+        site.serve(&(1..=founders).collect::<Vec<_>>());
+        until("all brokers are registered", || {
+            (site.status()?["brokers"].as_array()?.len() == founders).then_some(())
+        });
+        site
+    }
+
+    pub(super) fn path(&self, name: &str) -> PathBuf {
+        self.root.path().join(name)
+    }
+
+    pub(super) fn data(&self, machine: usize) -> PathBuf {
+        self.path(&machine.to_string())
+    }
+
+    fn spawn(&self, machine: usize) -> Child {
+        let [client, peer] = &self.addresses[&machine];
+        let mut command = jangbu();
+        command.args(["serve", "--json", "--http", "127.0.0.1:0", "--memory", "64MiB"]);
+        command.args(["--listen", client]).arg("--data").arg(self.data(machine));
+        if machine <= self.founders {
+            let list = (1..=self.founders).map(|id| format!("{id}@{}", self.addresses[&id][1]));
+            let list = list.collect::<Vec<_>>().join(",");
+            command.args(["--node", &machine.to_string(), "--cluster", &list]);
+        } else {
+            let first = self.running.keys().next().unwrap();
+            command.args(["--join", &self.addresses[first][1], "--peer-listen", peer]);
+        }
+        let log = File::create(self.path(&format!("{machine}.log"))).unwrap();
+        command.stderr(log).spawn().unwrap()
+    }
+
+    /// Starts brokers together, and returns their ids once they serve.
+    pub(super) fn serve(&mut self, machines: &[usize]) -> Vec<u64> {
+        let children: Vec<_> = machines.iter().map(|at| (*at, self.spawn(*at))).collect();
+        self.running.extend(children);
+        let ready = |machine: &usize| {
+            let out = self.running.get_mut(machine).unwrap().stdout.take().unwrap();
+            let mut banner = String::new();
+            BufReader::new(out).read_line(&mut banner).unwrap();
+            serde_json::from_str::<Value>(&banner).unwrap()["node"].as_u64().unwrap()
+        };
+        machines.iter().map(ready).collect()
+    }
+
+    /// Starts brokers together, which must all fail with `reason` and never serve.
+    pub(super) fn assert_refuse_to_serve(&mut self, machines: &[usize], reason: &str) {
+        let children: Vec<_> = machines.iter().map(|at| (*at, self.spawn(*at))).collect();
+        self.running.extend(children);
+        for machine in machines {
+            let child = self.running.get_mut(machine).unwrap();
+            let mut banner = String::new();
+            BufReader::new(child.stdout.take().unwrap()).read_line(&mut banner).unwrap();
+            assert_eq!(banner, "", "machine {machine} serves clients");
+            self.assert_exits(*machine, reason);
+        }
+    }
+
+    /// Waits for a broker to fail with `reason`.
+    pub(super) fn assert_exits(&mut self, machine: usize, reason: &str) {
+        let child = self.running.get_mut(&machine).unwrap();
+        let status = until("the broker exits", || child.try_wait().unwrap());
+        self.running.remove(&machine);
+        let log = fs::read_to_string(self.path(&format!("{machine}.log"))).unwrap();
+        assert!(status.code() == Some(1) && log.contains(reason), "{status}: {log}");
+    }
+
+    pub(super) fn kill(&mut self, machines: &[usize]) {
+        for mut child in machines.iter().filter_map(|machine| self.running.remove(machine)) {
+            let _ = child.kill();
+            let _ = child.wait();
+        }
+    }
+
+    /// Runs `jangbu cluster recover` on a machine, in the directory that holds the surveys.
+    pub(super) fn recover(&self, machine: usize, args: &str) -> Output {
+        let mut command = jangbu();
+        command.args(["cluster", "recover", "--data"]).arg(self.data(machine));
+        command.args(args.split_whitespace()).current_dir(self.root.path()).output().unwrap()
+    }
+
+    /// Runs `jangbu inspect` on a machine.
+    pub(super) fn inspect(&self, machine: usize, args: &str) -> String {
+        let mut command = jangbu();
+        stdout(
+            command.arg("inspect").args(args.split(' ')).arg(self.data(machine)).output().unwrap(),
+        )
+    }
+
+    fn brokers(&self) -> String {
+        let clients = self.running.keys().map(|machine| self.addresses[machine][0].as_str());
+        clients.collect::<Vec<_>>().join(",")
+    }
+
+    fn client(&self, args: &str) -> Command {
+        let mut command = jangbu();
+        command.args(args.split(' ')).args(["--brokers", &self.brokers()]);
+        command
+    }
+
+    /// Runs a client command that must succeed.
+    pub(super) fn ok(&self, args: &str) -> String {
+        stdout(self.client(args).output().unwrap())
+    }
+
+    /// The output of a client command with `--json`, if it succeeds.
+    pub(super) fn json(&self, args: &str) -> Option<Value> {
+        serde_json::from_slice(&self.client(args).arg("--json").output().unwrap().stdout).ok()
+    }
+
+    pub(super) fn status(&self) -> Option<Value> {
+        self.json("cluster status")
+    }
+
+    pub(super) fn produce(&self, topic: &str, rows: Range<u64>) {
+        let mut producer = self.client(&format!("produce {topic} --key-separator :"));
+        let mut producer = producer.stdin(Stdio::piped()).spawn().unwrap();
+        rows::write(producer.stdin.take().unwrap(), rows, |_| {});
+        stdout(producer.wait_with_output().unwrap());
+    }
+
+    /// Checks that a topic has exactly the first `count` rows.
+    pub(super) fn assert_holds(&self, topic: &str, count: u64) {
+        rows::check(
+            &self.ok(&format!("consume {topic} --from-beginning --format key-value")),
+            count,
+        );
+    }
+
+    /// Starts a reassignment of a topic's first partition.
+    pub(super) fn reassign(&self, topic: &str, brokers: &[i32]) {
+        let to = Some(brokers.iter().copied().map(BrokerId).collect());
+        let moves = [Move { topic: topic.to_owned(), partition: 0, to }];
+        tokio::runtime::Runtime::new().unwrap().block_on(async {
+            let client = Client::connect(Config::for_brokers(&self.brokers())).await.unwrap();
+            client.move_partitions(&moves).await.unwrap();
+        });
+    }
+
+    /// Creates a topic with one partition on these brokers.
+    pub(super) fn create_on(&self, topic: &str, brokers: &[i32]) {
+        let factor = brokers.len();
+        self.ok(&format!("topic create {topic} --partitions 1 --replication-factor {factor}"));
+        self.reassign(topic, brokers);
+        until("the partition has moved", || {
+            let described = self.json(&format!("topic describe {topic}"))?;
+            (described["partitions"][0]["replicas"] == Value::from(brokers)).then_some(())
+        });
+    }
+
+    /// Waits until every partition of a topic has exactly `count` replicas, all in sync, and nothing moves.
+    pub(super) fn await_replicas(&self, topic: &str, count: usize) {
+        until(&format!("{topic} has {count} replicas in sync"), || {
+            let described = self.json(&format!("topic describe {topic}"))?;
+            let has = |p: &Value, field: &str| p[field].as_array().unwrap().len() == count;
+            let mut partitions = described["partitions"].as_array()?.iter();
+            let all = partitions.all(|p| has(p, "replicas") && has(p, "in_sync"));
+            (all && self.status()?["moving"] == 0).then_some(())
+        });
+    }
+
+    /// OffsetForLeaderEpoch version 2 for a topic's first partition: the error code, the epoch and its end offset.
+    pub(super) fn epoch_end(&self, machine: usize, topic: &str, epoch: i32) -> (i16, i32, i64) {
+        let header = [0, 23, 0, 2, 0, 0, 0, 7, 255, 255, 0, 0, 0, 1, 0];
+        let partition = [1, 0, -1, epoch].map(i32::to_be_bytes).concat();
+        let name = [&[u8::try_from(topic.len()).unwrap()], topic.as_bytes()].concat();
+        let request = [&header[..], &name, &partition].concat();
+        let mut stream = TcpStream::connect(&self.addresses[&machine][0]).unwrap();
+        stream.write_all(&u32::try_from(request.len()).unwrap().to_be_bytes()).unwrap();
+        stream.write_all(&request).unwrap();
+        let mut response = vec![0; 40 + topic.len()];
+        stream.read_exact(&mut response).unwrap();
+        let found = &response[22 + topic.len()..];
+        (
+            i16::from_be_bytes(found[..2].try_into().unwrap()),
+            i32::from_be_bytes(found[6..10].try_into().unwrap()),
+            i64::from_be_bytes(found[10..].try_into().unwrap()),
+        )
+    }
+}
+
+/// The size and modification time of every file in a directory tree.
+pub(super) fn files(dir: &Path) -> BTreeMap<PathBuf, (u64, std::time::SystemTime)> {
+    let mut found = BTreeMap::new();
+    for entry in fs::read_dir(dir).unwrap().map(Result::unwrap) {
+        let metadata = entry.metadata().unwrap();
+        if metadata.is_dir() {
+            found.extend(files(&entry.path()));
+        } else {
+            found.insert(entry.path(), (metadata.len(), metadata.modified().unwrap()));
+        }
+    }
+    found
+}
