@@ -9,6 +9,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "proto/metadata.proto",
         "proto/partition.proto",
         "proto/peer.proto",
+        "proto/recovery.proto",
     ];
     let descriptors = protox::compile(files, ["proto"])?;
     prost_build::Config::new()

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::thread::{self, JoinHandle, ThreadId};
 
 use parking_lot::Mutex;
@@ -98,7 +99,7 @@ impl Handle {
     }
 
     fn remember(&self, partition: &Arc<Partition>) {
-        let (class, replica) = (partition.class(), partition.replica);
+        let (class, replica) = (partition.class(), partition.replica.load(Ordering::Relaxed));
         let known = Known { class, replica, partition: Some(Arc::clone(partition)) };
         self.logs.lock().insert(partition.id, known);
     }

@@ -6,6 +6,7 @@
 //!
 //! Not here: checking everything (`inspect/verify.rs`), repairing (`inspect/repair.rs`), how it is shown (`tools/src/inspect.rs`).
 
+mod logs;
 mod repair;
 mod verify;
 

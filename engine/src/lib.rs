@@ -39,6 +39,7 @@ pub mod records;
 mod recovery;
 mod relaxed;
 mod relocate;
+mod renumber;
 mod rows;
 mod scrub;
 mod size;

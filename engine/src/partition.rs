@@ -7,7 +7,7 @@
 //!   without a segment holds no live entry of the partition and never gets a stale one back.
 
 use std::borrow::Cow;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 
@@ -20,8 +20,8 @@ use crate::{Error, Index, PartitionId, Result, RetentionClass};
 #[derive(Debug)]
 pub(crate) struct Partition {
     pub(crate) id: PartitionId,
-    /// The number of the replica whose log this is; never changes.
-    pub(crate) replica: u32,
+    /// The number of the replica whose log this is; changed only by `renumber.rs`.
+    pub(crate) replica: AtomicU32,
     class: AtomicU8,
     pub(crate) state: Mutex<State>,
     /// Which bucket holds which entries, oldest first.
@@ -71,7 +71,7 @@ impl Partition {
         let (state, segments) = (Mutex::new(state), Mutex::new(segments));
         let answers = Answers::default();
         let (class, maintaining) = (AtomicU8::new(class.0), Mutex::new(()));
-        Self { id, replica, class, state, segments, answers, maintaining }
+        Self { id, replica: replica.into(), class, state, segments, answers, maintaining }
     }
 
     /// The class whose buckets take its entries from now on.
@@ -81,7 +81,8 @@ impl Partition {
 
     /// Its row as it is now.
     pub(crate) fn row(&self) -> (Vec<u8>, Vec<u8>) {
-        (keys::one(Tag::Partition, self.id), rows::partition(self.class(), self.replica))
+        let replica = self.replica.load(Ordering::Relaxed);
+        (keys::one(Tag::Partition, self.id), rows::partition(self.class(), replica))
     }
 
     /// Changes the class; true if it was another one.

@@ -15,5 +15,5 @@ mod resources;
 pub use config::Config;
 pub use config::kafka as configs;
 pub use controller::topic_names;
-pub use node::{DRAIN_TIMEOUT, Error, HAND_OVER_TIMEOUT, Node};
+pub use node::{DRAIN_TIMEOUT, Error, HAND_OVER_TIMEOUT, Node, recover};
 pub use protocol::bytes_in_json;

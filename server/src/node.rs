@@ -5,8 +5,10 @@
 
 mod cluster;
 mod error;
+mod fence;
 mod opened;
 mod parts;
+pub mod recover;
 #[cfg(test)]
 mod tests;
 
@@ -82,7 +84,8 @@ impl Node {
             started = Self::serve(&opened, ports) => started.map(Some),
             () = stop => Ok(None),
             () = opened.failed.cancelled() => {
-                Err(Error::Start("disk failure; see the log for details".to_owned()))
+                let disk = || Error::Start("disk failure; see the log for details".to_owned());
+                Err(fence::error(&opened.cluster.peers).unwrap_or_else(disk))
             }
         };
         if !matches!(started, Ok(Some(_))) {
@@ -95,7 +98,7 @@ impl Node {
         let cluster = Arc::clone(&opened.cluster);
         let survey = move || Arc::clone(&cluster).survey_while_starting();
         let kafka = Starting::listen(ports.kafka, survey, &opened.tasks, &opened.draining);
-        let controller = opened.take_part().await?;
+        let controller = fence::guard(opened, opened.take_part()).await?;
         let metrics = Arc::new(Metrics::new(APIS.iter().map(|api| api.key)));
         let replicas = Replicas::new(
             controller.broker(),

@@ -10,6 +10,7 @@ pub(crate) mod group;
 pub(crate) mod health;
 mod inspect;
 mod produce;
+mod recover;
 mod serve;
 pub(crate) mod top;
 mod topic;
@@ -24,6 +25,7 @@ pub(crate) use consume::{ConsumeArgs, MemberProtocol, OutputFormat};
 pub(crate) use get::GetArgs;
 pub(crate) use inspect::{DumpArgs, InspectCommand};
 pub(crate) use produce::{InputFormat, ProduceArgs};
+pub(crate) use recover::RecoverArgs;
 pub(crate) use serve::{LogStyle, ServeArgs};
 pub(crate) use topic::{AlterArgs, CreateArgs, GrowArgs, TopicCommand, TrimArgs};
 
@@ -127,6 +129,7 @@ impl Command {
             Self::Completions { .. }
                 | Self::Man { .. }
                 | Self::Inspect(_)
+                | Self::Cluster(ClusterCommand::Recover(_))
                 | Self::Bench(BenchCommand::Engine(_))
         )
     }

@@ -17,6 +17,7 @@ mod output;
 mod pages;
 mod produce;
 mod progress;
+mod recover;
 mod serve;
 mod stop;
 mod timestamp;

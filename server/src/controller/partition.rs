@@ -35,6 +35,8 @@ pub(crate) struct TopicPartition {
     pub(crate) leaving: Vec<(i32, u32)>,
     /// How many reassignments there were.
     pub(crate) reassignment: u32,
+    /// The replication factor to return to after a recovery (`restoration.rs`); 0 if there is none.
+    pub(crate) restore_to: usize,
 }
 
 /// The replica of a broker with an epoch.
@@ -129,6 +131,7 @@ impl TopicPartition {
 
     /// The group has the target's members, and no others. Those that are to be moved on are.
     pub(super) fn arrive(&mut self) {
+        self.end_restoration_if_done();
         self.brokers = std::mem::take(&mut self.target);
         self.epochs = std::mem::take(&mut self.target_epochs);
         self.leaving.clear();
@@ -154,6 +157,7 @@ impl TopicPartition {
             leaving_epochs: self.leaving.iter().map(|(_, epoch)| *epoch).collect(),
             reassignment: self.reassignment,
             then: self.then.clone(),
+            restore_to: u32::try_from(self.restore_to).unwrap_or(u32::MAX),
             behind: Vec::new(),
             damaged: Vec::new(),
             stopped: Vec::new(),
@@ -177,6 +181,7 @@ impl TopicPartition {
             then: partition.then,
             leaving: partition.leaving.into_iter().zip(leaving).collect(),
             reassignment: partition.reassignment,
+            restore_to: partition.restore_to as usize,
         }
     }
 }

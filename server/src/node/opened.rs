@@ -12,6 +12,7 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::fence;
 use super::parts::{self, bind, host_port, local, peer_address, told};
 use crate::api::http;
 use crate::api::status::Status;
@@ -85,6 +86,7 @@ impl Opened {
     ) -> Result<Self, Error> {
         let (kafka_addr, http_addr) = (local(kafka)?, local(&http)?);
         let directory = Directory::open(engine.clone())?;
+        fence::check(&engine, &directory)?;
         let role = config.role()?;
         let node = directory.node_of(&config, &role)?;
         let listener = parts::bind_peers(&config, &role, node).await?;
@@ -100,6 +102,8 @@ impl Opened {
         let cluster = Arc::new(cluster);
         let (tasks, draining) = (TaskTracker::new(), CancellationToken::new());
         tasks.spawn(http::run(Arc::clone(&status), http, draining.clone()));
+        let peers = cluster.peers.clone();
+        tasks.spawn(fence::watch(engine.clone(), peers, draining.clone(), failed.clone()));
         let has_peers = listener.is_some();
         if let Some(listener) = listener {
             let answers = Arc::new(Answers(Arc::clone(&cluster)));
@@ -234,7 +238,7 @@ impl Opened {
             self.retried(controller.init_cluster(id, last).await)?;
         }
         let found = known();
-        if !standing.cluster_id.is_empty() && standing.cluster_id != found {
+        if !standing.cluster_id.is_empty() && peer::lineage::base(&standing.cluster_id) != found {
             return Err(Error::OtherCluster { stored: standing.cluster_id.clone(), found });
         }
         Ok(found)

@@ -32,3 +32,7 @@ pub(crate) mod partition {
 pub(crate) mod peer {
     include!(concat!(env!("OUT_DIR"), "/jangbu.peer.rs"));
 }
+
+pub(crate) mod recovery {
+    include!(concat!(env!("OUT_DIR"), "/jangbu.recovery.rs"));
+}

@@ -23,6 +23,7 @@ mod contact;
 mod disks;
 mod divergence;
 mod flags;
+pub(crate) mod force;
 mod group;
 mod instance;
 mod lease;

@@ -17,6 +17,7 @@ mod dial;
 mod elements;
 mod frame;
 mod handshake;
+pub(crate) mod lineage;
 mod link;
 mod listener;
 #[cfg(test)]

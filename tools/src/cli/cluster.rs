@@ -38,6 +38,8 @@ Examples:
     /// Balance replica counts across brokers and elect preferred leaders.
     #[command(after_help = "Examples:\n  jangbu cluster rebalance")]
     Rebalance(Brokers),
+    /// Continue from the surviving brokers after a majority is lost for good. Runs offline, and can lose acknowledged records.
+    Recover(super::RecoverArgs),
 }
 
 /// A broker of the cluster.

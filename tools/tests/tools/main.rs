@@ -16,4 +16,5 @@ mod full_disk;
 mod healing;
 mod node;
 mod replication_factor;
+mod recover;
 mod top;

@@ -8,7 +8,7 @@ use tempfile::TempDir;
 
 #[path = "../../../server/tests/node/ports.rs"]
 mod ports;
-use ports::free_addresses;
+pub(crate) use ports::free_addresses;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_jangbu");
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::broker::Broker;
-use crate::controller::{Data, HealingPlan, healing_plan, top_up_plan};
+use crate::controller::{Data, HealingPlan, healing_plan, restoration, top_up_plan};
 use crate::coordinator::groups::Machine;
 use crate::coordinator::runtime::{InternalTopic, StateMachine};
 
@@ -75,7 +75,8 @@ impl Healing {
         let at_a_time = if self.after.is_some() { HEALS_MAX } else { 0 };
         let plan = healing_plan(&broker.controller.image(), &lost, &spared, at_a_time);
         self.say(lost, &plan);
-        for heal in plan.begin {
+        let restored = restoration::plan(&broker.controller.image(), &spared);
+        for heal in plan.begin.into_iter().chain(restored) {
             let (group, target) = (heal.group, heal.target.clone());
             let then = heal.then.clone();
             let reassigned =

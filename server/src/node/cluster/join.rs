@@ -92,8 +92,8 @@ impl Cluster {
         let Some(controller) = self.controller.get().filter(|controller| controller.leads()) else {
             return Ok(not_leader);
         };
-        let cluster_id = controller.image().cluster_id.clone();
-        if cluster_id.is_empty() {
+        let cluster_id = self.peers.identity().cluster_id;
+        if cluster_id.is_empty() || controller.image().cluster_id.is_empty() {
             return Ok(not_leader);
         }
         if join.node != ASSIGN && controller.is_voter(join.node) {

@@ -21,6 +21,7 @@ pub(super) type States = Arc<BTreeMap<i32, PeerState>>;
 #[derive(Debug)]
 pub(super) struct Core {
     pub(super) settings: Settings,
+    pub(super) successor: super::lineage::Successor,
     identity: RwLock<Identity>,
     /// Where this node listens for peers.
     pub(super) advertised: OnceLock<String>,
@@ -109,6 +110,7 @@ impl Book {
     pub(super) fn new(identity: Identity, settings: Settings) -> Self {
         let core = Arc::new(Core {
             settings,
+            successor: Default::default(),
             identity: RwLock::new(identity),
             advertised: OnceLock::new(),
             routes: Routes::default(),

@@ -373,6 +373,7 @@ async fn greet(core: &Core, stream: TcpStream, to: i32, lane: u32) -> Result<Con
     let address = core.advertised.get().cloned().unwrap_or_default();
     handshake::send(&output, &Hello { address, ..handshake::hello(&identity, to, lane) }).await?;
     let welcome: Welcome = handshake::receive(&mut input).await?;
+    core.successor.observe(&welcome.cluster_id, &identity.cluster_id);
     let known = welcome.node.and_then(|node| core.known_directory(node));
     let other = handshake::judge_welcome(&welcome, &identity, to, known);
     let other = other.map_err(Failure::Refused)?;

@@ -107,6 +107,7 @@ pub(super) fn judge(
     known: Option<[u8; 16]>,
 ) -> Result<Other, String> {
     let node = hello.node.unwrap_or(NO_NODE);
+    super::lineage::check(node, &hello.cluster_id, &identity.cluster_id)?;
     let version = negotiate(node, hello.version..=hello.version_max.max(hello.version), identity)?;
     if hello.lane > ONCE {
         return Err(format!("unknown connection lane {}", hello.lane));

@@ -155,6 +155,7 @@ impl Host {
     ) -> Result<(Other, Option<Place<'_>>), String> {
         let hello: Hello = handshake::receive(input).await?;
         let identity = self.core.identity();
+        self.core.successor.observe(&hello.cluster_id, &identity.cluster_id);
         let known = hello.node.and_then(|node| self.core.known_directory(node));
         let judged = handshake::judge(&hello, &identity, known);
         if let Ok(other) = &judged
