@@ -14,6 +14,7 @@ mod xxh3;
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use crate::batch::{HEADER_BYTES, Header, Invalid};
 use crate::keys::BucketId;
@@ -72,7 +73,10 @@ impl Engine {
     /// As [`Engine::log`].
     pub fn existing_log(&self, id: PartitionId, replica: u32) -> Result<Option<PartitionLog>> {
         let _opening = self.handle.opening.lock();
-        let partition = self.handle.existing(id)?.filter(|found| found.replica == replica);
+        let partition = self
+            .handle
+            .existing(id)?
+            .filter(|found| found.replica.load(Ordering::Relaxed) == replica);
         Ok(partition.map(|partition| PartitionLog::new(Arc::clone(&self.handle), partition)))
     }
 

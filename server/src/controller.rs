@@ -13,13 +13,13 @@ mod names;
 mod partition;
 mod placement;
 mod quorum;
-mod replace;
 pub(crate) mod recovery;
+mod replace;
 mod reports;
 pub(crate) mod restoration;
 mod submit;
-mod top_up;
 mod subscriptions;
+mod top_up;
 mod version;
 
 use std::collections::BTreeMap;
@@ -38,8 +38,8 @@ pub(crate) use healing::{Plan as HealingPlan, plan as healing_plan};
 pub(crate) use image::{Broker, Data, Holder, Image, SharedImage, Topic, TopicPartition};
 pub(crate) use placement::{Candidate, candidates, place};
 pub(crate) use reports::{Behind, Damaged};
-pub(crate) use top_up::plan as top_up_plan;
 pub(crate) use subscriptions::{SUBSCRIPTIONS_MAX, SUBSCRIPTIONS_VERSION, Subscriptions};
+pub(crate) use top_up::plan as top_up_plan;
 
 use crate::protocol::proto::metadata::{self as proto, command::Command, outcome};
 use crate::replication::consensus::{self, Clock, Group, Network, ReplicaId};

@@ -59,7 +59,7 @@ fn api_versions() -> Case {
 }
 
 fn every() -> Vec<(Case, i16)> {
-    let all: [fn() -> Case; 31] = [
+    let all: [fn() -> Case; 32] = [
         api_versions,
         case::<MetadataRequest>,
         case::<ProduceRequest>,

@@ -7,8 +7,7 @@ use super::{HealthCheck, HealthFinding};
 
 pub(super) const CATCH_UP: &str =
     "start the brokers that are down, and let the others catch up (`jangbu cluster health --wait`)";
-const RAISE: &str =
-    "raise the replication factor to 3, or accept the risk with `--ignore fault_tolerance`";
+const RAISE: &str = "run `jangbu topic alter NAME --replication-factor 3`, or accept the risk with `--ignore fault_tolerance`";
 
 /// A check that cannot pass on stale metadata, which may lack topics.
 pub(super) fn check(

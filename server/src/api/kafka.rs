@@ -6,5 +6,5 @@ pub(crate) mod dispatch;
 pub(crate) mod handlers;
 pub(crate) mod listener;
 pub(crate) mod order;
-pub(crate) mod starting;
 mod origin;
+pub(crate) mod starting;

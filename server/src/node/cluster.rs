@@ -28,7 +28,7 @@ use uuid::Uuid;
 pub(crate) use addresses::keep as keep_addresses;
 pub(crate) use identity::{Directory, Standing, new_cluster_id};
 pub(crate) use lead::run as lead;
-pub(crate) use rebuild::Rebuilder;
+pub(crate) use rebuild::{EPOCH as METADATA_EPOCH, Rebuilder};
 
 use crate::api::status::Status;
 use crate::broker::Broker;

@@ -252,7 +252,8 @@ impl Peers {
     /// # Errors
     /// Of kind `ConnectionRefused` if none of the name's addresses accepts and one refuses.
     pub(crate) async fn connect(&self, address: &str) -> io::Result<TcpStream> {
-        let mut dial = dial::Dial::new(&self.core().settings, vec![address.to_owned()]);
+        let settings = &self.core().settings;
+        let mut dial = dial::Dial::new(settings, vec![address.to_owned()], settings.connect_max);
         dial.next().await.ok_or_else(|| dial.into_error())
     }
 

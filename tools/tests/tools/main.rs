@@ -15,6 +15,6 @@ mod everyday;
 mod full_disk;
 mod healing;
 mod node;
-mod replication_factor;
 mod recover;
+mod replication_factor;
 mod top;

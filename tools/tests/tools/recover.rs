@@ -5,6 +5,7 @@ mod site;
 use std::process::Output;
 use std::sync::Arc;
 
+use jangbu_engine::inspect::Store;
 use jangbu_engine::{Engine, Options};
 use serde_json::{Value, json};
 
@@ -104,8 +105,8 @@ fn two_survivors_of_five_continue_each_partition_from_the_longer_log() {
     site.kill(&[2, 3]);
     site.serve(&[1]);
     site.produce("b", 0..70);
-    // Cannot complete, because brokers 2 and 3 are down.
-    site.reassign("b", &[1, 2, 3]);
+    // Stays in progress, because the partition has no majority.
+    site.reassign("a", &[1, 4]);
     site.kill(&[1, 4, 5]);
 
     stdout(site.recover(1, "--export 1.survey"));
@@ -148,6 +149,8 @@ fn interrupt(site: &Site, machine: usize, survey: &str) {
         [0x80 | (survey.len() % 128), survey.len() / 128].map(|b| u8::try_from(b).unwrap());
     let engine = Engine::open(&site.data(machine), Options::default(), Arc::new(|_| {})).unwrap();
     engine.set_node_value("recovery.pending", &[&[0x0a], &length[..], survey].concat()).unwrap();
+    // Left by a rebuild of the metadata log before the majority was lost.
+    engine.set_node_value("metadata.replica", &1_u32.to_be_bytes()).unwrap();
     engine.close().unwrap();
 }
 
@@ -164,6 +167,8 @@ fn an_observer_completes_an_interrupted_recovery_and_stops_an_old_majority_that_
     site.assert_refuse_to_serve(&[4], "was interrupted");
     let resumed = parsed(site.recover(4, "--yes --json"));
     assert_eq!((&resumed["resumed"], &resumed["partitions"]), (&json!(true), &plan["partitions"]));
+    let epoch = Store::open(&site.data(4)).unwrap().node_value("metadata.replica").unwrap();
+    assert_eq!(epoch, Some(vec![0; 4]), "the recovered replica would be rebuilt");
 
     // They cannot know of the recovery until the survivor starts.
     site.serve(&[1, 2]);

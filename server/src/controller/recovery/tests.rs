@@ -26,6 +26,7 @@ fn metadata(index: u64, partitions: &[TopicPartition]) -> Metadata {
             configs: BTreeMap::new(),
             settings: TopicSettings::defaults(),
             extra: ExtraSettings::defaults(),
+            traffic: Default::default(),
         });
     });
     let last = Some(LogId { term: 1, index });

@@ -23,7 +23,7 @@ use crate::replication::consensus::ReplicaId;
 use crate::replication::peer::{Lane, Request, Response};
 
 /// The node value with the epoch that the metadata replica has or is about to get.
-const EPOCH: &str = "metadata.replica";
+pub(crate) const EPOCH: &str = "metadata.replica";
 /// The peer protocol version that has the request.
 const VERSION: u32 = 2;
 const LOOK_EVERY: Duration = Duration::from_secs(1);

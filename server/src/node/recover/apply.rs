@@ -13,7 +13,7 @@ use crate::config::Config;
 use crate::config::memory::Sizes;
 use crate::controller::recovery::{PartitionPlan, Plan};
 use crate::controller::{METADATA, replica_id};
-use crate::node::cluster::Directory;
+use crate::node::cluster::{Directory, METADATA_EPOCH};
 use crate::node::{fence, parts};
 use crate::protocol::proto::recovery::Surveys;
 use crate::replication::consensus::force;
@@ -74,7 +74,10 @@ impl Change<'_> {
     fn write_metadata(&self, engine: &Engine) -> Result<(), Error> {
         let Plan { term, index, voters, survivors, metadata, .. } = self.plan;
         let replicas = |ids: &[i32]| ids.iter().copied().map(replica_id).collect::<Vec<_>>();
+        engine.set_node_value(METADATA_EPOCH, &0_u32.to_be_bytes())?;
         engine.delete(METADATA)?;
+        // The new replica has epoch 0. A higher stored one would start a rebuild (`cluster/rebuild.rs`).
+        engine.set_node_value("metadata.replica", &0_u32.to_be_bytes())?;
         let log = engine.log(METADATA, RetentionClass::from_retention_ms(-1))?;
         force::raise_term(&log, replica_id(self.node), *term)?;
         let (voters, members) = (replicas(voters), replicas(survivors));

@@ -340,10 +340,12 @@ async fn connect(
     lane: u32,
 ) -> Result<Connection, Failure> {
     let limit = core.settings.connect_max;
+    // A lane retries by itself; a single request has its caller's timeout.
+    let resolve_max = if lane == handshake::ONCE { core.settings.once_max } else { limit };
     let mut failure = None;
     'round: loop {
         let mut redialled = pin!(redial.notified());
-        let mut dial = Dial::new(&core.settings, addresses());
+        let mut dial = Dial::new(&core.settings, addresses(), resolve_max);
         loop {
             let stream = tokio::select! {
                 biased;

@@ -46,14 +46,14 @@ pub(super) struct Dial {
 }
 
 impl Dial {
-    /// `names` are `host:port`, the most likely one first.
-    pub(super) fn new(settings: &Settings, names: Vec<String>) -> Self {
+    /// `names` are `host:port`, the most likely one first. One that was never resolved is awaited for `resolve_max`.
+    pub(super) fn new(settings: &Settings, names: Vec<String>, resolve_max: Duration) -> Self {
         let (resolver, connect_max) = (settings.resolver.clone(), settings.connect_max);
         let resolving = Pending::new();
         for name in names {
             let resolver = resolver.clone();
             resolving.push(Box::pin(async move {
-                let targets = targets(&resolver, &name, connect_max).await;
+                let targets = targets(&resolver, &name, resolve_max).await;
                 (name, targets)
             }));
         }
