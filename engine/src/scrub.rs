@@ -10,7 +10,6 @@
 pub(crate) mod files;
 mod shared;
 mod sst;
-mod xxh3;
 
 use std::ops::Range;
 use std::sync::Arc;

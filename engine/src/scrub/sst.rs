@@ -17,8 +17,6 @@ use std::path::Path;
 
 use rustix::fs::{Advice, OFlags};
 
-use super::xxh3;
-
 const FOOTER_BYTES: u64 = 53;
 const TRAILER_BYTES: u64 = 5;
 const MAGIC: u64 = 0x88e2_41b7_85f4_cff7;
@@ -158,7 +156,8 @@ pub(super) fn verify(block: &[u8], offset: u64, salt: u32) -> io::Result<(&[u8],
 #[allow(clippy::cast_possible_truncation, reason = "the format keeps the lower 32 bits")]
 fn checksum(bytes: &[u8], offset: u64, salt: u32) -> Option<u32> {
     let (last, rest) = bytes.split_last()?;
-    let hash = xxh3::hash(rest)? as u32 ^ u32::from(*last).wrapping_mul(0x6b90_83d9);
+    let hash =
+        twox_hash::XxHash3_64::oneshot(rest) as u32 ^ u32::from(*last).wrapping_mul(0x6b90_83d9);
     let place = (offset as u32).wrapping_add((offset >> 32) as u32);
     Some(hash.wrapping_add(if salt == 0 { 0 } else { salt ^ place }))
 }
