@@ -1,6 +1,7 @@
 //! Replication factors: what the default resolves to, and the warning for two replicas.
 //!
-//! Invariant: a default factor depends on the size of the cluster, never on which brokers are up at the moment.
+//! Invariant: a default factor depends on the size of the cluster, not on which brokers are up at the moment. The
+//! exception is a cluster of two, where two replicas could not elect a leader while one broker is down.
 //!
 //! Not here: choosing the brokers (`controller/placement.rs`), raising the factor of `__consumer_offsets`
 //! (`controller/top_up.rs`).
@@ -54,7 +55,8 @@ pub(crate) fn resolve_default(broker: &Broker) -> Result<usize, Refusal> {
     let wanted = configured(&broker.config);
     check_registered(broker, wanted)?;
     let brokers = broker.controller.image().brokers.values().filter(|b| !b.draining).count();
-    Ok(wanted.clamp(1, brokers.max(1)))
+    let live = broker.live_brokers().iter().filter(|b| !b.draining).count();
+    Ok(wanted.clamp(1, if brokers <= 2 { live } else { brokers }.max(1)))
 }
 
 /// Checks that `wanted` replicas do not depend on brokers that are part of the cluster but have not registered yet.
