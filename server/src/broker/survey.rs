@@ -19,7 +19,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::poll::Polled;
-pub(crate) use self::report::report;
+pub(crate) use self::report::{probe_disk, report};
 use crate::broker::Broker;
 use crate::controller::{self, Controller};
 use crate::protocol::proto::health::{Node, Snapshot, node::State};

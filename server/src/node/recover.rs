@@ -29,8 +29,8 @@ use crate::protocol::proto::recovery::{Survey, Surveys};
 use crate::protocol::version;
 use crate::replication::peer::{Identity, Peers, lineage};
 
-/// How long a node may take to show that it is still running.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a node may take to show that it is still running, including a slow name lookup.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// Why a recovery is not possible, and what to do about it.
 #[derive(Debug, thiserror::Error)]

@@ -160,6 +160,15 @@ impl Response {
     }
 }
 
+/// Decodes the request header and leaves the body in `frame`.
+///
+/// # Errors
+/// [`Refused::Header`].
+pub(super) fn take_header(frame: &mut Bytes, version: i16) -> Result<RequestHeader, Refused> {
+    layouts::check_header(version, frame).map_err(|e| Refused::Header(e.to_string()))?;
+    RequestHeader::decode(frame, version).map_err(|e| Refused::Header(e.to_string()))
+}
+
 impl Call {
     /// Decodes the header of a request frame.
     ///
@@ -173,11 +182,8 @@ impl Call {
         coordinators: Arc<Coordinators>,
     ) -> Result<Self, Refused> {
         let bytes = frame.len();
-        layouts::check_header(header_version, &frame)
-            .map_err(|e| Refused::Header(e.to_string()))?;
-        let header = RequestHeader::decode(&mut frame, header_version)
-            .map_err(|e| Refused::Header(e.to_string()))?;
-        let RequestHeader { correlation_id, client_id, .. } = header;
+        let RequestHeader { correlation_id, client_id, .. } =
+            take_header(&mut frame, header_version)?;
         let (body, order) = (frame, None);
         Ok(Self {
             key,

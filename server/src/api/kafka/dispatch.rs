@@ -254,9 +254,10 @@ mod tests {
     fn headers_that_do_not_decode_are_refused() {
         for frame in [&b""[..], b"\0", b"\0\x12\0", b"\0\x12\0\x03\0\0\0", b"\x7f\xff\0\0\0\0\0\0"]
         {
-            let checked = format_of(frame)
-                .map(|format| layouts::check_header(format.header_version, frame).is_ok());
-            assert!(!matches!(checked, Ok(true)), "{frame:?}");
+            let header = format_of(frame).and_then(|format| {
+                super::super::call::take_header(&mut frame.to_vec().into(), format.header_version)
+            });
+            assert!(header.is_err(), "{frame:?}");
         }
     }
 }

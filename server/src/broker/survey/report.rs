@@ -109,7 +109,7 @@ async fn wait_for_followers(broker: &Broker, mut lagging: Vec<Lagging>) -> Vec<L
 }
 
 /// Syncs one small write, because the latency of an idle disk is that of its last sync, however long ago.
-async fn probe_disk(broker: &Broker) {
+pub(crate) async fn probe_disk(broker: &Broker) {
     if broker.disk.is_short() {
         return;
     }

@@ -399,9 +399,13 @@ fn a_checkpoint_restores_everything() {
         ..Default::default()
     };
     apply(&mut data, Command::SetGroupConfigs(set));
+    for version in [2, 1] {
+        apply(&mut data, Command::SetMetadataVersion(proto::SetMetadataVersion { version }));
+    }
     let holder = Holder { broker: 1, ..Holder::default() };
     let restored = decode(&encode(&data), &holder).unwrap();
     assert_eq!(encode(&restored), encode(&data));
+    assert_eq!(restored.metadata_version, 2, "it never falls");
     assert_eq!(restored.group_configs()["g"], configs);
     assert_eq!(
         super::quotas::all(&restored.quotas).first().and_then(|quota| quota.limit),

@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::broker::Broker;
+use crate::broker::survey::probe_disk;
 
 const SAMPLE: Duration = Duration::from_millis(200);
 /// A disk is slow from this latency on, if that is also [`FACTOR`] times the others'.
@@ -21,7 +22,6 @@ const HUNG: Duration = Duration::from_secs(2);
 const SCORE: (u32, u32) = (15, 50);
 /// While any disk looks slow, each node writes this often, so that idle nodes report current latencies too.
 const PROBE: Duration = Duration::from_secs(1);
-const PROBE_KEY: &str = "disk.probe";
 /// Time for a transfer of the metadata leadership.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -92,10 +92,7 @@ async fn probe(broker: &Broker) {
         tokio::time::sleep(PROBE).await;
         let Some(slowest) = peer_latencies(broker).into_iter().max() else { continue };
         if slowest.max(broker.sync_latency()) >= SLOW || broker.is_disk_slow() {
-            let engine = broker.engine.clone();
-            // A failed write ends the process by itself.
-            let _ =
-                tokio::task::spawn_blocking(move || engine.set_node_value(PROBE_KEY, &[])).await;
+            probe_disk(broker).await;
         }
     }
 }
