@@ -410,11 +410,28 @@ impl<L: Log> Partition<L> {
         batch: Bytes,
         header: &Header,
     ) -> Result<Appending<L>, Error> {
-        let quorum_failures = self.quorum_failures.load(Ordering::Relaxed);
-        // Whoever holds the order may be waiting for the hung disk.
         if self.has_abdicated() {
             return Err(Error::NotLeader);
         }
+        tokio::select! {
+            biased;
+            appending = self.append_in_order(epoch, after, batch, header) => appending,
+            // Otherwise the connection would wait for the hung disk, and its client would not find the new leader.
+            () = self.abdication() => {
+                self.progress.doubt();
+                Err(Error::NotLeader)
+            }
+        }
+    }
+
+    async fn append_in_order(
+        self: &Arc<Self>,
+        epoch: i32,
+        after: Option<Round>,
+        batch: Bytes,
+        header: &Header,
+    ) -> Result<Appending<L>, Error> {
+        let quorum_failures = self.quorum_failures.load(Ordering::Relaxed);
         let mut lost = self.order.lock().await;
         self.check_leader(epoch)?;
         // Callers that queued behind a failed attempt share its result, instead of waiting for one each.

@@ -11,6 +11,7 @@ Examples:
 import argparse
 import contextlib
 import multiprocessing
+import os
 import signal
 import sys
 import time
@@ -22,7 +23,8 @@ from cluster.device import HUNG
 from cluster.failed import Failed
 from cluster.history import conclude
 from cluster.ledger import Ledger, Observed, Record
-from cluster.rig import Rig, Server, open_rig, until
+from cluster.rig import PATIENCE_SECONDS, Rig, Server, open_rig, until
+from confluent_kafka import Producer
 
 TOPIC, SECOND_TOPIC = "events", "second"
 PARTITION = (TOPIC, 0)
@@ -31,6 +33,8 @@ SIDE_BY_SIDE = 4
 SLOW_MS = 1500
 # At one slow sync or more each, these writes take longer than a leader needs to notice a slow disk.
 SLOW_WRITES = 12
+# Several times the write queue.
+LARGE_RECORDS, LARGE_RECORD_BYTES = 60, 300_000
 
 
 class Scenario:
@@ -166,6 +170,25 @@ def leader_steps_down(rig: Rig, delay_ms: int) -> None:
     scenario.audit()
 
 
+def blocked_produce_ends(rig: Rig) -> None:
+    """A producer whose requests wait for the full write queue of a hung disk continues with the new leader."""
+    scenario = Scenario(rig)
+    leader = scenario.leader
+    # Without idempotence requests are pipelined, so one of them arrives when the queue is full already.
+    config = {"bootstrap.servers": leader.kafka, "batch.num.messages": 1, "log_level": 0}
+    # A client that is left waiting would give up the connection only after these.
+    producer = Producer(config | {"socket.timeout.ms": 300_000, "request.timeout.ms": 300_000})
+    producer.produce(TOPIC, b"connect")
+    producer.flush(PATIENCE_SECONDS)
+    leader.device.delay_syncs(HUNG)
+    errors = []
+    for _ in range(LARGE_RECORDS):
+        producer.produce(TOPIC, os.urandom(LARGE_RECORD_BYTES), on_delivery=lambda error, _: errors.append(error))
+    if (waiting := producer.flush(PATIENCE_SECONDS)) or any(errors):
+        producer.purge()
+        raise Failed(f"{waiting} records still wait for the hung disk; errors: {set(errors)}")
+
+
 def leader_stays(rig: Rig) -> None:
     scenario = Scenario(rig)
 
@@ -188,6 +211,7 @@ TESTS: dict[str, Callable[[Rig], None]] = {
     "leader-stays-when-all-disks-are-equally-slow": leader_stays,
     "leader-with-a-far-slower-disk-steps-down": partial(leader_steps_down, delay_ms=SLOW_MS),
     "leader-with-a-hung-disk-steps-down": partial(leader_steps_down, delay_ms=HUNG),
+    "produce-blocked-by-a-hung-disk-ends": blocked_produce_ends,
     "partition-and-controller-elect-leaders-with-600-ms-syncs": partial(election, delay_ms=600),
     "relaxed-followers-lose-their-tail-and-write-past-it": partial(followers_lose_tail, records_after=2 * TAIL_RECORDS),
     "relaxed-followers-lose-their-tail-and-write-less": partial(followers_lose_tail, records_after=2),

@@ -254,7 +254,12 @@ impl<M: StateMachine> Group<M> {
 
     /// Waits while the engine's write queue is full. A batch that waited for it in Raft's queue instead would outlast the lease.
     pub(crate) async fn wait_for_disk(&self) {
-        self.switch.network.write_gate.pass(self.log()).await;
+        let gate = &self.switch.network.write_gate;
+        if !gate.is_open(self.log()) {
+            // A caller that gives up keeps its turn, or each next one would block another thread.
+            let (gate, log) = (Arc::clone(gate), self.log().clone());
+            to_the_end(async move { gate.pass(&log).await }).await;
+        }
     }
 
     /// Hands a batch to the group, right after [`Group::renew_lease`]. When one comes to nothing, so do all behind it,

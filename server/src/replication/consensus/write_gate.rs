@@ -18,10 +18,15 @@ pub(super) struct WriteGate {
 }
 
 impl WriteGate {
+    /// Whether the queue has space and no group is waiting for it.
+    pub(super) fn is_open(&self, log: &impl Log) -> bool {
+        !self.is_waiting.load(Ordering::Relaxed) && !log.is_queue_full()
+    }
+
     /// Returns when the queue has space. Nothing is reserved: a write that loses a race for it blocks one worker, while
     /// the other workers wait here.
     pub(super) async fn pass(&self, log: &impl Log) {
-        if !self.is_waiting.load(Ordering::Relaxed) && !log.is_queue_full() {
+        if self.is_open(log) {
             return;
         }
         let _turn = self.turn.lock().await;

@@ -10,6 +10,8 @@ use jangbu_engine::Index;
 use super::{Error, Partition};
 use crate::replication::consensus::{Leadership, Log, Members, ReplicaId};
 
+const ABDICATION_POLL: Duration = Duration::from_millis(250);
+
 impl<L: Log> Partition<L> {
     /// This replica of it.
     pub(crate) fn replica(&self) -> ReplicaId {
@@ -52,6 +54,13 @@ impl<L: Log> Partition<L> {
     /// See [`Partition::set_abdicated`].
     pub(crate) fn has_abdicated(&self) -> bool {
         self.group.has_abdicated()
+    }
+
+    /// Returns once this replica has abdicated.
+    pub(super) async fn abdication(&self) {
+        while !self.has_abdicated() {
+            tokio::time::sleep(ABDICATION_POLL).await;
+        }
     }
 
     /// Gives up the leader it has heard of last: its node is gone.
