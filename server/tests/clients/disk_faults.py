@@ -174,8 +174,7 @@ def blocked_produce_ends(rig: Rig) -> None:
     """A producer whose requests wait for the full write queue of a hung disk continues with the new leader."""
     scenario = Scenario(rig)
     leader = scenario.leader
-    # Without idempotence requests are pipelined, so one of them arrives when the queue is full already.
-    config = {"bootstrap.servers": leader.kafka, "batch.num.messages": 1, "log_level": 0}
+    config = {"bootstrap.servers": leader.kafka, "enable.idempotence": True, "log_level": 0}
     # A client that is left waiting would give up the connection only after these.
     producer = Producer(config | {"socket.timeout.ms": 300_000, "request.timeout.ms": 300_000})
     producer.produce(TOPIC, b"connect")
@@ -184,6 +183,8 @@ def blocked_produce_ends(rig: Rig) -> None:
     errors = []
     for _ in range(LARGE_RECORDS):
         producer.produce(TOPIC, os.urandom(LARGE_RECORD_BYTES), on_delivery=lambda error, _: errors.append(error))
+        # Paced, so that a request arrives when the queue is full already.
+        producer.flush(0.1)
     if (waiting := producer.flush(PATIENCE_SECONDS)) or any(errors):
         producer.purge()
         raise Failed(f"{waiting} records still wait for the hung disk; errors: {set(errors)}")
