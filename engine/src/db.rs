@@ -431,7 +431,7 @@ impl Db {
         self.inner.get_cf(&self.meta(), key).map_err(self.unreadable(id, Index(0)))
     }
 
-    /// Writes a batch, without a sync.
+    /// Writes a batch as far as the page cache, without a sync.
     pub(crate) fn write(&self, batch: WriteBatch) -> Result<()> {
         fail::fail_point!("engine-write-before", |_| Err(injected("writing")));
         if let Some(watermark) = &self.watermark {
@@ -439,6 +439,7 @@ impl Db {
         }
         self.backlog.written(batch.size_in_bytes());
         self.inner.write_opt(batch, &WriteOptions::default()).map_err(failed("writing"))?;
+        self.inner.flush_wal(false).map_err(failed("writing"))?;
         fail::fail_point!("engine-write-after", |_| Err(injected("writing")));
         Ok(())
     }

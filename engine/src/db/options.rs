@@ -38,7 +38,9 @@ pub(super) fn database_options(
     out.set_max_file_opening_threads(2);
     out.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
     out.set_track_and_verify_wals_in_manifest(true);
-    out.set_manual_wal_flush(false);
+    // Makes a failed WAL write fatal. Otherwise RocksDB recovers from ENOSPC by flushing one column family at a time, and
+    // refuses to open the store if the process exits in between. `Db::write` flushes the buffer after every batch.
+    out.set_manual_wal_flush(true);
     out.set_atomic_flush(false);
     out.set_paranoid_checks(true);
     out.set_avoid_unnecessary_blocking_io(true);

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Three nodes with slow or hung disks, and power cuts that take the unsynced tail of a relaxed topic.
+"""Three nodes with slow, hung or full disks, and power cuts that take the unsynced tail of a relaxed topic.
 
 Each test has its own cluster. They mostly wait, so several run at a time. Needs root.
 
@@ -35,6 +35,9 @@ SLOW_MS = 1500
 SLOW_WRITES = 12
 # Several times the write queue.
 LARGE_RECORDS, LARGE_RECORD_BYTES = 60, 300_000
+# RocksDB writes a larger WAL record in pieces of 512 KiB. The quota ends in the second, and leaves room for small files.
+TORN_RECORD_BYTES, QUOTA_BYTES = 900_000, 700_000
+FULL_ROUNDS = 2
 
 
 class Scenario:
@@ -190,6 +193,28 @@ def blocked_produce_ends(rig: Rig) -> None:
         raise Failed(f"{waiting} records still wait for the hung disk; errors: {set(errors)}")
 
 
+def restart_after_failed_write(rig: Rig) -> None:
+    """RocksDB must not flush some column families past the torn end of the WAL, or it refuses the store."""
+    scenario = Scenario(rig)
+    victim, flood = scenario.followers[0], (SECOND_TOPIC, 0)
+    rig.create_topic(SECOND_TOPIC, [scenario.leader])
+    replicas.move_leaders(rig, {flood: scenario.leader})
+
+    for _ in range(FULL_ROUNDS):
+        # Too large to be flushed within the quota.
+        for _ in range(2):
+            direct.produce(scenario.leader.kafka, flood, os.urandom(LARGE_RECORD_BYTES))
+        rig.settle()
+        victim.device.set_quota(QUOTA_BYTES)
+        direct.produce(scenario.leader.kafka, flood, os.urandom(TORN_RECORD_BYTES))
+        until(lambda: "it still runs" if victim.runs() else None, "the node exits after a failed write")
+        victim.device.set_quota(0)
+        rig.start([victim])
+        rig.settle()
+        scenario.write(rig.nodes)
+    scenario.audit()
+
+
 def leader_stays(rig: Rig) -> None:
     scenario = Scenario(rig)
 
@@ -213,6 +238,7 @@ TESTS: dict[str, Callable[[Rig], None]] = {
     "leader-with-a-far-slower-disk-steps-down": partial(leader_steps_down, delay_ms=SLOW_MS),
     "leader-with-a-hung-disk-steps-down": partial(leader_steps_down, delay_ms=HUNG),
     "produce-blocked-by-a-hung-disk-ends": blocked_produce_ends,
+    "node-restarts-after-a-wal-write-ran-out-of-space": restart_after_failed_write,
     "partition-and-controller-elect-leaders-with-600-ms-syncs": partial(election, delay_ms=600),
     "relaxed-followers-lose-their-tail-and-write-past-it": partial(followers_lose_tail, records_after=2 * TAIL_RECORDS),
     "relaxed-followers-lose-their-tail-and-write-less": partial(followers_lose_tail, records_after=2),

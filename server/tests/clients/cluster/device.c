@@ -1,7 +1,7 @@
-/* Preloaded into a node to make its disk slow, hung or unreadable. device.py builds and controls it.
+/* Preloaded into a node to make its disk slow, hung, unreadable or full. device.py builds and controls it.
  *
  * DEVICE_CONTROL names a file that holds one `struct control`, shared with the test through mmap.
- * Only syncs and positional reads are affected: buffered writes do not wait for a real disk either.
+ * Only syncs are delayed: buffered writes do not wait for a real disk either.
  */
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -23,6 +23,7 @@ struct control {
     _Atomic int64_t bad_inode;     /* 0: none. -1: the sector that is read next. */
     _Atomic int64_t bad_start, bad_end;
     _Atomic int64_t reads_failed;
+    _Atomic int64_t quota_bytes; /* What may still be written. 0: no limit. */
 };
 
 static struct control unmapped, *control = &unmapped;
@@ -75,6 +76,17 @@ static int unreadable(int fd, size_t count, off64_t offset) {
     return 1;
 }
 
+static int over_quota(int fd, size_t count) {
+    struct stat file;
+    if (!control->quota_bytes || fstat(fd, &file) || !S_ISREG(file.st_mode)) return 0;
+    if ((int64_t)count < control->quota_bytes) {
+        control->quota_bytes -= count;
+        return 0;
+    }
+    errno = ENOSPC;
+    return 1;
+}
+
 #define REAL(name) ({ static __typeof__(&name) _Atomic real; if (!real) real = dlsym(RTLD_NEXT, #name); real; })
 
 int fsync(int fd) { return delayed(REAL(fsync), fd); }
@@ -87,4 +99,22 @@ ssize_t pread(int fd, void *buffer, size_t count, off_t offset) {
 
 ssize_t pread64(int fd, void *buffer, size_t count, off64_t offset) {
     return unreadable(fd, count, offset) ? -1 : REAL(pread64)(fd, buffer, count, offset);
+}
+
+/* Log messages are slow after a failed write, so that RocksDB's threads can react before the node exits, as they do
+ * on a busy machine. */
+ssize_t write(int fd, const void *buffer, size_t count) {
+    static _Atomic int has_failed;
+    if (has_failed && fd == STDERR_FILENO) usleep(200000);
+    if (!over_quota(fd, count)) return REAL(write)(fd, buffer, count);
+    has_failed = 1;
+    return -1;
+}
+
+ssize_t pwrite(int fd, const void *buffer, size_t count, off_t offset) {
+    return over_quota(fd, count) ? -1 : REAL(pwrite)(fd, buffer, count, offset);
+}
+
+ssize_t pwrite64(int fd, const void *buffer, size_t count, off64_t offset) {
+    return over_quota(fd, count) ? -1 : REAL(pwrite64)(fd, buffer, count, offset);
 }

@@ -1,4 +1,4 @@
-"""A node's disk: an ext4 file system (disk.py) that can also be slow, hung or unreadable (device.c)."""
+"""A node's disk: an ext4 file system (disk.py) that can also be slow, hung, unreadable or full (device.c)."""
 
 import contextlib
 import ctypes
@@ -27,6 +27,7 @@ class Field(enum.IntEnum):
     BAD_START = 3
     BAD_END = 4
     READS_FAILED = 5
+    QUOTA_BYTES = 6
 
 
 def build_library(directory: Path) -> Path:
@@ -54,6 +55,10 @@ class Device(Disk):
         """After this returns, no sync makes anything durable until `delay_syncs` is called."""
         self.delay_syncs(HUNG)
         wait_for(lambda: self.control[Field.SYNCS_RUNNING] == 0, 60, "running syncs return")
+
+    def set_quota(self, size: int) -> None:
+        """Writes beyond so many more bytes fail with ENOSPC, although the file system reports free space. 0 lifts it."""
+        self.control[Field.QUOTA_BYTES] = size
 
     def forget_process(self) -> None:
         """A process that was killed during a sync is still counted."""
