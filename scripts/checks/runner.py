@@ -59,6 +59,12 @@ def count(output: str) -> tuple[int, int]:
     return passed, total(r"^test result: .* (\d+) failed;") + lines(r"^FAIL ")
 
 
+def unfinished(output: str) -> list[str]:
+    """Returns the tests that libtest reported as slow and that have no result."""
+    slow = re.findall(r"^test (\S+) has been running for over", output, re.MULTILINE)
+    return [name for name in slow if f"test {name} ... " not in output]
+
+
 def as_root(*command: str) -> bool:
     """Runs a command as root, through sudo if necessary and without prompting. Returns whether it succeeded."""
     sudo = [] if os.geteuid() == 0 else ["sudo", "-n"]
@@ -118,7 +124,7 @@ class Job:
     def result(self, output: str) -> Result:
         passed, failed = count(output)
         if self.stop_reason:
-            problem = self.stop_reason
+            problem = " in ".join(filter(None, [self.stop_reason, ", ".join(unfinished(output))]))
         elif failed:
             problem = f"{failed} failed"
         elif self.process.returncode:

@@ -79,6 +79,11 @@ class RunnerTest(InTemporaryDirectory):
         self.assertEqual(outcome, (1, "1 passed, 1 failed"))
         self.assertIn("hangs: timed out", self.printed)
 
+    def test_a_timeout_names_the_rust_tests_that_did_not_finish(self):
+        slow = "printf 'test %s has been running for over 60 seconds\\n' m::done m::stuck"
+        self.run_steps(step("suite", f"{slow}; echo 'test m::done ... ok'; sleep 60", timeout_seconds=2))
+        self.assertIn("suite: timed out after 2 s in m::stuck\n", self.printed)
+
     def test_an_interrupt_lets_steps_clean_up_and_starts_no_more(self):
         running = step("a", "trap 'touch cleaned; exit' INT; kill -INT $PPID; while :; do sleep 0.05; done")
         self.assertEqual(self.run_steps(running, step("b", "true"), capacity=1), (130, "0 passed, 2 failed"))
