@@ -2,6 +2,8 @@
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Output, Stdio};
+use std::sync::mpsc;
+use std::time::Duration;
 
 use serde_json::Value;
 use tempfile::TempDir;
@@ -11,6 +13,8 @@ mod ports;
 pub(crate) use ports::free_addresses;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_jangbu");
+/// Longer than a start takes on a busy machine.
+const START_MAX: Duration = Duration::from_secs(120);
 
 /// A running node, killed when dropped.
 pub(crate) struct Node(Child);
@@ -50,17 +54,17 @@ impl Cluster {
 
     /// Starts all nodes: none is ready before most of them run.
     pub(crate) fn start_all(&mut self) {
-        let children: Vec<Child> = (0..self.dirs.len()).map(|at| self.spawn(at)).collect();
-        self.nodes = children.into_iter().map(|child| Some(ready(child))).collect();
+        let nodes: Vec<Node> = (0..self.dirs.len()).map(|at| self.spawn(at)).collect();
+        self.nodes = nodes.into_iter().map(|node| Some(ready(node))).collect();
     }
 
-    fn spawn(&self, at: usize) -> Child {
+    fn spawn(&self, at: usize) -> Node {
         let id = (at + 1).to_string();
         let mut command = Command::new(PROGRAM);
         command.args(["serve", "--json", "--http", "127.0.0.1:0", "--memory", "64MiB"]);
         command.args(["--node", &id, "--cluster", &self.list, "--listen", &self.clients[at]]);
         command.args(&self.flags).arg("--data").arg(self.dirs[at].path());
-        command.stdout(Stdio::piped()).spawn().unwrap()
+        Node(command.stdout(Stdio::piped()).spawn().unwrap())
     }
 
     /// Ends a node like a power cut does.
@@ -83,7 +87,7 @@ impl Cluster {
 
     /// Starts a node without waiting until it is ready.
     pub(crate) fn launch(&mut self, at: usize) {
-        self.nodes[at] = Some(Node(self.spawn(at)));
+        self.nodes[at] = Some(self.spawn(at));
     }
 
     pub(crate) fn restart(&mut self, at: usize) {
@@ -132,11 +136,18 @@ impl Cluster {
     }
 }
 
+/// The first line that a node prints, or nothing if it exits first.
+pub(crate) fn first_line(node: &mut Child) -> String {
+    let (out, (sender, line)) = (node.stdout.take().unwrap(), mpsc::channel());
+    std::thread::spawn(move || sender.send(BufReader::new(out).lines().next()));
+    let line = line.recv_timeout(START_MAX).expect("the node neither became ready nor exited");
+    line.transpose().unwrap().unwrap_or_default()
+}
+
 /// Waits for a node's banner.
-fn ready(mut child: Child) -> Node {
-    let mut banner = String::new();
-    BufReader::new(child.stdout.take().unwrap()).read_line(&mut banner).unwrap();
+fn ready(mut node: Node) -> Node {
+    let banner = first_line(&mut node.0);
     let banner: Value = serde_json::from_str(&banner).expect("the banner is one JSON object");
     assert_eq!(banner["event"], "ready");
-    Node(child)
+    node
 }

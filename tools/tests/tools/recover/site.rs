@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ use jangbu_client::{BrokerId, Client, Config, Move};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::nodes::free_addresses;
+use crate::nodes::{first_line, free_addresses};
 use crate::rows;
 
 /// Longer than anything here takes on a busy machine.
@@ -106,9 +106,7 @@ impl Site {
         let children: Vec<_> = machines.iter().map(|at| (*at, self.spawn(*at))).collect();
         self.running.extend(children);
         let ready = |machine: &usize| {
-            let out = self.running.get_mut(machine).unwrap().stdout.take().unwrap();
-            let mut banner = String::new();
-            BufReader::new(out).read_line(&mut banner).unwrap();
+            let banner = first_line(self.running.get_mut(machine).unwrap());
             serde_json::from_str::<Value>(&banner).unwrap()["node"].as_u64().unwrap()
         };
         machines.iter().map(ready).collect()
@@ -119,9 +117,7 @@ impl Site {
         let children: Vec<_> = machines.iter().map(|at| (*at, self.spawn(*at))).collect();
         self.running.extend(children);
         for machine in machines {
-            let child = self.running.get_mut(machine).unwrap();
-            let mut banner = String::new();
-            BufReader::new(child.stdout.take().unwrap()).read_line(&mut banner).unwrap();
+            let banner = first_line(self.running.get_mut(machine).unwrap());
             assert_eq!(banner, "", "machine {machine} serves clients");
             self.assert_exits(*machine, reason);
         }
