@@ -65,6 +65,8 @@ pub(crate) struct Broker {
     pub(crate) scrub: Scrub,
     /// Whether the disk hangs or is far slower than those of the other brokers.
     pub(crate) disk_slow: AtomicBool,
+    /// Whether a majority of the metadata voters has become unreachable.
+    pub(crate) isolated: AtomicBool,
     /// How fast replicas that are being added are sent the log.
     pub(crate) catch_up: Arc<Throttle>,
     pub(crate) disk: Disk,
@@ -112,6 +114,11 @@ impl Broker {
     pub(crate) fn send_clients_away(&self) {
         let next = self.draining.child_token();
         std::mem::replace(&mut *self.clients.lock(), next).cancel();
+    }
+
+    /// Whether this broker cannot learn of new leaders, because it is isolated or its disk hangs.
+    pub(crate) fn has_stale_metadata(&self) -> bool {
+        self.isolated.load(Ordering::Acquire) || self.controller.has_abdicated()
     }
 
     /// Whether the node has been told to stop.

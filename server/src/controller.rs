@@ -193,6 +193,11 @@ impl Controller {
         self.group.set_abdicated(abdicated);
     }
 
+    /// See [`Controller::set_abdicated`].
+    pub(crate) fn has_abdicated(&self) -> bool {
+        self.group.has_abdicated()
+    }
+
     /// Waits until the group has a leader. False after `timeout`.
     pub(crate) async fn wait_for_leader(&self, timeout: Duration) -> bool {
         self.group.wait_for_leader(timeout).await

@@ -127,6 +127,7 @@ impl Node {
             compaction: Default::default(),
             scrub: Default::default(),
             disk_slow: AtomicBool::new(false),
+            isolated: AtomicBool::new(false),
             catch_up: Arc::clone(opened.cluster.network.throttle()),
             disk: ports.disk,
             sessions: FetchSessions::new(Limits::default()),

@@ -9,7 +9,7 @@ use std::time::Duration;
 use jangbu_server::{Config, Node};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{
-    CreateTopicsRequest, ListOffsetsRequest, ProduceRequest, list_offsets_request,
+    CreateTopicsRequest, ListOffsetsRequest, MetadataRequest, ProduceRequest, list_offsets_request,
 };
 use prost::Message;
 use tempfile::{TempDir, tempdir};
@@ -225,6 +225,13 @@ async fn an_isolated_leader_sends_its_producers_away_before_their_requests_time_
     });
     assert!(closed.await.is_ok(), "the producer is still waiting");
     leader(&cluster.nodes[1], "t", 0, &[2, 3]).await;
+    // A client that comes back and polls for a leader is sent away again.
+    let mut client = Client::connect(&cluster.nodes[0]).await;
+    for _ in 0..3 {
+        client.ask(&MetadataRequest::default(), 12).await;
+    }
+    let closed = tokio::time::timeout(PATIENCE, client.receive_frame()).await;
+    assert_eq!(closed, Ok(None), "the connection stays open");
     cluster.holds.send_replace(NOTHING);
     stop_all(cluster.nodes).await;
 }

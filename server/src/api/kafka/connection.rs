@@ -51,6 +51,10 @@ const FINISH_MAX: Duration = Duration::from_secs(3);
 const LINGER_MAX: Duration = Duration::from_secs(1);
 /// A client that has no request outstanding this long after its last error response has seen that response.
 const FENCE_TIME: Duration = Duration::from_secs(1);
+/// Metadata requests that a connection may make while the broker's metadata is stale. Enough for a tool that inspects the
+/// broker; a client that keeps asking is looking for a leader, and some prefer an open connection to any other broker.
+const STALE_METADATA_MAX: u8 = 3;
+const METADATA: Key = Key::Kafka(ApiKey::Metadata);
 const PRODUCE: Key = Key::Kafka(ApiKey::Produce);
 
 /// Why a connection ended before its client closed it.
@@ -104,6 +108,8 @@ struct Connection {
     last: Option<Key>,
     /// When the fences of `order` end, if the connection is idle then.
     fenced_until: Option<Instant>,
+    /// Consecutive Metadata requests that arrived while the broker's metadata was stale.
+    stale_metadata: u8,
 }
 
 /// A response, if the client expects one, and the memory of its request.
@@ -151,6 +157,7 @@ pub(crate) async fn serve(
         order,
         last: None,
         fenced_until: None,
+        stale_metadata: 0,
     };
     let Err(error) = connection.run(&close).await else { return };
     connection.broker.metrics.failed(error.failure());
@@ -174,6 +181,10 @@ impl Connection {
             if self.order.is_closing() {
                 tracing::debug!(host = %self.host, "closing a connection to preserve batch order");
                 return self.close().await;
+            }
+            if self.stale_metadata >= STALE_METADATA_MAX {
+                tracing::debug!(host = %self.host, "closing a connection that polls stale metadata");
+                return self.finish().await;
             }
             self.review_fences();
             let Responses { pending, output, rests_until: rests, .. } = &self.responses;
@@ -261,6 +272,10 @@ impl Connection {
         let mut call = Call::parse(body, format, host, origin, Arc::clone(&self.coordinators))?;
         let (key, begun) = (call.key, Instant::now());
         call.order = (key == PRODUCE).then(|| Arc::clone(&self.order));
+        if key == METADATA {
+            self.stale_metadata =
+                if broker.has_stale_metadata() { self.stale_metadata + 1 } else { 0 };
+        }
         if self.last.replace(key) != Some(key) {
             self.responses.complete(&broker).await?;
         }

@@ -10,6 +10,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use jangbu_engine::{PartitionId, Term};
@@ -172,6 +173,9 @@ pub(super) async fn run(broker: &Arc<Broker>, doubts: &Doubts) {
                  they try other brokers"
             );
             broker.send_clients_away();
+        }
+        if heard != hears {
+            broker.isolated.store(!hears, Ordering::Release);
         }
         heard = hears;
         partitions.mark_unchanged();
