@@ -14,14 +14,13 @@ use parking_lot::Mutex;
 
 use super::Broker;
 use crate::protocol::proto::peer::{HighWatermarks, ReadHighWatermarks};
+use crate::protocol::version;
 use crate::replication::peer::{Lane, Request, Response};
 
 /// How long a leader may take to respond.
 const TIMEOUT: Duration = Duration::from_secs(1);
 /// Partitions in one request.
 const PARTITIONS_MAX: usize = 16_384;
-/// The first peer protocol version with the request.
-const PEER_VERSION: u32 = 2;
 /// In a response: the node does not lead the partition.
 const NOT_LEADER: i64 = -1;
 
@@ -85,7 +84,7 @@ impl Broker {
 
     async fn ask_peer(&self, node: i32, groups: &[u32]) -> Option<HighWatermarks> {
         let is_alive = self.peers.states().borrow().get(&node).is_some_and(|state| state.alive);
-        if !is_alive || self.peers.version(node) < PEER_VERSION {
+        if !is_alive || self.peers.version(node) < version::OPERATIONS {
             return None;
         }
         let request = Request::ReadHighWatermarks(ReadHighWatermarks { groups: groups.to_vec() });

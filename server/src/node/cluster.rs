@@ -173,14 +173,18 @@ impl Cluster {
         let _ = self.broker.set(Arc::downgrade(broker));
     }
 
+    fn broker(&self) -> Result<Arc<Broker>, &'static str> {
+        self.broker.get().and_then(Weak::upgrade).ok_or("the node is starting")
+    }
+
     fn answer_leading(&self, leading: &Leading) -> Result<Led, String> {
-        let broker = self.broker.get().and_then(Weak::upgrade).ok_or("the node is starting")?;
+        let broker = self.broker()?;
         Ok(Led { groups: health::led(&broker, &leading.groups) })
     }
 
     /// Takes a pre-vote to its replica, unless the group needs no other leader. How many there are the senders bound.
     async fn answer_pre_vote(self: Arc<Self>, group: PartitionId, term: Term, incoming: Incoming) {
-        if let Some(broker) = self.broker.get().and_then(Weak::upgrade)
+        if let Ok(broker) = self.broker()
             && health::is_led_by_another(&broker, group, incoming.from, term).await
         {
             return incoming.reply.send(Err(format!(
@@ -191,13 +195,13 @@ impl Cluster {
     }
 
     async fn answer_prefer(&self, prefer: Prefer) -> Result<Preferred, String> {
-        let broker = self.broker.get().and_then(Weak::upgrade).ok_or("the node is starting")?;
+        let broker = self.broker()?;
         let result = health::prefer(&broker, PartitionId(prefer.group)).await;
         Ok(Preferred { result: result.into() })
     }
 
     async fn answer_get(&self, get: Get) -> Result<Got, String> {
-        let broker = self.broker.get().and_then(Weak::upgrade).ok_or("the node is starting")?;
+        let broker = self.broker()?;
         let _turn = self.lookup_turns.acquire().await;
         lookup::serve(&broker, get).await
     }
@@ -289,10 +293,7 @@ impl Service for Answers {
                 cluster.answer_leading(&leading).map(Response::Led)
             }),
             Request::Checksum(checksum) => cluster.spawn(incoming, async move |cluster| {
-                let broker = cluster.broker.get().and_then(Weak::upgrade);
-                scrub::serve(broker.ok_or("the node is starting")?, checksum)
-                    .await
-                    .map(Response::Checksummed)
+                scrub::serve(cluster.broker()?, checksum).await.map(Response::Checksummed)
             }),
             Request::ReplaceReplica(replace) => {
                 let from = incoming.from;
@@ -304,9 +305,7 @@ impl Service for Answers {
                 Ok(Response::Health(cluster.health_report().await))
             }),
             Request::ReadHighWatermarks(read) => cluster.spawn(incoming, async move |cluster| {
-                let broker = cluster.broker.get().and_then(Weak::upgrade);
-                let broker = broker.ok_or("the node is starting")?;
-                Ok(Response::HighWatermarks(broker.serve_high_watermarks(&read.groups)))
+                Ok(Response::HighWatermarks(cluster.broker()?.serve_high_watermarks(&read.groups)))
             }),
             Request::Quorum(_) => {
                 let controller = cluster.controller.get().ok_or("the node is starting".to_owned());
@@ -333,8 +332,7 @@ impl Service for Answers {
     }
 
     fn steps_back(&self) -> bool {
-        let broker = self.0.broker.get().and_then(Weak::upgrade);
-        broker.is_some_and(|broker| broker.steps_back())
+        self.0.broker().is_ok_and(|broker| broker.steps_back())
     }
 
     fn sync_latency(&self) -> std::time::Duration {

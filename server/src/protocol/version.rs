@@ -16,6 +16,9 @@ pub(crate) const OLDEST: u32 = 1;
 /// The newest version that this release supports.
 pub(crate) const CURRENT: u32 = 2;
 
+/// The first version with health reports, replica checksums, metadata rebuilds and high watermark requests.
+pub(crate) const OPERATIONS: u32 = 2;
+
 /// The version in a protobuf field that version 1 does not set.
 pub(crate) fn decode(field: u32) -> u32 {
     field.max(1)

@@ -8,10 +8,8 @@ use crate::broker::now_ms;
 use crate::controller::Controller;
 use crate::protocol::proto::health::{Report, node::State};
 use crate::protocol::proto::peer::{Health, Leading};
+use crate::protocol::version;
 use crate::replication::peer::{self, Lane, Peers, Request, Response};
-
-/// The first peer protocol version with [`Request::Health`].
-const VERSION_HEALTH: u32 = 2;
 
 /// What a node reported; the default stands for a node that is down.
 #[derive(Debug, Default)]
@@ -28,7 +26,7 @@ pub(super) async fn poll(observer: &Observer<'_>, controller: &Controller, node:
     let state = peers.states().borrow().get(&node).copied();
     let Some(state) = state.filter(|state| state.alive) else { return Polled::default() };
     let version_max = peers.version(node);
-    let report = if version_max >= VERSION_HEALTH {
+    let report = if version_max >= version::OPERATIONS {
         request_report(peers, node).await
     } else {
         let report = request_leadership(peers, controller, node).await;

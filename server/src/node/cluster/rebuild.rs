@@ -19,13 +19,12 @@ use super::Cluster;
 use crate::controller::{Controller, Holder, METADATA};
 use crate::node::error::Error;
 use crate::protocol::proto::peer::{ReplaceReplica, ReplicaReplaced};
+use crate::protocol::version;
 use crate::replication::consensus::ReplicaId;
 use crate::replication::peer::{Lane, Request, Response};
 
 /// The node value with the epoch that the metadata replica has or is about to get.
 pub(crate) const EPOCH: &str = "metadata.replica";
-/// The peer protocol version that has the request.
-const VERSION: u32 = 2;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// A rebuilt replica names itself to the controller at every so many looks.
 const ANNOUNCE_EVERY: u64 = 5;
@@ -149,8 +148,9 @@ impl Rebuilder {
     /// One attempt; whether the replica was replaced.
     async fn rebuild(&self, controller: &Controller, epoch: u32) -> Result<bool, Error> {
         let states = self.cluster.peers.states().borrow().clone();
-        let is_able =
-            |id| states.get(&id).is_some_and(|peer| peer.alive && peer.version >= VERSION);
+        let is_able = |id| {
+            states.get(&id).is_some_and(|peer| peer.alive && peer.version >= version::OPERATIONS)
+        };
         let voters = controller.voters();
         // Without such a majority the next leader would refuse, and leadership would move for nothing.
         if 2 * voters.iter().filter(|id| is_able(**id)).count() > voters.len() {
@@ -170,7 +170,8 @@ impl Rebuilder {
     async fn ask(&self, epoch: u32, leader: Option<i32>) -> Option<Index> {
         let peers = &self.cluster.peers;
         let states = peers.states().borrow().clone();
-        let able = states.iter().filter(|(_, peer)| peer.alive && peer.version >= VERSION);
+        let able =
+            states.iter().filter(|(_, peer)| peer.alive && peer.version >= version::OPERATIONS);
         let mut nodes: Vec<i32> = able.map(|(id, _)| *id).collect();
         nodes.sort_by_key(|id| Some(*id) != leader);
         for node in nodes {

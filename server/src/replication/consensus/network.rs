@@ -218,8 +218,7 @@ impl Way {
         let previous = request.prev_log_id;
         let last = request.entries.last().map(|entry| entry.log_id).or(previous);
         let lone = self.beats && request.entries.is_empty();
-        let (mut append, payloads) = wire::to_append(self.to, request);
-        append.strict = !self.flags.is_relaxed();
+        let (append, payloads) = wire::to_append(self.to, request, !self.flags.is_relaxed());
         let answer = if lone {
             self.network.beats.send(self.to.replica.broker(), append).await
         } else {

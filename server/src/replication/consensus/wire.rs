@@ -156,10 +156,11 @@ fn entries(
 pub(super) fn to_append(
     to: To,
     request: AppendEntriesRequest<Types>,
+    strict: bool,
 ) -> (proto::Append, Vec<Bytes>) {
     let (entries, payloads) = request.entries.into_iter().map(to_entry).unzip();
     let append = proto::Append {
-        strict: false,
+        strict,
         group: to.group,
         replica: to.replica.0,
         vote: Some(to_vote(&request.vote)),

@@ -17,11 +17,10 @@ use super::replica::Replica;
 use crate::broker::Broker;
 use crate::broker::state::scrub::Subject;
 use crate::protocol::proto::peer::{Checksum, Checksummed, Sum};
+use crate::protocol::version;
 use crate::replication::consensus::ReplicaId;
 use crate::replication::peer::{Lane, Request, Response};
 
-/// The peer protocol version that has the request.
-const VERSION: u32 = 2;
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest pause that another node can ask for.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
@@ -45,7 +44,8 @@ pub(super) struct Compared {
 pub(super) fn is_left_to_leader(broker: &Broker, replica: &Replica) -> bool {
     let Some(leader) = replica.leader(broker) else { return false };
     let state = broker.peers.states().borrow().get(&leader).copied();
-    leader != broker.id() && state.is_some_and(|state| state.alive && state.version >= VERSION)
+    leader != broker.id()
+        && state.is_some_and(|state| state.alive && state.version >= version::OPERATIONS)
 }
 
 /// Compares the entries from `start` on, whose local checksum is `own`, if this replica leads.
@@ -112,7 +112,7 @@ pub(super) async fn compare(
 }
 
 async fn ask(broker: &Broker, to: ReplicaId, request: Checksum) -> Option<Checksummed> {
-    if broker.peers.version(to.broker()) < VERSION {
+    if broker.peers.version(to.broker()) < version::OPERATIONS {
         return None;
     }
     let request = Request::Checksum(Checksum { replica: to.0, ..request });

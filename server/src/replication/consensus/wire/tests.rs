@@ -48,7 +48,7 @@ prop_compose! {
 proptest! {
     #[test]
     fn an_append_arrives_as_it_was_sent(request in appends()) {
-        let (sent, payloads) = to_append(TO, request.clone());
+        let (sent, payloads) = to_append(TO, request.clone(), false);
         prop_assert_eq!((sent.group, sent.replica), (TO.group, TO.replica.0));
         let arrived = append(sent, payloads).unwrap();
         prop_assert_eq!(format!("{request:?}"), format!("{arrived:?}"));
@@ -58,7 +58,7 @@ proptest! {
     fn an_append_that_was_tampered_with_is_refused_or_harmless(
         request in appends(), at in any::<prop::sample::Index>(), byte: u8,
     ) {
-        let (sent, payloads) = to_append(TO, request);
+        let (sent, payloads) = to_append(TO, request, false);
         let mut bytes = sent.encode_to_vec();
         let at = at.index(bytes.len());
         bytes[at] = byte;
