@@ -31,6 +31,8 @@ PARTITION = (TOPIC, 0)
 TAIL_RECORDS = 10
 SIDE_BY_SIDE = 4
 SLOW_MS = 1500
+# The default of Kafka's clients. A write may wait for a running sync and then for its own.
+REQUEST_SECONDS = 30
 # At one slow sync or more each, these writes take longer than a leader needs to notice a slow disk.
 SLOW_WRITES = 12
 # Several times the write queue.
@@ -52,7 +54,7 @@ class Scenario:
         replicas.move_leaders(rig, {PARTITION: self.leader})
         self.write([self.leader])
 
-    def try_write(self, node: Server, seconds: float = 10) -> bool:
+    def try_write(self, node: Server, seconds: float = REQUEST_SECONDS) -> bool:
         number, self.ledger.sent = self.ledger.sent, self.ledger.sent + 1
         with contextlib.suppress(OSError):
             offset = direct.produce(node.kafka, PARTITION, replicas.value_of(number), seconds)

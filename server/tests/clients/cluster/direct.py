@@ -112,7 +112,7 @@ def elect_preferred(address: str, partition: Partition) -> None:
 def produce(address: str, partition: Partition, value: bytes, seconds: float = 10) -> int | None:
     """Writes one record with acks=all. Returns its offset if it was acknowledged."""
     with contextlib.closing(Connection(address, seconds)) as connection:
-        code, offset = connection.produce(*partition, value)
+        code, offset = connection.produce(*partition, value, int(1000 * seconds))
     return None if code else int(offset)
 
 

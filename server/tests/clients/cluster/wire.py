@@ -63,13 +63,13 @@ class Connection:
                 at += 4 + 4 * struct.unpack_from(">i", answer, at)[0]
         return found
 
-    def produce(self, topic, partition, value):
+    def produce(self, topic, partition, value, timeout_ms=5000):
         """Produce 3, acks=all, no retries: the error code and the offset."""
         builder = MemoryRecordsBuilder(magic=2, compression_type=0, batch_size=1 << 20)
         builder.append(timestamp=int(time.time() * 1000), key=None, value=value)
         builder.close()
         records = bytes(builder.buffer())
-        body = struct.pack(">hhi", -1, -1, 5000) + one(topic, partition) + struct.pack(">i", len(records)) + records
+        body = struct.pack(">hhi", -1, -1, timeout_ms) + one(topic, partition) + struct.pack(">i", len(records)) + records
         answer = self.ask(PRODUCE, 3, body)
         return struct.unpack_from(">hq", answer, 4 + 2 + len(topic) + 4 + 4)
 
