@@ -128,10 +128,13 @@ impl<M: StateMachine> Replica<M> {
         if state.running || state.pending(vote, latency, Instant::now()).is_some() {
             return true;
         }
-        let Some(raft) = self.running().filter(|_| latency >= SLOW) else { return false };
+        let Some(raft) = self.running() else { return false };
         // While a vote is being synced, the caller cannot see its result, which may be a new leader.
         if vote.is_some_and(|vote| vote != raft.server_metrics().borrow_watched().vote) {
             return true;
+        }
+        if latency < SLOW {
+            return false;
         }
         state.running = true;
         let replica = Arc::clone(self);
