@@ -174,8 +174,9 @@ impl Gate {
         rate: impl Fn(&Bounds) -> Option<u64>,
     ) {
         loop {
-            let held = rate(&bounds.borrow_and_update());
-            let Some(held) = held else { return };
+            if rate(&bounds.borrow_and_update()).is_none() {
+                return;
+            }
             let turn = async {
                 let first = self.queue.lock().await;
                 // What is given back meanwhile brings it forward for the next one.
@@ -186,7 +187,11 @@ impl Gate {
             tokio::select! {
                 biased;
                 _first = turn => {
-                    self.take(bytes, held, Instant::now());
+                    // Read again and kept borrowed: a charge at a replaced rate would outlast `Throttle::set`.
+                    let current = bounds.borrow();
+                    if let Some(rate) = rate(&current) {
+                        self.take(bytes, rate, Instant::now());
+                    }
                     return;
                 }
                 Ok(()) = bounds.changed() => {}
@@ -268,6 +273,21 @@ mod tests {
             throttle.set(bounds);
             waiting.await;
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_queued_request_is_charged_at_the_rate_that_holds_when_its_turn_comes() {
+        let throttle = Throttle::default();
+        throttle.set(bounds(1));
+        let request = || Box::pin(throttle.room(GROUP, ADDED.1, 1000));
+        request().await;
+        let (mut first, mut second) = (request(), request());
+        assert!((&mut first).now_or_never().is_none() && (&mut second).now_or_never().is_none());
+        throttle.set(bounds(1000));
+        let start = Instant::now();
+        tokio::join!(first, second);
+        request().await;
+        assert_eq!(start.elapsed().as_secs(), 2);
     }
 
     #[tokio::test(start_paused = true)]
