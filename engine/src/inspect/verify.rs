@@ -266,10 +266,11 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
         self.break_run(id, bucket, index);
         let behind = Index(index.0.saturating_add(1));
         let sparse = self.rows.get(&id).and_then(|rows| rows.sparse.range(behind..).next());
-        let next = match (sparse, id.0.checked_add(1)) {
-            (Some((next, _)), _) => (id, *next),
-            (None, Some(next)) => (PartitionId(next), Index(0)),
-            (None, None) => return false,
+        // Only partitions that exist: with a damaged index block, every seek fails.
+        let next_partition = || self.rows.keys().filter(|other| **other > id).min();
+        let next = sparse.map(|(next, _)| (id, *next));
+        let Some(next) = next.or_else(|| Some((*next_partition()?, Index(0)))) else {
+            return false;
         };
         *at = Some(next);
         iterator.seek(keys::data(next.0, next.1));

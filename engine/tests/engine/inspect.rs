@@ -153,6 +153,25 @@ fn refused(dir: &Path) -> Error {
 }
 
 #[test]
+fn verification_ends_wherever_the_index_or_properties_of_a_table_are_damaged() {
+    let dir = tempfile::tempdir().unwrap();
+    fill(dir.path());
+    let table = tables(dir.path()).pop().unwrap();
+    let intact = std::fs::read(&table).unwrap();
+    let mut reported = 0;
+    for at in (intact.len() - 2500..intact.len()).step_by(25) {
+        let mut bytes = intact.clone();
+        bytes[at] ^= 1;
+        std::fs::write(&table, bytes).unwrap();
+        let Ok(store) = Store::open(dir.path()) else { continue };
+        let problems = store.verify(|_, _| ()).unwrap().problem_count;
+        assert!(problems < 100, "{problems} problems from byte {at}");
+        reported += problems;
+    }
+    assert!(reported > 0);
+}
+
+#[test]
 fn a_store_that_opens_is_not_repaired() {
     let dir = tempfile::tempdir().unwrap();
     fill(dir.path());
