@@ -21,6 +21,7 @@ use crate::db::{Db, failed};
 use crate::descriptors::{self, Budget};
 use crate::handle::{Handle, Known};
 use crate::keys::{self};
+use crate::read_error::is_damage;
 use crate::stats::{self, EngineStats, StoreStats};
 use crate::{
     Error, Options, PartitionId, PartitionLog, Result, RetentionClass, format, log, recovery,
@@ -66,8 +67,15 @@ impl Engine {
     ) -> Result<Self> {
         format::prepare(dir)?;
         let (db, families) = Db::open(dir, &options, Budget::new(descriptors))?;
-        let buckets = Buckets::load(&db, dir, &families, &options)?;
-        let logs = recovery::partitions(&db)?
+        let unopenable = |error| match error {
+            Error::Storage { source, .. } if is_damage(&source) => {
+                Error::Damaged { dir: dir.to_owned(), reason: source.to_string() }
+            }
+            other => other,
+        };
+        let buckets = Buckets::load(&db, dir, &families, &options).map_err(unopenable)?;
+        let logs = recovery::partitions(&db)
+            .map_err(unopenable)?
             .into_iter()
             .map(|(id, class, replica)| (id, Known { class, replica, partition: None }))
             .collect();

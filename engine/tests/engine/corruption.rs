@@ -56,6 +56,21 @@ fn fill(dir: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
+fn damage_in_the_list_of_logs_is_reported_as_a_damaged_store() {
+    let dir = tempfile::tempdir().unwrap();
+    fill(dir.path());
+    // A table's properties hold the name of its column family.
+    let files = std::fs::read_dir(dir.path().join("store")).unwrap().map(|e| e.unwrap().path());
+    let is_meta = |file: &PathBuf| {
+        file.extension().is_some_and(|extension| extension == "sst")
+            && std::fs::read(file).unwrap().windows(8).any(|bytes| bytes == b"namemeta")
+    };
+    files.filter(is_meta).for_each(|file| flip_at(&file, 5));
+    let refused = reopen(dir.path(), false).unwrap_err();
+    assert!(matches!(refused, Error::Damaged { .. }), "{refused}");
+}
+
+#[test]
 fn a_log_whose_tail_is_corrupt_does_not_open() {
     let dir = tempfile::tempdir().unwrap();
     let last = fill(dir.path()).into_iter().filter(|file| flip_in_batch(file, 299)).count();
