@@ -49,14 +49,23 @@ pub(super) fn offline(view: &View) -> Vec<HealthFinding> {
 }
 
 pub(super) fn under_replicated(view: &View) -> Vec<HealthFinding> {
-    let mut affected = Affected::default();
+    let (mut lagging, mut recovered) = (Affected::default(), Affected::default());
     for placed in view.partitions().filter(|placed| view.is_online(*placed)) {
         let behind = view.out_of_sync(placed);
         if !behind.is_empty() {
-            affected.add(placed, behind);
+            lagging.add(placed, behind);
+        }
+        if placed.state.restore_to as usize > placed.replication_factor() {
+            recovered.add(placed, []);
         }
     }
-    Vec::from_iter(affected.finding(Warning, ("under-replicated", "out of sync on"), CATCH_UP))
+    let lagging = lagging.finding(Warning, ("under-replicated", "out of sync on"), CATCH_UP);
+    let recovered = recovered.finding(
+        Warning,
+        ("under-replicated since the recovery from a lost majority", "out of sync on"),
+        "add empty brokers with `jangbu serve --join`; the replicas are restored automatically",
+    );
+    lagging.into_iter().chain(recovered).collect()
 }
 
 pub(super) fn below_min_insync(view: &View) -> Vec<HealthFinding> {

@@ -117,6 +117,8 @@ pub(super) struct Partition {
     pub(super) corrupt: Vec<i32>,
     #[prost(int32, repeated, tag = "7")]
     pub(super) stopped: Vec<i32>,
+    #[prost(uint32, tag = "8")]
+    pub(super) restore_to: u32,
 }
 
 /// # Errors

@@ -76,6 +76,9 @@ fn one_survivor_of_three_continues_keeps_the_others_out_and_regains_its_replicas
     site.assert_holds("gone", 0);
     assert_eq!(site.ok("get kv k7"), "57");
     assert_eq!(site.json("group describe g").unwrap()["partitions"][0]["committed"], 40);
+    let health = site.json("cluster health").unwrap();
+    assert_eq!(health["healthy"], false);
+    assert!(health.to_string().contains("under-replicated since the recovery"), "{health}");
     site.produce("t", 100..200);
     site.produce("gone", 0..5);
     // A consumer that read offset 149 from a lost leader learns that the log diverges at 100.

@@ -66,8 +66,12 @@ impl<'a> Reports<'a> {
         let (image, group) = (self.image, placed.group);
         let leader = self.leaders.get(&group).map(|(_, node)| *node);
         let led = leader.and_then(|node| self.nodes.get(&node));
-        let mut partition =
-            Partition { replicas: placed.brokers.clone(), leader, ..Partition::default() };
+        let mut partition = Partition {
+            replicas: placed.brokers.clone(),
+            leader,
+            restore_to: u32::try_from(placed.restore_to).unwrap_or(u32::MAX),
+            ..Partition::default()
+        };
         if led.is_none_or(|led| led.changing.contains(&group.0)) {
             partition.target.clone_from(&placed.target);
         }
