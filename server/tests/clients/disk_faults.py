@@ -23,6 +23,7 @@ from cluster.device import HUNG
 from cluster.failed import Failed
 from cluster.history import conclude
 from cluster.ledger import Ledger, Observed, Record
+from cluster.network import both_ways
 from cluster.rig import PATIENCE_SECONDS, Rig, Server, open_rig, until
 from confluent_kafka import Producer
 
@@ -159,8 +160,10 @@ def election(rig: Rig, delay_ms: int) -> None:
     wait_for_new_controller(scenario)
 
 
-def leader_steps_down(rig: Rig, delay_ms: int) -> None:
+def leader_steps_down(rig: Rig, delay_ms: int, unreachable_followers: int = 0) -> None:
     scenario = Scenario(rig)
+    unreachable = [node.place.number for node in scenario.followers[:unreachable_followers]]
+    rig.network.cut(both_ways(scenario.leader.place.number, unreachable))
     scenario.leader.device.delay_syncs(delay_ms)
 
     def still_leads() -> str | None:
@@ -170,6 +173,7 @@ def leader_steps_down(rig: Rig, delay_ms: int) -> None:
     until(still_leads, "the leader gives up leadership")
     wait_for_new_controller(scenario)
     scenario.leader.device.delay_syncs(0)
+    rig.network.heal()
     # It has only two replicas, so the cluster would not count as settled.
     rig.run("topic", "delete", SECOND_TOPIC)
     scenario.audit()
@@ -237,6 +241,9 @@ def leader_stays(rig: Rig) -> None:
 TESTS: dict[str, Callable[[Rig], None]] = {
     "partition-and-controller-elect-leaders-with-3-s-syncs": partial(election, delay_ms=3000),
     "leader-stays-when-all-disks-are-equally-slow": leader_stays,
+    "hung-leader-with-an-unreachable-follower-steps-down": partial(
+        leader_steps_down, delay_ms=HUNG, unreachable_followers=1
+    ),
     "leader-with-a-far-slower-disk-steps-down": partial(leader_steps_down, delay_ms=SLOW_MS),
     "leader-with-a-hung-disk-steps-down": partial(leader_steps_down, delay_ms=HUNG),
     "produce-blocked-by-a-hung-disk-ends": blocked_produce_ends,

@@ -17,6 +17,8 @@ const SLOW: Duration = Duration::from_millis(100);
 const FACTOR: u32 = 10;
 /// A slow disk counts as hung from this latency on.
 const HUNG: Duration = Duration::from_secs(2);
+/// From this latency on, one far faster node is enough: a node that is unreachable from here may still reach that one.
+const STUCK: Duration = Duration::from_secs(10);
 /// Slow samples raise a score and the others lower it. The node steps back at the first value (3 s), and returns at zero,
 /// which takes at most the second (10 s).
 const SCORE: (u32, u32) = (15, 50);
@@ -37,7 +39,8 @@ impl Verdict {
     fn sample(&mut self, own: Duration, others: &[Duration]) {
         let faster = others.iter().filter(|other| own >= **other * FACTOR).count();
         // A group needs two other replicas to do without this one.
-        let is_slow = own >= SLOW && faster >= 2 && 2 * faster >= others.len();
+        let needed = if own >= STUCK { 1 } else { 2 };
+        let is_slow = own >= SLOW && faster >= needed && 2 * faster >= others.len();
         self.score =
             if is_slow { SCORE.1.min(self.score + 1) } else { self.score.saturating_sub(1) };
         self.slow = self.score >= SCORE.0 || (self.slow && self.score > 0);
@@ -129,6 +132,8 @@ mod tests {
         assert!(!is_slow(3000, &[2800, 3100]), "all are slow");
         assert!(!is_slow(3000, &[2, 3100]), "every majority is slow");
         assert!(!is_slow(3000, &[2]), "the third node is down");
+        assert!(is_slow(10_000, &[2]), "the third node may be cut off only from this one");
+        assert!(!is_slow(10_000, &[9000]));
     }
 
     #[test]
