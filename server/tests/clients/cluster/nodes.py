@@ -69,7 +69,7 @@ class Node:
     def verify(self):
         """What `jangbu inspect verify` has against its store, when it has stopped."""
         done = subprocess.run([self.binary, "inspect", "verify", str(self.data)], stdout=subprocess.PIPE,
-                              stderr=subprocess.STDOUT, text=True)
+                              stderr=subprocess.STDOUT, text=True, timeout=600)
         return f"`jangbu inspect verify` ended with {done.returncode}: {done.stdout[-500:]}" if done.returncode else None
 
     def batches(self, topic, partition):

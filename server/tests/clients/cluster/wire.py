@@ -69,8 +69,8 @@ class Connection:
         builder.append(timestamp=int(time.time() * 1000), key=None, value=value)
         builder.close()
         records = bytes(builder.buffer())
-        body = struct.pack(">hhi", -1, -1, timeout_ms) + one(topic, partition) + struct.pack(">i", len(records)) + records
-        answer = self.ask(PRODUCE, 3, body)
+        body = struct.pack(">hhi", -1, -1, timeout_ms) + one(topic, partition) + struct.pack(">i", len(records))
+        answer = self.ask(PRODUCE, 3, body + records)
         return struct.unpack_from(">hq", answer, 4 + 2 + len(topic) + 4 + 4)
 
     def list_latest(self, topic, partition):
