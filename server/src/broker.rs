@@ -5,6 +5,7 @@
 pub(crate) mod error_codes;
 pub(crate) mod fetch_sessions;
 pub(crate) mod lookup;
+mod new_configs;
 pub(crate) mod replicas;
 mod state;
 pub(crate) mod survey;

@@ -88,6 +88,14 @@ class Upgrade:
         found = {str(node): node.metric(VERSION_METRIC) for node in upgraded}
         return f"{VERSION_METRIC} is {found}, not {expected}" if set(found.values()) - {expected} else None
 
+    def check_new_config_refused(self) -> None:
+        """An old node would reject every later change of the same resource."""
+        for node in (node for node in self.rig.nodes if node.binary != self.released):
+            setting = ["config", "set", "broker", "every", "jangbu.scrub.interval.ms=60000", "--brokers", node.kafka]
+            done = subprocess.run([node.binary, *setting], capture_output=True, text=True)
+            if not done.returncode:
+                raise Failed(f"{node} accepts a config that an old node does not know")
+
     def wait_healthy(self, *options: str) -> None:
         if self.versioned:
             self.rig.run("cluster", "health", *options, "--wait", f"{PATIENCE_SECONDS}s")
@@ -150,6 +158,8 @@ class Upgrade:
             self.audit()
             if self.versioned and (problem := self.wrong_version(OLD_VERSION)):
                 raise Failed(f"while versions are mixed, {problem}")
+            if self.versioned:
+                self.check_new_config_refused()
         self.install(last, new)
         if self.versioned:
             until(lambda: self.wrong_version(NEW_VERSION), "the metadata version rises")

@@ -107,7 +107,11 @@ async fn change_topic(
         name => existing_topic(broker, name)?,
     };
     let (scope, seen) = (Scope::Topic, topic.configs.clone());
-    let Some(configs) = wish.changed(scope, &seen, validate_only)? else { return Ok(Ok(())) };
+    let configs = wish.changed(scope, &seen)?;
+    broker.check_known_to_all(&configs)?;
+    if validate_only {
+        return Ok(Ok(()));
+    }
     let changed = broker.controller.set_topic_configs(topic.id, seen, configs).await;
     if changed.is_ok() {
         acts_at_once(broker, topic.id);
@@ -143,8 +147,9 @@ async fn change_broker(
         name => Some(own_id(broker, name, "Node id", ",")?),
     };
     let seen = broker.controller.image().set_on(id);
-    let Some(configs) = wish.changed(Scope::Broker, &seen, false)? else { return Ok(Ok(())) };
+    let configs = wish.changed(Scope::Broker, &seen)?;
     check_limits(broker, id, &configs)?;
+    broker.check_known_to_all(&configs)?;
     if validate_only {
         return Ok(Ok(()));
     }
@@ -178,7 +183,7 @@ async fn change_group(
 ) -> Result<Result<(), Error>, Refusal> {
     let group = named_group(wish.name)?;
     let seen = broker.controller.image().set_for_group(group);
-    let Some(configs) = wish.changed(Scope::Group, &seen, false)? else { return Ok(Ok(())) };
+    let configs = wish.changed(Scope::Group, &seen)?;
     check_group(&configs, &call.groups().limits().consumer)?;
     if validate_only {
         return Ok(Ok(()));
@@ -295,16 +300,13 @@ impl Wish<'_> {
         matches!(self.change, Change::Edit(_)) && self.named() == [config]
     }
 
-    /// What is to be set; `None` when it is only to be checked. What is set already is set again: what is seen here may be old.
+    /// What is to be set. What is set already is set again: what is seen here may be old.
     fn changed(
         &self,
         scope: Scope,
         seen: &BTreeMap<String, String>,
-        validate_only: bool,
-    ) -> Result<Option<BTreeMap<String, String>>, Refusal> {
-        let configs = self.change.apply(scope, seen);
-        let configs = configs.map_err(|rejected| rejection(scope, &rejected))?;
-        Ok((!validate_only).then_some(configs))
+    ) -> Result<BTreeMap<String, String>, Refusal> {
+        self.change.apply(scope, seen).map_err(|rejected| rejection(scope, &rejected))
     }
 }
 

@@ -111,6 +111,7 @@ async fn create(
         .filter_map(|c| Some((c.name.to_string(), c.value.as_ref()?.to_string())))
         .collect();
     let configs = configs::normal(Scope::Topic, configs);
+    broker.check_known_to_all(&configs)?;
     let partitions = assignments(broker, topic)?;
     let replication_factor = partitions.first().map_or(0, Vec::len);
     let count = partitions.len();
