@@ -63,7 +63,7 @@ pub(super) fn under_replicated(view: &View) -> Vec<HealthFinding> {
     let recovered = recovered.finding(
         Warning,
         ("under-replicated since the recovery from a lost majority", "out of sync on"),
-        "add empty brokers with `jangbu serve --join`; the replicas are restored automatically",
+        "add empty brokers with `jangbu serve --join`, or keep fewer replicas with `jangbu topic alter`",
     );
     lagging.into_iter().chain(recovered).collect()
 }

@@ -108,6 +108,11 @@ impl TopicPartition {
         self.is_moving() && self.then == self.target
     }
 
+    /// Whether a reassignment to `target` would move nothing.
+    pub(crate) fn stays_on(&self, target: &[i32]) -> bool {
+        !self.is_moving() && self.brokers == target
+    }
+
     /// Starts moving to `target`, from wherever an earlier move has come to.
     pub(super) fn move_to(&mut self, target: Vec<i32>) {
         self.then.clear();

@@ -8,11 +8,11 @@
 use std::time::{Duration, Instant};
 
 use anyhow::bail;
-use jangbu_client::{Client, ConfigResource};
+use jangbu_client::{Client, ConfigResource, Move, Partition};
 use serde_json::json;
 
 use super::view::View;
-use super::{LOOK, carry_out, plan};
+use super::{LOOK, MOVES_AT_A_TIME, carry_out, plan};
 use crate::cli::AlterArgs;
 use crate::topic::{connect, warning};
 
@@ -39,7 +39,16 @@ pub(crate) async fn alter(args: &AlterArgs, json: bool) -> anyhow::Result<()> {
     let moves =
         plan::factor::change(&view.cluster.brokers, &view.placed, name, &topic.partitions, factor)?;
     carry_out(&client, &moves).await?;
-    confirm(&client, name, factor).await?;
+    let reached = confirm(&client, name, factor).await?;
+    // Moves nothing, but stops the controller from restoring the factor from before a recovery.
+    let keep = |partition: &Partition| Move {
+        topic: name.to_owned(),
+        partition: partition.number,
+        to: Some(partition.replicas.clone()),
+    };
+    for some in reached.chunks(MOVES_AT_A_TIME) {
+        client.move_partitions(&some.iter().map(keep).collect::<Vec<_>>()).await?;
+    }
     let text =
         format!("{name} has replication factor {factor}; reassigned {} partitions", moves.len());
     let result = json!({ "topic": name, "replication_factor": factor, "moved": moves.len() });
@@ -86,13 +95,13 @@ async fn number(
 }
 
 /// Checks the outcome: a reassignment also ends when it is cancelled or replaced.
-async fn confirm(client: &Client, name: &str, factor: usize) -> anyhow::Result<()> {
+async fn confirm(client: &Client, name: &str, factor: usize) -> anyhow::Result<Vec<Partition>> {
     let started = Instant::now();
     loop {
         let topic = client.topic(name).await?;
         let other = topic.partitions.iter().filter(|p| p.replicas.len() != factor).count();
         if other == 0 {
-            return Ok(());
+            return Ok(topic.partitions.clone());
         }
         if started.elapsed() >= METADATA_TIMEOUT {
             bail!(

@@ -79,6 +79,8 @@ fn one_survivor_of_three_continues_keeps_the_others_out_and_regains_its_replicas
     let health = site.json("cluster health").unwrap();
     assert_eq!(health["healthy"], false);
     assert!(health.to_string().contains("under-replicated since the recovery"), "{health}");
+    assert_eq!(site.json("topic grow kv --partitions 3"), None, "it needs three brokers");
+    site.ok("topic alter kv --replication-factor 1");
     site.produce("t", 100..200);
     site.produce("gone", 0..5);
     // A consumer that read offset 149 from a lost leader learns that the log diverges at 100.
@@ -88,9 +90,10 @@ fn one_survivor_of_three_continues_keeps_the_others_out_and_regains_its_replicas
 
     site.assert_refuse_to_serve(&[2, 3], SUPERSEDED);
     assert_eq!(site.serve(&[4, 5]).iter().min(), Some(&1004));
-    for (topic, replicas) in [("t", 3), ("kv", 3), ("__consumer_offsets", 3), ("gone", 1)] {
+    for (topic, replicas) in [("t", 3), ("__consumer_offsets", 3), ("gone", 1), ("kv", 1)] {
         site.await_replicas(topic, replicas);
     }
+    site.ok("topic alter kv --replication-factor 3");
     site.kill(&[1]);
     site.assert_holds("t", 200);
     assert_eq!(site.ok("get kv k7"), "57");

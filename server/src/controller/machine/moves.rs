@@ -59,7 +59,13 @@ pub(super) fn reassign(data: &mut Data, command: proto::Reassign) -> Result<(), 
     if !is_set(&target) || !is_set(&then) {
         return Err(Error::Stale);
     }
-    data.placement_mut(group).ok_or(Error::UnknownTopic)?.move_on(target, then);
+    let placed = data.placement_mut(group).ok_or(Error::UnknownTopic)?;
+    if placed.restore_to > 0 && placed.stays_on(&target) && then.is_empty() {
+        // The operator accepts the replicas that a recovery has left.
+        placed.restore_to = 0;
+    } else {
+        placed.move_on(target, then);
+    }
     Ok(())
 }
 

@@ -130,7 +130,8 @@ fn place(
         voters.push(source);
     }
     let epoch = logs.iter().map(|(_, log)| log.replica).fold(before.next_epoch, u32::max);
-    let survives = |id| data.brokers.contains_key(&id) && !unreadable.contains(&id);
+    let survives =
+        |id| data.brokers.contains_key(&id) && !unreadable.contains(&id) && !is_damaged(id);
     PartitionPlan {
         topic: topic.name.clone(),
         number,

@@ -79,6 +79,17 @@ fn one_of_two_replicas_has_everything_unless_it_is_unreadable() {
 }
 
 #[test]
+fn a_survivor_that_is_known_to_be_corrupt_does_not_rule_out_loss() {
+    let placed = on(1, &[1, 2]);
+    let mut survey = survey(1, std::slice::from_ref(&placed), &[log(1, 2, 5)]);
+    let ((image, mut machine), stored) = (machine(), survey.metadata.as_mut().unwrap());
+    machine.restore(&stored.state, Offset(0)).unwrap();
+    image.update(|data| data.set_damaged(placed.group, placed.replica_of(1).unwrap(), false));
+    stored.state = machine.checkpoint().into();
+    assert_eq!(plan(&[survey]).unwrap().partitions[0].loss, Loss::Tail);
+}
+
+#[test]
 fn an_observer_supplies_the_newest_metadata_and_no_id_is_reused() {
     let newer = Some(metadata(12, &[on(1, &[4]), on(2, &[4])]));
     let observer = Survey { metadata: newer, ..survey(4, &[], &[]) };

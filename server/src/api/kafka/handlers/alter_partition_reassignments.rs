@@ -80,7 +80,7 @@ async fn alter(
             return Ok(());
         }
         let target = target(broker, &placed, asked, may_change_factor)?;
-        if !placed.is_moving() && target == placed.brokers {
+        if placed.stays_on(&target) && placed.restore_to == 0 {
             return Ok(());
         }
         tries += 1;
@@ -125,6 +125,9 @@ fn target(
         return Err(Refusal::new(ResponseError::NoReassignmentInProgress, text));
     };
     let target: Vec<i32> = replicas.iter().map(|id| id.0).collect();
+    if placed.stays_on(&target) {
+        return Ok(target);
+    }
     topics::check_assignments(broker, std::slice::from_ref(&target), None)?;
     let headed = placed.heading();
     if !may_change_factor && target.len() != headed.len() {

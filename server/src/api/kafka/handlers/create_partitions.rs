@@ -85,8 +85,8 @@ fn new_partitions(
     if asked.count.unsigned_abs() > PARTITIONS_MAX {
         return Err(invalid(format!("a topic can have at most {PARTITIONS_MAX} partitions")));
     }
-    // The final replicas count: a partition has one fewer while a damaged replica is rebuilt.
-    let factor = topic.partitions.first().map_or(1, |p| p.heading().len());
+    // The final replicas count: a partition has fewer while a damaged replica is rebuilt, or after a recovery.
+    let factor = topic.partitions.first().map_or(1, |p| p.heading().len().max(p.restore_to));
     let Some(assignments) = &asked.assignments else {
         return topics::assign(broker, factor, &topic.partitions, count - existing);
     };
