@@ -191,3 +191,27 @@ async fn damaged_replicas_are_rebuilt_from_whole_ones_on_the_node_they_are_on() 
     assert!(metrics.contains("jangbu_partitions_fenced 0\n"), "{metrics}");
     stop_all(nodes).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_meets_its_own_damage_during_a_rebuild_hands_over_and_keeps_its_vote() {
+    let plan = Plan::new();
+    fill_on_three(&plan, ["twice", "other"]).await;
+    // Early in the log, where an election reads nothing.
+    damage(plan.dir(1), &value("twice", 3));
+    damage(plan.dir(2), &value("twice", 1));
+    let nodes = plan.start_all([1, 2, 3]).await;
+    leader(&nodes[2], "twice", 0, &[1]).await;
+    let mut client = Client::connect(&nodes[0]).await;
+    until("the damage is met", async || {
+        (fetch(&mut client, "twice", 3).await.0 == KAFKA_STORAGE_ERROR).then_some(())
+    })
+    .await;
+    // Node 2 is next in line, and finds its damage only when it sends the log to node 1.
+    until("node 1 leads with all batches", async || {
+        (fetch(&mut client, "twice", 3).await.1.first() == Some(&3)).then_some(())
+    })
+    .await;
+    assert_eq!(fetch(&mut client, "twice", 1).await.1.first(), Some(&1));
+    assert_eq!(produce(&nodes, "twice", "after").await, BATCHES);
+    stop_all(nodes).await;
+}

@@ -9,6 +9,7 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds, RangeInclusive};
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::{Stream, stream};
 use jangbu_engine::{
@@ -27,6 +28,10 @@ use super::write_gate::WriteGate;
 
 /// Payload bytes handed to one follower at a time.
 const REPLICATION_BYTES_MAX: usize = 1 << 20;
+/// Between two attempts to read a corrupt entry for a follower.
+const DAMAGE_RETRY: Duration = Duration::from_millis(500);
+/// A new leader sends up to so many of its last entries again, even to a follower that has them (openraft's `calc_mid`).
+const PROBED_ENTRIES: u64 = 16;
 /// Payload bytes read at a time for applying.
 const APPLY_BYTES_MAX: usize = 4 << 20;
 
@@ -93,6 +98,17 @@ impl<L: Log> LogStore<L> {
         let is_above = |entry: &EngineEntry| entry.next_offset() > start;
         let is_needed = found.map_err(to_io)?.first().is_some_and(is_above);
         Ok(if is_needed { settled.map(|settled| settled.upto) } else { Some(upto) })
+    }
+
+    /// Whether `error` is damage in a committed entry, and this leader can commit and hand over without sending that entry.
+    fn is_dispensable(&self, error: &io::Error) -> bool {
+        let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
+        let Some(EngineError::Corrupt { index, .. }) = cause else { return false };
+        let committed = self.log.committed().and_then(|bytes| codec::decode_log_id(&bytes).ok());
+        let Some(committed) = committed.map(|id| codec::engine_log_id(&id)) else { return false };
+        let has_committed = self.log.state().last.is_some_and(|last| last.term == committed.term);
+        let resent = if has_committed { 0 } else { PROBED_ENTRIES };
+        index.0.saturating_add(resent) <= committed.index.0
     }
 
     /// The half-open range of stored indexes that `range` covers.
@@ -212,12 +228,20 @@ impl<L: Log> RaftLogReader<Types> for LogStore<L> {
         self.log.vote().map(|bytes| codec::decode_vote(&bytes)).transpose()
     }
 
+    /// An error would stop the replica, and the group may need its vote. So a follower waits at a corrupt entry until another
+    /// leader sends it; openraft turns no entries into a heartbeat.
     async fn limited_get_log_entries(
         &mut self,
         start: u64,
         end: u64,
     ) -> Result<Vec<Entry>, io::Error> {
-        self.read_some(start, end, REPLICATION_BYTES_MAX, PayloadPart::Full).await
+        match self.read_some(start, end, REPLICATION_BYTES_MAX, PayloadPart::Full).await {
+            Err(error) if self.is_dispensable(&error) => {
+                tokio::time::sleep(DAMAGE_RETRY).await;
+                Ok(Vec::new())
+            }
+            read => read,
+        }
     }
 
     async fn get_key_log_ids(
