@@ -25,7 +25,7 @@ pub(super) fn checks(view: &View, stopped: i32) -> Option<Vec<HealthCheck>> {
         findings.extend(quorum_without(view, stopped));
     }
     let [offline, below, fragile, strict] = partitions_without(view, stopped);
-    let cause = "down, slow or catching up on";
+    let cause = "down, slow, full or catching up on";
     let offline = offline.finding(Critical, ("would be offline", cause), CATCH_UP);
     let below = below.finding(Critical, ("would be below min.insync.replicas", cause), CATCH_UP);
     let what = "would be offline: the replication factor tolerates no failure";
@@ -95,6 +95,8 @@ fn quorum_without(view: &View, stopped: i32) -> Option<HealthFinding> {
 fn partitions_without(view: &View, stopped: i32) -> [Affected; 4] {
     let [mut offline, mut below, mut fragile, mut strict]: [Affected; 4] = Default::default();
     let dependable = dependable(view);
+    let is_full =
+        |id| view.node(id).and_then(|node| node.vitals.as_ref()).is_some_and(|v| v.disk_full);
     for placed in view.partitions() {
         let is_ready = |id| {
             view.is_online(placed)
@@ -111,6 +113,14 @@ fn partitions_without(view: &View, stopped: i32) -> [Affected; 4] {
             } else if left < required {
                 lacking = Some(missing);
             }
+        }
+        // A broker with a full disk follows, but accepts no writes as a leader.
+        let others = || placed.state.replicas.iter().copied().filter(|id| *id != stopped);
+        let is_last_writer = placed.state.replicas.contains(&stopped)
+            && !is_full(stopped)
+            && others().all(|id| is_full(id) || !is_ready(id));
+        if is_last_writer && !by_design {
+            lacking = lacking.or_else(|| Some(others().collect()));
         }
         if let Some(missing) = lacking {
             offline.add(placed, missing);

@@ -236,3 +236,13 @@ fn findings_stay_short_with_many_partitions_and_brokers() {
         assert!(check.findings.len() <= 2 && check.findings.iter().all(|f| f.reason.len() < 300));
     }
 }
+
+#[test]
+fn the_last_broker_with_free_disk_space_cannot_stop() {
+    let mut snapshot = cluster(3, 3);
+    vitals(&mut snapshot, 1).disk_full = true;
+    assert_eq!(obstacles(&snapshot, 0), NONE);
+    vitals(&mut snapshot, 2).disk_full = true;
+    assert_eq!(obstacles(&snapshot, 0), [OFFLINE]);
+    assert_eq!(obstacles(&snapshot, 1), NONE);
+}

@@ -4,6 +4,7 @@
 
 use super::families::{Family, gauge};
 use crate::broker::Broker;
+use crate::controller::TopicPartition;
 
 pub(super) static FAMILIES: &[Family] = &[
     gauge(
@@ -86,14 +87,24 @@ fn count_reachable(broker: &Broker, nodes: &[i32]) -> usize {
     nodes.iter().filter(|id| **id == broker.id() || is_alive(id)).count()
 }
 
-/// Whether this node reaches `leader` and a majority of `voters`.
-fn is_available(broker: &Broker, leader: Option<i32>, voters: &[i32]) -> bool {
-    count_reachable(broker, leader.as_slice()) == 1
-        && 2 * count_reachable(broker, voters) > voters.len()
+/// Whether this node reaches `leader` and a majority of `voters`, not counting those that have `stopped`.
+fn is_available(broker: &Broker, leader: Option<i32>, voters: &[i32], stopped: &[i32]) -> bool {
+    let running = |nodes: &[i32]| {
+        let nodes: Vec<_> = nodes.iter().copied().filter(|id| !stopped.contains(id)).collect();
+        count_reachable(broker, &nodes)
+    };
+    running(leader.as_slice()) == 1 && 2 * running(voters) > voters.len()
 }
 
 fn has_metadata_leader(broker: &Broker) -> bool {
-    is_available(broker, broker.controller.leader(), &broker.controller.voters())
+    is_available(broker, broker.controller.leader(), &broker.controller.voters(), &[])
+}
+
+/// The brokers whose replica has stopped because it is corrupt.
+fn stopped_replicas(broker: &Broker, placed: &TopicPartition) -> Vec<i32> {
+    let image = broker.controller.image();
+    let stopped = image.damaged(placed.group).filter(|(_, stopped)| *stopped);
+    stopped.map(|(replica, _)| replica.broker()).collect()
 }
 
 fn offline(broker: &Broker) -> usize {
@@ -104,7 +115,8 @@ fn offline(broker: &Broker) -> usize {
         // A sole replica that is corrupt is still recorded as the leader.
         let is_fenced = leader == Some(broker.id()) && broker.replicas.is_fenced(placed.group);
         // During a reassignment, the group may already have the voters of the target.
-        let has_quorum = |voters: &[i32]| is_available(broker, leader, voters);
+        let stopped = stopped_replicas(broker, placed);
+        let has_quorum = |voters: &[i32]| is_available(broker, leader, voters, &stopped);
         is_fenced || !(has_quorum(&placed.brokers) || has_quorum(&placed.target))
     });
     offline.count()
