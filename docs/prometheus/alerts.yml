@@ -108,7 +108,7 @@ groups:
           summary: "{{ $labels.instance }} found corrupt data."
           description: "Check the disk. `jangbu cluster health` shows whether the replica is being rebuilt."
       - alert: JangbuScrubErrors
-        expr: increase(jangbu_scrub_errors_total[1h]) > 0
+        expr: increase(jangbu_scrub_errors_total[1h]) > 0 or jangbu_scrub_unresolved > 0
         labels:
           severity: warning
         annotations:

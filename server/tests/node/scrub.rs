@@ -137,6 +137,10 @@ async fn a_pass_resumes_after_a_restart_and_a_single_replica_is_only_reported() 
     until("the damage", async || (metric(&node, "errors_total").await > 0.0).then_some(())).await;
     let sent = Client::connect(&node).await.produce("bad", 0, batch(&["new"], NO_SEQUENCE)).await;
     assert_eq!(sent.error_code, 0);
+    configure(&node, "interval.ms", "0").await;
+    node.shutdown().await;
+    let node = start(dir.path()).await;
+    until("the finding", async || (metric(&node, "unresolved").await > 0.0).then_some(())).await;
     node.shutdown().await;
 }
 

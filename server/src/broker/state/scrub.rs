@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use jangbu_engine::PartitionId;
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 /// Findings that are remembered; more are only counted and logged.
@@ -27,15 +28,22 @@ pub(crate) struct ScrubSummary {
 }
 
 /// What a finding is about.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(in crate::broker) enum Subject {
     /// The local replica of a partition, by its epoch, is damaged.
-    Replica(PartitionId, u32),
+    Replica(#[serde(with = "StoredId")] PartitionId, u32),
     /// The replicas of a partition differ; the epoch is that of the local one.
-    Comparison(PartitionId, u32),
+    Comparison(#[serde(with = "StoredId")] PartitionId, u32),
     /// An SST file that several partitions share, by its number.
     File(u64),
 }
+
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "PartitionId")]
+struct StoredId(u32);
+
+/// Findings that no rebuild will resolve, with their text.
+pub(in crate::broker) type Unresolved = Vec<(Subject, String)>;
 
 #[derive(Debug)]
 struct Finding {
@@ -72,10 +80,22 @@ pub(crate) struct Scrub {
 impl Scrub {
     /// The totals so far.
     pub(crate) fn summary(&self) -> ScrubSummary {
+        let unresolved = self.unresolved().into_iter().map(|(_, text)| text).collect();
+        ScrubSummary { unresolved, ..self.state.lock().totals.clone() }
+    }
+
+    pub(in crate::broker) fn unresolved(&self) -> Unresolved {
         let (state, now) = (self.state.lock(), Instant::now());
-        let listed = state.findings.values().filter(|finding| finding.listed_at <= now);
-        let unresolved = listed.map(|finding| finding.text.clone()).collect();
-        ScrubSummary { unresolved, ..state.totals.clone() }
+        let listed = state.findings.iter().filter(|(_, finding)| finding.listed_at <= now);
+        listed.map(|(subject, finding)| (*subject, finding.text.clone())).collect()
+    }
+
+    /// Lists findings from before the restart until a whole pass has not repeated them. A resumed pass is not a whole one.
+    pub(in crate::broker) fn restore(&self, unresolved: Unresolved, is_resumed: bool) {
+        let (listed_at, pass) = (Instant::now(), if is_resumed { 0 } else { u64::MAX });
+        let restored = unresolved.into_iter().take(FINDINGS_MAX);
+        let restored = restored.map(|(subject, text)| (subject, Finding { text, listed_at, pass }));
+        self.state.lock().findings.extend(restored);
     }
 
     /// Changes the totals.
@@ -141,5 +161,18 @@ mod tests {
         assert_eq!(scrub.summary().unresolved, ["file"]);
         scrub.finish_pass();
         assert!(!scrub.has_findings());
+    }
+
+    #[tokio::test]
+    async fn a_restored_finding_lasts_until_a_whole_pass_has_not_repeated_it() {
+        for (is_resumed, passes) in [(false, 1), (true, 2)] {
+            let scrub = Scrub::default();
+            scrub.restore(vec![(Subject::File(7), "file".into())], is_resumed);
+            for _ in 0..passes {
+                assert_eq!(scrub.summary().unresolved, ["file"]);
+                scrub.finish_pass();
+            }
+            assert!(!scrub.has_findings());
+        }
     }
 }

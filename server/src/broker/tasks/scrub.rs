@@ -7,6 +7,7 @@
 //! Not here: the checks (the engine's `scrub.rs`), reporting and rebuilding (`health/damage.rs`, `node/cluster/rebuild.rs`).
 
 mod compare;
+mod findings;
 mod pace;
 mod pass;
 mod progress;
@@ -20,6 +21,7 @@ use tokio::time::Instant;
 pub(crate) use compare::serve;
 
 use crate::broker::{Broker, now_ms};
+use findings::StoredFindings;
 use pace::Settings;
 use pass::Pass;
 use progress::Progress;
@@ -35,11 +37,15 @@ pub(crate) async fn run(broker: Arc<Broker>) {
     let last_pass = progress.last_pass_ms.and_then(|ms| u64::try_from(ms).ok());
     let last_pass = last_pass.and_then(|ms| UNIX_EPOCH.checked_add(Duration::from_millis(ms)));
     broker.scrub.count(|totals| totals.last_pass = last_pass);
-    let mut pass = Pass::new(&broker, progress);
+    let mut findings = StoredFindings::restore(&broker, progress.position.is_some()).await;
+    let has_findings = progress.has_findings || broker.scrub.has_findings();
+    let mut pass = Pass::new(&broker, Progress { has_findings, ..progress });
     tokio::select! {
         () = broker.draining.cancelled() => {}
         () = repeat(&broker, &mut pass) => {}
+        () = findings.follow(&broker) => {}
     }
+    findings.save(&broker).await;
     if pass.progress.position.is_some() {
         pass.save().await;
     }
@@ -49,7 +55,7 @@ async fn repeat(broker: &Broker, pass: &mut Pass<'_>) {
     let started = Instant::now();
     let Progress { position, cost_bytes, has_findings, last_pass_ms } = pass.progress;
     let age_ms = last_pass_ms.and_then(|ms| u64::try_from(now_ms().saturating_sub(ms)).ok());
-    // Findings are kept in memory only, so a restart must repeat them soon.
+    // The marks on damaged logs are kept in memory only, so a restart must renew them soon.
     let age = age_ms.filter(|_| !has_findings).map_or(Duration::MAX, Duration::from_millis);
     pace::wait(broker, started, |settings: Settings| match position {
         Some(_) => RESUME_DELAY.min(settings.interval),

@@ -534,6 +534,11 @@ static FAMILIES: &[Family] = &[
         "Replicas and files on this node that failed the scrub, counted once per pass.",
         |from, page| page.value(from.broker.scrub.summary().errors),
     ),
+    gauge(
+        "jangbu_scrub_unresolved",
+        "Scrub findings on this node that no rebuild has resolved; they outlast a restart.",
+        |from, page| page.value(from.broker.scrub.summary().unresolved.len() as u64),
+    ),
     counter(
         "jangbu_scrub_mismatches_total",
         "Scrub comparisons, made by this node as leader, in which replicas differed.",
