@@ -51,10 +51,7 @@ pub(super) fn guard<M: StateMachine>(
 pub(super) async fn accept<M: StateMachine>(raft: &Instance<M>, vote: Vote) -> Inherited {
     let read = |state: &RaftState<Types>| (*state.vote_ref(), state.local_committed().copied());
     let accepted = raft.call(move |core| async move {
-        let known = core.with_raft_state(read).await?;
-        if known.0 == vote {
-            return Ok(known);
-        }
+        // Needed even if the vote is known: while a snapshot is installed, the state is ahead of the log.
         let empty =
             AppendEntriesRequest { vote, prev_log_id: None, entries: vec![], leader_commit: None };
         // An error shows again in the request that follows.
