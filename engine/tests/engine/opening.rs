@@ -159,7 +159,7 @@ fn options_reach_rocksdb() {
         (text.as_str(), "recycle_log_file_num=10"),
         (text.as_str(), "track_and_verify_wals_in_manifest=true"),
         (text.as_str(), "wal_recovery_mode=kPointInTimeRecovery"),
-        (text.as_str(), "manual_wal_flush=false"),
+        (text.as_str(), "manual_wal_flush=true"),
         (text.as_str(), "paranoid_checks=true"),
         (bucket, "disable_auto_compactions=true"),
         (bucket, "memtable_insert_with_hint_prefix_extractor=rocksdb.FixedPrefix.4"),
