@@ -36,6 +36,7 @@ pub(super) fn guard<M: StateMachine>(
     stream::unfold(start, async |(replica, raft, mut requests, mut inherited)| {
         let request = requests.next().await?;
         if inherited.is_none_or(|(vote, _)| vote != request.vote) {
+            let _staging = replica.staging.lock().await;
             inherited = accept(&raft, request.vote).await;
         }
         let ids = request.prev_log_id.into_iter().chain(request.entries.iter().map(|e| e.log_id));
@@ -48,6 +49,7 @@ pub(super) fn guard<M: StateMachine>(
 }
 
 /// Makes the replica follow the leader with this vote, so that no older one can commit any more, and returns what is committed.
+/// The caller holds the staging lock, so that no snapshot begins meanwhile.
 pub(super) async fn accept<M: StateMachine>(raft: &Instance<M>, vote: Vote) -> Inherited {
     let read = |state: &RaftState<Types>| (*state.vote_ref(), state.local_committed().copied());
     let accepted = raft.call(move |core| async move {

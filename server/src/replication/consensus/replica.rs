@@ -193,11 +193,11 @@ impl<M: StateMachine> Remote for Replica<M> {
     ) -> BoxFuture<'static, Result<SnapshotResponse<Types>, String>> {
         Box::pin(async move {
             let next_offset = check_snapshot(&meta, &data)?;
+            let staging = Arc::clone(&self.staging).lock_owned().await;
             let inherited = divergence::accept(&self.asked()?, vote).await;
             if self.rolls_back_for(meta.last_log_id.into_iter(), inherited) {
                 return Err("the replica is rolling back lost entries; retry".to_owned());
             }
-            let staging = Arc::clone(&self.staging).lock_owned().await;
             let log = self.applier.log();
             let held =
                 meta.last_log_id.is_some_and(|id| log::holds(log, codec::engine_log_id(&id)));
