@@ -10,8 +10,13 @@
 # rocksdb_loads PREFIX: whether a program linked against the library there starts.
 rocksdb_loads() {
   [ -e "$1/lib/librocksdb.so" ] || return 1
+  # A file of its own: a probe that fails because another one runs would reinstall the library under running tests.
+  rocksdb_probe="$(mktemp "$1/probe.XXXXXX")" || return 1
   echo 'void *rocksdb_options_create(void); int main(void) { return !rocksdb_options_create(); }' |
-    cc -x c - -o "$1/probe" -L"$1/lib" -lrocksdb -Wl,-rpath,"$1/lib" 2>/dev/null && "$1/probe"
+    cc -x c - -o "$rocksdb_probe" -L"$1/lib" -lrocksdb -Wl,-rpath,"$1/lib" 2>/dev/null && "$rocksdb_probe"
+  rocksdb_status=$?
+  rm -f "$rocksdb_probe"
+  return "$rocksdb_status"
 }
 
 # rocksdb_install PREFIX VERSION
