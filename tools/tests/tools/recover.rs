@@ -37,6 +37,7 @@ fn three_brokers_with_one_behind() -> (Site, Value) {
     site.ok(
         "topic create kv --partitions 2 --replication-factor 3 --config cleanup.policy=compact",
     );
+    site.ok("topic create lowered --partitions 2 --replication-factor 3");
     site.create_on("gone", &[3]);
     site.produce("gone", 0..10);
     site.ok("group reset g --topic t --to-earliest");
@@ -80,7 +81,7 @@ fn one_survivor_of_three_continues_keeps_the_others_out_and_regains_its_replicas
     assert_eq!(health["healthy"], false);
     assert!(health.to_string().contains("under-replicated since the recovery"), "{health}");
     assert_eq!(site.json("topic grow kv --partitions 3"), None, "it needs three brokers");
-    site.ok("topic alter kv --replication-factor 1");
+    site.ok("topic alter lowered --replication-factor 1");
     site.produce("t", 100..200);
     site.produce("gone", 0..5);
     // A consumer that read offset 149 from a lost leader learns that the log diverges at 100.
@@ -90,10 +91,10 @@ fn one_survivor_of_three_continues_keeps_the_others_out_and_regains_its_replicas
 
     site.assert_refuse_to_serve(&[2, 3], SUPERSEDED);
     assert_eq!(site.serve(&[4, 5]).iter().min(), Some(&1004));
-    for (topic, replicas) in [("t", 3), ("__consumer_offsets", 3), ("gone", 1), ("kv", 1)] {
+    for (topic, replicas) in [("t", 3), ("kv", 3), ("__consumer_offsets", 3), ("gone", 1)] {
         site.await_replicas(topic, replicas);
     }
-    site.ok("topic alter kv --replication-factor 3");
+    site.await_replicas("lowered", 1);
     site.kill(&[1]);
     site.assert_holds("t", 200);
     assert_eq!(site.ok("get kv k7"), "57");
