@@ -2,12 +2,14 @@
 //!
 //! Every test has topics and groups of its own, so that a broker can be shared and used again.
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::Write;
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use tempfile::TempDir;
+
+use crate::nodes::first_line;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_jangbu");
 
@@ -50,8 +52,7 @@ impl Broker {
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
-        let mut banner = String::new();
-        BufReader::new(child.stdout.take().unwrap()).read_line(&mut banner).unwrap();
+        let banner = first_line(&mut child);
         let banner: serde_json::Value = serde_json::from_str(&banner).unwrap();
         let address = banner["kafka"].as_str().unwrap().to_owned();
         Self { address, name, node: Some(Node { child, _data: data }) }

@@ -2,7 +2,7 @@
 
 mod released;
 
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{Read, Write};
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::mpsc;
@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use tempfile::TempDir;
 
+use crate::nodes::first_line;
 use crate::rows;
 
 /// A running node, killed when dropped.
@@ -40,8 +41,7 @@ impl Node {
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
-        let mut banner = String::new();
-        BufReader::new(child.stdout.take().unwrap()).read_line(&mut banner).unwrap();
+        let banner = first_line(&mut child);
         let banner: Value = serde_json::from_str(&banner).expect("the banner is one JSON object");
         assert_eq!(banner["event"], "ready");
         let address = |name: &str| banner[name].as_str().unwrap().to_owned();

@@ -1,12 +1,14 @@
 //! `jangbu top` against a node that is a process: its screen in a terminal of tmux, and the same once.
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::Write;
 use std::process::{Child, Command, Output, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use tempfile::TempDir;
+
+use crate::nodes::first_line;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_jangbu");
 /// What is not on the screen by then will not come.
@@ -34,8 +36,7 @@ impl Node {
         command.args(["serve", "--json", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"]);
         command.args(["--memory", "64MiB", "--data"]).arg(dir.path().join("data"));
         let mut process = command.stdout(Stdio::piped()).spawn().unwrap();
-        let mut banner = String::new();
-        BufReader::new(process.stdout.take().unwrap()).read_line(&mut banner).unwrap();
+        let banner = first_line(&mut process);
         let banner: Value = serde_json::from_str(&banner).unwrap();
         let address = |name: &str| banner[name].as_str().unwrap().to_owned();
         let node = Self { process, broker: address("kafka"), http: address("http"), dir };
