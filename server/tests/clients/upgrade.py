@@ -91,10 +91,10 @@ class Upgrade:
     def check_new_config_refused(self) -> None:
         """An old node would reject every later change of the same resource."""
         for node in (node for node in self.rig.nodes if node.binary != self.released):
-            setting = ["config", "set", "broker", "every", "jangbu.scrub.interval.ms=60000", "--brokers", node.kafka]
-            done = subprocess.run([node.binary, *setting], capture_output=True, text=True)
-            if not done.returncode:
-                raise Failed(f"{node} accepts a config that an old node does not know")
+            # Its own config, because a cluster-wide one may be sent to an old node.
+            done = self.rig.command("config", "set", "broker", str(node.number), "jangbu.scrub.interval.ms=60000")
+            if "upgrade every broker first" not in done.stderr:
+                raise Failed(f"{node} does not refuse a config that an old node does not know: {done.stderr}")
 
     def wait_healthy(self, *options: str) -> None:
         if self.versioned:
