@@ -8,11 +8,14 @@ TEST =
 MINUTES ?= 60
 # What `make bench` measures: see benches/side-by-side/README.md.
 ROUNDS ?= 5
-SCALE ?= 0.4
+SCALE ?= 0.2
+DURATION ?= 12
 LOADS ?= .
-PARTS ?= run,compaction,groups,cluster,clients
+PARTS ?= run,compaction,groups,cluster,stored,clients
+SIDES ?= kafka,kafka-fsync,nats,nats-always,jangbu
+PAGE =
 
-.PHONY: help demo cluster-demo check test-one test test-clients soak build fmt lint docs bench bench-page bench-micro deb
+.PHONY: help demo cluster-demo check test-one test test-clients soak build fmt lint docs bench bench-short bench-page bench-micro deb
 
 help: ## List the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1|\2/p' Makefile | awk -F '|' '{ printf "%-21s %s\n", $$1, $$2 }'
@@ -54,9 +57,13 @@ lint: ## Run rustfmt, clippy, the layer check and the script and workflow linter
 docs: ## Build the API documentation and check links and module headers
 	@scripts/test docs
 
-bench: build ## Benchmark against Kafka and NATS and write docs/benchmarks.md (hours; ROUNDS=1 SCALE=0.05 is quick)
+bench: build ## Benchmark against Kafka and NATS and write docs/benchmarks.md (about an hour per round; ROUNDS=5)
 	@benches/side-by-side/bench.py --jangbu "$${CARGO_TARGET_DIR:-target}/release/jangbu" \
-	  --rounds $(ROUNDS) --scale $(SCALE) --parts '$(PARTS)' --loads '$(LOADS)'
+	  --rounds $(ROUNDS) --scale $(SCALE) --seconds $(DURATION) --parts '$(PARTS)' --loads '$(LOADS)' \
+	  --sides '$(SIDES)' --page '$(PAGE)'
+
+bench-short: build ## Measure the headline table against Kafka in 15 minutes and write target/bench/short.md
+	@benches/side-by-side/bench.py --jangbu "$${CARGO_TARGET_DIR:-target}/release/jangbu" --short --seconds $(DURATION)
 
 bench-page: ## Regenerate docs/benchmarks.md and its charts from docs/charts/raw.jsonl
 	@benches/side-by-side/page.py docs/charts/raw.jsonl docs/benchmarks.md

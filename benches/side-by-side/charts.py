@@ -5,6 +5,7 @@ colour of its own on every chart; the colours differ for the colour-blind too (O
 """
 
 import math
+from collections.abc import Callable
 from html import escape
 
 from stats import digits, spread
@@ -18,25 +19,25 @@ WIDTH, PLOT, LEFT, TOP, BOTTOM = 900, 260, 70, 64, 56
 FONT = 'font-family="system-ui, sans-serif" font-size'
 
 
-def colour(side, sides):
+def colour(side: str, sides: list[str]) -> str:
     unknown = [name for name in sides if name not in COLOURS]
     return COLOURS.get(side) or OTHERS[unknown.index(side) % len(OTHERS)]
 
 
-def nice_ticks(top):
+def nice_ticks(top: float) -> list[float]:
     """From 0 to a round number that is `top` or more, in four to ten steps."""
     power = 10 ** math.floor(math.log10(top))
     step = next(power * f / 10 for f in (1, 2, 2.5, 5, 10, 20) if top / (power * f / 10) <= 8)
     return [step * n for n in range(math.ceil(top / step - 1e-9) + 1)]
 
 
-def log_ticks(least, top):
+def log_ticks(least: float, top: float) -> list[float]:
     """Powers of ten around both."""
     low, high = math.floor(math.log10(least)), math.ceil(math.log10(top))
     return [10.0 ** n for n in range(low, max(high, low + 1) + 1)]
 
 
-def scale(ticks, logarithmic):
+def scale(ticks: list[float], logarithmic: bool) -> Callable[[float], float]:
     """A function from a value to how far up it lies, 0 to 1."""
     low, high = ticks[0], ticks[-1]
     if logarithmic:
@@ -44,11 +45,11 @@ def scale(ticks, logarithmic):
     return lambda v: v / high
 
 
-def text(x, y, said, size=12, anchor="middle", fill="#333", more=""):
+def text(x: float, y: float, said: str, size: float = 12, anchor: str = "middle", fill: str = "#333", more: str = "") -> str:
     return f'<text x="{x:.1f}" y="{y:.1f}" text-anchor="{anchor}" {FONT}="{size}" fill="{fill}"{more}>{escape(said)}</text>'
 
 
-def line(x1, y1, x2, y2, stroke, width=1.0):
+def line(x1: float, y1: float, x2: float, y2: float, stroke: str, width: float = 1.0) -> str:
     return f'<line x1="{x1:.1f}" y1="{y1:.1f}" x2="{x2:.1f}" y2="{y2:.1f}" stroke="{stroke}" stroke-width="{width}"/>'
 
 
@@ -91,6 +92,17 @@ def wrapped(label, width):
     return lines
 
 
+def frame(title: str, unit: str, values: list[float], sides: list[str], logarithmic: bool) -> tuple[list[str], Callable[[float], float]]:
+    """The opening of a chart, with its title, legend and a y axis that covers the positive `values`; and that axis's scale."""
+    ticks = log_ticks(min(values), max(values)) if logarithmic else nice_ticks(max(values))
+    height_of, height = scale(ticks, logarithmic), TOP + PLOT + BOTTOM
+    return [
+        f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {height}" width="{WIDTH}" height="{height}" role="img">',
+        f"<title>{escape(title)}</title>", f'<rect width="{WIDTH}" height="{height}" fill="#ffffff"/>',
+        text(LEFT, 22, title, 15, "start", "#111", ' font-weight="600"'), *legend(sides),
+        *axis(ticks, height_of, f"{unit}, log scale" if logarithmic else unit)], height_of
+
+
 def bars(title, unit, groups, sides, logarithmic=False):
     """`groups`: [(label, {side: [values]})]. None if there is nothing to show."""
     groups = [(label, {s: v for s, v in by_side.items() if s in sides and v}) for label, by_side in groups]
@@ -99,12 +111,7 @@ def bars(title, unit, groups, sides, logarithmic=False):
     positive = [value for value in every if value > 0]
     if not positive:
         return None
-    ticks = log_ticks(min(positive), max(positive)) if logarithmic else nice_ticks(max(positive))
-    height_of, height = scale(ticks, logarithmic), TOP + PLOT + BOTTOM
-    parts = [
-        f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {height}" width="{WIDTH}" height="{height}" role="img">',
-        f"<title>{escape(title)}</title>", f'<rect width="{WIDTH}" height="{height}" fill="#ffffff"/>',
-        text(LEFT, 22, title, 15, "start", "#111", ' font-weight="600"'), *legend(sides), *axis(ticks, height_of, f"{unit}, log scale" if logarithmic else unit)]
+    parts, height_of = frame(title, unit, positive, sides, logarithmic)
     room = (WIDTH - 10 - LEFT) / len(groups)
     width = min(46.0, room * 0.82 / len(sides))
     for at, (label, by_side) in enumerate(groups):

@@ -15,10 +15,12 @@ librdkafka wrote. The defaults take about 8 minutes. See README.md.
 import argparse
 import json
 import os
+import random
 import re
 import subprocess
 import tempfile
 
+from harness import DEFAULT_SECONDS
 from run import DEFAULT_BATCH, HERE, Bench, Jangbu, Kafka, measure
 
 PARTITIONS = 4
@@ -72,11 +74,20 @@ class Clients(Bench):
         row = self.results[-1]
         self.results[-1] = {key: row[key] for key in ("load", "side", *FIGURES) if key in row}
 
+    def repeated_value(self, size):
+        """A payload file with one value, because the Rust load generator also repeats one value of 7-bit bytes."""
+        path = os.path.join(self.work, f"value-{size}")
+        with open(path, "wb") as f:
+            f.write(bytes(random.choices([byte for byte in range(128) if byte != ord("\n")], k=size)))
+        return path
+
     def produce(self, name, side, size, count, codec, one_by_one):
         topic = self.warm_topic(side, PARTITIONS)
         more = [f"codec={codec}"]
         if one_by_one and side.name == "jangbu-client":
             more.append("one-by-one")
+        if side.name == "librdkafka":
+            more.append(f"payload={self.repeated_value(size)}")
         action = lambda: self.call("produce", side, topic, PARTITIONS, size, count, DEFAULT_BATCH, *more)  # noqa: E731
         self.measure(f"produce-{name}", side, size * count / 1e9, action)
         return topic
@@ -126,6 +137,7 @@ def main():
     parser.add_argument("--scale", type=float, default=1.0, help="record count multiplier")
     parser.add_argument("--out", help="append raw results to this JSON Lines file")
     parser.add_argument("--data", help="parent directory for broker data (default: a temporary directory)")
+    parser.set_defaults(seconds=DEFAULT_SECONDS)
     options = parser.parse_args()
     if options.broker == "jangbu" and not options.jangbu:
         parser.error("--jangbu BINARY is required; `cargo build --release` creates target/release/jangbu")

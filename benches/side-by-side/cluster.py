@@ -13,7 +13,7 @@ import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from run import CLIENTS, DEFAULT_BATCH, IDLE_S, Jangbu, Kafka, Load, Node, Side, main
+from run import CLIENTS, DEFAULT_BATCH, IDLE_S, SMALL_REQUESTS, Jangbu, Kafka, Load, Node, Shape, Side, main
 from ports import free_ports
 
 NODES = (1, 2, 3)
@@ -37,6 +37,15 @@ class ClusterSide(Side):
 
     def rss_mb(self):
         return max(node.rss_mb() for node in self.nodes)
+
+    def written_bytes(self):
+        return sum(node.written_bytes() for node in self.nodes)
+
+    def is_deleting(self):
+        return any(node.is_deleting() for node in self.nodes)
+
+    def ended(self):
+        return any(node.ended() for node in self.nodes)
 
     def end(self):
         for node in self.nodes:
@@ -83,6 +92,7 @@ def jangbu_cluster(directory, binary):
 
 class Cluster(Node):
     replicas = 3
+    warm_up_factor = 2.5  # three JVMs compile on the same CPUs
 
     def create(self, side, topic, partitions, *settings):
         """A node that has just started takes a moment to be known to the others."""
@@ -150,14 +160,14 @@ class Cluster(Node):
         self.call("delete", side, topic)
 
     def loads(self):
-        for partitions, count in ((1, 400_000), (100, 400_000), (1000, 60_000)):
-            yield Load(f"produce-1k-{partitions}",
-                       lambda s, a=(partitions, count): self.produce_consume(s, 1024, a[0], self.scaled(a[1])))
-        yield Load("latency-100", lambda s: self.latency(s, 100, 1000, self.seconds(8)))
+        for shape in (Shape(), Shape(1024, 100), Shape(1024, 1000)):
+            yield Load(f"produce-1k-{shape.partitions}", lambda s, shape=shape: self.produce_consume(s, shape), shapes=(shape,))
+        yield Load("latency-100", lambda s: self.latency(s, 100, 1000, self.seconds(8)), shapes=(SMALL_REQUESTS,))
         for fault in ("kill", "stop", "hang"):
             yield Load(f"gap-{fault}", lambda s, fault=fault: self.gap(s, fault))
         yield Load("idle-1100", lambda s: self.idle(s, 1100), 2)
-        yield Load("many-10000", lambda s: self.many(s, 10_000), 1)
+        # Three Kafka brokers on two CPUs do not acknowledge these records within the client's five-minute timeout.
+        yield Load("many-10000", lambda s: self.many(s, 10_000), 1, lambda s: s.name == "jangbu")
 
 
 SIDES = {"kafka": lambda d, _: kafka_cluster(d), "jangbu": jangbu_cluster}

@@ -10,13 +10,12 @@ cleans the active segment. The client is load.c, with 100,000 keys. See README.m
 import os
 import re
 import shutil
-import signal
 import subprocess
 import threading
 import time
 import urllib.request
 
-from run import DEFAULT_BATCH, Bench, Jangbu, Kafka, Load, free_port, main
+from run import DEFAULT_BATCH, SMALL_REQUESTS, TAIL_RATE, Bench, Jangbu, Kafka, Load, Shape, free_port, main
 
 KEYS = 100_000
 RECORD = 1024
@@ -24,6 +23,7 @@ COMPACT = ["config=cleanup.policy=compact", "config=min.cleanable.dirty.ratio=0.
 SEGMENTS = "config=segment.bytes=100000000"
 # Rows that are in their key index as they are: the value is small.
 SMALL = 100
+DIRTY_PER_S = 100_000  # records for the cleaner to work on, per second of the latency workload
 
 
 class KeyedJangbu(Jangbu):
@@ -48,8 +48,7 @@ class KeyedJangbu(Jangbu):
 
     def reopen(self):
         """Stops and starts; seconds until it can serve."""
-        self.process.send_signal(signal.SIGTERM)
-        self.process.wait()
+        self.stop()
         since = time.time()
         self.start()
         while not self.is_ready():
@@ -78,7 +77,16 @@ class KeyedKafka(Kafka):
         return total <= 1.5 * live_bytes
 
 
+def keyed(partitions, compacted=True):
+    return Shape(RECORD, partitions, idempotent=True, options=(f"keys={KEYS}", *(COMPACT if compacted else ())))
+
+
 class Compaction(Bench):
+    def warm_up_passes(self, side, shapes):
+        """Keeps the cleaner away from the warm-up topics, whose records are read back by count."""
+        lag = "config=min.compaction.lag.ms=3600000"
+        return super().warm_up_passes(side, [shape._replace(options=(*shape.options, lag)) for shape in shapes])
+
     def topic(self, side, name, settings, partitions=1):
         self.call("create", side, name, partitions, 1, *settings)
         return name
@@ -86,12 +94,9 @@ class Compaction(Bench):
     def config(self, side, *arguments):
         subprocess.run([self.options.jangbu, "config", *arguments, "--brokers", side.address], check=True, stdout=subprocess.DEVNULL)
 
-    def produce(self, side, kind, partitions, count):
-        settings = COMPACT if kind == "compacted" else []
-        topic = self.topic(side, f"{kind}-{time.time_ns()}", settings, partitions)
-        self.measure(f"produce, {kind}, {partitions} part.", side, RECORD * count / 1e9, lambda: self.call(
-            "produce", side, topic, partitions, RECORD, count, DEFAULT_BATCH, f"keys={KEYS}"))
-        self.call("delete", side, topic)
+    def produce(self, side, kind, shape):
+        topic = self.new_topic(side, shape.partitions, *shape.options)
+        self.measure_produce(f"produce, {kind}, {shape.partitions} part.", side, topic, shape)
 
     def clean(self, side, count):
         """Updates as fast as they go, then until no more than 1.5 times the live bytes are left."""
@@ -102,7 +107,7 @@ class Compaction(Bench):
             while not done.wait(0.5):
                 peak[0] = max(peak[0], side.rss_mb())
 
-        watcher = threading.Thread(target=watch)
+        watcher = threading.Thread(target=watch, daemon=True)
         watcher.start()
         begun = time.time()
         rate = self.call("produce", side, topic, 1, RECORD, count, DEFAULT_BATCH, f"keys={KEYS}")["mb_per_s"]
@@ -118,13 +123,13 @@ class Compaction(Bench):
         self.call("delete", side, topic)
 
     def latency(self, side, seconds):
-        """20 MB/s to one topic beside another one that is dirty: while that may not be cleaned yet, and from the moment that it may."""
+        """30 MB/s to one topic beside another one that is dirty: while that may not be cleaned yet, and from the moment that it may."""
         other = self.topic(side, f"dirty-{time.time_ns()}", [*COMPACT, SEGMENTS, "config=min.compaction.lag.ms=3600000"])
-        self.call("produce", side, other, 1, RECORD, self.scaled(1_000_000), DEFAULT_BATCH, f"keys={KEYS}")
-        topic, rate = self.topic(side, f"latency-{time.time_ns()}", []), 20_000_000 // RECORD
+        self.call("produce", side, other, 1, RECORD, int(seconds * DIRTY_PER_S), DEFAULT_BATCH, f"keys={KEYS}")
+        topic, rate = self.topic(side, f"latency-{time.time_ns()}", []), TAIL_RATE
 
         def measure(what):
-            self.measure(f"20 MB/s, {what}", side, None, lambda: self.call("latency", side, topic, 1, RECORD, rate * seconds, rate))
+            self.measure(f"30 MB/s, {what}", side, None, lambda: self.call("latency", side, topic, 1, RECORD, int(rate * seconds), rate))
 
         self.config(side, "set", "broker", "1", "log.cleaner.backoff.ms=500")
         try:
@@ -142,6 +147,7 @@ class Compaction(Bench):
             topic, keys = self.topic(side, "table", [*COMPACT, SEGMENTS]), int(10_000_000 * self.options.scale)
             self.call("produce", side, topic, 1, SMALL, keys, DEFAULT_BATCH, f"keys={keys}")
             side.keys = keys
+            self.keep(topic)
         return "table"
 
     def open(self, side):
@@ -166,11 +172,13 @@ class Compaction(Bench):
             side.address = address
 
     def loads(self):
-        scaled, seconds = self.scaled, self.seconds(10)
-        for shape in (("plain", 1), ("compacted", 1), ("compacted", 100)):
-            yield Load("produce-%s-%d" % shape, lambda s, shape=shape: self.produce(s, *shape, scaled(1_000_000)))
-        yield Load("latency", lambda s: self.latency(s, seconds))
-        yield Load("clean", lambda s: self.clean(s, scaled(10_000_000)), 2)
+        scaled = self.scaled
+        for kind, partitions in (("plain", 1), ("compacted", 1), ("compacted", 100)):
+            shape = keyed(partitions, kind == "compacted")
+            yield Load(f"produce-{kind}-{partitions}", lambda s, kind=kind, shape=shape: self.produce(s, kind, shape),
+                       shapes=(keyed(partitions),))
+        yield Load("tail-compaction", lambda s: self.latency(s, self.options.seconds), shapes=(keyed(1), SMALL_REQUESTS))
+        yield Load("clean", lambda s: self.clean(s, scaled(10_000_000)), 2, lambda s: s.name != "kafka-fsync", (keyed(1),))
         for threads in (1, 8):
             yield Load(f"gets-{threads}", lambda s, t=threads: self.gets(s, scaled(200_000), t), 3, lambda s: hasattr(s, "http"))
         yield Load("open", self.open, 3, lambda s: hasattr(s, "http"))
@@ -178,6 +186,7 @@ class Compaction(Bench):
 
 SIDES = {
     "kafka": lambda d, _: KeyedKafka("kafka", d),
+    "kafka-fsync": lambda d, _: KeyedKafka("kafka-fsync", d, "log.flush.interval.messages=1"),
     "jangbu": lambda d, binary: KeyedJangbu("jangbu", d, binary),
 }
 

@@ -51,31 +51,35 @@ static void *take_acknowledgements(void *rk) {
         return NULL;
 }
 
-static void send_all(rd_kafka_t *rk, const char *name, int partitions, size_t size, double rate) {
+/* Returns the bytes sent. */
+static double send_all(rd_kafka_t *rk, const char *name, int partitions, double rate) {
         rd_kafka_topic_t *topic = rd_kafka_topic_new(rk, name, NULL);
-        char *value = malloc(size);
-        for (size_t i = 0; i < size; i++)
-                value[i] = (char)(rand() & 0x7f);
+        double bytes = 0;
         double start = now();
         for (long i = 0; i < total; i++) {
                 struct stamp s = {rate ? start + i / rate : now(), i, run};
                 if (rate && s.due > now())
                         sleep_until(s.due);
-                memcpy(value, &s, sizeof s);
-                while (rd_kafka_produce(topic, (int)(i % partitions), RD_KAFKA_MSG_F_COPY, value, size, NULL, 0, NULL) == -1) {
+                struct value value = payload_value(i);
+                if (value.size < sizeof s)
+                        die("endtoend", "a record needs 24 bytes for a timestamp, a sequence number and a marker");
+                memcpy(value.bytes, &s, sizeof s);
+                bytes += value.size;
+                while (rd_kafka_produce(topic, (int)(i % partitions), RD_KAFKA_MSG_F_COPY, value.bytes, value.size,
+                                        NULL, 0, NULL) == -1) {
                         if (rd_kafka_last_error() != RD_KAFKA_RESP_ERR__QUEUE_FULL)
                                 die("produce", rd_kafka_err2str(rd_kafka_last_error()));
                         sleep_until(now() + 0.001);
                 }
         }
+        return bytes;
 }
 
 int end_to_end(const char *broker, const char *name, int partitions, size_t size, long count, double rate) {
-        if (size < sizeof(struct stamp))
-                die("endtoend", "SIZE must be at least 24 to hold a timestamp, a sequence number and a marker");
         run = now();
         warm = (long)rate;
         total = warm + count;
+        payload_prepare(size, total);
         took = calloc(total, sizeof *took);
         rd_kafka_t *reader = assigned(broker, name, partitions, "1048576");
         rd_kafka_t *writer = producer(broker, LINGER, BATCH, REQUEST_TIMEOUT);
@@ -83,7 +87,7 @@ int end_to_end(const char *broker, const char *name, int partitions, size_t size
         pthread_create(&reading, NULL, read_all, reader);
         pthread_create(&taking, NULL, take_acknowledgements, writer);
         double start = now(), cpu_start = cpu();
-        send_all(writer, name, partitions, size, rate);
+        double bytes = send_all(writer, name, partitions, rate);
         pthread_join(reading, NULL);
         double seconds = last - start;
         if (got < total) {
@@ -94,7 +98,7 @@ int end_to_end(const char *broker, const char *name, int partitions, size_t size
         qsort(took + warm, measured, sizeof *took, ascending);
 #define TOOK(q) (took[warm + (long)(measured * (q))] * 1e3)
         printf("{\"seconds\": %.3f, \"records_per_s\": %.0f, \"mb_per_s\": %.2f, \"client_cpu_s\": %.3f", seconds,
-               total / seconds, total * (double)size / seconds / 1e6, cpu() - cpu_start);
+               total / seconds, bytes / seconds / 1e6, cpu() - cpu_start);
         if (rate)
                 printf(", \"p50_ms\": %.3f, \"p99_ms\": %.3f, \"p999_ms\": %.3f", TOOK(0.5), TOOK(0.99), TOOK(0.999));
         printf("}\n");

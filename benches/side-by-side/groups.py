@@ -17,7 +17,14 @@ import time
 from run import HERE, Bench, Jangbu, Kafka, Load, main, shell
 
 
+def has_default_flush(side):
+    """Only commits depend on fsync, so `kafka-fsync` skips the other workloads."""
+    return side.name != "kafka-fsync"
+
+
 class Groups(Bench):
+    warm_up_factor = 1.5
+
     def __init__(self, options, work):
         super().__init__(options, work)
         self.program = os.path.join(work, "groups")
@@ -26,7 +33,8 @@ class Groups(Bench):
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
 
     def start(self, verb, side, *more):
-        return subprocess.Popen([self.program, verb, side.address, *map(str, more)], stdout=subprocess.PIPE, text=True)
+        self.clients.append(subprocess.Popen([self.program, verb, side.address, *map(str, more)], stdout=subprocess.PIPE, text=True))
+        return self.clients[-1]
 
     def told(self, process):
         """The next line of the program."""
@@ -40,12 +48,18 @@ class Groups(Bench):
         self.call("create", side, name, partitions, self.replicas)
         return name
 
-    def warm_up(self, sides):
-        """With commits, of which a JVM answers half as many in its first half minute."""
-        for side in sides:
-            topic = self.topic(side, 1)
-            self.start("commits", side, topic, 32, 1, self.seconds(40)).communicate()
-            self.call("delete", side, topic)
+    def warm_up_passes(self, side, shapes):
+        """Commits, of which a JVM answers half as many in its first half minute."""
+        topic = self.topic(side, 1)
+
+        def one_pass():
+            process = self.start("commits", side, topic, 32, 1, max(1, round(self.options.seconds / 2)))
+            self.told(process)
+            rate = self.told(process)["commits_per_s"]
+            process.wait()
+            return (rate,)
+
+        return {"offset commits": one_pass}
 
     def commits(self, side, groups, ahead, seconds):
         """Each group has `ahead` commits on their way: one as with commitSync, more as with commitAsync."""
@@ -81,10 +95,10 @@ class Groups(Bench):
         members, groups = max(4, int(100 * scale)), max(5, int(1000 * scale))
         for shape in ((32, 1), (256, 1), (4, 32)):
             yield Load("commits-%dx%d" % shape, lambda s, shape=shape: self.commits(s, *shape, self.seconds(10)))
-        yield Load("join-classic", lambda s: self.join(s, members, "classic"))
-        yield Load("join-consumer", lambda s: self.join(s, members, "consumer"), 2)
-        yield Load("idle", lambda s: self.idle(s, groups, 10, self.seconds(30), "classic"), 2)
-        yield Load("idle-consumer", lambda s: self.idle(s, groups, 10, self.seconds(30), "consumer"), 2)
+        yield Load("join-classic", lambda s: self.join(s, members, "classic"), fits=has_default_flush)
+        yield Load("join-consumer", lambda s: self.join(s, members, "consumer"), 2, has_default_flush)
+        yield Load("idle", lambda s: self.idle(s, groups, 10, self.seconds(30), "classic"), 2, has_default_flush)
+        yield Load("idle-consumer", lambda s: self.idle(s, groups, 10, self.seconds(30), "consumer"), 2, has_default_flush)
 
 
 class EagerJangbu(Jangbu):
@@ -98,6 +112,7 @@ class EagerJangbu(Jangbu):
 
 SIDES = {
     "kafka": lambda d, _: Kafka("kafka", d),
+    "kafka-fsync": lambda d, _: Kafka("kafka-fsync", d, "log.flush.interval.messages=1"),
     "jangbu": lambda d, binary: EagerJangbu("jangbu", d, binary),
 }
 

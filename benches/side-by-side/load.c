@@ -15,11 +15,19 @@
  *                                                             fast as it goes
  *   load gets    HOST:PORT TOPIC KEYS COUNT THREADS           asks jangbu's HTTP port for random keys (gets.c)
  *
- * Behind these, options: keys=N gives each record one of N keys in a random order, the same each time; config=NAME=VALUE
- * sets a config of a topic that is created; step=N has a topic made with N partitions and grow by N at a time; codec=NAME has
- * produce compress.
+ * Options follow the arguments:
  *
- * Each prints one line of JSON. acks=all, idempotent, no compression unless asked for; record i goes to partition i % PARTITIONS.
+ *   payload=FILE       produce, latency, endtoend: each line of FILE is a record value, in a cycle, and SIZE is ignored.
+ *                      The default is SIZE incompressible bytes (payload.c)
+ *   seconds=S          produce: finish after about S seconds, or after COUNT records if that is sooner
+ *   bytes=N            produce: send no further record after N bytes of values
+ *   idempotent=0       disable idempotence, which allows several requests in flight per partition
+ *   codec=NAME         compress batches in the producer
+ *   keys=N             give each record one of N keys, in a fixed pseudorandom order
+ *   config=NAME=VALUE  create: set a topic config
+ *   step=N             create: add N partitions at a time
+ *
+ * Each command prints one line of JSON. Producers use acks=all and send record i to partition i % PARTITIONS.
  * Latencies count from the moment a record was due, not from when the client got round to sending it.
  */
 #include "load.h"
@@ -31,12 +39,15 @@
 #include <unistd.h>
 
 static const char *codec = "none";
+static const char *idempotent = "true";
+static double time_limit, byte_limit; /* of produce; 0: none */
 long keys; /* 0: records have none */
 static char *configs[16];
 static int config_count;
 static int step; /* 0: topics are made with all their partitions at once */
 static double *latencies; /* not NULL while latency is what is measured */
 static long delivered, failed;
+static double delivered_bytes;
 static long warm; /* records of the first second of a latency load, which connects */
 static double last_ack, longest_gap; /* seconds; counted after the first second of a latency load */
 
@@ -85,12 +96,13 @@ static void on_delivery(rd_kafka_t *rk, const rd_kafka_message_t *m, void *opaqu
                         last_ack = at;
         }
         delivered++;
+        delivered_bytes += m->len;
 }
 
 rd_kafka_t *producer(const char *broker, const char *linger, const char *batch, const char *timeout) {
         char error[512];
         rd_kafka_conf_t *conf = rd_kafka_conf_new();
-        const char *settings[] = {"bootstrap.servers", broker, "acks", "all", "enable.idempotence", "true", "linger.ms",
+        const char *settings[] = {"bootstrap.servers", broker, "acks", "all", "enable.idempotence", idempotent, "linger.ms",
                                   linger, "batch.size", batch, "compression.type", codec,
                                   "queue.buffering.max.messages", "1000000", "queue.buffering.max.kbytes", "262144",
                                   "message.timeout.ms", "300000", "request.timeout.ms", timeout,
@@ -119,18 +131,20 @@ static size_t key_of(char *key, long i) {
         return sprintf(key, KEY_FORMAT, i < keys ? i : (long)(shuffle(i) % keys));
 }
 
-static void send_one(rd_kafka_t *rk, rd_kafka_topic_t *topic, int partitions, long i, char *value, size_t size,
-                     void *due) {
+/* Returns the size of the record's value. */
+static size_t send_one(rd_kafka_t *rk, rd_kafka_topic_t *topic, int partitions, long i, void *due) {
         char key[32];
         size_t length = key_of(key, i);
-        while (rd_kafka_produce(topic, (int)(i % partitions), RD_KAFKA_MSG_F_COPY, value, size, length ? key : NULL,
-                                length, due) == -1) {
+        struct value value = payload_value(i);
+        while (rd_kafka_produce(topic, (int)(i % partitions), RD_KAFKA_MSG_F_COPY, value.bytes, value.size,
+                                length ? key : NULL, length, due) == -1) {
                 if (rd_kafka_last_error() != RD_KAFKA_RESP_ERR__QUEUE_FULL)
                         die("produce", rd_kafka_err2str(rd_kafka_last_error()));
                 rd_kafka_poll(rk, 10);
         }
         if (!latencies) /* else a thread of its own does it */
                 rd_kafka_poll(rk, 0);
+        return value.size;
 }
 
 int ascending(const void *a, const void *b) {
@@ -144,20 +158,44 @@ static void print_rate(double start, double cpu_start, long count, double bytes)
                seconds, count, count / seconds, bytes / seconds / 1e6, cpu() - cpu_start);
 }
 
+#define CLOCK_INTERVAL 64 /* records between checks of the time limit */
+#define ASSUMED_RATE 8e6  /* bytes per second that any broker is expected to reach */
+
+/* Whether a timed run should send more. Queued records must still be acknowledged in time: a slow broker would need a
+ * minute to drain a full queue. In the first half of the run, this waits for the backlog to shrink instead of ending it. */
+static int has_time_left(rd_kafka_t *rk, double start, double sent_bytes) {
+        for (;;) {
+                double elapsed = now() - start, backlog = sent_bytes - delivered_bytes;
+                double rate = delivered_bytes > ASSUMED_RATE * elapsed ? delivered_bytes / elapsed : ASSUMED_RATE;
+                if (backlog < rate * (time_limit - elapsed))
+                        return 1;
+                if (elapsed > time_limit / 2)
+                        return 0;
+                rd_kafka_poll(rk, 10);
+        }
+}
+
 static int produce(const char *broker, const char *name, int partitions, size_t size, long count, const char *batch) {
         rd_kafka_t *rk = producer(broker, "5", batch, REQUEST_TIMEOUT);
         rd_kafka_topic_t *topic = rd_kafka_topic_new(rk, name, NULL);
         const struct rd_kafka_metadata *m;
         rd_kafka_metadata(rk, 0, topic, &m, 60000); /* connected and informed before the clock starts */
-        char *value = malloc(size);
-        for (size_t i = 0; i < size; i++)
-                value[i] = (char)(rand() & 0x7f);
-        double start = now(), cpu_start = cpu();
-        for (long i = 0; i < count; i++)
-                send_one(rk, topic, partitions, i, value, size, NULL);
+        payload_prepare(size, count);
+        if (time_limit) { /* one uncounted record, so that the connection and the producer id exist beforehand */
+                send_one(rk, topic, partitions, count - 1, NULL);
+                rd_kafka_flush(rk, 300000);
+                delivered = delivered_bytes = 0;
+        }
+        double start = now(), cpu_start = cpu(), sent_bytes = 0;
+        long sent = 0;
+        while (sent < count && !failed && (!byte_limit || sent_bytes < byte_limit)) {
+                sent_bytes += send_one(rk, topic, partitions, sent++, NULL);
+                if (time_limit && sent % CLOCK_INTERVAL == 0 && !has_time_left(rk, start, sent_bytes))
+                        break;
+        }
         rd_kafka_flush(rk, 300000);
-        print_rate(start, cpu_start, delivered, (double)delivered * size);
-        return failed || delivered != count;
+        print_rate(start, cpu_start, delivered, delivered_bytes);
+        return failed || delivered != sent;
 }
 
 static atomic_int sending = 1;
@@ -179,9 +217,9 @@ static int latency(const char *broker, const char *name, int partitions, size_t 
                    const char *timeout) {
         rd_kafka_t *rk = producer(broker, "0", "1000000", timeout);
         rd_kafka_topic_t *topic = rd_kafka_topic_new(rk, name, NULL);
-        char *value = calloc(1, size);
         warm = (long)rate;
         long total = warm + count;
+        payload_prepare(size, total);
         double *due = malloc(sizeof(double) * total);
         latencies = malloc(sizeof(double) * total);
         pthread_t taker;
@@ -190,7 +228,7 @@ static int latency(const char *broker, const char *name, int partitions, size_t 
         for (long i = 0; i < total; i++) {
                 due[i] = start + i / rate;
                 sleep_until(due[i]);
-                send_one(rk, topic, partitions, i, value, size, &due[i]);
+                send_one(rk, topic, partitions, i, &due[i]);
         }
         sending = 0;
         pthread_join(taker, NULL);
@@ -207,7 +245,9 @@ static int latency(const char *broker, const char *name, int partitions, size_t 
 
 rd_kafka_t *assigned(const char *broker, const char *name, int partitions, const char *partition_bytes) {
         const char *settings[] = {"group.id", "none", "enable.auto.commit", "false", "fetch.message.max.bytes",
-                                  partition_bytes, "queued.max.messages.kbytes", "262144", "log_level", "0", NULL};
+                                  partition_bytes, "queued.max.messages.kbytes", "262144", "log_level", "0",
+                                  /* librdkafka pauses for up to a second when its queue reaches this length. */
+                                  "queued.min.messages", "10000000", NULL};
         rd_kafka_t *rk = client(RD_KAFKA_CONSUMER, broker, settings);
         rd_kafka_poll_set_consumer(rk);
         rd_kafka_topic_partition_list_t *list = rd_kafka_topic_partition_list_new(partitions);
@@ -276,7 +316,7 @@ static int ready(const char *broker, const char *name, int partitions, double si
                 if (now() - since > 600)
                         die("ready", "some partitions are still unreadable after 600 s");
         }
-        printf("{\"metadata_s\": %.2f, \"readable_s\": %.2f}\n", metadata, now() - since);
+        printf("{\"metadata_s\": %.3f, \"readable_s\": %.2f}\n", metadata, now() - since);
         return 0;
 }
 
@@ -365,6 +405,14 @@ int main(int argc, char **argv) {
                         keys = atol(last + 5);
                 else if (!strncmp(last, "step=", 5))
                         step = atoi(last + 5);
+                else if (!strncmp(last, "payload=", 8))
+                        payload_file = last + 8;
+                else if (!strncmp(last, "seconds=", 8))
+                        time_limit = atof(last + 8);
+                else if (!strncmp(last, "bytes=", 6))
+                        byte_limit = atof(last + 6);
+                else if (!strncmp(last, "idempotent=", 11))
+                        idempotent = last + 11;
                 else if (!strncmp(last, "codec=", 6))
                         codec = last + 6;
                 else if (!strncmp(last, "config=", 7) && config_count < 16)

@@ -20,5 +20,14 @@ void sleep_until(double when);
 rd_kafka_t *producer(const char *broker, const char *linger, const char *batch, const char *timeout);
 rd_kafka_t *assigned(const char *broker, const char *name, int partitions, const char *partition_bytes);
 
+struct value {
+        char *bytes;
+        size_t size;
+};
+
+extern const char *payload_file; /* NULL: random bytes */
+void payload_prepare(size_t size, long records);
+struct value payload_value(long record);
+
 int end_to_end(const char *broker, const char *name, int partitions, size_t size, long count, double rate);
 int gets_of(const char *address, const char *topic, long count, int threads);

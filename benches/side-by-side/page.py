@@ -4,8 +4,8 @@
 Usage: page.py RAW.jsonl PAGE.md
 
 A marker is a pair of lines `<!-- bench:NAME -->` and `<!-- end of NAME -->`; everything outside of them is written by hand and
-stays. The raw lines are kept in charts/raw.jsonl, so that the page can be made again from the repository alone; parts that a run
-has not measured stay as an earlier one left them there.
+stays. The raw lines are kept in charts/raw.jsonl, so that the page can be made again from the repository alone. The page shows one
+run: a section whose suite was not part of it says so.
 """
 
 import json
@@ -13,7 +13,7 @@ import os
 import re
 import sys
 
-from stats import parse, with_older
+from stats import parse
 from tables import content
 
 MARKED = re.compile(r"(<!-- bench:([\w-]+) -->\n).*?(^<!-- end of \2 -->$)", re.S | re.M)
@@ -35,9 +35,6 @@ def write(raw, page, out):
     kept = os.path.join(folder, "raw.jsonl")
     with open(raw) as f:
         rows = parse(f.read())
-    if os.path.exists(kept) and os.path.realpath(kept) != os.path.realpath(raw):
-        with open(kept) as f:
-            rows = with_older(rows, parse(f.read()))
     with open(page) as f:
         text = f.read()
     texts, charts = content(rows)

@@ -13,17 +13,18 @@ import statistics
 import subprocess
 import time
 
-from harness import DEFAULT_BATCH, Bench, Load, arguments, everyone, main, measure, shell  # noqa: F401
-from sides import CLIENTS, HERE, Jangbu, Kafka, Nats, Side, free_port  # noqa: F401
+import disk
+import flights
+from harness import DEFAULT_BATCH, SMALL_REQUESTS, Bench, Load, Shape, arguments, everyone, main, measure, shell  # noqa: F401
+from sides import CLIENTS, HERE, Jangbu, Kafka, Nats, Side, free_port, speaks_kafka  # noqa: F401
+from throttle import WriteThrottle
 
 MIB = 1 << 20
 PAUSE_S, IDLE_S = 60, 30  # until a node is at rest, and how long it is watched then
 PEAK = 100_000  # records at least, to say what a broker does at most
 STEP = 2000  # Kafka's controller refuses a topic of 10,000 partitions at once, and takes them in pieces
-
-
-def size_of(size):
-    return "1 KiB" if size == 1024 else f"{size} B"
+TAIL_RATE = 30_000_000 // 1024  # records per second in the 30 MB/s latency workloads
+SLOW_DISK = 50_000_000  # bytes per second of a throttled broker
 
 
 class Node(Bench):
@@ -31,17 +32,42 @@ class Node(Bench):
         step = [f"step={STEP}"] if partitions > STEP else []
         super().create(side, topic, partitions, *settings, *step)
 
-    def produce_consume(self, side, size, partitions, count, batch=DEFAULT_BATCH):
-        count = max(int(count * side.share), 2 * partitions)
-        topic, gigabytes = self.warm_topic(side, partitions), size * count / 1e9
-        label = f"{size_of(size)}, {partitions} part."
-        if batch != DEFAULT_BATCH:
-            label += f", {batch >> 10} KiB batches"
-        self.measure(f"produce {label}", side, gigabytes,
-                     lambda: self.call("produce", side, topic, partitions, size, count, batch))
-        self.measure(f"consume {label}", side, gigabytes,
-                     lambda: self.call("consume", side, topic, partitions, count + self.warm(partitions)))
-        self.call("delete", side, topic)
+    def produce_consume(self, side, shape, consume=True):
+        topic = self.warm_topic(side, shape.partitions)
+        count = int(self.measure_produce(f"produce {shape}", side, topic, shape)["records"]) + self.warm(shape.partitions)
+        if consume:
+            self.measure(f"consume {shape}", side, 1, lambda: self.call("consume", side, topic, shape.partitions, count))
+
+    def produce_json(self, side):
+        """The flights as JSON: the produce rate, and the growth of the data directory."""
+        shape, topic = Shape(100, options=(f"payload={flights.json_lines()}",)), self.warm_topic(side, 1)
+        before = side.file_sizes()
+
+        def with_growth(result):
+            grown = disk.growth(before, side.file_sizes())
+            return {**result, "stored_per_byte": grown / (result["mb_per_s"] * result["seconds"] * 1e6)}
+
+        self.measure_produce("produce flights JSON, 1 part.", side, topic, shape, with_growth)
+
+    def disk_bound(self, side):
+        """The flights as JSON with the broker's writes throttled, timed until everything is on disk."""
+        payload, size = flights.json_lines(), int(SLOW_DISK * self.options.seconds)
+        with WriteThrottle(side.pid, side.directory, SLOW_DISK) as throttle:
+            topic = self.warm_topic(side, 1)
+
+            def action():
+                written, throttled = side.written_bytes(), throttle.written_bytes()
+                client = self.start_client("produce", side, topic, 1, 0, size, DEFAULT_BATCH, "idempotent=0",
+                                           f"payload={payload}", f"bytes={size}")
+                with throttle.writing_back():
+                    result, acknowledged = self.answer(client, side), time.monotonic()
+                seconds = result["seconds"] + time.monotonic() - acknowledged
+                share = (throttle.written_bytes() - throttled) / (side.written_bytes() - written)
+                if share < 0.8:
+                    raise RuntimeError(f"only {share:.0%} of the broker's writes passed through the throttle")
+                return {"seconds": seconds, "mb_per_s": size / seconds / 1e6, "throttled_share": share}
+
+            self.measure("produce flights JSON, disk limited to 50 MB/s", side, 1, action, writes=True)
 
     def latency(self, side, partitions, rate, seconds):
         topic = self.warm_topic(side, partitions)
@@ -67,20 +93,20 @@ class Node(Bench):
             rate = max(1, int(peak * percent / 100))
             once(f"{percent} % of the peak", rate * seconds, rate)
 
-    def catch_up(self, side, partitions, count, seconds, rate=2000):
+    def catch_up(self, side, partitions, count, seconds, rate=2000, name="2000/s"):
         """Cold data is read again and again while something else is written at a fixed rate."""
         cold, hot, speeds = self.warm_topic(side, partitions), self.warm_topic(side, partitions), []
         self.call("produce", side, cold, partitions, 1024, count, DEFAULT_BATCH)
 
         def action():
-            writer = self.start_client("latency", side, hot, partitions, 1024, rate * seconds, rate)
+            writer = self.start_client("latency", side, hot, partitions, 1024, int(rate * seconds), rate)
             while writer.poll() is None:
                 side.cool()
                 speeds.append(self.call("consume", side, cold, partitions, count)["mb_per_s"])
             values = self.answer(writer)
             return {**values, "cold_mb_per_s": statistics.median(speeds)}
 
-        self.measure(f"{rate}/s while cold data is read, {partitions} part.", side, None, action)
+        self.measure(f"{name} while cold data is read, {partitions} part.", side, None, action)
         self.call("delete", side, cold)
         self.call("delete", side, hot)
 
@@ -128,6 +154,7 @@ class Node(Bench):
             self.create(side, topic, partitions)
             self.call("produce", side, topic, partitions, 1024, count, DEFAULT_BATCH)
             side.filled = True
+            self.keep(topic)
         else:
             self.call("produce", side, topic, partitions, 1024, partitions * 10, DEFAULT_BATCH)
         side.kill()
@@ -136,23 +163,41 @@ class Node(Bench):
         values = self.call("ready", side, topic, partitions, since)
         self.record(f"restart, {partitions} part.", side, {**values, "rss_mb": side.rss_mb()})
 
+    def plan(self, sides):
+        """Restarts come after all rounds, because a restarted JVM is cold again."""
+        return sorted(super().plan(sides), key=lambda step: step[1].name.startswith(("restart-", "gap-")))
+
     def loads(self):
         scaled = self.scaled
-        for size, partitions, count, rounds in (
-            (1024, 1, 1_000_000, 99), (1024, 10, 1_000_000, 99), (1024, 100, 1_000_000, 99), (1024, 1000, 150_000, 99),
-            (1024, 10_000, 100_000, 2), (100, 1, 4_000_000, 99), (100, 100, 4_000_000, 99), (100, 1000, 600_000, 99),
-        ):
-            name = f"produce-{'1k' if size == 1024 else '100b'}-{partitions}"
-            fits = [everyone] if partitions in (1, 100) else []
-            yield Load(name, lambda s, a=(size, partitions, count): self.produce_consume(s, *a[:2], scaled(a[2])), rounds, *fits)
-        yield Load("produce-1k-1-small", lambda s: self.produce_consume(s, 1024, 1, scaled(600_000), 128 << 10))
+
+        def throughput(name, shape, warm=None, consume=True, **more):
+            return Load(f"produce-{name}", lambda s: self.produce_consume(s, shape, consume), shapes=(warm or shape,), **more)
+
+        yield throughput("1k-1", Shape(), fits=everyone)
+        yield throughput("1k-10", Shape(1024, 10), Shape(1024, 100))
+        yield throughput("1k-100", Shape(1024, 100), fits=everyone)
+        yield throughput("1k-1-idempotent", Shape(idempotent=True), consume=False)
+        yield throughput("1k-1-small", Shape(idempotent=True, batch=128 << 10), SMALL_REQUESTS, consume=False)
+        yield throughput("100b-1", Shape(100), fits=everyone)
+        yield throughput("100b-100", Shape(100, 100), Shape(100), fits=everyone)
+        yield throughput("10k-1", Shape(10 << 10), Shape())
+        yield Load("produce-json", self.produce_json, shapes=(Shape(100),))
+        yield Load("disk-bound-json", self.disk_bound, shapes=(Shape(100),))
+        yield throughput("1k-1000", Shape(1024, 1000))
         for partitions in (1, 100):
-            yield Load(f"perf-{partitions}", lambda s, n=partitions: self.perf_test(s, n, scaled(500_000)))
+            yield Load(f"perf-{partitions}", lambda s, n=partitions: self.perf_test(s, n, scaled(500_000)),
+                       shapes=(Shape(1024, partitions),))
             yield Load(f"latency-{partitions}", lambda s, n=partitions: self.latency(s, n, 2000, self.seconds(8)),
-                       fits=everyone)
-        yield Load("end-to-end-100", lambda s: self.end_to_end(s, 100, max(PEAK, scaled(1_000_000)), self.seconds(8)))
-        yield Load("catch-up-100", lambda s: self.catch_up(s, 100, scaled(2_000_000), self.seconds(10)))
-        yield Load("idle-1000", lambda s: self.idle(s, 1000), 2)
+                       fits=everyone, shapes=(SMALL_REQUESTS,))
+        yield Load("end-to-end-100", lambda s: self.end_to_end(s, 100, max(PEAK, scaled(1_000_000)), self.seconds(8)),
+                   shapes=(Shape(1024, 100),))
+        yield Load("catch-up-100", lambda s: self.catch_up(s, 100, scaled(2_000_000), self.seconds(10)),
+                   shapes=(Shape(1024, 100), SMALL_REQUESTS))
+        yield Load("tail-cold", lambda s: self.catch_up(s, 1, scaled(5_000_000), self.options.seconds, TAIL_RATE, "30 MB/s"),
+                   shapes=(Shape(), SMALL_REQUESTS))
+        yield Load("idle-1000", lambda s: self.idle(s, 1000), 2, lambda s: speaks_kafka(s) and s.name != "kafka-fsync")
+        # Late, because the memory that it takes would show in the RSS of the following workloads.
+        yield throughput("1k-10000", Shape(1024, 10_000), Shape(1024, 1000), rounds=2)
         yield Load("restart-1000", lambda s: self.restart(s, 1000, scaled(500_000)), 3)
 
 

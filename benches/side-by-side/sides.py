@@ -6,7 +6,9 @@ is said in README.md; a side changes nothing else of its broker's defaults.
 Not here: the loads (run.py and the other parts), three nodes of one side (cluster.py).
 """
 
+import glob
 import os
+import re
 import signal
 import socket
 import subprocess
@@ -21,7 +23,7 @@ TICKS = os.sysconf("SC_CLK_TCK")
 NATS_VERSION = "v2.15.2"
 
 
-def shell(script):
+def shell(script: str) -> str:
     """Output of a bash script that has the client suites' env.sh."""
     source = f'source "{CLIENTS}/env.sh"; {script}'
     return subprocess.run(["bash", "-c", source], check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
@@ -31,7 +33,6 @@ class Side:
     """A broker: how it starts, stops, and what it has used."""
 
     client = None  # the program that loads it, if not load.c
-    share = 1.0  # of the records of a load
 
     def __init__(self, name, directory):
         self.name, self.directory, self.pid, self.address = name, directory, None, None
@@ -40,6 +41,26 @@ class Side:
         with open(f"/proc/{self.pid}/stat") as f:
             fields = f.read().rsplit(")", 1)[1].split()
         return (int(fields[11]) + int(fields[12])) / TICKS
+
+    def written_bytes(self) -> int:
+        """Bytes that the process has written to storage, directly or by dirtying pages."""
+        with open(f"/proc/{self.pid}/io") as f:
+            return next(int(line.split()[1]) for line in f if line.startswith("write_bytes"))
+
+    def file_sizes(self) -> dict[str, int]:
+        """Allocated bytes of each file in the data directory."""
+        sizes = {}
+        for folder, _, names in os.walk(os.path.join(self.directory, "data")):
+            for path in (os.path.join(folder, name) for name in names):
+                try:
+                    sizes[path] = os.stat(path).st_blocks * 512
+                except FileNotFoundError:
+                    pass
+        return sizes
+
+    def is_deleting(self) -> bool:
+        """Whether files of deleted topics are about to be removed."""
+        return False
 
     def end(self):
         """Kills it if it runs."""
@@ -51,7 +72,7 @@ class Side:
         if self.ended():
             self.start()
 
-    def rss_mb(self):
+    def rss_mb(self) -> float:
         with open(f"/proc/{self.pid}/status") as f:
             return next(int(line.split()[1]) for line in f if line.startswith("VmRSS")) / 1000
 
@@ -68,9 +89,12 @@ class Side:
 
 
 class Kafka(Side):
+    # By default, a deleted topic's files are removed a minute later, during another broker's measurement.
+    PROMPT_DELETION = ("log.segment.delete.delay.ms=1000", "log.initial.task.delay.ms=1000")
+
     def __init__(self, name, directory, *settings):
         super().__init__(name, directory)
-        self.settings, self.started = settings, False
+        self.settings, self.started = (*self.PROMPT_DELETION, *settings), False
 
     def control(self, verb, *more):
         script = os.path.join(CLIENTS, "reference/kafka.sh")
@@ -86,6 +110,9 @@ class Kafka(Side):
     def ended(self):
         return not os.path.exists(f"/proc/{self.pid}")
 
+    def is_deleting(self):
+        return bool(glob.glob("*-delete", root_dir=os.path.join(self.directory, "data")))
+
     def kill(self):
         self.control("kill")
 
@@ -98,7 +125,7 @@ class Server(Side):
         self.port, self.process = free_port(), None
         self.address = f"127.0.0.1:{self.port}"
 
-    def start(self):
+    def start(self) -> None:
         os.makedirs(self.directory, exist_ok=True)
         command = self.command()
         with open(os.path.join(self.directory, "server.log"), "ab") as log:
@@ -109,7 +136,7 @@ class Server(Side):
                 return socket.create_connection(("127.0.0.1", self.port), 1).close()
             except OSError:
                 if self.process.poll() is not None:
-                    sys.exit(f"{command[0]} exited with status {self.process.returncode}; see {log.name}")
+                    raise RuntimeError(f"{self.name} did not start: exit status {self.process.returncode}") from None
                 time.sleep(0.01)
 
     def ended(self):
@@ -119,13 +146,23 @@ class Server(Side):
         self.process.send_signal(signal.SIGKILL)
         self.process.wait()
 
+    def stop(self) -> None:
+        self.process.send_signal(signal.SIGTERM)
+        self.process.wait(timeout=120)
+
 
 class Jangbu(Server):
     extra = []  # more options of `jangbu serve`
 
-    def __init__(self, name, directory, binary):
+    def __init__(self, name: str, directory: str, binary: str) -> None:
         super().__init__(name, directory)
         self.binary = binary
+
+    def file_sizes(self):
+        """WAL files count as one, because a recycled file gets a new name but takes no more space."""
+        sizes = super().file_sizes()
+        wal = sum(sizes.pop(path) for path in list(sizes) if re.search(r"/\d+\.log$", path))
+        return {**sizes, "WAL": wal}
 
     def command(self):
         command = [self.binary, "serve", "--data", os.path.join(self.directory, "data"), "--listen", self.address]
@@ -138,8 +175,6 @@ class Nats(Server):
     def __init__(self, name, directory, sync=None):
         super().__init__(name, directory)
         self.sync = sync
-        # Each record waits for a sync of its own: the same number would take a quarter of an hour.
-        self.share = 0.2 if sync == "always" else 1.0
 
     def command(self):
         server, Nats.client = nats_programs()

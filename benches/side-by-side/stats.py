@@ -2,12 +2,18 @@
 
 import json
 import statistics
+from collections.abc import Sequence
+from typing import Any
+
+Row = dict[str, Any]
+# Values by (suite, workload label), metric and side, one per round.
+Figures = dict[tuple[str, str], dict[str, dict[str, list[float]]]]
 
 # What a row carries besides its figures.
 LABELS = ("part", "round", "step", "load", "side", "error")
 
 
-def spread(values):
+def spread(values: Sequence[float]) -> tuple[float, float, float]:
     """Median, least and greatest."""
     return statistics.median(values), min(values), max(values)
 
@@ -18,7 +24,7 @@ def ratio(one, other):
     return statistics.median(one) / below if below else None
 
 
-def digits(value):
+def digits(value: float) -> str:
     """A number as a person reads it: three digits, thousands with commas."""
     size = abs(value)
     if size >= 100:
@@ -58,22 +64,12 @@ def runs(rows):
     return found
 
 
-def with_older(rows, older):
-    """The rows, and behind them what was measured before of parts that they have nothing of."""
-    parts = {row["part"] for row in rows if "load" in row}
-    for head, measured in runs(older):
-        kept = [row for row in measured if "part" in row and row["part"] not in parts]
-        if kept:
-            rows = [*rows, {"header": head}, *kept]
-    return rows
-
-
 def done(rows):
     """What is measured: (part, round, step, side) and how many seconds it took."""
     return {(r["part"], r["round"], r["step"], r["side"]): r["took_s"] for r in rows if "took_s" in r}
 
 
-def figures(rows):
+def figures(rows: Sequence[Row]) -> Figures:
     """{(part, load): {figure: {side: [values]}}}, in the order in which they were measured."""
     found = {}
     for row in rows:

@@ -7,10 +7,13 @@ is in the raw lines all the same. A ratio is jangbu's median over another side's
 import re
 from typing import NamedTuple
 
+import curves
+import targets
 from charts import bars
 from stats import digits, failures, figures, ratio, runs, spread, told
 
 US = ("jangbu", "jangbu-client")  # whose ratios are told
+NOT_MEASURED = "Not measured in this run."
 
 
 class Figure(NamedTuple):
@@ -25,6 +28,8 @@ FIGURES = {
     "commits_per_s": Figure("Commits/s", True),
     "gets_per_s": Figure("Lookups/s", True),
     "broker_cpu_s_per_gb": Figure("Broker CPU (s/GB)"),
+    "written_per_byte": Figure("Bytes written per byte"),
+    "stored_per_byte": Figure("Bytes stored per byte"),
     "client_cpu_s_per_gb": Figure("Client CPU (s/GB)"),
     "broker_cpu_share": Figure("Broker CPU (cores)"),
     "cpu_share_of_a_node": Figure("CPU per node (cores)"),
@@ -32,6 +37,7 @@ FIGURES = {
     "p50_ms": Figure("p50 (ms)"),
     "p99_ms": Figure("p99 (ms)"),
     "p999_ms": Figure("p99.9 (ms)"),
+    "start_s": Figure("Start time (s)"),
     "metadata_s": Figure("Metadata available (s)"),
     "readable_s": Figure("All partitions readable (s)"),
     "ready_s": Figure("Time to ready (s)"),
@@ -57,6 +63,7 @@ WORDING = (
     (r"\b(\d+)(\d{3})\b", r"\1,\2"),
     (r"^latency (\S+)/s", r"\1 records/s"),
     (r"^(\S+)/s while cold data is read", r"\1 records/s during cold reads"),
+    (r"^(30 MB/s) while cold data is read", r"\1 during cold reads"),
     (r"^end to end, .* partitions, ", ""),
     (r" % of the peak", "% of peak"),
     (r"^leader gone by kill.*|^kill$", "leader killed (SIGKILL)"),
@@ -101,14 +108,15 @@ class Section(NamedTuple):
     costs: tuple = ()  # figures that get a column instead of rows: the medians of all sides in one cell
 
 
-PARTS = {"run": "Single node", "compaction": "Compacted topics", "groups": "Consumer groups", "cluster": "Three nodes", "clients": "Rust client"}
+PARTS = {"run": "Single node", "compaction": "Compacted topics", "groups": "Consumer groups", "cluster": "Three nodes", "stored": "Stored data",
+         "clients": "Rust client"}
 KAFKAS = ("kafka", "kafka-fsync", "jangbu")
 SECTIONS = (
-    Section("produce", "run", r"^(perf-test )?produce", THROUGHPUT, (
+    Section("produce", "run", r"^(perf-test )?produce", (*THROUGHPUT, "stored_per_byte"), (
         Chart("produce", "Produce throughput, 1 KiB records, single node", "mb_per_s", r"^produce 1 KiB, ([\d]+ part\.)$"),
         Chart("produce-cpu", "Broker CPU per GB produced, 1 KiB records", "broker_cpu_s_per_gb",
               r"^produce 1 KiB, ([\d]+ part\.)$", True),
-    ), KAFKAS, costs=("broker_cpu_s_per_gb", "rss_mb")),
+    ), KAFKAS, costs=("broker_cpu_s_per_gb", "written_per_byte", "rss_mb")),
     Section("consume", "run", r"^(perf-test )?consume", THROUGHPUT, (
         Chart("consume", "Consume throughput, 1 KiB records, single node", "mb_per_s", r"^consume 1 KiB, ([\d]+ part\.)$"),
     ), KAFKAS, costs=("broker_cpu_s_per_gb",)),
@@ -126,7 +134,8 @@ SECTIONS = (
         "mb_per_s", "p50_ms", "p99_ms", "longest_gap_s", "cpu_share_of_a_node", "create_s", "write_s",
         "idle_cpu_share_of_a_node", "rss_written_mb"), (
         Chart("cluster-gap", "Longest produce pause during a leader failover", "longest_gap_s", r"^leader gone by (\w+),", True),
-    ), costs=("broker_cpu_s_per_gb", "rss_mb")),
+    ), costs=("broker_cpu_s_per_gb", "written_per_byte", "rss_mb")),
+    Section("stored", "stored", r".", ("mb_per_s", "p50_ms", "p99_ms", "start_s"), costs=("broker_cpu_s_per_gb", "rss_mb")),
 )
 
 
@@ -213,6 +222,10 @@ def drawn(section, rows, sides):
     return charts
 
 
+def images(charts):
+    return "\n".join(f"![{name.removesuffix('.svg')}](charts/{name})" for name in charts)
+
+
 def reason(why):
     """Why a step failed, without the command line of its client."""
     ended = re.search(r" (?:ended with|exited with status) (-?\d+)", why)
@@ -225,7 +238,7 @@ def reason(why):
 
 def failed(section, wrong):
     """A line for each step of a part that could not be measured."""
-    return "".join(f"\n- `{step}` failed on {side}: {reason(why)}"
+    return "".join(f"\n- `{step}` was not measured on {side}: {reason(why)}"
                    for (part, step, side), why in wrong.items() if part == section.part and section.name in (part, "produce"))
 
 
@@ -252,11 +265,28 @@ def abouts(rows):
         *(about(head, measured) for head, measured in runs(rows))])
 
 
+def warm_ups(rows):
+    """A table of how long each broker was warmed up, and whether its rates became steady."""
+    lines = [f"| {PARTS.get(row['part'], row['part'])} | {row['side']} | {row['passes']} | {row['warm_up_s']:.0f} | "
+             f"{'**no**: ' + '; '.join(map(label, row['unsteady'])) if row['unsteady'] else 'yes'} |"
+             for row in rows if "warm_up_s" in row]
+    header = ["| Suite | Broker | Warm-up passes | Seconds | Steady within 10% |", "|---|---|--:|--:|---|"]
+    return "\n".join([*header, *lines]) if lines else ""
+
+
 def content(rows):
     """({marker: Markdown}, {file name: SVG}) of everything."""
     found, wrong = figures(rows), failures(rows)
     known = list(dict.fromkeys(row["side"] for row in rows if "side" in row))
-    texts, charts = {"about": abouts(rows)}, {}
+    head = next((row["header"] for row in rows if "header" in row), {})
+    charts = curves.draw_all(found, [side for side in KAFKAS if side in known])
+    texts = {
+        "about": "\n\n".join(filter(None, [abouts(rows), warm_ups(rows)])),
+        # Results without the run's duration predate the workloads that the targets are defined on.
+        "headline": targets.headline(found, head) if "seconds" in head else NOT_MEASURED,
+        "targets": targets.table(targets.FURTHER, found) if "seconds" in head else NOT_MEASURED,
+        "curves": images(charts) or NOT_MEASURED,
+    }
     for section in SECTIONS:
         chosen_rows = chosen(section, found)
         sides = sides_of(section, chosen_rows, known)
@@ -264,7 +294,6 @@ def content(rows):
         charts |= pictures
         shown = table(chosen_rows, sides, section.shown, section.costs)
         missing = failed(section, wrong)
-        images = "\n".join(f"![{name.removesuffix('.svg')}](charts/{name})" for name in pictures)
-        whole = "\n\n".join(filter(None, [images, shown, missing.strip()]))
-        texts[section.name] = whole or "Not measured in this run."
+        whole = "\n\n".join(filter(None, [images(pictures), shown, missing.strip()]))
+        texts[section.name] = whole or NOT_MEASURED
     return texts, charts

@@ -67,23 +67,13 @@ class Stats(unittest.TestCase):
         self.assertEqual([stats.duration(s) for s in (12, 600, 8000)], ["12 s", "10 min", "2 h 13 min"])
 
 
-    def test_parts_that_a_run_has_not_measured_stay_with_the_header_of_theirs(self):
-        new = [{"header": {"model": "new"}}, row("joined", "jangbu", "groups", joined_s=1)]
-        older = [{"header": {"model": "old"}}, row("joined", "jangbu", "groups", joined_s=9), row("a", "jangbu", "cluster", rss_mb=1)]
-        both = stats.with_older(new, older)
-        self.assertEqual(both, [*new, {"header": {"model": "old"}}, older[2]])
-        self.assertEqual(stats.with_older(both, older), both)
-        told = tables.content(both)[0]["about"]
-        self.assertRegex(told, r"\n\| Consumer groups \|.* CPUs \(new\).*\n\| Three nodes \|.* CPUs \(old\)")
-
-
 class Tables(unittest.TestCase):
     def setUp(self):
         self.texts, self.charts = tables.content(ROWS)
 
     def test_a_row_has_medians_ranges_and_ratios_and_bold_says_that_jangbu_is_behind(self):
-        self.assertIn("| Workload | Metric | kafka | jangbu | vs kafka | Broker CPU (s/GB) | RSS (MB) |", self.texts["produce"])
-        self.assertIn("| produce 1 KiB, 1 partition | MB/s | 200 (100-300) | 130 (110-150) | **0.65** |  | 1,000 / 250 |", self.texts["produce"])
+        self.assertIn("| Workload | Metric | kafka | jangbu | vs kafka | Broker CPU (s/GB) | Bytes written per byte | RSS (MB) |", self.texts["produce"])
+        self.assertIn("| produce 1 KiB, 1 partition | MB/s | 200 (100-300) | 130 (110-150) | **0.65** |  |  | 1,000 / 250 |", self.texts["produce"])
 
     def test_a_cost_cell_has_every_median_and_is_bold_where_jangbu_is_behind_any_side(self):
         sides = ["kafka", "kafka-fsync", "jangbu"]
@@ -119,7 +109,7 @@ class Tables(unittest.TestCase):
 
     def test_what_was_not_measured_says_so_and_what_failed_is_shown(self):
         self.assertEqual(self.texts["cluster"], "Not measured in this run.")
-        self.assertIn("- `idle-1000` failed on kafka: it hung", self.texts["produce"])
+        self.assertIn("- `idle-1000` was not measured on kafka: it hung", self.texts["produce"])
 
     def test_the_run_is_described(self):
         self.assertIn("2 CPUs (M)", self.texts["about"])
@@ -192,6 +182,18 @@ class Page(unittest.TestCase):
             page.write(os.path.join(folder, "charts/raw.jsonl"), out, out)
             with open(out) as f:
                 self.assertEqual(f.read(), first)
+
+    def test_a_page_keeps_nothing_of_an_earlier_run(self):
+        template = os.path.join(os.path.dirname(__file__), "../../docs/benchmarks.md")
+        with tempfile.TemporaryDirectory() as folder:
+            raw, out = os.path.join(folder, "raw.jsonl"), os.path.join(folder, "page.md")
+            for rows in (ROWS, [ROWS[0], row("joined", "jangbu", "groups", joined_s=1)]):
+                with open(raw, "w") as f:
+                    f.writelines(json.dumps(r) + "\n" for r in rows)
+                page.write(raw, template, out)
+            with open(out) as f:
+                self.assertIn("<!-- bench:produce -->\nNot measured in this run.", f.read())
+            self.assertEqual(os.listdir(os.path.join(folder, "charts")), ["raw.jsonl"])
 
 
 class Kafkas(unittest.TestCase):

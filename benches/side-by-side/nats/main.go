@@ -12,9 +12,9 @@ package main
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"slices"
 	"strconv"
@@ -95,13 +95,13 @@ func publish(js jetstream.JetStream, topic string, streams, i int, value []byte)
 	return future
 }
 
-// random bytes as those of load.c: seven bits of each.
-func random(size int) []byte {
-	value := make([]byte, size)
-	for i := range value {
-		value[i] = byte(rand.IntN(128))
-	}
-	return value
+// payloads returns the value of each record: incompressible bytes from a 64 MiB pool, as in payload.c.
+func payloads(size, records int) func(record int) []byte {
+	count := min(records, (64<<20)/size+1)
+	pool := make([]byte, count*size)
+	_, err := rand.Read(pool)
+	check(err)
+	return func(record int) []byte { return pool[record%count*size:][:size] }
 }
 
 func acknowledged(js jetstream.JetStream) {
@@ -120,25 +120,27 @@ func rate(began time.Time, cpuBefore float64, count, bytes int) {
 	})
 }
 
-func produce(js jetstream.JetStream, topic string, streams, size, count int) {
-	value, began, before := random(size), time.Now(), cpu()
-	for i := range count {
-		publish(js, topic, streams, i, value)
+// produce sends count records, or fewer if the time limit in seconds is not 0 and ends sooner.
+func produce(js jetstream.JetStream, topic string, streams, size, count int, limit float64) {
+	value, began, before := payloads(size, count), time.Now(), cpu()
+	sent := 0
+	for ; sent < count && (limit == 0 || time.Since(began).Seconds() < limit); sent++ {
+		publish(js, topic, streams, sent, value(sent))
 	}
 	acknowledged(js)
-	rate(began, before, count, count*size)
+	rate(began, before, sent, sent*size)
 }
 
 // latency counts from the moment a record was due.
 func latency(js jetstream.JetStream, topic string, streams, size, count, perSecond int) {
-	value, total := make([]byte, size), perSecond+count
+	value, total := payloads(size, perSecond+count), perSecond+count
 	took := make([]time.Duration, total)
 	var answers sync.WaitGroup
 	began := time.Now()
 	for i := range total {
 		due := began.Add(time.Duration(i) * time.Second / time.Duration(perSecond))
 		time.Sleep(time.Until(due))
-		future := publish(js, topic, streams, i, value)
+		future := publish(js, topic, streams, i, value(i))
 		answers.Go(func() {
 			select {
 			case <-future.Ok():
@@ -186,8 +188,17 @@ func main() {
 	}
 	verb, topic, js, ctx := os.Args[1], os.Args[3], connect(os.Args[2]), context.Background()
 	var n []int
+	var limit float64
 	for _, text := range os.Args[4:] {
-		n = append(n, number(text))
+		switch option, value, _ := strings.Cut(text, "="); option {
+		case "seconds":
+			var err error
+			limit, err = strconv.ParseFloat(value, 64)
+			check(err)
+		case "idempotent", "bytes": // load.c's options: NATS has no idempotence setting, and COUNT bounds the bytes
+		default:
+			n = append(n, number(text))
+		}
 	}
 	switch {
 	case verb == "create" && len(n) >= 1:
@@ -195,7 +206,7 @@ func main() {
 	case verb == "delete" && len(n) == 0:
 		remove(ctx, js, topic)
 	case verb == "produce" && len(n) == 4:
-		produce(js, topic, n[0], n[1], n[2])
+		produce(js, topic, n[0], n[1], n[2], limit)
 	case verb == "latency" && len(n) == 4:
 		latency(js, topic, n[0], n[1], n[2], n[3])
 	case verb == "consume" && len(n) == 2:
