@@ -99,4 +99,4 @@ pub use producer::{
     Acks, BatchDelivery, Delivered, Delivery, Producer, ProducerConfig, Stats, Written,
 };
 pub use record::{Header, Received, Record};
-pub use sizes::{LogDirectory, ReplicaSize, TopicSize};
+pub use sizes::{LogDirectory, ReplicaSize, TopicSize, TopicStorage};

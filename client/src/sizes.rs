@@ -3,18 +3,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use kafka_protocol::messages::DescribeLogDirsRequest;
+use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use kafka_protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
+use kafka_protocol::messages::{DescribeLogDirsRequest, TopicName};
+use kafka_protocol::protocol::StrBytes;
 
 use crate::cluster::BrokerId;
-use crate::{Client, Error, Result, TopicPartition};
+use crate::{Client, Error, Result, Topic, TopicPartition};
 
 /// A jangbu broker's own tagged field of a partition: the bytes it takes until its space comes back.
 const TAG_STORED_BYTES: i32 = 27_234;
 /// Another one: for how many seconds the partition's move makes no headway, as its leader tells.
 const TAG_STALLED_SECONDS: i32 = 27_235;
+/// Another one: the partition's size and its stored bytes after compression at rest.
+const TAG_COMPRESSED_BYTES: i32 = 27_236;
 
 /// The space a topic takes, over all its partitions and copies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -23,8 +27,39 @@ pub struct TopicSize {
     pub partitions: usize,
     /// Bytes of batches that can be read.
     pub live_bytes: u64,
-    /// Bytes of batches on disk, also of those that wait to be freed.
+    /// Bytes of stored batches, also of those that wait to be freed.
     pub stored_bytes: u64,
+}
+
+/// The space a topic takes before and after a jangbu broker's compression at rest. Other brokers report the same for both.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct TopicStorage {
+    /// Counts batches as consumers receive them.
+    pub logical: TopicSize,
+    /// Counts batches as they are stored. An estimate once retention has removed some.
+    pub compressed: TopicSize,
+}
+
+impl TopicStorage {
+    /// The logical size of the readable batches divided by their compressed size; 1 for an empty topic.
+    #[must_use]
+    pub fn compression_ratio(&self) -> f64 {
+        self.logical.live_bytes.max(1) as f64 / self.compressed.live_bytes.max(1) as f64
+    }
+
+    fn add(&mut self, partition: &DescribeLogDirsPartition) {
+        let live = u64::try_from(partition.partition_size).unwrap_or(0);
+        let logical = [live, tagged(partition, TAG_STORED_BYTES).map_or(live, |[stored]| stored)];
+        let compressed = tagged(partition, TAG_COMPRESSED_BYTES).unwrap_or(logical);
+        for (size, [live, stored]) in
+            [(&mut self.logical, logical), (&mut self.compressed, compressed)]
+        {
+            size.partitions += 1;
+            size.live_bytes += live;
+            size.stored_bytes += stored;
+        }
+    }
 }
 
 /// A directory in which a broker keeps its logs.
@@ -55,28 +90,68 @@ impl Client {
     /// # Errors
     /// Those of the connection, and the code of a broker that refuses.
     pub async fn topic_sizes(&self) -> Result<BTreeMap<String, TopicSize>> {
+        let topics = self.storage_of_topics().await?.into_iter();
+        Ok(topics.map(|(name, storage)| (name, storage.logical)).collect())
+    }
+
+    /// As [`Client::topic_sizes`], before and after compression at rest.
+    ///
+    /// # Errors
+    /// Those of the connection, and the code of a broker that refuses.
+    pub async fn storage_of_topics(&self) -> Result<BTreeMap<String, TopicStorage>> {
         let topics = self.list_topics().await?;
         let replicas = topics.iter().flat_map(|topic| &topic.partitions).flat_map(|p| &p.replicas);
         let brokers: BTreeSet<_> = replicas.copied().collect();
-        let mut sizes: BTreeMap<String, TopicSize> =
-            topics.iter().map(|topic| (topic.name.clone(), TopicSize::default())).collect();
+        let mut sizes: BTreeMap<String, TopicStorage> =
+            topics.iter().map(|topic| (topic.name.clone(), TopicStorage::default())).collect();
         for broker in brokers {
-            let request = DescribeLogDirsRequest::default().with_topics(None);
-            if !self.cluster().lists(broker) {
-                continue;
-            }
-            let answer = self.cluster().connection(broker).await?.call(&request).await?;
-            let place = || format!("log sizes on broker {}", broker.0);
-            Error::check(answer.error_code, None, place)?;
-            for dir in answer.results {
-                Error::check(dir.error_code, None, place)?;
-                for topic in dir.topics {
-                    let size = sizes.entry(topic.name.to_string()).or_default();
-                    topic.partitions.iter().for_each(|partition| add(size, partition));
-                }
-            }
+            self.add_storage(broker, None, &mut sizes).await?;
         }
         Ok(sizes)
+    }
+
+    /// As [`Client::storage_of_topics`] for one topic, asking only the leaders of its partitions: replicas are not counted.
+    ///
+    /// # Errors
+    /// Those of the connection, and the code of a broker that refuses.
+    pub async fn storage_of_leaders(&self, topic: &Topic) -> Result<TopicStorage> {
+        let mut led: BTreeMap<BrokerId, Vec<i32>> = BTreeMap::new();
+        for partition in &topic.partitions {
+            if let Some(leader) = partition.leader {
+                led.entry(leader).or_default().push(partition.number);
+            }
+        }
+        let mut sizes = BTreeMap::new();
+        for (broker, partitions) in led {
+            let name = TopicName(StrBytes::from_string(topic.name.clone()));
+            let asked = DescribableLogDirTopic::default().with_topic(name);
+            self.add_storage(broker, Some(vec![asked.with_partitions(partitions)]), &mut sizes)
+                .await?;
+        }
+        Ok(sizes.remove(&topic.name).unwrap_or_default())
+    }
+
+    async fn add_storage(
+        &self,
+        broker: BrokerId,
+        topics: Option<Vec<DescribableLogDirTopic>>,
+        sizes: &mut BTreeMap<String, TopicStorage>,
+    ) -> Result<()> {
+        if !self.cluster().lists(broker) {
+            return Ok(());
+        }
+        let request = DescribeLogDirsRequest::default().with_topics(topics);
+        let answer = self.cluster().connection(broker).await?.call(&request).await?;
+        let place = || format!("log sizes on broker {}", broker.0);
+        Error::check(answer.error_code, None, place)?;
+        for dir in answer.results {
+            Error::check(dir.error_code, None, place)?;
+            for topic in dir.topics {
+                let size = sizes.entry(topic.name.to_string()).or_default();
+                topic.partitions.iter().for_each(|partition| size.add(partition));
+            }
+        }
+        Ok(())
     }
 
     /// The directories in which a broker keeps its logs.
@@ -111,7 +186,7 @@ impl Client {
             let name = topic.name.to_string();
             for partition in topic.partitions.iter().filter(|_| topics.contains(&name)) {
                 let bytes = u64::try_from(partition.partition_size).unwrap_or(0);
-                let stalled_seconds = tagged(partition, TAG_STALLED_SECONDS);
+                let stalled_seconds = tagged(partition, TAG_STALLED_SECONDS).map(|[time]| time);
                 let size = ReplicaSize { bytes, stalled_seconds };
                 sizes.insert((name.clone(), partition.partition_index), size);
             }
@@ -138,16 +213,9 @@ fn directory(dir: DescribeLogDirsResult, place: impl Fn() -> String) -> Result<L
     })
 }
 
-/// The number of a tagged field.
-fn tagged(partition: &DescribeLogDirsPartition, tag: i32) -> Option<u64> {
-    let bytes = partition.unknown_tagged_fields.get(&tag)?;
-    Some(u64::from_be_bytes(bytes[..].try_into().ok()?))
-}
-
-fn add(size: &mut TopicSize, partition: &DescribeLogDirsPartition) {
-    let live = u64::try_from(partition.partition_size).unwrap_or(0);
-    let stored = tagged(partition, TAG_STORED_BYTES);
-    size.partitions += 1;
-    size.live_bytes += live;
-    size.stored_bytes += stored.unwrap_or(live);
+/// The numbers of a tagged field.
+fn tagged<const N: usize>(partition: &DescribeLogDirsPartition, tag: i32) -> Option<[u64; N]> {
+    let (words, rest) = partition.unknown_tagged_fields.get(&tag)?.as_chunks::<8>();
+    let words: [[u8; 8]; N] = words.try_into().ok()?;
+    rest.is_empty().then(|| words.map(u64::from_be_bytes))
 }

@@ -54,7 +54,7 @@ impl Buckets {
         for (id, mut row) in read_rows(db, dir)? {
             let exists = families.contains(&id);
             match row.state {
-                BucketState::Dropping => batch.delete_cf(&db.meta(), keys::bucket(id)),
+                BucketState::Dropping => delete_rows(id, db, &mut batch),
                 BucketState::Active | BucketState::Closed if !exists && options.accept_loss => {
                     tracing::error!(
                         bucket = id.family(),
@@ -194,7 +194,7 @@ impl Buckets {
     ) -> Option<BucketId> {
         let Some(to) = to else {
             self.rows.remove(&id);
-            batch.delete_cf(&db.meta(), keys::bucket(id));
+            delete_rows(id, db, batch);
             return None;
         };
         let row = self.rows.get_mut(&id)?;
@@ -221,6 +221,11 @@ impl Buckets {
         self.crowded.contains(&id)
             || self.rows.get(&id).is_none_or(|row| row.bytes >= self.bytes_max)
     }
+}
+
+fn delete_rows(id: BucketId, db: &Db, batch: &mut WriteBatch) {
+    batch.delete_cf(&db.meta(), keys::bucket(id));
+    batch.delete_cf(&db.meta(), keys::payload_file(id));
 }
 
 /// The buckets that are closed by their rows on disk.

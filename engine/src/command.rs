@@ -9,6 +9,7 @@ use crate::keys::BucketId;
 use crate::partition::Partition;
 use crate::record;
 use crate::rows::{AppendTimeRow, BucketState, PurgedRow, Segment, SparseRow, Truncated};
+use crate::savings::Savings;
 use crate::table::row::KeyRows;
 use crate::{Epoch, Index, Offset, Result, Term};
 
@@ -81,6 +82,8 @@ pub(crate) enum Op {
         committed: Option<Bytes>,
         /// Set if any of the batches has no timestamp.
         append_time: Option<AppendTimeRow>,
+        /// Set if any of the batches is compressed at rest.
+        savings: Option<Savings>,
     },
     /// Removal of the entries `from..=to_last`, the last ones; `log_start` when it moved back with them.
     Truncate {
@@ -138,6 +141,12 @@ impl Command {
     pub(crate) fn is_relaxed(&self) -> bool {
         let Op::Append { records, .. } = &self.op else { return false };
         self.relaxed && records.iter().all(|stored| record::is_batch(&stored.value))
+    }
+
+    /// Whether its caller acts on a completion outside the log, for example by deleting files. Replay must not depend on those, so
+    /// a frame is not enough for it.
+    pub(crate) fn needs_wal_sync(&self) -> bool {
+        self.done.is_some() && !matches!(self.op, Op::Append { .. })
     }
 }
 

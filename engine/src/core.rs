@@ -15,6 +15,7 @@ use crate::bucket::Buckets;
 use crate::command::{Command, Done, Op};
 use crate::corrupt::CorruptReads;
 use crate::db::Db;
+use crate::journal::Journal;
 use crate::latency::Latency;
 use crate::partition::Partition;
 use crate::queue::{Queue, Room};
@@ -47,6 +48,12 @@ pub(crate) struct Core {
     /// of the writes.
     pub(crate) completing: Mutex<()>,
     pub(crate) unsynced: Unsynced,
+    /// Used only by the log thread that has the turn.
+    pub(crate) journal: Mutex<Journal>,
+    /// Whether large batches go to payload files.
+    pub(crate) uses_payload_files: AtomicBool,
+    /// Whether a group without a frame was written since the last sync of the WAL began.
+    pub(crate) has_unsynced_group: AtomicBool,
     /// Log threads that have not ended.
     pub(crate) running: AtomicUsize,
     pub(crate) room: Room,
@@ -67,6 +74,7 @@ pub(crate) struct Core {
     cache_bytes: AtomicUsize,
     cache_bytes_max: usize,
     pub(crate) memtables_bytes_max: usize,
+    pub(crate) memtable_bytes: u64,
     /// Tables below this size are worth merging.
     pub(crate) small_table_bytes: u64,
     shares: Mutex<VecDeque<Share>>,
@@ -85,7 +93,12 @@ impl std::ops::Deref for Reading<'_> {
 
 impl Core {
     /// A core over an open database.
-    pub(crate) fn new(db: Arc<Db>, buckets: Buckets, options: &crate::Options) -> Self {
+    pub(crate) fn new(
+        db: Arc<Db>,
+        buckets: Buckets,
+        journal: Journal,
+        options: &crate::Options,
+    ) -> Self {
         let (starts, corrupt_reads) = (db.starts.clone(), Arc::clone(&db.corrupt_reads));
         Self {
             starts,
@@ -96,6 +109,9 @@ impl Core {
             syncing: Mutex::new(()),
             completing: Mutex::new(()),
             unsynced: Unsynced::new(options.queue_bytes_max),
+            uses_payload_files: AtomicBool::new(journal.group.is_some()),
+            journal: Mutex::new(journal),
+            has_unsynced_group: AtomicBool::new(false),
             running: AtomicUsize::new(0),
             room: Room::new(options.queue_bytes_max),
             buckets: Mutex::new(buckets),
@@ -109,6 +125,7 @@ impl Core {
             cache_bytes: AtomicUsize::new(0),
             cache_bytes_max: options.cache_bytes_max,
             memtables_bytes_max: options.memtables_bytes_max,
+            memtable_bytes: options.memtable_bytes as u64,
             small_table_bytes: options.memtable_bytes as u64 / 8,
             shares: Mutex::new(VecDeque::new()),
         }

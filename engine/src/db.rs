@@ -10,6 +10,7 @@ mod merge;
 mod options;
 mod tables;
 mod trash;
+mod wal_gaps;
 
 use std::collections::HashSet;
 use std::fs::File;
@@ -29,7 +30,8 @@ use self::trash::Trash;
 
 use crate::corrupt::CorruptReads;
 use crate::descriptors::{self, Budget};
-use crate::keys::{self, BucketId};
+use crate::keys::{self, BucketId, META};
+use crate::payload::{self, Payloads};
 use crate::queue::Room;
 use crate::read_error::is_damage;
 use crate::table::starts::Starts;
@@ -39,7 +41,6 @@ use crate::{Error, Index, Options, PartitionId, Result, format, rows};
 /// A block of a bucket's table ends behind the entry that makes it this large.
 pub(crate) const BLOCK_BYTES: u64 = 32 << 10;
 
-const META: &str = "meta";
 pub(crate) const KEYS: &str = "keys";
 pub(crate) const COMPACTED: &str = "compacted";
 /// The node value that every opening writes: the number of the last change it found.
@@ -56,6 +57,7 @@ pub(crate) struct Db {
     /// None when open read only.
     trash: Option<Trash>,
     lost_changes: u64,
+    pub(crate) payloads: Payloads,
     /// Where logs with a key index begin, for compaction to drop rows below that.
     pub(crate) starts: Starts,
     pub(crate) budget: Budget,
@@ -150,21 +152,29 @@ impl Db {
         let others = ["default", META, KEYS, COMPACTED].map(str::to_owned);
         let names = buckets.iter().map(|id| id.family()).chain(others);
         let families = names.map(|name| kinds.descriptor(name));
+        wal_gaps::guard(dir)?;
         let inner = DB::open_cf_descriptors(&database_options, &store, families)
             .map_err(|error| refused(dir, error))?;
         tables::check_present(dir, &inner)?;
         fail::fail_point!("engine-open-after-store", |_| Err(Error::Closed));
+        let payloads = Payloads::open(dir, direct_io)?;
+        payload::recovery::replay(&inner, &payloads, options.accept_loss)?;
         let (watermark, lost_changes) = keep_watermark(dir, &inner, options.accept_loss)?;
         let trash = Trash::start(budget.trash).map_err(|error| Error::Directory {
             dir: dir.to_owned(),
             reason: format!("cannot start a thread: {error}"),
         })?;
         let (watermark, trash) = (Some(watermark), Some(trash));
-        let db = Self::new(inner, kinds, memtables, budget);
+        let db = Self::new((inner, payloads), kinds, memtables, budget);
         Ok((Self { watermark, trash, lost_changes, ..db }, buckets))
     }
 
-    fn new(inner: DB, kinds: Kinds, memtables: WriteBufferManager, budget: Budget) -> Self {
+    fn new(
+        (inner, payloads): (DB, Payloads),
+        kinds: Kinds,
+        memtables: WriteBufferManager,
+        budget: Budget,
+    ) -> Self {
         Self {
             inner,
             bucket_options: kinds.bucket,
@@ -172,6 +182,7 @@ impl Db {
             watermark: None,
             trash: None,
             lost_changes: 0,
+            payloads,
             starts: kinds.starts,
             budget,
             reading: Room::new(budget.reading()),
@@ -197,6 +208,7 @@ impl Db {
             let families = names.map(|name| kinds.descriptor(name));
             DB::open_cf_descriptors(&database, &store, families)
         };
+        wal_gaps::guard(dir)?;
         let Err(error) = open(true) else { return Ok(Refused::No) };
         if error.kind() != ErrorKind::Corruption {
             return Err(refused(dir, error));
@@ -241,7 +253,8 @@ impl Db {
         // As a node would, which stops at the first bad record of the log; if not even that goes, whatever can be read.
         let opened = open(true).or_else(|_| open(false));
         let inner = opened.map_err(|error| refused(dir, error))?;
-        Ok((Self::new(inner, kinds, memtables, budget), buckets))
+        let payloads = Payloads::open(dir, false)?;
+        Ok((Self::new((inner, payloads), kinds, memtables, budget), buckets))
     }
 
     /// Changes that were acknowledged and are not there, as far as the watermark knew when the store was opened.
@@ -291,7 +304,7 @@ impl Db {
         self.inner.create_cf(id.family(), &self.bucket_options).map_err(failed("creating a bucket"))
     }
 
-    /// Drops a bucket's family. Its space comes back a little later.
+    /// Drops a bucket's family and payload file. Its space comes back a little later.
     pub(crate) fn drop_bucket(&self, id: BucketId) -> Result<()> {
         fail::fail_point!("engine-drop-before", |_| Err(injected("dropping a bucket")));
         let family = id.family();
@@ -302,7 +315,12 @@ impl Db {
             }
         }
         self.created.lock().remove(&id);
-        self.inner.drop_cf(&family).map_err(failed("dropping a bucket"))
+        self.inner.drop_cf(&family).map_err(failed("dropping a bucket"))?;
+        fail::fail_point!("engine-drop-before-payloads", |_| Err(Error::Closed));
+        if let Some(trash) = self.trash.as_ref().filter(|_| self.payloads.size(id).is_some()) {
+            trash.take(&self.payloads.path(id));
+        }
+        self.payloads.remove(id)
     }
 
     /// Starts writing a closed bucket's memtable to disk.
@@ -376,7 +394,8 @@ impl Db {
 
     /// Bytes of a bucket on disk and in memory.
     pub(crate) fn bucket_bytes(&self, id: BucketId) -> u64 {
-        self.bucket(id).map_or(0, |family| self.family_bytes(&family))
+        let rows = self.bucket(id).map_or(0, |family| self.family_bytes(&family));
+        rows + self.payloads.size(id).unwrap_or(0)
     }
 
     /// Bytes of a family on disk and in memory.

@@ -20,6 +20,7 @@ use crate::core::Core;
 use crate::db::{Db, failed};
 use crate::descriptors::{self, Budget};
 use crate::handle::{Handle, Known};
+use crate::journal::Journal;
 use crate::keys::{self};
 use crate::read_error::is_damage;
 use crate::stats::{self, EngineStats, StoreStats};
@@ -65,22 +66,28 @@ impl Engine {
         descriptors: usize,
         on_failure: Arc<dyn Fn(&Error) + Send + Sync>,
     ) -> Result<Self> {
-        format::prepare(dir)?;
-        let (db, families) = Db::open(dir, &options, Budget::new(descriptors))?;
+        let format = format::prepare(dir)?;
         let unopenable = |error| match error {
             Error::Storage { source, .. } if is_damage(&source) => {
                 Error::Damaged { dir: dir.to_owned(), reason: source.to_string() }
             }
             other => other,
         };
+        let (db, families) =
+            Db::open(dir, &options, Budget::new(descriptors)).map_err(unopenable)?;
         let buckets = Buckets::load(&db, dir, &families, &options).map_err(unopenable)?;
+        let journal = match format {
+            format::FORMAT => Journal::open(&db, &buckets.ids(), options.accept_loss),
+            _ => Ok(Journal::default()),
+        };
+        let journal = journal.map_err(unopenable)?;
         let logs = recovery::partitions(&db)
             .map_err(unopenable)?
             .into_iter()
             .map(|(id, class, replica)| (id, Known { class, replica, partition: None }))
             .collect();
         let db = Arc::new(db);
-        let core = Arc::new(Core::new(Arc::clone(&db), buckets, &options));
+        let core = Arc::new(Core::new(Arc::clone(&db), buckets, journal, &options));
         let threads = start_threads(&core, &db, on_failure).map_err(|error| {
             core.stop_taking();
             Error::Directory { dir: dir.to_owned(), reason: error.to_string() }
@@ -93,6 +100,21 @@ impl Engine {
             threads: Mutex::new(threads),
         };
         Ok(Self { handle: Arc::new(handle) })
+    }
+
+    /// Sets whether large batches are written once, to payload files, or inline like all others: to RocksDB's write-ahead log and
+    /// again to an SST file. Stored batches stay where they are.
+    ///
+    /// It is on after opening, except in a store of format 4. Such a store is upgraded to format 5, which earlier releases cannot
+    /// open, when it first writes a payload file or a batch that is [compressed at rest](crate::at_rest).
+    pub fn set_payload_files(&self, enabled: bool) {
+        self.handle.core.uses_payload_files.store(enabled, Ordering::Relaxed);
+    }
+
+    /// The total size of the payload files.
+    #[must_use]
+    pub fn payload_file_bytes(&self) -> u64 {
+        self.handle.core.read().map_or(0, |db| db.payloads.sizes().values().sum())
     }
 
     /// The log of `id`, created when it does not exist. The class of an existing log is kept.
@@ -214,7 +236,7 @@ impl Engine {
         Ok(value.as_deref().and_then(rows::decode_opaque).map(<[u8]>::to_vec))
     }
 
-    /// How long the last WAL write or sync took, or how long the current one has run if that is longer. Never blocks, so it
+    /// How long the last write or sync took, or how long the current one has run if that is longer. Never blocks, so it
     /// also shows a disk that hangs.
     #[must_use]
     pub fn sync_latency(&self) -> std::time::Duration {
@@ -267,6 +289,7 @@ impl Engine {
     /// [`Error::Storage`], [`Error::Closed`].
     pub fn release_memory(&self) -> Result<()> {
         let core = &self.handle.core;
+        core.read()?.payloads.release_memory();
         if core.read()?.is_worth_flushing(core.small_table_bytes / 16) {
             return self.rest();
         }

@@ -26,7 +26,8 @@ pub struct NewEntry {
     pub term: Term,
     /// What `payload` is.
     pub kind: EntryKind,
-    /// For [`EntryKind::Batch`], exactly one record batch whose CRC the caller has checked.
+    /// For [`EntryKind::Batch`], exactly one record batch whose CRC the caller has checked. It may be
+    /// [compressed at rest](crate::at_rest).
     pub payload: Bytes,
 }
 

@@ -13,16 +13,19 @@ mod verify;
 use std::fs::{File, OpenOptions};
 use std::path::{Path, PathBuf};
 
+use bytes::Bytes;
 use rocksdb::{Direction, IteratorMode, ReadOptions};
 use rustix::fs::{FlockOperation, fcntl_lock};
 
 use crate::batch::Header;
 use crate::db::{Db, failed};
 use crate::keys::{self, BucketId, Tag};
-use crate::record::{self, RECORD_HEADER_BYTES};
+use crate::payload::Payloads;
+use crate::record::{self, Body};
 use crate::rows::{self, BucketRow, BucketState};
 use crate::watermark::{self, Stated};
-use crate::{Entry, Error, Index, Offset, PartitionId, Result, format, recovery};
+use crate::{Entry, EntryKind, Error, Index, Offset, PartitionId, Result};
+use crate::{at_rest, format, recovery};
 
 pub use repair::{Repair, repair};
 pub use verify::{Problem, Report};
@@ -46,7 +49,7 @@ pub struct BucketInfo {
     pub state: &'static str,
     /// When it was made, in ms since the epoch.
     pub created_ms: u64,
-    /// Bytes RocksDB holds of it.
+    /// Its bytes in RocksDB and in its payload file.
     pub bytes: u64,
     /// Partitions that have entries in it.
     pub partitions: usize,
@@ -176,7 +179,7 @@ impl Store {
             for item in self.db.raw().iterator_cf_opt(&family, options, mode) {
                 let entry = item
                     .map_err(crate::db::unreadable(id, segment.first))
-                    .and_then(|(key, value)| decoded(id, &key, &value));
+                    .and_then(|(key, value)| self.decoded(segment.bucket, id, &key, &value));
                 let go_on = match &entry {
                     Ok(entry) => each(Ok((entry, Header::parse(&entry.payload).ok()))),
                     Err(error) => each(Err(error.clone())),
@@ -189,11 +192,47 @@ impl Store {
         Ok(())
     }
 
+    fn decoded(
+        &self,
+        bucket: BucketId,
+        id: PartitionId,
+        key: &[u8],
+        value: &[u8],
+    ) -> Result<Entry> {
+        let corrupt = |index, what| Error::Corrupt { partition: id, index, what };
+        let index =
+            keys::data_index(id, key).ok_or_else(|| corrupt(Index(0), "data key".into()))?;
+        let head = record::decode(id, index, value).map_err(|what| corrupt(index, what.into()))?;
+        let payload = self.payload(bucket, head.kind, &record::body(value));
+        Ok(head.entry(payload.map_err(|why| corrupt(index, format!("batch ({why})").into()))?))
+    }
+
+    /// The payload of an entry in `bucket` as it was appended, before compression at rest; or why it cannot be read.
+    fn payload(
+        &self,
+        bucket: BucketId,
+        kind: EntryKind,
+        body: &Body<'_>,
+    ) -> std::result::Result<Bytes, String> {
+        let stored = match body {
+            Body::Inline(stored) => Bytes::copy_from_slice(stored),
+            Body::External(pointer) => {
+                let read = self.db.payloads.reader(bucket).and_then(|file| file.batch(pointer));
+                let (name, position) = (Payloads::name(bucket), pointer.position);
+                read.map_err(|error| format!("{name}, position {position}: {error}"))?
+            }
+        };
+        if kind != EntryKind::Batch {
+            return Ok(stored);
+        }
+        at_rest::expand(&stored).map_err(|error| error.to_string())
+    }
+
     /// The checkpoint of a partition's state machine.
     ///
     /// # Errors
     /// [`Error::Storage`], [`Error::Corrupt`].
-    pub fn checkpoint(&self, id: PartitionId) -> Result<Option<bytes::Bytes>> {
+    pub fn checkpoint(&self, id: PartitionId) -> Result<Option<Bytes>> {
         recovery::opaque(&self.db, id, Tag::Checkpoint)
     }
 
@@ -249,14 +288,6 @@ fn state_name(state: BucketState) -> &'static str {
         BucketState::Closed => "closed",
         BucketState::Dropping => "dropping",
     }
-}
-
-fn decoded(id: PartitionId, key: &[u8], value: &[u8]) -> Result<Entry> {
-    let corrupt = |index, what| Error::Corrupt { partition: id, index, what };
-    let index = keys::data_index(id, key).ok_or_else(|| corrupt(Index(0), "data key".into()))?;
-    let head = record::decode(id, index, value).map_err(|what| corrupt(index, what.into()))?;
-    let payload = value.get(RECORD_HEADER_BYTES..).unwrap_or_default();
-    Ok(head.entry(bytes::Bytes::copy_from_slice(payload)))
 }
 
 /// Takes RocksDB's own lock, as a node would.

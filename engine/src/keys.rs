@@ -10,6 +10,12 @@ use crate::{Index, Offset, PartitionId, RetentionClass, Term};
 /// Bytes of a data key.
 pub(crate) const DATA_KEY_BYTES: usize = 12;
 
+/// The column family of all log metadata.
+pub(crate) const META: &str = "meta";
+
+/// The key of the row that numbers the last write group.
+pub(crate) const GROUP: [u8; 1] = [Tag::Group as u8];
+
 /// The first byte of a key in `meta` and `default`. A byte is never given a second meaning.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
@@ -24,6 +30,10 @@ pub(crate) enum Tag {
     Directory = b'd',
     /// Where a term begins.
     Epoch = b'e',
+    /// How far a bucket's payload file is written.
+    PayloadFile = b'f',
+    /// The last write group.
+    Group = b'g',
     /// A partition's sparse offset index.
     Sparse = b'i',
     /// A partition's checkpoint.
@@ -42,6 +52,8 @@ pub(crate) enum Tag {
     Purged = b'u',
     /// A partition's vote.
     Vote = b'v',
+    /// What compression at rest has saved in a partition.
+    Savings = b'z',
 }
 
 impl Tag {
@@ -62,6 +74,9 @@ impl Tag {
             Self::Truncated,
             Self::Purged,
             Self::Vote,
+            Self::PayloadFile,
+            Self::Group,
+            Self::Savings,
         ];
         tags.into_iter().find(|tag| *tag as u8 == byte)
     }
@@ -170,7 +185,14 @@ pub(crate) fn bucket(id: BucketId) -> Vec<u8> {
     key
 }
 
-/// The bucket in a key made by [`bucket`].
+/// The key of the row of a bucket's payload file.
+pub(crate) fn payload_file(id: BucketId) -> Vec<u8> {
+    let mut key = bucket(id);
+    key[0] = Tag::PayloadFile as u8;
+    key
+}
+
+/// The bucket in a key made by [`bucket`] or [`payload_file`].
 pub(crate) fn bucket_id(key: &[u8]) -> Option<BucketId> {
     let seq = u64::from_be_bytes(key.get(2..)?.try_into().ok()?);
     Some(BucketId { class: RetentionClass(*key.get(1)?), seq })

@@ -7,6 +7,7 @@
 //! the network, the Kafka protocol beyond the fixed header of a record batch.
 
 mod append_times;
+pub mod at_rest;
 pub mod batch;
 mod bucket;
 pub mod clock;
@@ -25,11 +26,13 @@ mod handle;
 mod histogram;
 mod ids;
 pub mod inspect;
+mod journal;
 mod keys;
 mod latency;
 mod log;
 mod options;
 mod partition;
+mod payload;
 mod queue;
 mod read;
 mod read_error;
@@ -41,6 +44,7 @@ mod relaxed;
 mod relocate;
 mod renumber;
 mod rows;
+mod savings;
 mod scrub;
 mod size;
 mod space;

@@ -37,6 +37,9 @@ pub struct PartitionLog {
 /// What a look at the entries behind a row of the sparse index reads at once.
 pub(crate) const SCAN_BYTES: usize = 2 * SPARSE_BYTES;
 
+/// Decompressing this much takes about as long as handing the read to another thread and back.
+const QUICK_EXPANSION_BYTES_MAX: usize = 64 << 10;
+
 /// Where a read begins.
 struct Start {
     generation: u64,
@@ -275,12 +278,32 @@ impl PartitionLog {
         bytes_max: usize,
         part: PayloadPart,
     ) -> Result<Vec<Entry>> {
+        self.read_entries(bytes_max, |walk, mut budget| {
+            walk.run(start, end, |head| budget.wants(head, part))
+        })
+    }
+
+    /// As [`PartitionLog::entries`] with whole payloads, but batches that are [compressed at rest](crate::at_rest) stay so: for
+    /// appending them to another replica. `bytes_max` counts uncompressed bytes.
+    ///
+    /// # Errors
+    /// As [`PartitionLog::entries`].
+    pub fn stored_entries(&self, start: Index, end: Index, bytes_max: usize) -> Result<Vec<Entry>> {
+        self.read_entries(bytes_max, |walk, mut budget| {
+            walk.run_stored(start, end, |head| budget.wants(head, PayloadPart::Full))
+        })
+    }
+
+    fn read_entries(
+        &self,
+        bytes_max: usize,
+        read: impl Fn(Walk<'_>, Budget) -> Result<Option<Vec<Entry>>>,
+    ) -> Result<Vec<Entry>> {
         self.check_open()?;
         loop {
             let generation = self.partition.live()?.generation;
             let taken = retry(ENTRIES_RETRY_MAX, || {
-                let mut budget = Budget::new(bytes_max);
-                self.walk(generation, bytes_max).run(start, end, |head| budget.wants(head, part))
+                read(self.walk(generation, bytes_max), Budget::new(bytes_max))
             })?;
             if let Some(taken) = taken {
                 return Ok(taken);
@@ -358,6 +381,17 @@ impl PartitionLog {
             return false;
         }
         from >= state.end || from < state.log_start || state.tail.find(from).is_some()
+    }
+
+    /// Whether a read of `bytes_max` from `from` neither touches the disk nor decompresses more than 64 KiB, so that it
+    /// suits a thread that must not block.
+    #[must_use]
+    pub fn is_quick_to_read(&self, from: Offset, bytes_max: usize) -> bool {
+        self.is_cached(from) && {
+            let state = self.partition.state.lock();
+            state.savings.bytes == 0
+                || state.tail.expanded_bytes(from, bytes_max) <= QUICK_EXPANSION_BYTES_MAX
+        }
     }
 
     /// Whether the entry at `index`, and so every entry after it, is served from memory.
@@ -539,7 +573,7 @@ impl PartitionLog {
             partition: &self.partition,
             generation,
             bytes,
-            fill_cache: true,
+            uses_caches: true,
         }
     }
 

@@ -1,4 +1,4 @@
-//! Reading a log: from the tail cache where it holds the start, from RocksDB before that.
+//! Reading a log: from the tail cache where it holds the start, from RocksDB and the payload files before that.
 //!
 //! Invariants:
 //! - A read is one state of the log: when a truncation, purge, reset or deletion crosses it, it starts over.
@@ -13,12 +13,12 @@ use rocksdb::{DBRawIterator, ReadOptions};
 use crate::batch::HEADER_BYTES;
 use crate::core::Core;
 use crate::db::{Db, unreadable};
-use crate::keys;
+use crate::keys::{self, BucketId};
 use crate::partition::Partition;
 use crate::read_gate::Place;
-use crate::record::{self, Head, RECORD_HEADER_BYTES};
+use crate::record::{self, Body, Head, Pointer};
 use crate::rows::Segment;
-use crate::{Entry, EntryKind, Error, Index, PayloadPart, Result};
+use crate::{Entry, EntryKind, Error, Index, PayloadPart, Result, at_rest};
 
 /// What to do with an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,8 +45,8 @@ pub(crate) struct Walk<'a> {
     /// What the read is likely to take: as much is read from a table at once behind the block that is asked for, up to
     /// the read's end.
     pub(crate) bytes: usize,
-    /// Whether data blocks enter the block cache. Index blocks always do.
-    pub(crate) fill_cache: bool,
+    /// Whether the tail cache serves entries that are written, and data blocks enter the block cache. Index blocks always do.
+    pub(crate) uses_caches: bool,
 }
 
 /// Whether a read goes on behind what it has seen.
@@ -56,10 +56,44 @@ enum Next {
     Enough,
 }
 
+/// The entries that a read has taken from one segment and whose batches are still in the payload file.
+#[derive(Default)]
+struct Unread {
+    /// Their places among the entries taken.
+    places: Vec<usize>,
+    pointers: Vec<Pointer>,
+}
+
 impl Walk<'_> {
     /// Offers the entries `start..end` to `want` and returns those it takes; `None` when the log
     /// changed under the read, which then starts over.
     pub(crate) fn run(
+        &self,
+        start: Index,
+        end: Index,
+        want: impl FnMut(&Head) -> Want,
+    ) -> Result<Option<Vec<Entry>>> {
+        let Some(mut taken) = self.run_stored(start, end, want)? else { return Ok(None) };
+        for at in 0..taken.len() {
+            let entry = &mut taken[at];
+            if entry.kind != EntryKind::Batch || !at_rest::is_compressed(&entry.payload) {
+                continue;
+            }
+            match at_rest::expand(&entry.payload) {
+                Ok(batch) => entry.payload = batch,
+                Err(why) => {
+                    let error = self.partition.corrupt(entry.index, format!("batch ({why})"));
+                    self.core.corrupt_reads.note(&error);
+                    taken.truncate(at);
+                    return if taken.is_empty() { Err(error) } else { Ok(Some(taken)) };
+                }
+            }
+        }
+        Ok(Some(taken))
+    }
+
+    /// As [`Walk::run`], but batches that are compressed at rest stay so.
+    pub(crate) fn run_stored(
         &self,
         start: Index,
         end: Index,
@@ -77,7 +111,13 @@ impl Walk<'_> {
             if at >= end {
                 return Ok(Some(taken));
             }
-            if let Some(entries) = state.tail.iter_from(at) {
+            let cached_from = match self.uses_caches {
+                true => state.tail.first(),
+                false => state.tail.first_behind(state.written_seq).map(|entry| entry.index),
+            };
+            if let Some(entries) = state.tail.iter_from(at)
+                && cached_from.is_some_and(|first| first <= at)
+            {
                 collect_cached(
                     entries.take_while(|entry| entry.index < end),
                     &mut want,
@@ -85,7 +125,7 @@ impl Walk<'_> {
                 );
                 return Ok(Some(taken));
             }
-            let disk_end = state.tail.first().unwrap_or(end).min(end);
+            let disk_end = cached_from.unwrap_or(end).min(end);
             drop(state);
             let next = self.disk(at, disk_end, &mut want, &mut taken);
             if self.partition.live()?.generation != self.generation {
@@ -121,7 +161,11 @@ impl Walk<'_> {
             // In this order: a read that holds tables may wait at the gate again.
             let _tables = db.reserve_tables(segment.bucket)?;
             let mut place = self.core.read_gate.enter(self.bytes.min(READ_AT_ONCE_MAX));
-            if self.segment(&db, &segment, from..to, &mut place, want, taken)? == Next::Enough {
+            let mut unread = Unread::default();
+            let next =
+                self.segment(&db, &segment, from..to, &mut place, want, (taken, &mut unread));
+            self.read_batches(&db, segment.bucket, &unread, &mut place, taken)?;
+            if next? == Next::Enough {
                 return Ok(Next::Enough);
             }
             at = to;
@@ -133,6 +177,33 @@ impl Walk<'_> {
         }
     }
 
+    /// Fills in the batches that are in the payload file. On an error, only the entries before it stay in `taken`.
+    fn read_batches(
+        &self,
+        db: &Db,
+        bucket: BucketId,
+        unread: &Unread,
+        place: &mut Place<'_>,
+        taken: &mut Vec<Entry>,
+    ) -> Result<()> {
+        if unread.places.is_empty() {
+            return Ok(());
+        }
+        let mut filled = 0;
+        let read = db.payloads.reader(bucket).and_then(|file| {
+            file.batches(&unread.pointers, |batch| {
+                place.read(batch.len());
+                taken[unread.places[filled]].payload = batch;
+                filled += 1;
+            })
+        });
+        read.map_err(|error| {
+            let index = taken[unread.places[filled]].index;
+            taken.truncate(unread.places[filled]);
+            db.payloads.unreadable((self.partition.id, index), bucket, &error)
+        })
+    }
+
     fn segment(
         &self,
         db: &Db,
@@ -140,7 +211,7 @@ impl Walk<'_> {
         range: std::ops::Range<Index>,
         place: &mut Place<'_>,
         want: &mut impl FnMut(&Head) -> Want,
-        taken: &mut Vec<Entry>,
+        (taken, unread): (&mut Vec<Entry>, &mut Unread),
     ) -> Result<Next> {
         let id = self.partition.id;
         let mut iterator = self.iterator(db, segment, &range)?;
@@ -158,14 +229,19 @@ impl Walk<'_> {
                 self.partition.corrupt(index, what)
             })?;
             let wanted = want(&head);
-            match wanted {
-                Want::Skip => {}
-                Want::Take(part) | Want::Last(part) => {
-                    let payload = value.get(RECORD_HEADER_BYTES..).unwrap_or_default();
-                    let kept = &payload[..kept_bytes(&head, part)];
-                    taken.push(head.entry(Bytes::copy_from_slice(kept)));
-                }
-                Want::Stop => {}
+            if let Want::Take(part) | Want::Last(part) = wanted {
+                let payload = match (record::body(value), part) {
+                    (Body::Inline(stored), _) => Bytes::copy_from_slice(kept(&head, part, stored)),
+                    (Body::External(pointer), PayloadPart::Header) => {
+                        Bytes::copy_from_slice(&pointer.header)
+                    }
+                    (Body::External(pointer), PayloadPart::Full) => {
+                        unread.places.push(taken.len());
+                        unread.pointers.push(pointer);
+                        Bytes::new()
+                    }
+                };
+                taken.push(head.entry(payload));
             }
             if matches!(wanted, Want::Last(_) | Want::Stop) {
                 return Ok(Next::Enough);
@@ -195,7 +271,7 @@ impl Walk<'_> {
         options.set_readahead_size(self.bytes.min(READ_AT_ONCE_MAX));
         options.set_auto_readahead_size(true);
         options.set_background_purge_on_iterator_cleanup(true);
-        if !self.fill_cache {
+        if !self.uses_caches {
             // Without its indexes in the cache, every iterator over the bucket would read them all again. A seek past the
             // last key loads them and no data block.
             let mut indexes = ReadOptions::default();
@@ -221,7 +297,7 @@ fn collect_cached<'e>(
         match wanted {
             Want::Skip | Want::Stop => {}
             Want::Take(part) | Want::Last(part) => {
-                taken.push(head.entry(entry.payload.slice(..kept_bytes(&head, part))));
+                taken.push(head.entry(entry.payload.slice_ref(kept(&head, part, &entry.payload))));
             }
         }
         if matches!(wanted, Want::Last(_) | Want::Stop) {
@@ -230,11 +306,12 @@ fn collect_cached<'e>(
     }
 }
 
-pub(crate) fn kept_bytes(head: &Head, part: PayloadPart) -> usize {
+/// The part of an entry's stored payload that a read returns.
+pub(crate) fn kept<'p>(head: &Head, part: PayloadPart, stored: &'p [u8]) -> &'p [u8] {
     match part {
         PayloadPart::Header if head.kind == EntryKind::Batch => {
-            HEADER_BYTES.min(head.payload_bytes)
+            &stored[..HEADER_BYTES.min(stored.len())]
         }
-        PayloadPart::Header | PayloadPart::Full => head.payload_bytes,
+        PayloadPart::Header | PayloadPart::Full => stored,
     }
 }

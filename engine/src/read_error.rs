@@ -57,15 +57,16 @@ pub fn is_resource_shortage(message: &str) -> bool {
 pub(crate) fn retry<T>(limit: Duration, read: impl Fn() -> Result<T>) -> Result<T> {
     let mut since = None;
     loop {
-        match read() {
-            Err(Error::Storage { source, .. })
-                if is_resource_shortage(source.as_ref())
-                    && since.get_or_insert_with(Instant::now).elapsed() < limit =>
-            {
-                std::thread::sleep(RETRY_PAUSE);
-            }
-            result => return result,
+        let result = read();
+        let is_shortage = match &result {
+            Err(Error::Storage { source, .. }) => is_resource_shortage(source.as_ref()),
+            Err(Error::Directory { reason, .. }) => is_resource_shortage(reason),
+            _ => false,
+        };
+        if !is_shortage || since.get_or_insert_with(Instant::now).elapsed() >= limit {
+            return result;
         }
+        std::thread::sleep(RETRY_PAUSE);
     }
 }
 

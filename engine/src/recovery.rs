@@ -8,11 +8,12 @@
 use bytes::Bytes;
 use rocksdb::{Direction, IteratorMode, ReadOptions};
 
-use crate::batch;
+use crate::at_rest;
 use crate::db::{Db, Family, failed, unreadable};
 use crate::keys::{self, Tag};
-use crate::record::{self, Head, RECORD_HEADER_BYTES};
+use crate::record::{self, Body, Head};
 use crate::rows::{self, PurgedRow, Segment, TableRow, Truncated};
+use crate::savings::Savings;
 use crate::sparse::SparseIndex;
 use crate::{EntryKind, Epoch, Error, Index, Offset, PartitionId, Result, RetentionClass, Term};
 
@@ -32,6 +33,7 @@ pub(crate) struct Found {
     pub(crate) table: Option<TableRow>,
     /// What was truncated of a table; `None` when that is not known, as it was written in format 3.
     pub(crate) truncated: Option<Truncated>,
+    pub(crate) savings: Savings,
 }
 
 /// The partitions that exist, with their classes and the numbers of their replicas.
@@ -75,6 +77,7 @@ pub(crate) fn find(db: &Db, id: PartitionId) -> Result<Found> {
     let vote = opaque(db, id, Tag::Vote)?;
     let committed = opaque(db, id, Tag::Committed)?;
     let (table, truncated) = table(db, id)?;
+    let savings = db.row(&keys::one(Tag::Savings, id))?;
     Ok(Found {
         purged,
         log_start,
@@ -86,6 +89,7 @@ pub(crate) fn find(db: &Db, id: PartitionId) -> Result<Found> {
         segments,
         table,
         truncated,
+        savings: savings.and_then(|value| rows::decode_savings(&value)).unwrap_or_default(),
     })
 }
 
@@ -221,9 +225,9 @@ fn last_behind(
 
 fn check_last(id: PartitionId, index: Index, value: &[u8]) -> Result<Head> {
     let head = record::decode(id, index, value).map_err(|what| corrupt(id, index, what))?;
-    if head.kind == EntryKind::Batch {
-        let payload = value.get(RECORD_HEADER_BYTES..).unwrap_or_default();
-        batch::verify(payload).map_err(|_| corrupt(id, index, "last batch"))?;
+    // A batch in a payload file was synced before its row was written, and is verified whenever it is read.
+    if let (EntryKind::Batch, Body::Inline(payload)) = (head.kind, record::body(value)) {
+        at_rest::verify(payload).map_err(|_| corrupt(id, index, "last batch"))?;
     }
     Ok(head)
 }
@@ -239,7 +243,7 @@ mod tests {
     use rocksdb::WriteBatch;
 
     use super::*;
-    use crate::{Engine, NewEntry, Options};
+    use crate::{Engine, NewEntry, Options, batch};
 
     const ID: PartitionId = PartitionId(7);
     const COUNT: u64 = 300;

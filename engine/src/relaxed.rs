@@ -1,4 +1,5 @@
-//! What relaxed logs have answered before its sync: synced soon, by a thread of its own.
+//! Syncs of the WAL that no command waits for, on a thread of their own: soon after relaxed logs have answered, and now and then
+//! after frames, which bounds their replay.
 //!
 //! Invariants:
 //! - At most [`SYNC_DELAY_MAX`] after such an answer the sync that covers it begins.
@@ -18,12 +19,17 @@ use crate::sync;
 const SYNC_DELAY_MAX: Duration = Duration::from_millis(50);
 /// What is held is synced at once when it is one part in this many of the room for what is not durable.
 const HELD_PART: usize = 4;
+/// The rows of a frame are synced after this long, ...
+const FRAME_DELAY_MAX: Duration = Duration::from_secs(1);
+/// ... or after this many bytes of frames.
+const FRAME_BYTES_MAX: u64 = 64 << 20;
 
 #[derive(Debug, Default)]
 struct Held {
     /// When it must be synced; `None` when nothing is held.
     due: Option<Instant>,
     bytes: usize,
+    frame_bytes: u64,
     closed: bool,
 }
 
@@ -45,12 +51,23 @@ impl Unsynced {
     /// Holds `bytes` more, which are written.
     pub(crate) fn hold(&self, bytes: usize) {
         let mut held = self.held.lock();
-        let (was_full, begins) = (held.bytes >= self.bytes_max, held.due.is_none());
         held.bytes += bytes;
         let is_full = held.bytes >= self.bytes_max;
-        if begins || (is_full && !was_full) {
-            let delay = if is_full { Duration::ZERO } else { SYNC_DELAY_MAX };
-            held.due = Some(Instant::now() + delay);
+        self.schedule(&mut held, if is_full { Duration::ZERO } else { SYNC_DELAY_MAX });
+    }
+
+    /// Notes a frame of `bytes` whose rows are written.
+    pub(crate) fn add_frame(&self, bytes: u64) {
+        let mut held = self.held.lock();
+        held.frame_bytes += bytes;
+        let is_full = held.frame_bytes >= FRAME_BYTES_MAX;
+        self.schedule(&mut held, if is_full { Duration::ZERO } else { FRAME_DELAY_MAX });
+    }
+
+    fn schedule(&self, held: &mut Held, delay: Duration) {
+        let due = Instant::now() + delay;
+        if held.due.is_none_or(|earlier| due < earlier) {
+            held.due = Some(due);
             self.changed.notify_one();
         }
     }
@@ -58,7 +75,7 @@ impl Unsynced {
     /// Takes over what is held, for a sync that begins now: its bytes.
     pub(crate) fn take(&self) -> usize {
         let mut held = self.held.lock();
-        held.due = None;
+        (held.due, held.frame_bytes) = (None, 0);
         std::mem::take(&mut held.bytes)
     }
 
@@ -119,5 +136,17 @@ mod tests {
         assert!(is_due(&unsynced, Instant::now()), "at once");
         unsynced.close();
         assert!(!unsynced.wait());
+    }
+
+    #[test]
+    fn frames_schedule_a_sync_and_do_not_delay_that_of_a_relaxed_log() {
+        let unsynced = Unsynced::new(4_000);
+        unsynced.add_frame(1);
+        assert!(is_due(&unsynced, Instant::now() + FRAME_DELAY_MAX));
+        unsynced.hold(1);
+        unsynced.add_frame(1);
+        assert!(is_due(&unsynced, Instant::now() + SYNC_DELAY_MAX));
+        unsynced.add_frame(FRAME_BYTES_MAX);
+        assert!(is_due(&unsynced, Instant::now()), "at once");
     }
 }

@@ -17,11 +17,11 @@ use bytes::Bytes;
 use crate::command::{Op, Piece, StoredRecord};
 use crate::keys::{self, BucketId};
 use crate::log::PartitionLog;
-use crate::record::{self, RECORD_HEADER_BYTES};
+use crate::record::{self, Body};
 use crate::rows::{BucketState, Segment};
 use crate::space::live;
 use crate::state::Change;
-use crate::{Engine, EntryKind, Error, Index, Result, batch};
+use crate::{Engine, EntryKind, Error, Index, Result, at_rest};
 
 /// Bytes copied in one batch.
 const PIECE_BYTES: usize = 1 << 20;
@@ -135,19 +135,30 @@ impl PartitionLog {
             }
             let corrupt = |what: &'static str| self.mark_damaged(index, what.to_owned());
             let head = record::decode(id, index, value).map_err(corrupt)?;
-            let payload = value.get(RECORD_HEADER_BYTES..).unwrap_or_default();
             if bytes >= PIECE_BYTES {
                 let (first, first_offset) = (index, head.base_offset);
                 rest = Some(Segment { first, bucket: segment.bucket, first_offset, position });
                 break;
             }
             let at = position;
+            let value = match record::body(value) {
+                Body::Inline(payload) => {
+                    if head.kind == EntryKind::Batch {
+                        at_rest::verify(payload).map_err(|_| corrupt("batch"))?;
+                    }
+                    Bytes::copy_from_slice(value)
+                }
+                Body::External(pointer) => {
+                    let read = db.payloads.reader(segment.bucket).and_then(|f| f.batch(&pointer));
+                    let unreadable = |e| db.payloads.unreadable((id, index), segment.bucket, &e);
+                    record::inline(id, &head, &read.map_err(|error| db.noted(unreadable(error)))?)
+                }
+            };
             if head.kind == EntryKind::Batch {
-                batch::verify(payload).map_err(|_| corrupt("batch"))?;
-                position += u64::try_from(payload.len()).unwrap_or(0);
+                position += head.payload_bytes as u64;
             }
             bytes += value.len();
-            let (base_offset, value) = (head.base_offset, Bytes::copy_from_slice(value));
+            let base_offset = head.base_offset;
             let rows = crate::table::row::KeyRows::default();
             records.push(StoredRecord { index, base_offset, position: at, value, rows });
             iterator.next();

@@ -3,6 +3,7 @@
 //! Invariant: bytes from the disk never panic here; what does not decode is `None`.
 
 use crate::keys::BucketId;
+use crate::savings::Savings;
 use crate::{Epoch, Index, LogId, Offset, RetentionClass, Term};
 
 /// A partition's bytes between two rows of its sparse index.
@@ -29,6 +30,15 @@ pub(crate) struct BucketRow {
     pub(crate) state: BucketState,
     pub(crate) created_ms: u64,
     pub(crate) bytes: u64,
+}
+
+/// Identifies a write group.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct GroupRow {
+    /// Counts the starts of the engine.
+    pub(crate) opening: u64,
+    /// Counts the groups since the start.
+    pub(crate) number: u64,
 }
 
 /// Which bucket holds a partition from `first` on.
@@ -392,6 +402,36 @@ pub(crate) fn decode_bucket(value: &[u8]) -> Option<BucketRow> {
         _ => return None,
     };
     Some(BucketRow { state, created_ms, bytes })
+}
+
+/// The row of the last write group.
+pub(crate) fn group(row: GroupRow) -> Vec<u8> {
+    join([row.opening, row.number])
+}
+
+/// Decodes [`group`].
+pub(crate) fn decode_group(value: &[u8]) -> Option<GroupRow> {
+    words(value).map(|[opening, number]| GroupRow { opening, number })
+}
+
+/// The row of a payload file that is written up to `end`.
+pub(crate) fn payload_file(end: u64) -> Vec<u8> {
+    join([end])
+}
+
+/// Decodes [`payload_file`].
+pub(crate) fn decode_payload_file(value: &[u8]) -> Option<u64> {
+    words(value).map(|[end]| end)
+}
+
+/// The row of what compression has saved.
+pub(crate) fn savings(row: Savings) -> Vec<u8> {
+    join([row.from, row.until, row.bytes])
+}
+
+/// Decodes [`savings`].
+pub(crate) fn decode_savings(value: &[u8]) -> Option<Savings> {
+    words(value).map(|[from, until, bytes]| Savings { from, until, bytes })
 }
 
 fn join<const N: usize>(words: [u64; N]) -> Vec<u8> {

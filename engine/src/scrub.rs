@@ -1,9 +1,9 @@
 //! Verification of a running engine, in steps that the caller paces.
 //!
-//! `files.rs` checks what is on the disk against RocksDB's block checksums. This file checks logs: that no entry is missing,
-//! that each batch matches its own CRC, and what a range sums to, for comparison with other replicas.
+//! `files.rs` checks what is on the disk against RocksDB's block checksums. This file checks logs, and with them the
+//! payload files: that no entry is missing, that each batch matches its own CRC, and what a range sums to, for comparison with other replicas.
 //!
-//! Invariant: no data block enters the block cache, and the tail cache is not changed.
+//! Invariant: no data block enters the block cache, and the tail cache serves only entries that are not written yet.
 //!
 //! Not here: pacing and comparing (`server/src/broker/tasks/scrub.rs`), checking a stopped store (`inspect.rs`).
 
@@ -113,7 +113,7 @@ impl PartitionLog {
         let end = end.min(Index(start.0.saturating_add(CHECKSUM_ENTRIES_MAX)));
         let entries = loop {
             let generation = self.partition.live()?.generation;
-            let walk = Walk { fill_cache: false, ..self.walk(generation, READ_AT_ONCE_MAX) };
+            let walk = Walk { uses_caches: false, ..self.walk(generation, READ_AT_ONCE_MAX) };
             let mut budget = Budget::new(CHECKSUM_BYTES_MAX);
             if let Some(read) =
                 walk.run(start, end, |head| budget.wants(head, PayloadPart::Full))?

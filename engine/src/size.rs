@@ -45,7 +45,7 @@ pub(crate) struct Boundary {
 }
 
 impl PartitionLog {
-    /// How large the log is, including what is appended and not yet durable. May read the disk the first
+    /// How large the log is before compression at rest, including what is appended and not yet durable. May read the disk the first
     /// time after a start and after the log start has moved.
     ///
     /// # Errors
@@ -59,6 +59,27 @@ impl PartitionLog {
         let behind = end.saturating_sub(start);
         let stored_bytes = stored.map_or(0, |stored| end.saturating_sub(stored)).max(behind);
         Ok(LogSize { live_bytes: settled + behind, stored_bytes: settled + stored_bytes })
+    }
+
+    /// As [`PartitionLog::size`], after compression at rest. The saving is an average over the log, so this is an estimate once
+    /// retention has removed batches. Compacted batches count in full.
+    ///
+    /// # Errors
+    /// As [`PartitionLog::size`].
+    pub fn compressed_size(&self) -> Result<LogSize> {
+        let (size, Extent { start, end, stored }) = (self.size()?, self.extent()?);
+        let savings = self.partition.live()?.savings;
+        let live_bytes = size.live_bytes.saturating_sub(savings.between(start, end));
+        // The saving forgets what is below the log start, so that part is taken to be like the rest.
+        let waiting = size.stored_bytes - size.live_bytes;
+        let saved = match u128::from(size.live_bytes) {
+            0 => savings.between(stored.unwrap_or(start), start),
+            live => {
+                let saved = u128::from(waiting) * (live - u128::from(live_bytes)) / live;
+                u64::try_from(saved).unwrap_or(0)
+            }
+        };
+        Ok(LogSize { live_bytes, stored_bytes: live_bytes + waiting.saturating_sub(saved) })
     }
 
     /// The positions between which the log lies.

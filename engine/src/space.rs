@@ -37,7 +37,7 @@ const PARTIAL_FLUSHES_MAX: u64 = 8;
 pub struct EngineSpace {
     /// Bytes of batches that can be read.
     pub live_bytes: u64,
-    /// Bytes of the buckets, in tables and in memory.
+    /// Bytes of the buckets, in tables, in payload files and in memory.
     pub stored_bytes: u64,
 }
 
@@ -278,6 +278,7 @@ impl PartitionLog {
         let segments = self.partition.segments.lock().clone();
         let state = self.partition.live()?;
         let (log_start, end, next) = (state.floor(), state.end, state.next_index());
+        let savings = state.savings;
         drop(state);
         let behind = |at: usize| match segments.get(at + 1) {
             Some(next) => (next.first, next.first_offset, next.position),
@@ -288,7 +289,10 @@ impl PartitionLog {
             // The last one holds what comes next, too, unless the log has no records at all.
             let is_last = at + 1 == segments.len();
             let dead = end_offset <= log_start && (!is_last || log_start == end);
-            let live_bytes = position.saturating_sub(segment.position.max(extent.start));
+            let start = segment.position.max(extent.start);
+            let live_bytes = position.saturating_sub(start);
+            // Buckets are measured on disk. Zero must keep meaning that nothing is live.
+            let live_bytes = (live_bytes - savings.between(start, position)).max(live_bytes.min(1));
             let live_bytes = if dead { 0 } else { live_bytes };
             Held { segment: *segment, last: Index(next.0.saturating_sub(1)), live_bytes, dead }
         };

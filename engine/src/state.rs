@@ -10,18 +10,19 @@ use std::collections::VecDeque;
 use bytes::{Bytes, BytesMut};
 
 use crate::append_times::AppendTimes;
-use crate::batch::Header;
 use crate::command::{Home, Op, RowChange, SparseCut, StoredRecord};
 use crate::cursors::{Oldest, Sweep};
 use crate::keys::{self, Area, Tag};
 use crate::record::{self, Head, RECORD_HEADER_BYTES};
 use crate::rows::{self, PurgedRow, SPARSE_BYTES, SparseRow, TableRow, Truncated};
+use crate::savings::Savings;
 use crate::table::KeyIndex;
 use crate::table::readiness;
 use crate::table::row::KeyRows;
 use crate::table::starts::Bounds;
 use crate::tail::Tail;
-use crate::{EntryKind, Epoch, Index, LogId, LogState, NewEntry, Offset, PartitionId, Term, clock};
+use crate::{EntryKind, Epoch, Index, LogId, LogState, NewEntry, Offset, PartitionId, Term};
+use crate::{at_rest, clock};
 
 /// Records that were truncated in format 3, which noted none, lay at most so far behind the end: they were not committed.
 const UNCOMMITTED_MAX: i64 = 1 << 20;
@@ -49,14 +50,13 @@ impl Prepared {
             i32::try_from(new.term.0).map_err(|_| "the term is out of range for a leader epoch")?;
         let (record_count, max_timestamp) = match new.kind {
             EntryKind::Batch => {
-                let header = Header::parse(&new.payload).map_err(|invalid| invalid.to_string())?;
+                let header = at_rest::parse(&new.payload).map_err(|invalid| invalid.to_string())?;
                 (header.offset_count(), header.max_timestamp)
             }
             EntryKind::Blank | EntryKind::Membership | EntryKind::Command => (0, -1),
         };
         let value = record::buffer(&new.payload);
-        let rows =
-            (keyed && new.kind == EntryKind::Batch).then(|| KeyRows::of(&new.payload, new.index));
+        let rows = (keyed && new.kind == EntryKind::Batch).then(|| key_rows(&new)).transpose()?;
         Ok(Self { new, record_count, max_timestamp, leader_epoch, value, rows })
     }
 
@@ -70,8 +70,20 @@ impl Prepared {
         if self.new.kind != EntryKind::Batch {
             return 0;
         }
-        u64::try_from(self.value.len() - RECORD_HEADER_BYTES).unwrap_or(u64::MAX)
+        at_rest::batch_bytes(&self.new.payload) as u64
     }
+
+    /// The bytes that compression at rest has saved.
+    fn saved_bytes(&self) -> usize {
+        record::payload_bytes(self.new.kind, &self.new.payload) - self.new.payload.len()
+    }
+}
+
+/// What the records of a batch add to the key index.
+fn key_rows(new: &NewEntry) -> Result<KeyRows, String> {
+    let batch = at_rest::expand(&new.payload);
+    let batch = batch.map_err(|error| format!("cannot decompress the batch: {error}"))?;
+    Ok(KeyRows::of(&batch, new.index))
 }
 
 /// What is known of the sparse index while appending.
@@ -131,6 +143,7 @@ pub(crate) struct State {
     /// What was truncated of the table. Its rows were deleted, and may still lie in RocksDB's tables.
     pub(crate) truncated: Truncated,
     pub(crate) append_times: AppendTimes,
+    pub(crate) savings: Savings,
     pub(crate) oldest: Option<Oldest>,
     /// Counts the changes that begin another table.
     pub(crate) table_epoch: u64,
@@ -251,6 +264,7 @@ impl State {
             epochs: found.epochs,
             vote: found.vote,
             committed: found.committed,
+            savings: found.savings,
             sparse: Sparse { older: kept, ..Sparse::default() },
             ..Self::default()
         }
@@ -324,7 +338,7 @@ impl State {
         let seq = self.next_seq();
         let mut records = Vec::with_capacity(entries.len());
         let (mut epochs, mut sparse, mut cached) = (Vec::new(), Vec::new(), 0);
-        let mut untimed = None;
+        let (mut untimed, mut savings) = (None, None);
         for entry in entries {
             if entry.new.kind == EntryKind::Batch && entry.max_timestamp < 0 {
                 let first = untimed.map_or(self.end, |(first, _)| first);
@@ -333,6 +347,11 @@ impl State {
             self.begin_epoch(entry.new.term, entry.new.index, &mut epochs);
             sparse.extend(self.index_sparsely(&entry, totals));
             let position = totals.position;
+            if let saved @ 1.. = entry.saved_bytes() as u64 {
+                let start = self.start_position.unwrap_or_else(|| self.purged_position());
+                self.savings.add(start, position, entry.batch_bytes(), saved);
+                savings = Some(self.savings);
+            }
             totals.position += entry.batch_bytes();
             totals.max_timestamp = totals.max_timestamp.max(entry.max_timestamp);
             let (record, bytes) = self.place(id, entry, seq, position);
@@ -343,8 +362,8 @@ impl State {
         let committed = std::mem::take(&mut self.committed_moved).then(|| self.committed.clone());
         let append_time =
             untimed.map(|range| self.append_times.record(range, seq, clock::now_ms()));
-        let op =
-            Op::Append { records, epochs, sparse, committed: committed.flatten(), append_time };
+        let committed = committed.flatten();
+        let op = Op::Append { records, epochs, sparse, committed, append_time, savings };
         Ok(Change { op, seq, cached, freed: 0 })
     }
 
@@ -381,11 +400,12 @@ impl State {
 
     fn index_sparsely(&mut self, entry: &Prepared, before: Totals) -> Option<SparseRow> {
         let due = entry.new.kind == EntryKind::Batch && self.sparse.bytes_since >= SPARSE_BYTES;
-        self.sparse.bytes_since += entry.bytes();
+        let bytes = entry.bytes() + entry.saved_bytes();
+        self.sparse.bytes_since += bytes;
         if !due {
             return None;
         }
-        self.sparse.bytes_since = entry.bytes();
+        self.sparse.bytes_since = bytes;
         self.sparse.recent.push_back(self.end);
         if self.sparse.recent.len() > SPARSE_RECENT_MAX {
             self.sparse.recent.pop_front();
@@ -414,7 +434,7 @@ impl State {
             base_offset: self.end,
             record_count,
             max_timestamp,
-            payload_bytes: value.len() - RECORD_HEADER_BYTES,
+            payload_bytes: record::payload_bytes(new.kind, &new.payload),
         };
         record::seal(id, &head, leader_epoch, &mut value);
         let value = value.freeze();
@@ -426,17 +446,22 @@ impl State {
         self.last = Some(LogId { term: new.term, index: new.index });
         self.end = head.next_offset();
         let base_offset = head.base_offset;
-        let rows = self.placed(id, rows, &head, &value);
+        let rows = self.placed(id, rows, &head, &new);
         (StoredRecord { index: new.index, base_offset, position, value, rows }, cached)
     }
 
     /// The rows of a batch, at their place. The log may have got or lost its key index since they were made.
-    fn placed(&self, id: PartitionId, rows: Option<KeyRows>, head: &Head, value: &[u8]) -> KeyRows {
+    fn placed(
+        &self,
+        id: PartitionId,
+        rows: Option<KeyRows>,
+        head: &Head,
+        new: &NewEntry,
+    ) -> KeyRows {
         if !self.table.keyed || head.kind != EntryKind::Batch {
             return KeyRows::default();
         }
-        let mut rows =
-            rows.unwrap_or_else(|| KeyRows::of(&value[RECORD_HEADER_BYTES..], head.index));
+        let mut rows = rows.unwrap_or_else(|| key_rows(new).unwrap_or_default());
         rows.place(self.area(id), head.base_offset);
         rows
     }
@@ -574,6 +599,7 @@ impl State {
         self.start_position = Some(position);
         self.totals = Some(Totals::after(Some(row)));
         self.sparse = Sparse::default();
+        self.savings = Savings::default();
         self.generation += 1;
         let seq = self.next_seq();
         Change { op: Op::Reset { row, log_start, epochs, table }, seq, cached: 0, freed }

@@ -6,6 +6,7 @@
 //! - A sync is never retried: what the kernel dropped after a failed one cannot be known.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use crate::Result;
@@ -19,6 +20,7 @@ pub(crate) fn sync(core: &Core, db: &Db) -> Result<()> {
         return Err(error);
     }
     let begun = Instant::now();
+    core.has_unsynced_group.store(false, Ordering::Release);
     if let Err(error) = core.sync_latency.measure(|| db.sync()) {
         core.fail(&error);
         return Err(error);

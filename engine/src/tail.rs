@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 
-use crate::{Entry, Index, Offset};
+use crate::{Entry, Index, Offset, record};
 
 /// What an entry costs beside its payload.
 const ENTRY_BYTES: usize = 160;
@@ -48,8 +48,13 @@ impl Tail {
 
     /// The first offset of what commands behind `seq` brought, if they brought any.
     pub(crate) fn first_offset_behind(&self, seq: u64) -> Option<Offset> {
+        self.first_behind(seq).map(|entry| entry.base_offset)
+    }
+
+    /// The first entry that a command behind `seq` brought.
+    pub(crate) fn first_behind(&self, seq: u64) -> Option<&Entry> {
         let at = self.entries.partition_point(|cached| cached.seq <= seq);
-        self.entries.get(at).map(|cached| cached.entry.base_offset)
+        self.entries.get(at).map(|cached| &cached.entry)
     }
 
     /// The entry at `index`, if it is held.
@@ -73,6 +78,21 @@ impl Tail {
         }
         let at = self.entries.partition_point(|cached| cached.entry.next_offset() <= offset);
         self.entries.get(at).map(|cached| cached.entry.index)
+    }
+
+    /// The bytes that a read of `bytes_max` from `offset` has to decompress.
+    pub(crate) fn expanded_bytes(&self, offset: Offset, bytes_max: usize) -> usize {
+        let entries = self.find(offset).and_then(|index| self.iter_from(index));
+        let (mut read, mut expanded) = (0, 0);
+        for entry in entries.into_iter().flatten() {
+            let bytes = record::payload_bytes(entry.kind, &entry.payload);
+            if read > 0 && read + bytes > bytes_max {
+                break;
+            }
+            read += bytes;
+            expanded += if bytes > entry.payload.len() { bytes } else { 0 };
+        }
+        expanded
     }
 
     /// Drops entries after `last`; returns the bytes freed.

@@ -6,11 +6,14 @@
 //! own would cost more than they do. While the memtables are over their bound the one that writes waits for a flush, and the
 //! queue in front of it holds the callers back: RocksDB itself never does.
 //!
+//! A group of large batches is synced in a payload file instead (`writer/frames.rs`).
+//!
 //! Invariants:
 //! - Commands reach RocksDB in the order they were queued, and are completed in that order.
 //! - After the first failure nothing more is written; what is queued is failed, and the last thread
 //!   to end calls `on_failure`, once.
 
+mod frames;
 mod relocate;
 
 use std::collections::BTreeSet;
@@ -20,6 +23,7 @@ use std::time::{Duration, Instant};
 
 use rocksdb::WriteBatch;
 
+use self::frames::{Placement, Route};
 use crate::command::SparseCut;
 use crate::command::{Command, Home, Op, RowChange, StoredRecord};
 use crate::core::Core;
@@ -28,6 +32,7 @@ use crate::histogram::nanos;
 use crate::keys::{self, BucketId, Tag};
 use crate::partition::Partition;
 use crate::queue::Turn;
+use crate::record;
 use crate::rows::{self, AppendTimeRow, PurgedRow, Segment, SparseRow};
 use crate::sync;
 use crate::{Epoch, Error, Index, Offset, PartitionId, Result, Term};
@@ -58,27 +63,34 @@ pub(crate) fn run(core: &Core, db: &Db, on_failure: &(dyn Fn(&Error) + Send + Sy
     let end = End { core, db, on_failure };
     let (meta, keys, compacted) = (db.meta(), db.keys(), db.compacted());
     let errors = db.background_errors();
-    let mut writer = Writer { core, db, meta, keys, compacted, bucket: None, errors };
+    let placement = Placement::default();
+    let mut writer = Writer { core, db, meta, keys, compacted, bucket: None, placement, errors };
     while let Some((mut commands, turn)) = next_group(core) {
-        let answered = writer.take_in(&mut commands);
+        let (route, answered) = writer.take_in(&mut commands);
         if commands.iter().all(|command| command.done.is_none()) {
             let bytes = bytes_of(&commands);
-            match answered {
-                true => core.unsynced.hold(bytes),
-                false => core.room.give_back(bytes),
+            let held = if answered && route == Route::Wal { bytes } else { 0 };
+            if answered {
+                core.unsynced.hold(held);
             }
+            core.room.give_back(bytes - held);
             continue;
         }
         // Taken before the turn is given back: whoever writes next syncs next.
         let syncing = core.syncing.lock();
-        let mut late = writer.latecomers(&turn);
+        let needs_sync = route == Route::Wal
+            || core.has_unsynced_group.load(Ordering::Acquire)
+            || commands.iter().any(Command::needs_wal_sync);
+        let mut late = if needs_sync { writer.latecomers(&turn) } else { Vec::new() };
         if !late.is_empty() {
             writer.take_in(&mut late);
             commands.append(&mut late);
         }
         drop(turn);
-        let held = core.unsynced.take();
-        let result = sync::sync(core, db);
+        let (held, result) = match needs_sync {
+            true => (core.unsynced.take(), sync::sync(core, db)),
+            false => (0, core.failure().map_or(Ok(()), Err)),
+        };
         // While these are completed the next ones are synced.
         let completing = core.completing.lock();
         drop(syncing);
@@ -184,21 +196,27 @@ struct Writer<'db> {
     compacted: Family<'db>,
     /// The bucket written last: looking up a family takes a lock and a string.
     bucket: Option<(BucketId, Family<'db>)>,
+    /// Where the batches of the current group go.
+    placement: Placement,
     /// Errors of flushes that have been seen.
     errors: u64,
 }
 
 impl<'db> Writer<'db> {
-    /// Writes commands, lets readers find what they add, and answers those that need not wait for the sync; whether there were
-    /// any.
-    fn take_in(&mut self, commands: &mut [Command]) -> bool {
-        if !self.core.is_failed() {
-            match self.write(commands) {
-                Ok(()) => publish(self.core, commands),
-                Err(error) => self.core.fail(&error),
+    /// Writes commands, lets readers find what they add, and answers those that need not wait for the sync. Returns their route, and
+    /// whether any were answered.
+    fn take_in(&mut self, commands: &mut [Command]) -> (Route, bool) {
+        let (core, mut route, mut answered) = (self.core, Route::Wal, None);
+        if !core.is_failed() {
+            match self.write(commands, |commands| answered = Some(answer_relaxed(core, commands))) {
+                Ok(taken) => {
+                    route = taken;
+                    publish(core, commands);
+                }
+                Err(error) => core.fail(&error),
             }
         }
-        answer_relaxed(self.core, commands)
+        (route, answered.unwrap_or_else(|| answer_relaxed(core, commands)))
     }
 
     /// What has come since the turn began, if it is little and has no flush to wait for.
@@ -206,10 +224,13 @@ impl<'db> Writer<'db> {
         if self.is_over() {
             return Vec::new();
         }
+        // The upgrade takes the sync lock, which the caller holds.
+        let may_upgrade = self.core.journal.lock().group.is_none();
         let late = turn.take_along(|waiting| {
             waiting.len() <= LATE_COMMANDS_MAX
                 && bytes_of(waiting) <= LATE_BYTES_MAX
                 && !waiting.iter().any(|command| matches!(command.op, Op::Relocate(_)))
+                && !(may_upgrade && waiting.iter().any(frames::may_need_format_5))
         });
         observe_wait(self.core, &late);
         late
@@ -220,26 +241,37 @@ impl<'db> Writer<'db> {
         self.db.memtables_bytes() > self.core.memtables_bytes_max
     }
 
-    fn write(&mut self, commands: &[Command]) -> Result<()> {
-        if let [Command { partition: Some(partition), op: Op::Relocate(piece), .. }] = commands {
-            return self.relocate(partition, piece);
+    /// `before_sync` is called if the group has a frame, once that is written.
+    fn write(
+        &mut self,
+        commands: &mut [Command],
+        before_sync: impl FnOnce(&mut [Command]),
+    ) -> Result<Route> {
+        self.place(commands)?;
+        if let [command @ Command { partition: Some(partition), op: Op::Relocate(piece), .. }] =
+            &*commands
+        {
+            return self.relocate(partition, piece, self.placement.takes(command, partition));
         }
         self.wait_for_flushes();
-        let bytes: usize = commands.iter().map(|c| c.bytes + RECORD_OVERHEAD).sum();
-        let mut batch = WriteBatch::with_capacity_bytes(bytes + (4 << 10));
+        let bytes = bytes_of(&*commands) + commands.len() * RECORD_OVERHEAD;
+        let framed_bytes = self.placement.bytes;
+        let mut batch = WriteBatch::with_capacity_bytes(bytes - framed_bytes + (4 << 10));
         let mut closed = Vec::new();
-        for command in commands {
+        for command in &*commands {
             self.add(command, &mut batch, &mut closed)?;
         }
         let (begun, counters) = (Instant::now(), &self.core.counters);
         counters.changes.fetch_add(u64::from(!batch.is_empty()), Ordering::Relaxed);
-        counters.group_bytes.observe(batch.size_in_bytes() as u64);
+        counters.group_bytes.observe((batch.size_in_bytes() + framed_bytes) as u64);
         counters.group_commands.observe(commands.len() as u64);
-        self.core.write_latency.measure(|| self.db.write(batch))?;
+        let latency = &self.core.write_latency;
+        let route = latency.measure(|| self.commit(batch, || before_sync(commands)))?;
         counters.group_write.observe_duration(begun.elapsed());
         // A family that is held keeps the tables of its bucket from going.
         self.bucket = None;
-        closed.into_iter().try_for_each(|id| self.db.flush_bucket(id))
+        closed.into_iter().try_for_each(|id| self.db.flush_bucket(id))?;
+        Ok(route)
     }
 
     /// Waits while the memtables are over their bound and one of them is on its way to disk. When none
@@ -278,8 +310,16 @@ impl<'db> Writer<'db> {
             }
             (Op::Row { key, value }, _) => batch.put_cf(&self.meta, key, value),
             (Op::Rows(changes), _) => self.change_rows(changes, batch),
-            (Op::Append { records, epochs, sparse, committed, append_time }, Some(partition)) => {
-                closed.extend(self.append(partition, records, batch)?);
+            (
+                Op::Append { records, epochs, sparse, committed, append_time, savings },
+                Some(partition),
+            ) => {
+                let is_framed = self.placement.takes(command, partition);
+                closed.extend(self.append(partition, records, is_framed, batch)?);
+                if let Some(savings) = savings {
+                    let key = keys::one(Tag::Savings, partition.id);
+                    batch.put_cf(&self.meta, key, rows::savings(*savings));
+                }
                 if let Some(committed) = committed {
                     let key = keys::one(Tag::Committed, partition.id);
                     batch.put_cf(&self.meta, key, rows::opaque(committed));
@@ -379,6 +419,7 @@ impl<'db> Writer<'db> {
         &mut self,
         partition: &Arc<Partition>,
         records: &[StoredRecord],
+        is_framed: bool,
         batch: &mut WriteBatch,
     ) -> Result<Option<BucketId>> {
         let Some(first) = records.first() else { return Ok(None) };
@@ -389,12 +430,13 @@ impl<'db> Writer<'db> {
         self.begin_segment(partition, first, bucket, batch);
         let family = self.family(partition, bucket, first.index)?;
         for record in records {
-            batch.put_cf(&family, keys::data(partition.id, record.index), &record.value);
+            self.put_entry((partition, record), (bucket, &family), is_framed, batch)?;
             for (key, value) in record.rows.iter() {
                 batch.put_cf(&self.keys, key, value);
             }
         }
-        self.core.counters.appended_bytes.fetch_add(bytes, Ordering::Relaxed);
+        let saved: usize = records.iter().map(|record| record::saved_bytes(&record.value)).sum();
+        self.core.counters.appended_bytes.fetch_add(bytes + saved as u64, Ordering::Relaxed);
         Ok(closed)
     }
 
@@ -530,6 +572,7 @@ impl<'db> Writer<'db> {
             let family = self.family(partition, bucket, Index(0))?;
             delete_range(batch, &family, &start, &end);
         }
+        batch.delete_cf(&self.meta, keys::one(Tag::Savings, partition.id));
         for tag in [Tag::Sparse, Tag::AppendTime] {
             let (start, end) = keys::all(tag, partition.id);
             delete_range(batch, &self.meta, &start, &end);

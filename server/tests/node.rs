@@ -11,6 +11,8 @@ mod addresses;
 mod administration;
 #[path = "node/ageing.rs"]
 mod ageing;
+#[path = "node/at_rest.rs"]
+mod at_rest;
 #[path = "node/client_metrics.rs"]
 mod client_metrics;
 #[path = "node/compaction.rs"]

@@ -45,7 +45,7 @@ fn repair(dir: &Path, json: bool) -> anyhow::Result<()> {
     let Repair::Done { reason, lost } = done else {
         return Ok(output::line("no repair needed: the store opens and was not modified")?);
     };
-    output::line(&format!("RocksDB could not open the store: {reason}"))?;
+    output::line(&format!("the store could not be opened: {reason}"))?;
     for file in lost {
         output::line(&format!("  quarantined: {}", file.display()))?;
     }

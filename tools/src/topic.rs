@@ -5,7 +5,7 @@ pub(crate) mod warning;
 
 use jangbu_client::{
     BrokerId, Client, Config, ConfigEntry, ConfigResource, ConfigSource, NewTopic, Partition,
-    Position, TopicPartition,
+    Position, TopicPartition, TopicStorage,
 };
 use serde_json::{Value, json};
 
@@ -90,23 +90,26 @@ async fn list(brokers: &Brokers, json: bool) -> anyhow::Result<()> {
 }
 
 async fn sizes(brokers: &Brokers, json: bool) -> anyhow::Result<()> {
-    let sizes = connect(brokers).await?.topic_sizes().await?;
+    let sizes = connect(brokers).await?.storage_of_topics().await?;
+    let waiting = |size: &TopicStorage| {
+        size.compressed.stored_bytes.saturating_sub(size.compressed.live_bytes)
+    };
     if json {
         for (topic, size) in sizes {
             output::json_line(&json!({
                 "topic": topic,
-                "partitions": size.partitions,
-                "logical_bytes": size.live_bytes,
-                "disk_bytes": size.stored_bytes,
-                "waiting_bytes": size.stored_bytes.saturating_sub(size.live_bytes),
+                "partitions": size.logical.partitions,
+                "logical_bytes": size.logical.live_bytes,
+                "disk_bytes": size.compressed.stored_bytes,
+                "waiting_bytes": waiting(&size),
             }))?;
         }
         return Ok(());
     }
-    let row = |(topic, size): (&String, &jangbu_client::TopicSize)| {
-        let waiting = size.stored_bytes.saturating_sub(size.live_bytes);
-        let bytes = [size.live_bytes, size.stored_bytes, waiting].map(output::human_bytes);
-        [vec![topic.clone(), size.partitions.to_string()], bytes.to_vec()].concat()
+    let row = |(topic, size): (&String, &TopicStorage)| {
+        let bytes = [size.logical.live_bytes, size.compressed.stored_bytes, waiting(size)];
+        let names = vec![topic.clone(), size.logical.partitions.to_string()];
+        [names, bytes.map(output::human_bytes).to_vec()].concat()
     };
     let rows: Vec<_> = sizes.iter().map(row).collect();
     output::table(&["TOPIC", "PARTITIONS", "LOGICAL", "ON DISK", "RECLAIMABLE"], &rows)?;
@@ -134,10 +137,12 @@ async fn describe(client: &Client, name: &str, json: bool) -> anyhow::Result<()>
     let extents: Vec<Extent> = extents.collect();
     let mut configs = client.configs(&ConfigResource::Topic(name.to_owned())).await?;
     configs.retain(|config| config.source == ConfigSource::Own);
+    // Another broker may refuse DescribeLogDirs, and the rest is useful without it.
+    let storage = client.storage_of_leaders(&topic).await.ok();
     if json {
-        describe_json(name, &extents, &configs)
+        describe_json(name, &extents, &configs, storage)
     } else {
-        describe_text(name, &extents, &configs)
+        describe_text(name, &extents, &configs, storage)
     }
 }
 
@@ -145,7 +150,12 @@ fn ids(brokers: &[BrokerId]) -> Vec<i32> {
     brokers.iter().map(|broker| broker.0).collect()
 }
 
-fn describe_json(name: &str, extents: &[Extent], configs: &[ConfigEntry]) -> anyhow::Result<()> {
+fn describe_json(
+    name: &str,
+    extents: &[Extent],
+    configs: &[ConfigEntry],
+    storage: Option<TopicStorage>,
+) -> anyhow::Result<()> {
     let partitions: Vec<Value> = extents
         .iter()
         .map(|extent| {
@@ -161,15 +171,35 @@ fn describe_json(name: &str, extents: &[Extent], configs: &[ConfigEntry]) -> any
         .collect();
     let configs: serde_json::Map<String, Value> =
         configs.iter().map(|config| (config.name.clone(), json!(config.value))).collect();
-    output::json_line(&json!({ "topic": name, "partitions": partitions, "configs": configs }))?;
+    output::json_line(&json!({
+        "topic": name,
+        "partitions": partitions,
+        "configs": configs,
+        "logical_bytes": storage.map(|storage| storage.logical.live_bytes),
+        "compressed_bytes": storage.map(|storage| storage.compressed.live_bytes),
+        "compression_ratio": storage.map(|storage| storage.compression_ratio()),
+    }))?;
     Ok(())
 }
 
-fn describe_text(name: &str, extents: &[Extent], configs: &[ConfigEntry]) -> anyhow::Result<()> {
+fn describe_text(
+    name: &str,
+    extents: &[Extent],
+    configs: &[ConfigEntry],
+    storage: Option<TopicStorage>,
+) -> anyhow::Result<()> {
     let records: i64 =
         extents.iter().filter_map(|extent| Some(extent.end? - extent.earliest?)).sum();
     let records = output::grouped(u64::try_from(records).unwrap_or(0));
     output::line(&format!("{name}: {} partitions, {records} offsets retained", extents.len()))?;
+    if let Some(storage) = storage.filter(|storage| storage.logical.live_bytes > 0) {
+        let [logical, compressed] =
+            [storage.logical, storage.compressed].map(|size| output::human_bytes(size.live_bytes));
+        let ratio = storage.compression_ratio();
+        output::line(&format!(
+            "  size: {logical}, {compressed} compressed at rest (compression ratio {ratio:.2})"
+        ))?;
+    }
     for config in configs {
         let value = config.value.as_deref().unwrap_or("(hidden)");
         output::line(&format!("  {} = {value}", config.name))?;

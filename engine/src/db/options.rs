@@ -24,11 +24,11 @@ pub(super) fn database_options(
 ) -> std::result::Result<rocksdb::Options, rocksdb::Error> {
     // Flush and compaction threads are set apart: the sum setting would give flushes one of four.
     // The rate of delayed writes is out of reach: only full memtables may hold the writer back.
-    // Tables are written and read in pieces of 512 KiB: what the disk does is what a sync waits for.
+    // Tables are written in pieces of 128 KiB and read in pieces of 512 KiB: what the disk does is what a sync waits for.
     let mut out = rocksdb::Options::default().get_options_from_string(
         "max_background_flushes=2;max_background_compactions=1;strict_bytes_per_sync=true;\
          delayed_write_rate=68719476736;\
-         writable_file_max_buffer_size=524288;compaction_readahead_size=524288",
+         writable_file_max_buffer_size=131072;compaction_readahead_size=524288",
     )?;
     out.create_if_missing(true);
     out.create_missing_column_families(true);
@@ -133,6 +133,8 @@ impl Kinds {
         let keys = keys_options(hinted, options, &own, &starts);
         let mut compacted = rocksdb::Options::default();
         leveled(&mut compacted, options, &table(&shared, 32 << 10));
+        // The cleaner stores batches as producers sent them, without compression at rest.
+        compacted.set_compression_type(rocksdb::DBCompressionType::Lz4);
         Ok(Self { bucket, keys, compacted, meta: meta_options(options, &shared), starts })
     }
 

@@ -36,7 +36,7 @@ impl Db {
 
     /// Waits until the budget allows an iterator over a bucket. A thread holds one reservation at a time.
     pub(crate) fn reserve_tables(&self, id: BucketId) -> Result<Reserved<'_>> {
-        let tables = self.bucket_tables(id);
+        let tables = self.bucket_tables(id) + usize::from(self.payloads.size(id).is_some());
         self.reading.take(tables)?;
         Ok(Reserved { reading: &self.reading, tables })
     }

@@ -4,6 +4,8 @@
 //! manifest out of the tables that can be read and moves everything else to `store/lost`. What lay in those tables is missing
 //! afterwards, so the next start has to be told that this is accepted.
 //!
+//! A payload file that is missing or truncated gets its length back, as a hole. Reads of its lost batches then fail as corrupt.
+//!
 //! Invariants:
 //! - Nothing is deleted: whatever is set aside stays in `store/lost`.
 //! - A store that opens is left as it is.
@@ -12,6 +14,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use crate::db::{Db, Refused};
+use crate::payload::recovery::{self, Recorded};
 use crate::{Result, format};
 
 /// What a repair did.
@@ -21,7 +24,7 @@ pub enum Repair {
     NotNeeded,
     /// The store opens now.
     Done {
-        /// What RocksDB had refused to open it for.
+        /// Why it could not be opened.
         reason: String,
         /// Files that were set aside, tables and manifests.
         lost: Vec<PathBuf>,
@@ -36,15 +39,25 @@ pub enum Repair {
 pub fn repair(dir: &Path) -> Result<Repair> {
     format::check_existing(dir)?;
     // A log that can be read goes to tables first: a repair drops what it has of families without any.
-    let reason = match Db::flush_log(dir)? {
-        Refused::No => return Ok(Repair::NotNeeded),
-        Refused::Yes(reason) => reason,
-    };
-    let before = set_aside(dir)?;
-    Db::repair(dir)?;
-    let lost = set_aside(dir)?.into_iter().filter(|name| !before.contains(name));
-    let lost = lost.map(|name| lost_dir(dir).join(name)).collect();
-    Ok(Repair::Done { reason, lost })
+    let (mut reasons, mut lost) = (Vec::new(), Vec::new());
+    if let Refused::Yes(reason) = Db::flush_log(dir)? {
+        let before = set_aside(dir)?;
+        recovery::allow_replay(dir, false)?;
+        Db::repair(dir)?;
+        let added = set_aside(dir)?.into_iter().filter(|name| !before.contains(name));
+        lost.extend(added.map(|name| lost_dir(dir).join(name)));
+        reasons.push(reason);
+    }
+    let (db, buckets) = Db::open_read_only(dir)?;
+    let recorded = Recorded::read(db.raw(), &db.payloads, &buckets, true)?;
+    for shortfall in recorded.shortfalls(&db.payloads, &buckets) {
+        shortfall.fill(&db.payloads)?;
+        reasons.push(shortfall.to_string());
+    }
+    if reasons.is_empty() {
+        return Ok(Repair::NotNeeded);
+    }
+    Ok(Repair::Done { reason: reasons.join("; "), lost })
 }
 
 fn lost_dir(dir: &Path) -> PathBuf {

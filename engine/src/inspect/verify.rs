@@ -1,7 +1,8 @@
 //! Reads every row, block and entry of a stopped store and says what does not agree.
 //!
 //! Two passes: the rows of `meta`, then every bucket from end to end, dead entries included, so that every block of
-//! every table is read and its checksum compared. The live entries of a partition must follow each other without a gap
+//! every table and every batch in its payload file is read and its checksum compared.
+//! The live entries of a partition must follow each other without a gap
 //! over all its buckets, in index, offset and term, and be where the sparse index says. Then what logs are as tables
 //! (`verify/table.rs`).
 //!
@@ -15,7 +16,9 @@ use rocksdb::{DBRawIterator, IteratorMode, ReadOptions};
 
 use super::Store;
 use crate::keys::{self, BucketId, DATA_KEY_BYTES, Tag};
-use crate::record::{self, Head, RECORD_HEADER_BYTES};
+use crate::payload::Payloads;
+use crate::payload::recovery::Recorded;
+use crate::record::{self, Body, Head};
 use crate::rows::{self, PurgedRow, Segment, TableRow};
 use crate::{EntryKind, Epoch, Index, Offset, PartitionId, Result, Term, batch};
 
@@ -112,6 +115,7 @@ impl Store {
         verify.node_rows();
         verify.meta_rows();
         verify.bucket_rows()?;
+        verify.payload_files();
         let total = self.families.iter().map(|id| self.db.bucket_bytes(*id)).sum();
         let mut families = self.families.clone();
         families.sort_unstable();
@@ -167,12 +171,18 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
     /// Notes a row; `None` when it does not decode.
     fn meta_row(&mut self, key: &[u8], value: &[u8]) -> Option<()> {
         let tag = Tag::from_byte(*key.first()?)?;
-        if tag == Tag::Bucket {
-            return keys::bucket_id(key).and(rows::decode_bucket(value)).map(|_| ());
+        match tag {
+            Tag::Bucket => return keys::bucket_id(key).and(rows::decode_bucket(value)).map(drop),
+            Tag::PayloadFile => {
+                return keys::bucket_id(key).and(rows::decode_payload_file(value)).map(drop);
+            }
+            Tag::Group => return rows::decode_group(value).map(drop),
+            _ => {}
         }
         let rows = self.rows.entry(keys::partition(key)?).or_default();
         match tag {
-            Tag::Bucket => {}
+            Tag::Bucket | Tag::PayloadFile | Tag::Group => {}
+            Tag::Savings => drop(rows::decode_savings(value)?),
             Tag::AppendTime => match keys::position(key) {
                 Some(first) => drop(rows::decode_append_time(first, value)?),
                 None => drop(rows::decode_time(value)?),
@@ -221,6 +231,15 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
             self.report.add(place, format!("{} is missing", segment.bucket.family()));
         }
         Ok(())
+    }
+
+    fn payload_files(&mut self) {
+        let (db, buckets) = (&self.store.db, &self.store.families);
+        // Rows that cannot be read have been reported.
+        let recorded = Recorded::read(db.raw(), &db.payloads, buckets, true).unwrap_or_default();
+        for shortfall in recorded.shortfalls(&db.payloads, buckets) {
+            self.report.add(Payloads::name(shortfall.bucket), shortfall.to_string());
+        }
     }
 
     fn bucket(&mut self, bucket: BucketId, total: u64) -> Result<()> {
@@ -297,15 +316,25 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
                 return Some((id, index));
             }
         };
-        let payload = value.get(RECORD_HEADER_BYTES..).unwrap_or_default();
-        if head.kind == EntryKind::Batch
-            && let Err(invalid) = batch::verify(payload)
-        {
-            self.report.add(place(), format!("batch: {invalid}"));
+        let body = record::body(value);
+        let mut is_reported = false;
+        if let Body::External(pointer) = &body {
+            self.report.bytes += pointer.bytes as u64;
+            is_reported = self.store.db.payloads.size(bucket) < Some(pointer.end());
+        }
+        let payload = self.store.payload(bucket, head.kind, &body);
+        let problem = match &payload {
+            Ok(batch) if head.kind == EntryKind::Batch => {
+                batch::verify(batch).err().map(|invalid| invalid.to_string())
+            }
+            other => other.as_ref().err().filter(|_| !is_reported).cloned(),
+        };
+        if let Some(problem) = problem {
+            self.report.add(place(), format!("batch: {problem}"));
         }
         if let Some(segment) = self.segment(id, bucket, index) {
             self.live((id, segment), head, &place());
-            self.keys_of_entry(id, &head, payload);
+            self.keys_of_entry(id, &head, &payload.unwrap_or_default());
         }
         Some((id, index))
     }

@@ -16,7 +16,7 @@ use crate::command::{Home, Op, RowChange};
 use crate::db::Db;
 use crate::keys::{self, Area};
 use crate::log::{self, Budget, PartitionLog};
-use crate::read::{READ_AT_ONCE_MAX, Want, kept_bytes};
+use crate::read::{READ_AT_ONCE_MAX, Want, kept};
 use crate::record::{self, Head, RECORD_HEADER_BYTES};
 use crate::sparse::SparseIndex;
 use crate::state::{Change, State, put_table};
@@ -167,8 +167,7 @@ impl PartitionLog {
             }
             let wanted = want(&head);
             if let Want::Take(part) | Want::Last(part) = wanted {
-                let kept = &payload[..kept_bytes(&head, part)];
-                taken.push(head.entry(Bytes::copy_from_slice(kept)));
+                taken.push(head.entry(Bytes::copy_from_slice(kept(&head, part, payload))));
             }
             if matches!(wanted, Want::Last(_) | Want::Stop) {
                 return Ok((taken, true));

@@ -6,6 +6,7 @@
 use rocksdb::WriteBatch;
 
 use super::Writer;
+use super::frames::Route;
 use crate::Result;
 use crate::command::Piece;
 use crate::keys;
@@ -16,9 +17,14 @@ use crate::rows::{self, Segment};
 impl Writer<'_> {
     /// Moves a piece, unless its segment has changed since it was read. Not part of any other batch: the
     /// segments are changed behind it.
-    pub(super) fn relocate(&mut self, partition: &Partition, piece: &Piece) -> Result<()> {
+    pub(super) fn relocate(
+        &mut self,
+        partition: &Partition,
+        piece: &Piece,
+        is_framed: bool,
+    ) -> Result<Route> {
         let mut segments = partition.segments.lock().clone();
-        let Some(at) = still_there(&segments, piece) else { return Ok(()) };
+        let Some(at) = still_there(&segments, piece) else { return Ok(Route::Wal) };
         let mut batch = WriteBatch::default();
         let bytes: usize = piece.records.iter().map(|record| record.value.len()).sum();
         let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
@@ -28,16 +34,17 @@ impl Writer<'_> {
         let first = piece.records[0].index;
         let family = self.family(partition, bucket, first)?;
         for record in &piece.records {
-            batch.put_cf(&family, keys::data(partition.id, record.index), &record.value);
+            self.put_entry((partition, record), (bucket, &family), is_framed, &mut batch)?;
         }
         self.switch(partition, &mut segments, at, bucket, piece, &mut batch);
         fail::fail_point!("engine-relocate-before", |_| Err(crate::Error::Closed));
-        self.db.write(batch)?;
+        let route = self.commit(batch, || ())?;
         fail::fail_point!("engine-relocate-after", |_| Err(crate::Error::Closed));
         self.bucket = None;
         *partition.segments.lock() = segments;
         partition.state.lock().generation += 1;
-        closed.map_or(Ok(()), |id| self.db.flush_bucket(id))
+        closed.map_or(Ok(()), |id| self.db.flush_bucket(id))?;
+        Ok(route)
     }
 
     /// Lets the piece's part of `segments[at]` begin in `bucket`.

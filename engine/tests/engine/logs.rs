@@ -128,6 +128,7 @@ fn reads_of_the_disk_one_after_the_other_give_every_batch_once_and_nearly_fill_t
 fn a_flushed_engine_has_everything_in_tables() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path(), Options::default());
+    engine.set_payload_files(false);
     append(&log(&engine, 1), vec![batch_entry(0, 1, 2, 300_000)]);
     let tables = || {
         let levels = engine.store_stats().unwrap().levels;

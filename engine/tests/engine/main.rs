@@ -6,6 +6,7 @@ mod fixture;
 #[path = "../support/keyed.rs"]
 mod keyed;
 
+mod at_rest;
 mod corruption;
 mod crash;
 mod files;
@@ -13,6 +14,7 @@ mod inspect;
 mod logs;
 mod model;
 mod opening;
+mod payloads;
 mod retention;
 mod scrub;
 mod space;

@@ -1,14 +1,19 @@
 //! Whatever is appended, truncated, purged, reset, expired and moved to other buckets, across restarts and
 //! bucket rolls, the log equals a vector that had the same done to it.
 //!
-//! Buckets are tiny so that they roll, and half of the cases run without a cache.
+//! Buckets are tiny so that they roll, and half of the cases run without a cache. Batches are inline, in payload files or compressed.
 
+use jangbu_engine::inspect::Store;
 use jangbu_engine::{
     Engine, EntryKind, Index, LogId, NewEntry, Offset, Options, PartitionLog, PayloadPart, Term,
 };
 use proptest::prelude::{Just, ProptestConfig, Strategy, any, prop_oneof, proptest};
 
-use crate::fixture::{append_lazily, batch_entry, blank_entry, durable, log, open, small};
+use crate::fixture::{
+    append_lazily, batch_entry, blank_entry, durable, log, open, plain_and_stored, small,
+};
+
+const BATCH_BYTES_MAX: usize = 90_000;
 
 #[derive(Debug, Clone)]
 enum Step {
@@ -22,6 +27,7 @@ enum Step {
     Reclaim { pressed: bool },
     Delete,
     Reopen,
+    PayloadFiles(bool),
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -31,13 +37,19 @@ fn step() -> impl Strategy<Value = Step> {
                 count, records, bytes, new_term, blank
             }
         ),
+        6 => (1usize..6, 1u32..20, 16_000..BATCH_BYTES_MAX, any::<bool>(), any::<bool>()).prop_map(
+            |(count, records, bytes, new_term, blank)| Step::Append {
+                count, records, bytes, new_term, blank
+            }
+        ),
+        1 => any::<bool>().prop_map(Step::PayloadFiles),
         4 => (0.0..1.2f64).prop_map(Step::Truncate),
         3 => (0.0..0.7f64).prop_map(Step::Purge),
         1 => (0u64..20).prop_map(Step::PurgeBeyond),
         1 => (any::<bool>(), 0i64..500)
             .prop_map(|(back, next_offset)| Step::Reset { back, next_offset }),
         3 => (0.0..1.0f64).prop_map(Step::LogStart),
-        3 => (0usize..30_000).prop_map(|bytes| Step::Other { bytes }),
+        3 => (0..BATCH_BYTES_MAX).prop_map(|bytes| Step::Other { bytes }),
         4 => any::<bool>().prop_map(|pressed| Step::Reclaim { pressed }),
         1 => Just(Step::Delete),
         4 => Just(Step::Reopen),
@@ -94,7 +106,11 @@ impl Model {
 }
 
 fn new_entry(index: u64, term: u64, records: u32, bytes: usize) -> NewEntry {
-    if records == 0 { blank_entry(index, term) } else { batch_entry(index, term, records, bytes) }
+    match (records, index % 3) {
+        (0, _) => blank_entry(index, term),
+        (_, 0) => plain_and_stored(batch_entry(index, term, records, bytes)).1,
+        _ => batch_entry(index, term, records, bytes),
+    }
 }
 
 fn check(log: &PartitionLog, model: &Model) {
@@ -144,10 +160,11 @@ fn check_sizes(engine: &Engine, model: &Model) {
     // Rows of the index count once they are written.
     engine.set_node_value("barrier", b"").unwrap();
     let log = log(engine, 1);
-    const ROW: u64 = (128 << 10) + 2 * 3100;
+    const ROW: u64 = (128 << 10) + 2 * (BATCH_BYTES_MAX as u64 + 100);
     let size = log.size().unwrap();
     assert_eq!(size.live_bytes, model.bytes_from(model.log_start));
     assert!(size.stored_bytes >= size.live_bytes);
+    assert!(log.compressed_size().unwrap().live_bytes <= size.live_bytes);
     let end = Offset(model.end());
     let keep = size.live_bytes / 2;
     let start = log.start_by_size(keep, end).unwrap();
@@ -240,6 +257,7 @@ fn apply(
             model.others += 1;
         }
         Step::Reclaim { pressed } => reclaim(engine, model, pressed),
+        Step::PayloadFiles(enabled) => engine.set_payload_files(enabled),
         Step::Delete => {
             engine.delete(log.id()).unwrap();
             *model = Model { others: model.others, ..Model::default() };
@@ -276,5 +294,8 @@ proptest! {
             let others = log(&engine, 2).entries(Index(0), Index(u64::MAX), usize::MAX, PayloadPart::Full);
             assert_eq!(u64::try_from(others.unwrap().len()).unwrap(), model.others);
         }
+        engine.close().unwrap();
+        let report = Store::open(dir.path()).unwrap().verify(|_, _| ()).unwrap();
+        assert_eq!(report.problems, []);
     }
 }

@@ -8,11 +8,18 @@ use jangbu_engine::{
 };
 use kafka_protocol::records::Compression;
 
-use crate::fixture::{append, batch, batch_entry, log, open, small};
+use crate::fixture::{append, batch, batch_entry, log, small};
 use crate::keyed;
 
 fn options() -> Options {
     Options { bucket_bytes_max: 64 << 20, ..small() }
+}
+
+/// An engine that keeps all batches in SST files.
+fn open(dir: &Path, options: Options) -> Engine {
+    let engine = crate::fixture::open(dir, options);
+    engine.set_payload_files(false);
+    engine
 }
 
 /// Verifies every file; the damage found and the bytes read.
@@ -58,7 +65,10 @@ fn fill(log: &PartitionLog, indexes: std::ops::Range<u64>) {
 fn fill_compacted(log: &PartitionLog) {
     log.set_keyed(true).unwrap();
     for index in 0..40 {
-        let record = |n| (format!("key-{index}-{n}").into(), Some(format!("{n:0300}").into()));
+        // The values must not shrink under the block compression.
+        let word = |n: u64, at: u64| crc32c::crc32c(format!("{index} {n} {at}").as_bytes());
+        let value = |n| (0..75).flat_map(|at| word(n, at).to_be_bytes()).collect::<Vec<_>>();
+        let record = |n| (format!("key-{index}-{n}").into(), Some(value(n).into()));
         let records: Vec<keyed::Keyed> = (0..100).map(record).collect();
         append(log, vec![keyed::entry(index, 1, keyed::batch(&records, 1, Compression::None))]);
     }

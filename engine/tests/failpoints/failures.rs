@@ -189,6 +189,7 @@ fn a_slow_flush_holds_the_writer_back_and_rocksdb_never_does() {
     let options = Options { bucket_bytes_max: 1 << 30, ..small() };
     let bound = options.memtables_bytes_max as u64;
     let engine = open(dir.path(), options.clone());
+    engine.set_payload_files(false);
     let first = log(&engine, 1);
     for index in 0..ENTRIES {
         append(&first, vec![batch_entry(index, 1, 1, 100_000)]);

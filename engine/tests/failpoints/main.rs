@@ -8,5 +8,6 @@ mod fixture;
 mod keyed;
 
 mod failures;
+mod frames;
 mod relaxed;
 mod table_failures;

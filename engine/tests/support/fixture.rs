@@ -1,11 +1,13 @@
 //! What the engine's tests share: valid batches, small engines, appends that are waited for.
 #![allow(dead_code, reason = "every test binary uses its own part")]
 
-use std::path::Path;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 
 use bytes::Bytes;
-use jangbu_engine::batch::HEADER_BYTES;
+use jangbu_engine::at_rest::Compressor;
+use jangbu_engine::batch::{self, HEADER_BYTES};
 use jangbu_engine::{
     Engine, Entry, EntryKind, Error, Index, NewEntry, Options, PartitionId, PartitionLog, Result,
     RetentionClass, Term,
@@ -38,6 +40,53 @@ pub(crate) fn batch_entry(index: u64, term: u64, count: u32, records_bytes: usiz
         term: Term(term),
         kind: EntryKind::Batch,
         payload: batch(count, records_bytes, timestamp, fill),
+    }
+}
+
+/// `entry` with an uncompressed batch, and the same compressed at rest if it is large enough for that.
+pub(crate) fn plain_and_stored(entry: NewEntry) -> (NewEntry, NewEntry) {
+    let mut plain = entry.payload.to_vec();
+    let header = batch::Header::parse(&plain).unwrap();
+    batch::rewrite(&mut plain, batch::with_codec(header.attributes, 0), header.max_timestamp);
+    let plain = NewEntry { payload: plain.into(), ..entry };
+    let stored = Compressor::default().compress(&plain.payload, 1);
+    let stored = NewEntry { payload: stored.unwrap_or(plain.payload.clone()), ..plain.clone() };
+    (plain, stored)
+}
+
+/// The payload files of the data directory `dir`, by name.
+pub(crate) fn payload_files(dir: &Path) -> Vec<PathBuf> {
+    let files = fs::read_dir(dir.join("payloads")).into_iter().flatten();
+    let mut files: Vec<_> = files.map(|file| file.unwrap().path()).collect();
+    files.sort();
+    files
+}
+
+fn copy_files(from: &Path, to: &Path) {
+    fs::create_dir_all(to).unwrap();
+    for file in fs::read_dir(from).into_iter().flatten().map(|file| file.unwrap()) {
+        if file.file_type().unwrap().is_file() {
+            fs::copy(file.path(), to.join(file.file_name())).unwrap();
+        }
+    }
+}
+
+/// A data directory as a power cut leaves it: RocksDB as of one moment, and the payload files as of a later one.
+pub(crate) struct PowerCut(tempfile::TempDir);
+
+impl PowerCut {
+    /// Keeps what RocksDB has now. The engine must be open, with everything synced and no flush in progress.
+    pub(crate) fn keep_wal(dir: &Path) -> Self {
+        let copy = tempfile::tempdir().unwrap();
+        copy_files(dir, copy.path());
+        copy_files(&dir.join("store"), &copy.path().join("store"));
+        Self(copy)
+    }
+
+    /// Adds the payload files as they are now, and returns the directory.
+    pub(crate) fn keep_frames(self, dir: &Path) -> tempfile::TempDir {
+        copy_files(&dir.join("payloads"), &self.0.path().join("payloads"));
+        self.0
     }
 }
 

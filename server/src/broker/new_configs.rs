@@ -11,10 +11,13 @@ use crate::broker::topics::Refusal;
 use crate::protocol::version;
 
 /// The topic and broker configs that version 1 lacks, each with the version that added it.
-const ADDED: [(&str, u32); 4] = [
+const ADDED: [(&str, u32); 7] = [
     ("jangbu.metrics.max.series", version::OPERATIONS),
     ("jangbu.scrub.interval.ms", version::OPERATIONS),
     ("jangbu.scrub.rate.bytes.per.second", version::OPERATIONS),
+    ("jangbu.storage.compression", version::STORAGE),
+    ("jangbu.storage.compression.level", version::STORAGE),
+    ("jangbu.storage.payload.files", version::STORAGE),
     ("jangbu.validate.compressed", version::OPERATIONS),
 ];
 

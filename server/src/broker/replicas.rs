@@ -18,8 +18,9 @@ use parking_lot::RwLock;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinSet;
 
-use crate::config::kafka::Durability;
+use crate::config::kafka::{Durability, PAYLOAD_FILES};
 use crate::controller::{Controller, METADATA, TopicPartition};
+use crate::protocol::version;
 use crate::replication::consensus::{self, Network, ReplicaId};
 use crate::replication::partition::{DiskReads, Partition, Quick, ReadAhead, Readers, Shared};
 use crate::replication::retention;
@@ -27,6 +28,8 @@ use crate::resources::metrics::Metrics;
 
 /// Partitions started or stopped at the same time.
 const PARALLEL_MAX: usize = 64;
+/// How long a start waits for the only replica of a partition to elect itself, in order to quiesce it.
+const SOLE_ELECTION_TIMEOUT: Duration = Duration::from_millis(500);
 /// Bytes read from the disk before they are asked for, over all partitions.
 const READ_AHEAD_BYTES_MAX: usize = 16 << 20;
 
@@ -153,6 +156,7 @@ impl Replicas {
     /// # Errors
     /// The first partition that could not be deleted, with the reason. The node cannot go on.
     pub(crate) async fn reconcile(self: &Arc<Self>) -> Result<bool, String> {
+        self.configure_engine();
         let mut done = true;
         let mut wanted = self.wanted();
         let mut leftovers = self.leftovers(&wanted);
@@ -183,6 +187,13 @@ impl Replicas {
         done &= ids.iter().all(is_settled);
         self.version.send_modify(|version| *version += 1);
         Ok(done)
+    }
+
+    /// Payload files wait for the metadata version, because a release from before them cannot open the store afterwards.
+    fn configure_engine(&self) {
+        let image = self.controller.image();
+        let is_wanted = image.own_configs().boolean(PAYLOAD_FILES).unwrap_or(true);
+        self.engine.set_payload_files(is_wanted && image.metadata_version >= version::STORAGE);
     }
 
     async fn start_missing(
@@ -288,7 +299,14 @@ impl Replicas {
         let partition = Partition::start(wanted.replica, log, &self.shared).await;
         let partition = partition.map_err(failed)?;
         partition.set_durability(wanted.durability);
-        self.running.write().insert(id, Arc::new(partition));
+        let partition = Arc::new(partition);
+        self.running.write().insert(id, Arc::clone(&partition));
+        // Otherwise thousands of new partitions would each hold a Raft instance until they count as idle.
+        if wanted.partition.brokers == [self.broker]
+            && partition.wait_for_leader(SOLE_ELECTION_TIMEOUT).await
+        {
+            partition.rest(Duration::ZERO).await;
+        }
         Ok(())
     }
 

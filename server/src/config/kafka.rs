@@ -23,7 +23,7 @@ mod value;
 
 pub use broker::{BrokerConfigs, BrokerValues, broker_config, broker_configs, is_dynamic};
 pub(crate) use broker::{
-    DRAINING, FOLLOWER_RATE, LEADER_RATE, SCRUB_INTERVAL, SCRUB_RATE, says_draining,
+    DRAINING, FOLLOWER_RATE, LEADER_RATE, PAYLOAD_FILES, SCRUB_INTERVAL, SCRUB_RATE, says_draining,
 };
 pub(crate) use change::normal;
 pub use change::{Change, Edit, Operation, Rejected, Scope};

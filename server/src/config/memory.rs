@@ -56,13 +56,13 @@ impl Sizes {
         sizes
     }
 
-    /// Half for memtables, a sixteenth each for the queue and for answers, an eighth each for newest batches and
-    /// requests, the rest for blocks.
+    /// Three eighths for memtables, a quarter for newest batches, an eighth for requests, a sixteenth each for the queue and for
+    /// answers, the rest for blocks.
     fn share_out(memory: usize) -> Self {
-        let memtables = (memory / 2).max(4 * MIB);
+        let memtables = (memory / 8 * 3).max(4 * MIB);
         let memtable = (memtables / 2).clamp(MIB, 128 * MIB);
         let queue = (memory / 16).max(4 * MIB);
-        let (cache, requests) = (memory / 8, (memory / 8).max(4 * MIB));
+        let (cache, requests) = (memory / 4, (memory / 8).max(4 * MIB));
         let answers = (memory / 16).max(2 * MIB);
         let taken = memtables + queue + cache + requests + answers;
         let blocks = memory.saturating_sub(taken);

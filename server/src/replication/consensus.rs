@@ -34,6 +34,7 @@ mod network;
 mod purge;
 mod replica;
 mod router;
+mod runtime;
 #[cfg(test)]
 mod simulation;
 mod staging;

@@ -23,6 +23,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use jangbu_engine::at_rest::Compressor;
 use jangbu_engine::{
     CleanRules, CleanStep, EntryKind, Epoch, Error as EngineError, Index, LogId, Offset,
     PartitionId, PartitionLog, Term, batch::Header,
@@ -226,6 +227,7 @@ pub(crate) struct Partition<L: Log = PartitionLog> {
     quiet: Mutex<(Option<LogId>, Instant)>,
     /// The newest term in which a batch was out of order, and since when.
     begun: Mutex<(Term, tokio::time::Instant)>,
+    pub(crate) compressor: Compressor,
 }
 
 /// Checks the leader epoch that a client has given; -1 is any.
@@ -279,6 +281,7 @@ impl<L: Log> Partition<L> {
             metrics,
             quiet,
             begun,
+            compressor: Compressor::default(),
         })
     }
 
@@ -385,7 +388,7 @@ impl<L: Log> Partition<L> {
     }
 
     /// Hands a batch to the log, if this replica leads in `epoch`; -1 is any. `header` is its parsed header; the caller has
-    /// checked the CRC.
+    /// checked the CRC. The batch may be compressed at rest.
     ///
     /// # Errors
     /// [`Error::NotLeader`], [`Error::NoQuorum`], [`Error::Timeout`], [`Error::Refused`], [`Error::Stopped`],

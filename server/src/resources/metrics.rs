@@ -131,6 +131,9 @@ pub(crate) struct Metrics {
     pub(crate) produced_bytes: Counter,
     pub(crate) fetched_batches: Counter,
     pub(crate) fetched_bytes: Counter,
+    /// Bytes of batches before and after their compression at rest.
+    pub(crate) compression_input_bytes: Counter,
+    pub(crate) compression_output_bytes: Counter,
     /// Reads of a partition served from memory.
     pub(crate) cached_reads: Counter,
     /// Reads of a partition that had to go to RocksDB.
@@ -177,6 +180,8 @@ impl Metrics {
             produced_bytes: Counter::default(),
             fetched_batches: Counter::default(),
             fetched_bytes: Counter::default(),
+            compression_input_bytes: Counter::default(),
+            compression_output_bytes: Counter::default(),
             cached_reads: Counter::default(),
             disk_reads: Counter::default(),
             connections_open: Counter::default(),

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Power cuts in the middle of writing: every acknowledged record is back at its offset, once and in order.
 
-Usage: powercut.py [--compacted] [--cuts N] [--minutes M] [--partitions P] [--drop-one] -- COMMAND...
+Usage: powercut.py [--compacted] [--cuts N] [--minutes M] [--partitions P] [--drop-one] [--skip-sync payloads|wal] -- COMMAND...
 
 COMMAND starts the node in the foreground; in it {data} is replaced by the data directory, {port} by the port to
 listen on, {wire} by the port to tell clients and {http} by that of the metrics. Needs root: the data lies on an ext4 file system of its own, in a file
@@ -13,11 +13,12 @@ an fdatasync that is under way meanwhile may answer success although its bytes a
 database); in a real power cut no call returns. So what is answered after the ioctl must reach nobody.
 
 A cut falls while clients write, while the node starts, or while it stops. Producers are librdkafka's (idempotent,
-acks=all), the readers librdkafka's and kafka-python's.
+acks=all), the readers librdkafka's and kafka-python's. Small and large records alternate: powercut_load.py.
 
 With --compacted a topic is written to and cleaned meanwhile: powercut_compacted.py.
 
 --drop-one takes one record (with --compacted, one key) away from what was read: the check must then fail, which shows that it can.
+--skip-sync removes the node's syncs of payload files or of the WAL, and the check must fail too.
 """
 
 import argparse
@@ -36,12 +37,12 @@ import powercut_compacted
 from crash import (
     Node,
     StartFailed,
-    Writer,
     check_what_is_there,
     report,
 )
 from disk import Disk, DiskFailed
 from ports import free_ports
+from powercut_load import SKIPPABLE, MixedWriter, without_sync
 
 
 class Wire:
@@ -173,7 +174,7 @@ def cut_while_writing(rig, writer, cuts, minutes):
     """Cuts after some more acknowledgements each time, at no fixed moment. Returns (cuts made, why it stopped)."""
     made, end = 0, time.monotonic() + 60 * minutes
     while made < cuts or time.monotonic() < end:
-        why = wait_for(writer, random.randrange(500, 15000))
+        why = wait_for(writer, random.randrange(50, 2500))
         if why:
             return made, why
         more = rig.cut_somehow(made)
@@ -190,7 +191,7 @@ def check(rig, options):
     topic = f"powercut-{os.getpid()}"
     admin = AdminClient({"bootstrap.servers": rig.address})
     admin.create_topics([NewTopic(topic, options.partitions, 1)])[topic].result(60)
-    writer = Writer(rig.address, topic, options.partitions)
+    writer = MixedWriter(rig.address, topic, options.partitions, {"queue.buffering.max.kbytes": 2000})
     writer.start()
     try:
         made, why = cut_while_writing(rig, writer, options.cuts, options.minutes)
@@ -215,6 +216,7 @@ def arguments():
     parser.add_argument("--minutes", type=float, default=0, help="go on at least this long")
     parser.add_argument("--partitions", type=int, default=8)
     parser.add_argument("--drop-one", action="store_true")
+    parser.add_argument("--skip-sync", choices=SKIPPABLE)
     parser.add_argument("command", nargs=argparse.REMAINDER)
     options = parser.parse_args()
     options.command = [c for c in options.command if c != "--"]
@@ -228,7 +230,8 @@ def main():
     disk = rig = None
     try:
         disk = Disk()
-        rig = Rig(options.command, disk)
+        prefix = without_sync(options.skip_sync, disk.home) if options.skip_sync else []
+        rig = Rig(prefix + options.command, disk)
         bad = (powercut_compacted.check if options.compacted else check)(rig, options)
         sys.exit(1 if bad else 0)
     except (StartFailed, DiskFailed, OSError) as why:

@@ -32,8 +32,8 @@ Examples:
     /// Repair a data directory that fails to open because of corruption, by quarantining unreadable SST files.
     ///
     /// Reads of the data in those files then fail with KAFKA_STORAGE_ERROR. Nothing is deleted: the files are moved to
-    /// DIR/store/lost. Back up the directory first. The repair reads every SST file, so it takes as long as reading the
-    /// whole directory.
+    /// DIR/store/lost, and a missing or truncated payload file is extended with a hole. Back up the directory first. The
+    /// repair reads every SST file.
     #[command(after_help = "\
 Examples:
   cp -a ./jangbu-data ./copy

@@ -133,6 +133,23 @@ fn sigterm_ends_a_node_with_0() {
 }
 
 #[test]
+fn topic_describe_and_sizes_show_what_compression_at_rest_saves() {
+    let (_data, node) = node();
+    let lines: String =
+        (0..5_000).map(|n| format!("{{\"flight\":{n},\"to\":\"EWR\"}}\n")).collect();
+    node.ok(&["topic", "create", "t"], "");
+    node.ok(&["produce", "t", "--compression", "none"], &lines);
+    let described: Value = node.ok(&["topic", "describe", "t", "--json"], "").parse().unwrap();
+    assert!(described["compression_ratio"].as_f64().unwrap() > 2.5, "{described}");
+    assert!(node.ok(&["topic", "describe", "t"], "").contains("compression ratio"));
+    let sizes = node.ok(&["topic", "sizes", "--json"], "");
+    let mut sizes = sizes.lines().map(|line| line.parse::<Value>().unwrap());
+    let size = sizes.find(|size| size["topic"] == "t").unwrap();
+    assert_eq!(size["logical_bytes"], described["logical_bytes"]);
+    assert_eq!(size["disk_bytes"], described["compressed_bytes"]);
+}
+
+#[test]
 fn a_measurement_that_is_stopped_deletes_its_topic_and_ends_at_once_when_it_is_stopped_again() {
     let (_data, node) = node();
     let topics = || node.ok(&["topic", "list"], "");

@@ -80,6 +80,8 @@ async fn expire_partition(partition: &Partition, limits: Limits, slack_ms: i64) 
     match moved {
         Ok(Some(start)) => {
             tracing::debug!(partition = %partition.id(), %start, "retention advanced the log start offset");
+            // The command has started a Raft instance for a sole replica.
+            partition.rest(Duration::ZERO).await;
         }
         Ok(None) => {}
         Err(error) => {
@@ -102,6 +104,7 @@ async fn reclaim(broker: &Broker) -> Result<(), jangbu_engine::Error> {
             if let Err(error) = partition.forget(upto, pressed).await {
                 tracing::debug!(partition = %id, %error, "log purge failed; will retry");
             }
+            partition.rest(Duration::ZERO).await;
         });
     }
     tasks.join_all().await;

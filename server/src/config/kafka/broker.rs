@@ -18,19 +18,22 @@ use std::sync::LazyLock;
 use super::describe::Source;
 use super::topic::topic_configs;
 use super::value::{ConfigDef, Invalid, boolean};
-pub(crate) use cluster::{DRAINING, FOLLOWER_RATE, LEADER_RATE, SCRUB_INTERVAL, SCRUB_RATE};
+pub(crate) use cluster::{
+    DRAINING, FOLLOWER_RATE, LEADER_RATE, PAYLOAD_FILES, SCRUB_INTERVAL, SCRUB_RATE,
+};
 pub(super) use coordination::DYNAMIC as GROUP_DYNAMIC;
 use coordination::PRODUCER_EXPIRATION;
 use node::SERIES_MAX;
 use storage::{CLEANER_BACKOFF, CLEANER_RATE};
 
 /// Broker configs that a running node takes, beside the defaults of topics.
-const DYNAMIC: [&str; 9] = [
+const DYNAMIC: [&str; 10] = [
     CLEANER_BACKOFF,
     CLEANER_RATE,
     FOLLOWER_RATE,
     DRAINING,
     LEADER_RATE,
+    PAYLOAD_FILES,
     PRODUCER_EXPIRATION,
     SCRUB_INTERVAL,
     SCRUB_RATE,
@@ -137,6 +140,12 @@ impl BrokerConfigs {
     pub(crate) fn number<T: FromStr>(&self, name: &str) -> Option<T> {
         let (value, _) = broker_config(name).and_then(|def| self.places(def).next())?;
         value.trim().parse().ok()
+    }
+
+    /// The value of a config that is a boolean.
+    pub(crate) fn boolean(&self, name: &str) -> Option<bool> {
+        let (value, _) = broker_config(name).and_then(|def| self.places(def).next())?;
+        boolean(value.trim())
     }
 
     /// The places that have a value for `def`, the one that wins first. A null is no place.

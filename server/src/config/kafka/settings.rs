@@ -134,6 +134,8 @@ impl TopicSettings {
     }
 }
 
+const AT_REST_LEVEL: &str = "jangbu.storage.compression.level";
+
 /// Further typed settings of one topic. New settings go here: [`TopicSettings`] is public with
 /// public fields, so adding a field to it would break its users.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -144,6 +146,8 @@ pub(crate) struct ExtraSettings {
     pub(crate) segment_bytes: i64,
     /// Whether compressed batches are decompressed to check their record count, offsets and timestamps.
     pub(crate) validate_compressed: bool,
+    /// The zstd level at which uncompressed batches are compressed at rest, unless that is off.
+    pub(crate) at_rest_level: Option<i32>,
 }
 
 impl ExtraSettings {
@@ -164,6 +168,10 @@ impl ExtraSettings {
             segment_ms: number("segment.ms", text("segment.ms")?)?,
             segment_bytes: number("segment.bytes", text("segment.bytes")?)?,
             validate_compressed: boolean(text("jangbu.validate.compressed")?).unwrap_or(true),
+            at_rest_level: match text("jangbu.storage.compression")? {
+                "none" => None,
+                _ => Some(number(AT_REST_LEVEL, text(AT_REST_LEVEL)?)?),
+            },
         })
     }
 }

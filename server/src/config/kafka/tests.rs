@@ -33,7 +33,7 @@ const BROKER_DIFFERS: [&str; 8] = [
 ];
 
 /// Kafka knows the first two, and describes them only where they are set; the others are jangbu's.
-const BROKER_MORE: [&str; 7] = [
+const BROKER_MORE: [&str; 8] = [
     "follower.replication.throttled.rate",
     "leader.replication.throttled.rate",
     "jangbu.draining",
@@ -41,6 +41,7 @@ const BROKER_MORE: [&str; 7] = [
     "jangbu.scrub.interval.ms",
     "jangbu.scrub.rate.bytes.per.second",
     "jangbu.metrics.max.series",
+    "jangbu.storage.payload.files",
 ];
 
 fn fixture(text: &'static str) -> impl Iterator<Item = [&'static str; 4]> {
@@ -526,12 +527,17 @@ fn extra_settings_follow_the_topic_else_the_broker_else_the_default() {
         segment_ms: 604_800_000,
         segment_bytes: 1 << 30,
         validate_compressed: true,
+        at_rest_level: Some(1),
     };
     assert_eq!(ExtraSettings::defaults(), kafkas);
     let topic = map(&[("segment.ms", "5"), ("jangbu.validate.compressed", "False")]);
     let broker = broker(&[("log.roll.ms", "9"), ("log.segment.bytes", "2097152")]);
-    let expected =
-        ExtraSettings { segment_ms: 5, segment_bytes: 2 << 20, validate_compressed: false };
+    let expected = ExtraSettings {
+        segment_ms: 5,
+        segment_bytes: 2 << 20,
+        validate_compressed: false,
+        at_rest_level: Some(1),
+    };
     assert_eq!(ExtraSettings::new(&topic, &broker), Ok(expected));
 }
 

@@ -25,6 +25,8 @@ static CONFIGS: &[ConfigDef] = rows! {
     "index.interval.bytes" Int "4096" (min 0) rw "Bytes between offset index entries." => "log.index.interval.bytes";
     "jangbu.durability" String "strict" (one "strict" "relaxed") rw "When a record is acknowledged: after a majority of replicas has synced it (strict), or after a majority has written it, with the sync following within 50 ms (relaxed).";
     "jangbu.key.index" Boolean "false" () rw "Whether the topic supports key lookups; compacted topics always do.";
+    "jangbu.storage.compression" String "zstd" (one "zstd" "none") rw "Codec with which uncompressed batches are stored and replicated; consumers receive them as they were produced.";
+    "jangbu.storage.compression.level" Int "1" (-7, 19) rw "zstd level for jangbu.storage.compression; lower is faster.";
     "jangbu.validate.compressed" Boolean "true" () rw "Whether each compressed batch is decompressed to validate its record count, offsets and timestamps; if false, a plausible batch header is trusted.";
     "leader.replication.throttled.replicas" List "" (replicas) rw "Leader replicas whose replication is throttled: partition:broker pairs or *.";
     "local.retention.bytes" Long "-2" (min -2) rw "Bytes retained locally when remote storage is enabled; -2 means use retention.bytes." => "log.local.retention.bytes";
@@ -104,6 +106,8 @@ static POLICIES: &[Policy] = policies! {
     "index.interval.bytes" NoMeaning Accept::Any, "the storage engine manages the offset index";
     "jangbu.durability" Acts Accept::Any, "with relaxed, records are acknowledged before they are synced";
     "jangbu.key.index" Acts Accept::Any, "every record is indexed by key";
+    "jangbu.storage.compression" Acts Accept::Any, "uncompressed batches are compressed at rest";
+    "jangbu.storage.compression.level" Acts Accept::Any, "applies when batches are compressed at rest";
     "jangbu.validate.compressed" Acts Accept::Any, "compressed batches are decompressed and their records validated";
     "leader.replication.throttled.replicas" Acts Accept::Any, "selects which replicas being added are throttled; an empty list selects all";
     "local.retention.bytes" Stored Accept::Any, "applies only to remote storage, which is not supported";

@@ -30,7 +30,8 @@ type Append = (AppendEntriesRequest<Types>, Reply);
 /// The queue of one replica. Clones share it; its task ends with the last one.
 #[derive(Debug, Clone)]
 pub(super) struct Appends {
-    queue: mpsc::Sender<Append>,
+    /// Boxed, as in `runtime.rs`.
+    queue: mpsc::Sender<Box<Append>>,
 }
 
 impl Appends {
@@ -43,8 +44,8 @@ impl Appends {
 
     /// Queues an append.
     pub(super) fn put(&self, request: AppendEntriesRequest<Types>, reply: Reply) {
-        if let Err(error) = self.queue.try_send((request, reply)) {
-            let (_, reply) = error.into_inner();
+        if let Err(error) = self.queue.try_send(Box::new((request, reply))) {
+            let (_, reply) = *error.into_inner();
             reply.send(Err("the append queue of this replica is full; retry".to_owned()));
         }
     }
@@ -52,21 +53,21 @@ impl Appends {
 
 /// Appends on their way through openraft, and its answers.
 struct Pipeline {
-    requests: mpsc::Sender<AppendEntriesRequest<Types>>,
+    requests: mpsc::Sender<Box<AppendEntriesRequest<Types>>>,
     answers: Answers,
     waiting: VecDeque<Reply>,
 }
 
 impl Pipeline {
     fn begin(remote: Arc<dyn Remote>) -> Option<Self> {
-        let (requests, mut input) = mpsc::channel(PIPELINE_MAX);
+        let (requests, mut input) = mpsc::channel::<Box<_>>(PIPELINE_MAX);
         let input = futures_util::stream::poll_fn(move |cx| input.poll_recv(cx));
-        let answers = remote.appends(Box::pin(input))?;
+        let answers = remote.appends(Box::pin(input.map(|request| *request)))?;
         Some(Self { requests, answers, waiting: VecDeque::new() })
     }
 
     fn put(&mut self, (request, reply): Append) {
-        match self.requests.try_send(request) {
+        match self.requests.try_send(Box::new(request)) {
             Ok(()) => self.waiting.push_back(reply),
             Err(_) => reply.send(Err("the replica has stopped".to_owned())),
         }
@@ -90,23 +91,23 @@ impl Drop for Pipeline {
     }
 }
 
-async fn run(group: u32, remote: Arc<dyn Remote>, mut appends: mpsc::Receiver<Append>) {
+async fn run(group: u32, remote: Arc<dyn Remote>, mut appends: mpsc::Receiver<Box<Append>>) {
     while let Some(first) = appends.recv().await {
         match Pipeline::begin(Arc::clone(&remote)) {
-            Some(pipeline) => feed(pipeline, first, &mut appends).await,
+            Some(pipeline) => feed(pipeline, *first, &mut appends).await,
             None => first.1.send(Err(format!("Raft group {group} is not running on this node"))),
         }
     }
 }
 
 /// Feeds a pipeline until it ends or nothing more comes.
-async fn feed(mut pipeline: Pipeline, first: Append, appends: &mut mpsc::Receiver<Append>) {
+async fn feed(mut pipeline: Pipeline, first: Append, appends: &mut mpsc::Receiver<Box<Append>>) {
     pipeline.put(first);
     loop {
         tokio::select! {
             biased;
             next = appends.recv(), if pipeline.waiting.len() < PIPELINE_MAX => match next {
-                Some(append) => pipeline.put(append),
+                Some(append) => pipeline.put(*append),
                 None => return,
             },
             answer = pipeline.answers.next() => {

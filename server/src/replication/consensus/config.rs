@@ -41,6 +41,8 @@ pub(super) fn config(name: String, clock: Clock, same_leader: bool) -> openraft:
         max_payload_entries: 1024,
         api_channel_size: Some(PROPOSALS_MAX),
         notification_channel_size: Some(PROPOSALS_MAX),
+        // Six queues of timestamps for statistics that are not used.
+        log_stage_capacity: Some(1),
         backoff: BACKOFF.to_owned(),
         // A follower of a relaxed topic may lose entries it has confirmed, also just after the topic became strict. This only
         // lets the leader resend them; it never lowers the commit index (docs/design.md, "Log reversion").

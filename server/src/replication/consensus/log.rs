@@ -33,6 +33,10 @@ pub(crate) trait Log: Clone + Debug + Send + Sync + 'static {
         bytes_max: usize,
         part: PayloadPart,
     ) -> Result<Vec<Entry>>;
+    /// See [`PartitionLog::stored_entries`].
+    fn stored_entries(&self, start: Index, end: Index, bytes_max: usize) -> Result<Vec<Entry>> {
+        self.entries(start, end, bytes_max, PayloadPart::Full)
+    }
     /// See [`PartitionLog::is_index_cached`].
     fn is_index_cached(&self, index: Index) -> bool;
     /// See [`PartitionLog::is_queue_full`].
@@ -119,6 +123,10 @@ impl Log for PartitionLog {
         part: PayloadPart,
     ) -> Result<Vec<Entry>> {
         self.entries(start, end, bytes_max, part)
+    }
+
+    fn stored_entries(&self, start: Index, end: Index, bytes_max: usize) -> Result<Vec<Entry>> {
+        self.stored_entries(start, end, bytes_max)
     }
 
     fn is_index_cached(&self, index: Index) -> bool {

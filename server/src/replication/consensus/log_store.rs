@@ -70,7 +70,10 @@ impl<L: Log> LogStore<L> {
         part: PayloadPart,
     ) -> io::Result<Vec<Entry>> {
         let log = self.log.clone();
-        let read = move || log.entries(Index(start), Index(end), bytes_max, part);
+        let read = move || match part {
+            PayloadPart::Full => log.stored_entries(Index(start), Index(end), bytes_max),
+            PayloadPart::Header => log.entries(Index(start), Index(end), bytes_max, part),
+        };
         let found = if self.log.is_index_cached(Index(start)) {
             read()
         } else {

@@ -42,7 +42,7 @@ use self::world::World;
 use crate::replication::consensus::Clock;
 
 pub(crate) use self::link::Link;
-pub(crate) use self::runtime::Runtime;
+pub(crate) use self::runtime::{Rng, Watch, thread_rng};
 
 /// The group of a simulation.
 const GROUP: PartitionId = PartitionId(7);

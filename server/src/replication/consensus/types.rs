@@ -8,12 +8,7 @@ use openraft::impls::leader_id_std::LeaderId;
 use openraft::vote::RaftLeaderId;
 
 use super::Applied;
-
-#[cfg(not(test))]
-pub(crate) type Runtime = openraft_rt_tokio::TokioRuntime;
-/// The same, with random numbers and an order of wake-ups that a simulation can repeat.
-#[cfg(test)]
-pub(crate) type Runtime = super::simulation::Runtime;
+use super::runtime::Runtime;
 
 openraft::declare_raft_types!(
     /// One type configuration for all groups. `leader_id_std` allows one leader per term, which is

@@ -11,7 +11,7 @@
 mod stage;
 
 use bytes::Bytes;
-use jangbu_engine::{EntryKind, batch};
+use jangbu_engine::{EntryKind, at_rest};
 use openraft::EntryPayload;
 use openraft::raft::{
     AppendEntriesRequest, SnapshotResponse, StreamAppendError, StreamAppendResult,
@@ -113,7 +113,7 @@ fn entry(entry: proto::Entry, payload: Bytes) -> Result<Entry, String> {
     }
     let normal = |kind| EntryPayload::Normal(Payload::new(kind, payload.clone()));
     let decoded = match entry.kind {
-        1 => batch::verify(&payload).map(|_| normal(EntryKind::Batch)).map_err(|e| e.to_string()),
+        1 => at_rest::verify(&payload).map(|_| normal(EntryKind::Batch)).map_err(|e| e.to_string()),
         2 if payload.is_empty() => Ok(EntryPayload::Blank),
         3 => codec::decode_membership(&payload)
             .map(EntryPayload::Membership)

@@ -63,32 +63,32 @@ impl Partition {
         }
     }
 
-    /// The bytes the log holds. May read the disk.
+    /// The bytes the log holds, before and after compression at rest. May read the disk.
     ///
     /// # Errors
     /// [`Error::Log`].
-    pub(crate) async fn size(&self) -> Result<LogSize, Error> {
-        self.on_disk(|log| log.size()).await
+    pub(crate) async fn sizes(&self) -> Result<(LogSize, LogSize), Error> {
+        self.on_disk(|log| Ok((log.size()?, log.compressed_size()?))).await
     }
 
-    /// Like [`Partition::size`], on the calling thread, which may block.
-    pub(crate) fn size_blocking(&self) -> Result<LogSize, Error> {
-        Ok(self.log.size()?)
+    /// Like [`Partition::sizes`], on the calling thread, which may block.
+    pub(crate) fn sizes_blocking(&self) -> Result<(LogSize, LogSize), Error> {
+        Ok((self.log.size()?, self.log.compressed_size()?))
     }
 
     /// Whole batches from the one that holds `from`, below the high watermark; from memory when they are
-    /// there, else on a bounded number of threads for blocking work. Empty batches are skipped as in
+    /// there and need little decompression, else on a bounded number of threads for blocking work. Empty batches are skipped as in
     /// [`PartitionLog::read_records`].
     ///
     /// # Errors
     /// [`Error::Log`].
     pub(crate) async fn read(&self, from: Offset, bytes_max: usize) -> Result<Vec<Entry>, Error> {
         let until = self.bounds().high_watermark;
-        if from == until || self.log.is_cached(from) {
-            self.metrics.cached_reads.add(1);
+        let is_cached = from == until || self.log.is_cached(from);
+        if is_cached { &self.metrics.cached_reads } else { &self.metrics.disk_reads }.add(1);
+        if from == until || self.log.is_quick_to_read(from, bytes_max) {
             return Ok(self.log.read_records(from, until, bytes_max)?);
         }
-        self.metrics.disk_reads.add(1);
         let ahead = &self.disk.ahead;
         let Some(reading) = ahead.take(self.id, from) else {
             let read = move |log: PartitionLog| log.read_records(from, until, bytes_max);
@@ -105,7 +105,7 @@ impl Partition {
     pub(crate) fn read_ahead(&self, from: Offset, bytes_max: usize, record_bytes: usize) -> bool {
         let Some(from) = self.disk.ahead.behind(self.id, from) else { return true };
         let Bounds { log_start, high_watermark: until } = self.bounds();
-        if from >= until || from < log_start || self.log.is_cached(from) {
+        if from >= until || from < log_start || self.log.is_quick_to_read(from, bytes_max) {
             return true;
         }
         // Room is set aside for what there can be.

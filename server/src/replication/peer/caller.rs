@@ -228,7 +228,7 @@ impl Keeper {
     async fn use_up(&self, connection: Connection) {
         let Connection { mut input, output, other } = connection;
         let abort = self.link().abort.notified();
-        self.link().open();
+        self.link().open(other.version);
         if self.is_heartbeat() {
             self.found(&other);
         }

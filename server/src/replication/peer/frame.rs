@@ -8,6 +8,9 @@
 //! `length` counts what follows it, `crc32c` covers what follows that; all three numbers are big-endian. Only requests
 //! that append entries or stage batches have payloads, as long as they say.
 //!
+//! From version 3 on, the top bit of `m` may be set in an append whose entries are all batches. `crc32c` then ends with the
+//! message: the follower verifies each batch against its own CRC in any case (`consensus/wire.rs`).
+//!
 //! Invariants:
 //! - A length is checked before anything is allocated, and a buffer grows only with the bytes that have arrived.
 //! - Payloads are neither copied when they are sent nor when they are received.
@@ -23,6 +26,7 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 
 use super::elements::{self, ELEMENTS_MAX};
 use crate::protocol::proto::peer::{Append, Request, Response, Stage, request, response};
+use crate::protocol::version;
 
 /// The largest record batch that is replicated: the upper bound of `request_bytes_max`, which may differ
 /// between nodes.
@@ -37,6 +41,10 @@ pub(super) const HANDSHAKE_BYTES_MAX: usize = 4 << 10;
 const LENGTH_BYTES: usize = 4;
 /// Checksum and length of the message.
 const HEAD_BYTES: usize = 8;
+/// The bit of the message length that says that the checksum does not cover the payloads.
+const UNCOVERED: u32 = 1 << 31;
+/// `Entry::kind` of a record batch.
+const BATCH_KIND: u32 = 1;
 /// Bytes read ahead at most when a frame is small.
 const READ_AHEAD_BYTES: usize = 16 << 10;
 /// Room made for bytes that have not arrived; beyond it, as many as have.
@@ -86,6 +94,14 @@ impl Frame {
 /// # Errors
 /// Why no frame can hold it.
 pub(super) fn encode(message: &impl Message, payloads: Vec<Bytes>) -> Result<Frame, String> {
+    encode_covering(message, payloads, true)
+}
+
+fn encode_covering(
+    message: &impl Message,
+    payloads: Vec<Bytes>,
+    covers_payloads: bool,
+) -> Result<Frame, String> {
     let message_bytes = message.encoded_len();
     let payload_bytes = payloads.iter().fold(0, |sum: usize, one| sum.saturating_add(one.len()));
     let bytes = (LENGTH_BYTES + HEAD_BYTES + message_bytes).saturating_add(payload_bytes);
@@ -99,21 +115,34 @@ pub(super) fn encode(message: &impl Message, payloads: Vec<Bytes>) -> Result<Fra
     let mut head = BytesMut::with_capacity(LENGTH_BYTES + HEAD_BYTES + message_bytes);
     head.put_u32(length);
     head.put_u32(0);
-    head.put_u32(number(message_bytes)?);
+    head.put_u32(number(message_bytes)? | if covers_payloads { 0 } else { UNCOVERED });
     message.encode(&mut head).map_err(|error| error.to_string())?;
     let mut checksum = crc32c::crc32c(&head[LENGTH_BYTES + 4..]);
-    for payload in &payloads {
+    for payload in payloads.iter().filter(|_| covers_payloads) {
         checksum = crc32c::crc32c_append(checksum, payload);
     }
     head[LENGTH_BYTES..LENGTH_BYTES + 4].copy_from_slice(&checksum.to_be_bytes());
     Ok(Frame { head: head.freeze(), payloads, bytes })
 }
 
-/// A request as a frame.
+/// A request as a frame that every version takes.
 ///
 /// # Errors
 /// Why the other node would not take it.
 pub(super) fn encode_request(
+    sequence: u64,
+    body: request::Body,
+    payloads: Vec<Bytes>,
+) -> Result<Frame, String> {
+    encode_request_in(version::OLDEST, sequence, body, payloads)
+}
+
+/// A request as a frame for a connection of `peer_version`.
+///
+/// # Errors
+/// Why the other node would not take it.
+pub(super) fn encode_request_in(
+    peer_version: u32,
     sequence: u64,
     body: request::Body,
     payloads: Vec<Bytes>,
@@ -142,7 +171,13 @@ pub(super) fn encode_request(
     if !fits {
         return Err("the payloads do not match the entries".to_owned());
     }
-    encode(&Request { sequence, body: Some(body) }, payloads)
+    let covers_payloads = peer_version < version::STORAGE || !has_only_batches(&body);
+    encode_covering(&Request { sequence, body: Some(body) }, payloads, covers_payloads)
+}
+
+fn has_only_batches(body: &request::Body) -> bool {
+    let request::Body::Append(append) = body else { return false };
+    !append.entries.is_empty() && append.entries.iter().all(|entry| entry.kind == BATCH_KIND)
 }
 
 /// Cuts a stream into frames.
@@ -255,8 +290,11 @@ fn decode_response(body: Bytes) -> Result<(u64, Answer), Error> {
 pub(super) fn decode_request(
     body: Bytes,
 ) -> Result<(u64, Option<request::Body>, Vec<Bytes>), Error> {
-    let (message, payloads) = open(body)?;
+    let (message, payloads, are_covered) = open(body)?;
     let request: Request = decode_message(message, elements::OF_REQUEST)?;
+    if !are_covered && !request.body.as_ref().is_some_and(has_only_batches) {
+        return Err(Error::malformed("the payloads have no checksum"));
+    }
     let payloads = match &request.body {
         Some(request::Body::Append(append)) => cut(append, payloads)?,
         Some(request::Body::Stage(stage)) => whole(stage, payloads)?,
@@ -300,7 +338,7 @@ fn whole(stage: &Stage, payloads: Bytes) -> Result<Vec<Bytes>, Error> {
 }
 
 fn decode<M: Message + Default>(body: Bytes, repeated: &[&[u32]]) -> Result<M, Error> {
-    let (message, payloads) = open(body)?;
+    let (message, payloads, _) = open(body)?;
     if !payloads.is_empty() {
         return Err(Error::malformed("unexpected payload without an entry"));
     }
@@ -314,19 +352,22 @@ fn decode_message<M: Message + Default>(message: Bytes, repeated: &[&[u32]]) -> 
     M::decode(message).map_err(Error::malformed)
 }
 
-/// The message and the payloads of a frame's body, if the checksum fits.
-fn open(mut body: Bytes) -> Result<(Bytes, Bytes), Error> {
+/// The message and the payloads of a frame's body, if the checksum fits, and whether it covers the payloads.
+fn open(mut body: Bytes) -> Result<(Bytes, Bytes, bool), Error> {
     if body.len() < HEAD_BYTES {
         return Err(Error::malformed("the frame is shorter than its header"));
     }
     let checksum = body.get_u32();
-    if crc32c::crc32c(&body) != checksum {
+    let stated = (&body[..]).get_u32();
+    let (message_bytes, are_covered) = ((stated & !UNCOVERED) as usize, stated & UNCOVERED == 0);
+    let covered = if are_covered { body.len() } else { body.len().min(4 + message_bytes) };
+    if crc32c::crc32c(&body[..covered]) != checksum {
         return Err(Error::malformed("checksum mismatch"));
     }
-    let message_bytes = body.get_u32() as usize;
+    body.advance(4);
     if message_bytes > body.len() {
         return Err(Error::malformed("the message is longer than its frame"));
     }
     let message = body.split_to(message_bytes);
-    Ok((message, body))
+    Ok((message, body, are_covered))
 }

@@ -17,6 +17,7 @@ use tokio::sync::{Notify, oneshot};
 use super::frame::{self, Answer, Frame};
 use super::writer::Source;
 use super::{Error, Request, Response};
+use crate::protocol::version;
 
 /// The slowest transfer that timeouts allow for. With a fixed timeout, a batch that needs longer on the wire
 /// would be resent for ever. A dead node is detected by pings, not by these timeouts.
@@ -49,6 +50,8 @@ pub(super) struct Link {
 #[derive(Debug)]
 struct Inner {
     state: State,
+    /// Of the connection while it is open. A request that is encoded before then must suit any peer.
+    version: u32,
     sequence: u64,
     /// In the order of their sequences.
     waiting: VecDeque<Waiting>,
@@ -97,6 +100,7 @@ impl Link {
     pub(super) fn new(node: i32, bounds: Bounds) -> Self {
         let inner = Inner {
             state: State::Connecting,
+            version: version::OLDEST,
             sequence: 0,
             waiting: VecDeque::new(),
             flights: HashMap::new(),
@@ -117,7 +121,8 @@ impl Link {
         timeout: Duration,
     ) -> Result<Response, Error> {
         let sequence = self.begin()?;
-        let frame = frame::encode_request(sequence, request, payloads)
+        let version = self.inner.lock().version;
+        let frame = frame::encode_request_in(version, sequence, request, payloads)
             .map_err(|reason| Error::Refused { node: self.node, reason })?;
         let bytes = frame.bytes() + self.inner.lock().bytes;
         let timeout = timeout + Duration::from_secs((bytes / BYTES_PER_SECOND_MIN) as u64);
@@ -174,15 +179,16 @@ impl Link {
     }
 
     /// There is a connection.
-    pub(super) fn open(&self) {
-        self.inner.lock().state = State::Open;
+    pub(super) fn open(&self, version: u32) {
+        let mut inner = self.inner.lock();
+        (inner.state, inner.version) = (State::Open, version);
         self.changed.notify_one();
     }
 
     /// There is no connection: everything that waits fails, and so does what is called from now on.
     pub(super) fn close(&self, reason: &str) {
         let mut inner = self.inner.lock();
-        inner.state = State::Closed(reason.to_owned());
+        (inner.state, inner.version) = (State::Closed(reason.to_owned()), version::OLDEST);
         inner.bytes = 0;
         let flights = std::mem::take(&mut inner.flights);
         let waiting = std::mem::take(&mut inner.waiting);

@@ -214,7 +214,7 @@ class Round:
         self.note(f"{self.victim.device.reads_failed()} reads failed")
 
     def flip(self) -> None:
-        self.flip_in("store/*.sst")
+        self.flip_in(self.rng.choice(["store/*.sst", "payloads/bucket-*"]))
 
     def flip_wal(self) -> None:
         self.flip_in(self.rng.choice(["store/*.log", "store/*.log", "store/MANIFEST-*", "jangbu-watermark"]))

@@ -1,5 +1,6 @@
 """Reads every replica of a partition through the Kafka protocol, by making each node its leader in turn."""
 
+import random
 from collections.abc import Mapping, Sequence
 
 from kafka.record import MemoryRecords
@@ -12,7 +13,9 @@ from cluster.rig import Rig, Server, until
 
 
 def value_of(number: int) -> bytes:
-    return b"%012d" % number * 8
+    """Mostly small and compressible. A few values are large enough for a payload file, and incompressible."""
+    value = b"%012d" % number * 8
+    return value + random.Random(number).randbytes(70_000) if number % 499 == 498 else value
 
 
 def number_of(key: bytes | None, value: bytes | None) -> int:

@@ -448,9 +448,24 @@ static FAMILIES: &[Family] = &[
     ),
     gauge(
         "jangbu_log_stored_bytes",
-        "Bytes of buckets, key indexes and compacted batches in SST files and memtables; the \
-         excess over jangbu_log_bytes is overhead or space not yet reclaimed.",
+        "Bytes of buckets, key indexes and compacted batches in SST files, payload files and \
+         memtables, after compression at rest and including space not yet reclaimed.",
         |from, page| page.value(from.space.stored_bytes),
+    ),
+    gauge(
+        "jangbu_payload_file_bytes",
+        "The part of jangbu_log_stored_bytes in payload files.",
+        |from, page| page.value(from.broker.engine.payload_file_bytes()),
+    ),
+    counter(
+        "jangbu_compression_input_bytes_total",
+        "Bytes of produced batches that this node compressed at rest.",
+        |from, page| page.value(from.metrics.compression_input_bytes.get()),
+    ),
+    counter(
+        "jangbu_compression_output_bytes_total",
+        "Bytes of those batches after compression.",
+        |from, page| page.value(from.metrics.compression_output_bytes.get()),
     ),
     gauge(
         "jangbu_disk_bytes",

@@ -38,6 +38,12 @@ pub(super) static FAMILIES: &[Family] = &[
          nodes is the topic's size without replication.",
         |from, page| each(from, page, |row| row.led_size_bytes),
     ),
+    gauge(
+        "jangbu_topic_compressed_size_bytes",
+        "jangbu_topic_size_bytes after compression at rest; the former divided by this is the \
+         compression ratio.",
+        |from, page| each(from, page, |row| row.compressed_size_bytes),
+    ),
 ];
 
 /// The topics of one scrape.
@@ -51,6 +57,7 @@ struct Row {
     topic: Arc<Topic>,
     size_bytes: u64,
     led_size_bytes: u64,
+    compressed_size_bytes: u64,
 }
 
 impl Topics {
@@ -68,14 +75,15 @@ impl Topics {
 }
 
 fn measure(broker: &Broker, topic: Arc<Topic>) -> Row {
-    let (mut size_bytes, mut led_size_bytes) = (0, 0);
+    let (mut size_bytes, mut led_size_bytes, mut compressed_size_bytes) = (0, 0, 0);
     for replica in topic.partitions.iter().filter_map(|placed| broker.replicas.get(placed.group)) {
         // A replica that is being deleted or is corrupt has no size.
-        let bytes = replica.size_blocking().map_or(0, |size| size.live_bytes);
-        size_bytes += bytes;
-        led_size_bytes += if replica.leads() { bytes } else { 0 };
+        let Ok((size, compressed)) = replica.sizes_blocking() else { continue };
+        size_bytes += size.live_bytes;
+        led_size_bytes += if replica.leads() { size.live_bytes } else { 0 };
+        compressed_size_bytes += compressed.live_bytes;
     }
-    Row { topic, size_bytes, led_size_bytes }
+    Row { topic, size_bytes, led_size_bytes, compressed_size_bytes }
 }
 
 fn each(from: &Sources<'_>, page: &mut Page, value: fn(&Row) -> u64) {

@@ -28,6 +28,9 @@ use crate::resources::admission::{SMALL_FRAME_BYTES, shrunk};
 use crate::resources::answers::Reserved;
 use crate::resources::spill::Extent;
 
+/// Chunks of one system call; Linux takes no more. Each batch of a fetch response is one.
+const SLICES_MAX: usize = 1024;
+
 /// A client whose response cannot be spilled must read so many bytes in so much time, while others wait for memory.
 const PROGRESS_BYTES: usize = 1 << 20;
 const PROGRESS_TIME: Duration = Duration::from_secs(5);
@@ -206,13 +209,8 @@ impl Socket {
         broker: &Broker,
         chunks: &mut VecDeque<Bytes>,
     ) -> Result<usize, Error> {
-        let mut slices = [IoSlice::new(&[]); 64];
-        let mut count = 0;
-        for (slice, chunk) in slices.iter_mut().zip(&*chunks) {
-            *slice = IoSlice::new(chunk);
-            count += 1;
-        }
-        let (slices, idle_at) = (&slices[..count], self.active + idle_max(broker));
+        let slices: Vec<_> = chunks.iter().take(SLICES_MAX).map(|c| IoSlice::new(c)).collect();
+        let (slices, idle_at) = (&slices[..], self.active + idle_max(broker));
         let written = match timeout_at(idle_at.into(), self.half.write_vectored(slices)).await {
             Ok(written) => written?,
             Err(_) => write_overdue(self.half.as_ref(), slices)?,

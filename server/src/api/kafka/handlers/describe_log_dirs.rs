@@ -27,6 +27,8 @@ const VERSION_TAGS: i16 = 2;
 const TAG_STORED_BYTES: i32 = 27_234;
 /// The tag of the time that the move of a partition makes no headway, when its leader says that it makes none.
 const TAG_STALLED_SECONDS: i32 = 27_235;
+/// The partition's size and the value of [`TAG_STORED_BYTES`] after compression at rest, if that has saved anything.
+const TAG_COMPRESSED_BYTES: i32 = 27_236;
 
 /// Decodes, measures and answers.
 ///
@@ -106,7 +108,7 @@ async fn measure(
     for index in indexes.filter(|index| asked.is_none_or(|asked| asked.contains(index))) {
         let Lookup::Here(partition) = broker.partition(topic, index) else { continue };
         // A partition that is being deleted, or whose bytes do not decode, has no size to tell.
-        let Ok(size) = partition.size().await else { continue };
+        let Ok((size, compressed)) = partition.sizes().await else { continue };
         let live = i64::try_from(size.live_bytes).unwrap_or(i64::MAX);
         let mut entry = DescribeLogDirsPartition::default()
             .with_partition_index(index)
@@ -114,6 +116,11 @@ async fn measure(
         if version >= VERSION_TAGS {
             let stored = Bytes::copy_from_slice(&size.stored_bytes.to_be_bytes());
             entry = entry.with_unknown_tagged_field(TAG_STORED_BYTES, stored);
+            if compressed != size {
+                let sizes = [compressed.live_bytes, compressed.stored_bytes].map(u64::to_be_bytes);
+                let sizes = Bytes::copy_from_slice(sizes.as_flattened());
+                entry = entry.with_unknown_tagged_field(TAG_COMPRESSED_BYTES, sizes);
+            }
             if let Some(stalled) = broker.stalled.of(partition.id()) {
                 let seconds = Bytes::copy_from_slice(&stalled.as_secs().to_be_bytes());
                 entry = entry.with_unknown_tagged_field(TAG_STALLED_SECONDS, seconds);

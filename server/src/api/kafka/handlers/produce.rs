@@ -11,6 +11,7 @@
 
 mod admit;
 mod append;
+mod at_rest;
 mod check;
 mod compression;
 mod validate;
@@ -180,6 +181,7 @@ async fn begin_partition(
     let rules = Rules::new(version, topic, index, now_ms());
     let admitted = admit::admit(records, rules, &broker.recoding).await?;
     let Admitted { batch, header, append_time } = admitted;
+    let batch = at_rest::stored_form(broker, topic, &partition, batch).await;
     let full = |text| Rejection::new(ResponseError::KafkaStorageError, text);
     broker.disk.admit(batch.len()).map_err(full)?;
     let batch = Batch { partition, target, bytes: batch, header };

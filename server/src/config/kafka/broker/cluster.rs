@@ -16,6 +16,8 @@ pub(crate) const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";
 pub(crate) const SCRUB_INTERVAL: &str = "jangbu.scrub.interval.ms";
 /// Bytes a second that the scrub reads.
 pub(crate) const SCRUB_RATE: &str = "jangbu.scrub.rate.bytes.per.second";
+/// Whether large batches are written to payload files.
+pub(crate) const PAYLOAD_FILES: &str = "jangbu.storage.payload.files";
 
 pub(super) static ROWS: &[ConfigDef] = rows! {
     "follower.replication.throttled.rate" Long "9223372036854775807" (min 0) rw "Maximum rate at which all leaders combined send data to replicas being added to this broker, in bytes per second.";
@@ -23,5 +25,6 @@ pub(super) static ROWS: &[ConfigDef] = rows! {
     "jangbu.heal.after.ms" Long "600000" (min 0) ro "Time a broker must be dead before its replicas are re-replicated to other brokers, in ms; 0 disables this.";
     "jangbu.scrub.interval.ms" Long "604800000" (min 0) rw "Longest pause between two passes of the background scrub, in ms; a small store is scrubbed more often. 0 disables the scrub.";
     "jangbu.scrub.rate.bytes.per.second" Long "16777216" (min 0) rw "Maximum rate at which the background scrub reads, in bytes per second; 0 disables the scrub.";
+    "jangbu.storage.payload.files" Boolean "true" () rw "Whether large batches are written once, to payload files; if false, all batches are stored inline in RocksDB, which writes them twice.";
     "leader.replication.throttled.rate" Long "9223372036854775807" (min 0) rw "Maximum rate at which the broker sends data to replicas being added, in bytes per second.";
 };

@@ -1,14 +1,12 @@
-//! openraft's runtime in tests: tokio's, with random numbers and an order of wake-ups that can be repeated.
+//! The parts of openraft's runtime that tests replace: random numbers and an order of wake-ups that can be repeated.
 //!
 //! tokio's own `watch` wakes its receivers in an order that differs from run to run, and the generator of a thread cannot
 //! be seeded. Outside of a simulation the random numbers are as random as ever.
 
 use std::cell::Cell;
-use std::future::Future;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::time::Duration;
 
 use futures_util::FutureExt;
 use openraft_rt::deterministic_rng::DeterministicRng;
@@ -31,81 +29,19 @@ pub(super) fn seed_thread(seed: Option<u64>) {
 
 type Seeded = DeterministicRng<TokioRuntime>;
 
-/// The runtime.
-#[derive(Debug)]
-pub(crate) struct Runtime(TokioRuntime);
+pub(crate) type Rng = <Seeded as AsyncRuntime>::ThreadLocalRng;
 
-impl AsyncRuntime for Runtime {
-    type JoinError = <TokioRuntime as AsyncRuntime>::JoinError;
-    type JoinHandle<T: OptionalSend + 'static> = <TokioRuntime as AsyncRuntime>::JoinHandle<T>;
-    type Sleep = <TokioRuntime as AsyncRuntime>::Sleep;
-    type Instant = <TokioRuntime as AsyncRuntime>::Instant;
-    type TimeoutError = <TokioRuntime as AsyncRuntime>::TimeoutError;
-    type Timeout<R, T: Future<Output = R> + OptionalSend> =
-        <TokioRuntime as AsyncRuntime>::Timeout<R, T>;
-    type ThreadLocalRng = <Seeded as AsyncRuntime>::ThreadLocalRng;
-    type Mpsc = <TokioRuntime as AsyncRuntime>::Mpsc;
-    type Watch = Watch;
-    type Oneshot = <TokioRuntime as AsyncRuntime>::Oneshot;
-    type Mutex<T: OptionalSend + 'static> = <TokioRuntime as AsyncRuntime>::Mutex<T>;
-
-    fn spawn<T>(future: T) -> Self::JoinHandle<T::Output>
-    where
-        T: Future + OptionalSend + 'static,
-        T::Output: OptionalSend + 'static,
-    {
-        TokioRuntime::spawn(future)
-    }
-
-    fn sleep(duration: Duration) -> Self::Sleep {
-        TokioRuntime::sleep(duration)
-    }
-
-    fn sleep_until(deadline: Self::Instant) -> Self::Sleep {
-        TokioRuntime::sleep_until(deadline)
-    }
-
-    fn timeout<R, F: Future<Output = R> + OptionalSend>(
-        duration: Duration,
-        future: F,
-    ) -> Self::Timeout<R, F> {
-        TokioRuntime::timeout(duration, future)
-    }
-
-    fn timeout_at<R, F: Future<Output = R> + OptionalSend>(
-        deadline: Self::Instant,
-        future: F,
-    ) -> Self::Timeout<R, F> {
-        TokioRuntime::timeout_at(deadline, future)
-    }
-
-    fn is_panic(join_error: &Self::JoinError) -> bool {
-        TokioRuntime::is_panic(join_error)
-    }
-
-    fn thread_rng() -> Self::ThreadLocalRng {
-        let seed = match SEED.get() {
-            Some(seed) => {
-                let mut random = Random::new(seed);
-                SEED.set(Some(random.next()));
-                random.next()
-            }
-            None => RandomState::new().hash_one(0),
-        };
-        let drawn = Seeded::scope(seed, async { Seeded::thread_rng() });
-        drawn.now_or_never().expect("it waits for nothing")
-    }
-
-    fn new(threads: usize) -> Self {
-        Self(<TokioRuntime as AsyncRuntime>::new(threads))
-    }
-
-    fn block_on<F, T>(&mut self, future: F) -> T
-    where
-        F: Future<Output = T>,
-    {
-        self.0.block_on(future)
-    }
+pub(crate) fn thread_rng() -> Rng {
+    let seed = match SEED.get() {
+        Some(seed) => {
+            let mut random = Random::new(seed);
+            SEED.set(Some(random.next()));
+            random.next()
+        }
+        None => RandomState::new().hash_one(0),
+    };
+    let drawn = Seeded::scope(seed, async { Seeded::thread_rng() });
+    drawn.now_or_never().expect("it waits for nothing")
 }
 
 /// A `watch` that wakes its receivers in the order in which they began to wait.

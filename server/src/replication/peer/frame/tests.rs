@@ -57,6 +57,24 @@ fn take(wire: &[u8]) -> Result<Vec<Bytes>, Error> {
     decode_request(body).map(|(_, _, payloads)| payloads)
 }
 
+#[test]
+fn batches_are_left_to_their_own_checksum_only_for_a_peer_that_knows_it() {
+    let payloads = [Bytes::from_static(b"a batch")];
+    for (peer_version, kind, is_covered) in [(3, 1, false), (2, 1, true), (3, 4, true)] {
+        let mut append = append(&payloads);
+        append.entries[0].kind = kind;
+        let body = request::Body::Append(append);
+        let sent = wire(encode_request_in(peer_version, 9, body, payloads.to_vec()).unwrap());
+        assert_eq!(take(&sent).unwrap(), payloads);
+        for at in LENGTH_BYTES..sent.len() {
+            let mut damaged = sent.clone();
+            damaged[at] ^= 0x80;
+            let is_payload = at >= sent.len() - payloads[0].len();
+            assert_eq!(take(&damaged).is_err(), is_covered || !is_payload, "byte {at}");
+        }
+    }
+}
+
 /// Makes length and checksum fit again.
 fn seal(wire: &mut [u8]) {
     let length = u32::try_from(wire.len() - LENGTH_BYTES).unwrap();

@@ -1,0 +1,45 @@
+//! Compresses a validated batch once, on the leader, so that the log and the followers get it compressed.
+//!
+//! Not here: the stored form (the engine's `at_rest.rs`), Kafka's `compression.type` (`admit.rs`).
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::broker::Broker;
+use crate::controller::Topic;
+use crate::protocol::version;
+use crate::replication::partition::Partition;
+
+/// Up to this size and level, a batch is compressed on the connection's thread, in about 0.1 ms.
+const INLINE_BYTES_MAX: usize = 64 << 10;
+const INLINE_LEVEL_MAX: i32 = 3;
+
+/// `batch` as it is to be stored: compressed if the topic allows it, every broker can read it, and it shrinks.
+pub(super) async fn stored_form(
+    broker: &Broker,
+    topic: &Topic,
+    partition: &Arc<Partition>,
+    batch: Bytes,
+) -> Bytes {
+    let Some(level) = topic.extra.at_rest_level else { return batch };
+    if !partition.compressor.is_promising(&batch)
+        || broker.controller.image().metadata_version < version::STORAGE
+    {
+        return batch;
+    }
+    let compressed = if batch.len() <= INLINE_BYTES_MAX && level <= INLINE_LEVEL_MAX {
+        // A request with many partitions must not keep other connections off this thread.
+        tokio::task::consume_budget().await;
+        partition.compressor.compress(&batch, level)
+    } else {
+        let _permit = broker.recoding.acquire().await;
+        let (partition, batch) = (Arc::clone(partition), batch.clone());
+        let compress = move || partition.compressor.compress(&batch, level);
+        tokio::task::spawn_blocking(compress).await.ok().flatten()
+    };
+    let Some(compressed) = compressed else { return batch };
+    broker.metrics.compression_input_bytes.add(batch.len() as u64);
+    broker.metrics.compression_output_bytes.add(compressed.len() as u64);
+    compressed
+}
