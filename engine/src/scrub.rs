@@ -18,7 +18,7 @@ use std::sync::atomic::Ordering;
 use crate::batch::{HEADER_BYTES, Header, Invalid};
 use crate::keys::BucketId;
 use crate::log::Budget;
-use crate::read::{READ_AT_ONCE_MAX, Walk};
+use crate::read::{READ_AT_ONCE_MAX, Walk, Want};
 use crate::rows::BucketState;
 use crate::table::settled::Batches;
 use crate::{
@@ -111,6 +111,7 @@ impl PartitionLog {
     pub fn checksum(&self, start: Index, end: Index) -> Result<Option<Checksum>> {
         self.check_open()?;
         let end = end.min(Index(start.0.saturating_add(CHECKSUM_ENTRIES_MAX)));
+        let corrupt_reads = self.handle.core.corrupt_reads.count();
         let entries = loop {
             let generation = self.partition.live()?.generation;
             let walk = Walk { uses_caches: false, ..self.walk(generation, READ_AT_ONCE_MAX) };
@@ -133,6 +134,12 @@ impl PartitionLog {
             sum.end = Index(entry.index.0 + 1);
             sum.crc = add_entry(sum.crc, entry);
             sum.bytes += entry.payload.len() as u64;
+        }
+        if self.handle.core.corrupt_reads.count() != corrupt_reads {
+            // A read returns what lies before the damage; the next one begins at it and fails.
+            let generation = self.partition.live()?.generation;
+            let walk = Walk { uses_caches: false, ..self.walk(generation, 0) };
+            walk.run(sum.end, end, |_| Want::Last(PayloadPart::Full))?;
         }
         Ok(Some(sum))
     }

@@ -196,7 +196,7 @@ fn a_damaged_batch_fails_reads_the_scrub_and_verification_alone() {
     assert!(found[0].place.contains("index 2") && found[0].what.contains("payloads/bucket-"));
     let engine = open(dir.path(), uncached());
     let log = log(&engine, 1);
-    assert!(matches!(log.checksum(Index(2), Index(4)), Err(Error::Corrupt { .. })));
+    assert!(matches!(log.checksum(Index(0), Index(4)), Err(Error::Corrupt { .. })));
     assert!(engine.damaged().contains(&log.id()));
     assert_eq!(indexes(&log.read(Offset(0), Offset(4), usize::MAX).unwrap()), [0, 1]);
     let failed = log.read(Offset(2), Offset(4), usize::MAX);

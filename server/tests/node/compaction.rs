@@ -19,7 +19,8 @@ use super::configs::{BROKER, TOPIC, set};
 use super::damage::damage;
 use super::forming::{Plan, start as start_node, started, stop_all, tells};
 use super::harness::{
-    Client, FETCH_VERSION, config, decoded, fetch_request, http_get, record_bytes, topic_name,
+    Client, FETCH_VERSION, config, decoded, fetch_request, http_get, noise, record_bytes,
+    topic_name,
 };
 use super::keys::{http, keyed};
 use super::metrics::samples;
@@ -108,17 +109,6 @@ async fn offset(client: &mut Client, timestamp: i64) -> i64 {
     client.ask(&request, 7).await.topics[0].partitions[0].offset
 }
 
-/// Text that hardly gets smaller when it is packed.
-fn noise(seed: usize, bytes: usize) -> String {
-    let mut state = seed as u64 + 1;
-    let mut next = || {
-        state =
-            state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        char::from(b'0' + u8::try_from((state >> 40) % 64).unwrap())
-    };
-    (0..bytes).map(|_| next()).collect()
-}
-
 /// Writes `rounds` values of `bytes` bytes to each of ten keys; what the keys have then.
 async fn fill(node: &Node, rounds: usize, bytes: usize) -> BTreeMap<String, (i64, Option<String>)> {
     let mut client = Client::connect(node).await;
@@ -198,13 +188,11 @@ async fn a_log_that_cannot_be_cleaned_is_named_and_takes_what_is_appended() {
     set(&mut client, TOPIC, "t", "min.cleanable.dirty.ratio", "1").await;
     fill(&node, 7, 20_000).await;
     // Only batches of which something stays are read.
-    let stays = noise(1_000, 20_000);
+    let stays = noise(1_000, 40_000);
     let once = keyed(&[(Some("once"), Some(&stays), 1_000)], Compression::None);
     assert_eq!(client.produce("t", 0, once).await.error_code, 0);
     fill(&node, 12, 20_000).await;
     node.shutdown().await;
-    // A start writes what the write-ahead log held into tables.
-    started(start_node(config(dir.path()))).await.shutdown().await;
     damage(dir.path(), &stays);
 
     let node = started(start_node(config(dir.path()))).await;

@@ -1,7 +1,7 @@
 //! Bytes that changed on disk hurt the range they lie in, and nobody else; where there are other replicas, the damaged
 //! one is rebuilt from them.
 //!
-//! Batches are stored as they came, so a byte of a known value can be found in RocksDB's tables and flipped.
+//! Incompressible batches are stored as they came, so a byte of a known value can be found in an SST file or a payload file and flipped.
 
 use std::os::unix::fs::FileExt;
 use std::path::Path;
@@ -11,8 +11,9 @@ use kafka_protocol::messages::BrokerId;
 use kafka_protocol::messages::create_topics_request::CreatableReplicaAssignment;
 use tempfile::tempdir;
 
+use super::configs::{BROKER, set};
 use super::forming::{Plan, stop_all, tells};
-use super::harness::{Client, NO_SEQUENCE, batch, http_get, records, start};
+use super::harness::{Client, NO_SEQUENCE, batch, http_get, noise, records, start};
 use super::metrics::samples;
 use super::replication::{create, described, leader, produce, topic, until};
 use super::restart::ready;
@@ -21,15 +22,17 @@ use super::scrub::configure;
 const NOT_LEADER_OR_FOLLOWER: i16 = 6;
 const KAFKA_STORAGE_ERROR: i16 = 56;
 const BATCHES: i64 = 20;
+const PAYLOAD_FILES: &str = "jangbu.storage.payload.files";
 
 pub(crate) fn value(topic: &str, number: i64) -> String {
-    format!("{topic}-{number:03}-{}", "x".repeat(60_000))
+    format!("{topic}-{number:03}-{}", noise(0, 60_000))
 }
 
 /// Two topics whose batches lie in tables.
 pub(crate) async fn fill(dir: &Path) {
     let node = start(dir).await;
     let mut client = Client::connect(&node).await;
+    set(&mut client, BROKER, "", PAYLOAD_FILES, "false").await;
     for topic in ["good", "bad"] {
         client.create_topic(topic, 1).await;
         for number in 0..BATCHES {
@@ -42,13 +45,14 @@ pub(crate) async fn fill(dir: &Path) {
     start(dir).await.shutdown().await;
 }
 
-/// Flips a bit of the batch with `value` in the table that holds it.
+/// Flips a bit of the batch with `value` in the file that holds it.
 pub(crate) fn damage(dir: &Path, value: &str) {
     let wanted = &value.as_bytes()[..100];
     let mut found = 0;
-    for entry in std::fs::read_dir(dir.join("store")).unwrap() {
+    let files = |name| std::fs::read_dir(dir.join(name)).into_iter().flatten();
+    for entry in files("store").chain(files("payloads")) {
         let path = entry.unwrap().path();
-        if path.extension().is_some_and(|extension| extension == "sst") {
+        if path.extension().is_none_or(|extension| extension == "sst") {
             let Ok(bytes) = std::fs::read(&path) else { continue };
             if let Some(at) = bytes.windows(wanted.len()).position(|window| window == wanted) {
                 let file = std::fs::File::options().write(true).open(&path).unwrap();
@@ -57,7 +61,7 @@ pub(crate) fn damage(dir: &Path, value: &str) {
             }
         }
     }
-    assert_eq!(found, 1, "one table holds the batch");
+    assert_eq!(found, 1, "one file holds the batch");
 }
 
 /// The error code of a fetch, and the offsets it gave.
@@ -116,12 +120,15 @@ async fn a_partition_whose_end_is_damaged_is_fenced_and_the_node_starts() {
     start(dir.path()).await.shutdown().await;
 }
 
-/// Fills topics that have a replica on each node, the first of which leads, so that their batches lie in tables.
-pub(crate) async fn fill_on_three(plan: &Plan, topics: [&'static str; 2]) {
+/// Fills topics that have a replica on each node, the first of which leads, so that their batches lie in payload files or else in
+/// SST files.
+pub(crate) async fn fill_on_three(plan: &Plan, topics: [&'static str; 2], payload_files: bool) {
     let nodes = plan.start_all([1, 2, 3]).await;
     tells(&nodes[0], &[1, 2, 3]).await;
     // Each test decides who meets the damage.
     configure(&nodes[0], "interval.ms", "0").await;
+    let mut client = Client::connect(&nodes[0]).await;
+    set(&mut client, BROKER, "", PAYLOAD_FILES, &payload_files.to_string()).await;
     for name in topics {
         let assignment =
             CreatableReplicaAssignment::default().with_broker_ids([1, 2, 3].map(BrokerId).into());
@@ -146,7 +153,7 @@ pub(crate) async fn fill_on_three(plan: &Plan, topics: [&'static str; 2]) {
 #[tokio::test(flavor = "multi_thread")]
 async fn damaged_replicas_are_rebuilt_from_whole_ones_on_the_node_they_are_on() {
     let plan = Plan::new();
-    fill_on_three(&plan, ["range", "end"]).await;
+    fill_on_three(&plan, ["range", "end"], false).await;
     damage(plan.dir(1), &value("range", 8));
     damage(plan.dir(1), &value("end", BATCHES - 1));
     let nodes = plan.start_all([1, 2, 3]).await;
@@ -195,7 +202,7 @@ async fn damaged_replicas_are_rebuilt_from_whole_ones_on_the_node_they_are_on() 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_meets_its_own_damage_during_a_rebuild_hands_over_and_keeps_its_vote() {
     let plan = Plan::new();
-    fill_on_three(&plan, ["twice", "other"]).await;
+    fill_on_three(&plan, ["twice", "other"], true).await;
     // Early in the log, where an election reads nothing.
     damage(plan.dir(1), &value("twice", 3));
     damage(plan.dir(2), &value("twice", 1));

@@ -330,3 +330,14 @@ pub(crate) async fn http_get_at(address: SocketAddr, path: &str) -> Option<(Stri
 pub(crate) fn key(key: ApiKey) -> [u8; 2] {
     (key as i16).to_be_bytes()
 }
+
+/// Text without repetition, which is not compressed at rest.
+pub(crate) fn noise(seed: usize, bytes: usize) -> String {
+    let mut state = seed as u64 + 1;
+    let mut next = || {
+        state =
+            state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        char::from(b'0' + u8::try_from((state >> 40) % 64).unwrap())
+    };
+    (0..bytes).map(|_| next()).collect()
+}

@@ -8,7 +8,7 @@ use tempfile::{TempDir, tempdir};
 
 use super::configs::{BROKER, SET, TOPIC, described as described_config, edit, set};
 use super::forming::{Plan, start, started, stop_all, tells};
-use super::harness::{Client, NO_SEQUENCE, batch, config, produce_request};
+use super::harness::{Client, NO_SEQUENCE, batch, config, noise, produce_request};
 use super::metrics::samples;
 use super::ports::free_addresses;
 use super::replication::{create, described, moving, reassign, topic, until};
@@ -80,7 +80,7 @@ async fn filled(nodes: &[Node]) -> (&Node, Client) {
     assert_eq!(create(&nodes[0], topic("large", 1, 1)).await, (0, 1));
     let from = described(&nodes[0], "large").await[0].replica_nodes[0].0;
     let leader = nodes.iter().find(|node| node.id() == from).unwrap();
-    let value = "x".repeat(900_000);
+    let value = noise(0, 900_000);
     let mut client = Client::connect(leader).await;
     for _ in 0..6 {
         let answer =

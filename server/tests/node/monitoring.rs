@@ -82,14 +82,14 @@ async fn traffic_and_size_are_counted_by_topic_until_the_topic_is_deleted() {
         assert_eq!(sizes, [batches * length; 3], "{name}");
     }
     client.delete_topic("two").await;
-    assert_eq!(series(&node, "jangbu_topic_").await.len(), 10);
+    assert_eq!(series(&node, "jangbu_topic_").await.len(), 12);
     client.create_topic("two", 1).await;
     assert_eq!(whole_samples(&node).await["jangbu_topic_produced_bytes_total{topic=\"two\"}"], 0);
 
     set(&mut client, BROKER, "", SERIES_MAX, "9").await;
     let kept = series(&node, "jangbu_topic_").await;
-    assert!(kept.len() == 5 && kept.iter().all(|line| line.contains("empty")), "{kept:?}");
-    assert_eq!(whole_samples(&node).await["jangbu_metrics_series_omitted{kind=\"topic\"}"], 10);
+    assert!(kept.len() == 6 && kept.iter().all(|line| line.contains("empty")), "{kept:?}");
+    assert_eq!(whole_samples(&node).await["jangbu_metrics_series_omitted{kind=\"topic\"}"], 12);
     node.shutdown().await;
 }
 
@@ -178,7 +178,7 @@ async fn one_node_exports_the_lag_of_remote_partitions_and_the_last_node_reports
     export(&nodes, LAG, &lags).await;
     export(&nodes, "jangbu_metadata_has_leader", &[" 1"; 3]).await;
     export(&nodes, "jangbu_metadata_is_leader", &[" 0", " 0", " 1"]).await;
-    export(&nodes, "jangbu_metadata_version ", &["2"; 3]).await;
+    export(&nodes, "jangbu_metadata_version ", &["3"; 3]).await;
     export(&nodes, "jangbu_partitions_offline", &[" 0"; 3]).await;
 
     let coordinator = coordinator(&nodes[0], "g").await;

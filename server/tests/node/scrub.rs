@@ -86,10 +86,11 @@ fn epoch(dir: &Path, id: u32) -> u32 {
 #[tokio::test(flavor = "multi_thread")]
 async fn unread_damage_on_a_follower_and_replicas_that_diverge_are_rebuilt() {
     let plan = Plan::new();
-    fill_on_three(&plan, ["flipped", "diverged"]).await;
+    fill_on_three(&plan, ["flipped", "diverged"], true).await;
     offline(plan.dir(2), 2, |_, log| diverge(log));
     let nodes = plan.start_all([1, 2, 3]).await;
-    damage(plan.dir(3), &value("flipped", 8));
+    // Before the middle of the log, from where a new leader reads.
+    damage(plan.dir(3), &value("flipped", 2));
     configure(&nodes[0], "interval.ms", "200").await;
     let heals = async || total(&nodes, "jangbu_partition_heals_total").await;
     until("both rebuilds", async || (heals().await >= 2.0).then_some(())).await;

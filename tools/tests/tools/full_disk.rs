@@ -3,10 +3,12 @@
 //! The node runs on a small tmpfs in a mount namespace of its own, which needs root or sudo. Only the mount is
 //! privileged: the node runs as the calling user.
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io::{BufRead, BufReader};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use jangbu_client::{
@@ -61,9 +63,16 @@ impl Drop for Node {
     }
 }
 
+/// Incompressible, so that a record takes its full size on disk.
+static NOISE: LazyLock<Vec<u8>> = LazyLock::new(|| {
+    let words = (0_u64..).map(|at| BuildHasherDefault::<DefaultHasher>::new().hash_one(at));
+    words.flat_map(u64::to_be_bytes).take(RECORD_BYTES).collect()
+});
+
 fn record(number: usize) -> Record {
     let mut value = number.to_string().into_bytes();
-    value.resize(RECORD_BYTES, b' ');
+    value.push(b' ');
+    value.extend_from_slice(&NOISE[value.len()..]);
     Record::new(None::<Vec<u8>>, value)
 }
 
@@ -100,8 +109,9 @@ async fn numbers(client: &Client, topic: &str) -> Vec<usize> {
     let begun = Instant::now();
     while found.len() < count && begun.elapsed() < Duration::from_secs(60) {
         for received in consumer.poll(Duration::from_secs(1)).await.unwrap() {
-            let text = String::from_utf8(received.record.value.unwrap().to_vec()).unwrap();
-            found.push(text.trim_end().parse().unwrap());
+            let value = received.record.value.unwrap();
+            let number = value.split(|byte| *byte == b' ').next().unwrap();
+            found.push(str::from_utf8(number).unwrap().parse().unwrap());
         }
     }
     found

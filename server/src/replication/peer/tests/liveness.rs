@@ -33,7 +33,8 @@ async fn a_node_that_was_started_again_is_alive_with_another_incarnation() {
     let two = Node::start_at(listener(), identity(2), settings.clone());
     one.knows(&[&two]);
     let mut states = one.peers.states();
-    let alive = |incarnation| PeerState { alive: true, incarnation, steps_back: false, version: 2 };
+    let version = crate::protocol::version::CURRENT;
+    let alive = |incarnation| PeerState { alive: true, incarnation, steps_back: false, version };
     states.wait_for(|states| states[&2] == alive(100)).await.unwrap();
     two.stop().await;
     states.wait_for(|states| !states[&2].alive).await.unwrap();
