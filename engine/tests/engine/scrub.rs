@@ -68,7 +68,7 @@ fn fill_compacted(log: &PartitionLog) {
         // The values must not shrink under the block compression.
         let word = |n: u64, at: u64| crc32c::crc32c(format!("{index} {n} {at}").as_bytes());
         let value = |n| (0..75).flat_map(|at| word(n, at).to_be_bytes()).collect::<Vec<_>>();
-        let record = |n| (format!("key-{index}-{n}").into(), Some(value(n).into()));
+        let record = |n| (format!("key-{index}-{n}").into(), Some(value(n)));
         let records: Vec<keyed::Keyed> = (0..100).map(record).collect();
         append(log, vec![keyed::entry(index, 1, keyed::batch(&records, 1, Compression::None))]);
     }

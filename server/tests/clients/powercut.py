@@ -185,7 +185,7 @@ def cut_while_writing(rig, writer, cuts, minutes):
 
 def check(rig, options):
     rig.disk.mount()
-    for _ in range(2):
+    for _ in range(0 if options.skip_sync else 2):
         rig.cut_while_starting()
     rig.node.start()
     topic = f"powercut-{os.getpid()}"
@@ -235,7 +235,7 @@ def main():
         bad = (powercut_compacted.check if options.compacted else check)(rig, options)
         sys.exit(1 if bad else 0)
     except (StartFailed, DiskFailed, OSError) as why:
-        sys.exit(report("the-node-starts-on-a-disk-whose-power-can-be-cut", str(why)))
+        sys.exit(report("the-node-starts-on-a-disk-whose-power-can-be-cut", str(why) or type(why).__name__))
     finally:
         if rig and rig.node.process and rig.node.process.poll() is None:
             rig.node.kill()
