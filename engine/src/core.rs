@@ -23,6 +23,7 @@ use crate::read_gate::ReadGate;
 use crate::relaxed::Unsynced;
 use crate::state::{Change, State};
 use crate::stats::Counters;
+use crate::table::recent::RecentBatches;
 use crate::table::starts::Starts;
 use crate::table::survey::Survey;
 use crate::{Error, Result};
@@ -69,6 +70,7 @@ pub(crate) struct Core {
     pub(crate) freed: AtomicBool,
     /// What cleaning knows of the records of the log that it cleaned last.
     pub(crate) survey: Mutex<Survey>,
+    pub(crate) recent_batches: RecentBatches,
     failure: Mutex<Option<Error>>,
     closed: AtomicBool,
     cache_bytes: AtomicUsize,
@@ -104,6 +106,7 @@ impl Core {
             starts,
             freed: AtomicBool::new(false),
             survey: Mutex::default(),
+            recent_batches: RecentBatches::default(),
             db: RwLock::new(Some(db)),
             commands: Queue::default(),
             syncing: Mutex::new(()),

@@ -290,6 +290,7 @@ impl Engine {
     pub fn release_memory(&self) -> Result<()> {
         let core = &self.handle.core;
         core.read()?.payloads.release_memory();
+        core.recent_batches.clear();
         if core.read()?.is_worth_flushing(core.small_table_bytes / 16) {
             return self.rest();
         }

@@ -20,7 +20,7 @@ use rustix::fs::{FlockOperation, fcntl_lock};
 use crate::batch::Header;
 use crate::db::{Db, failed};
 use crate::keys::{self, BucketId, Tag};
-use crate::payload::Payloads;
+use crate::payload::{self, Payloads};
 use crate::record::{self, Body};
 use crate::rows::{self, BucketRow, BucketState};
 use crate::watermark::{self, Stated};
@@ -83,6 +83,15 @@ impl Store {
         let lock = lock(dir)?;
         let (db, families) = Db::open_read_only(dir)?;
         Ok(Self { dir: dir.to_owned(), db, families, _lock: lock })
+    }
+
+    /// Whether entries are missing from this view that opening an [`crate::Engine`] would restore. After a power failure, the last
+    /// large batches are only in the payload files.
+    ///
+    /// # Errors
+    /// [`Error::Storage`], [`Error::Directory`].
+    pub fn awaits_replay(&self) -> Result<bool> {
+        payload::recovery::awaits_replay(self.db.raw(), &self.db.payloads)
     }
 
     /// The buckets, by class and age.

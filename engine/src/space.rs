@@ -83,7 +83,8 @@ impl Usage {
         held.dead || held.live_bytes == 0 || held.fragmented || self.is_worth_copying(id, held)
     }
 
-    /// A bucket of a class is expected to empty itself within the class's time.
+    /// A bucket of a class is expected to empty itself within the class's time. Live bytes are counted before compression at rest,
+    /// because an estimate that is too low would have the same entries copied again and again.
     fn is_worth_copying(&self, id: BucketId, held: &Use) -> bool {
         let age_ms = self.now_ms.saturating_sub(held.row.created_ms);
         let overdue = id.class.time_ms().is_none_or(|time| age_ms > time.saturating_mul(2));
@@ -278,7 +279,6 @@ impl PartitionLog {
         let segments = self.partition.segments.lock().clone();
         let state = self.partition.live()?;
         let (log_start, end, next) = (state.floor(), state.end, state.next_index());
-        let savings = state.savings;
         drop(state);
         let behind = |at: usize| match segments.get(at + 1) {
             Some(next) => (next.first, next.first_offset, next.position),
@@ -289,10 +289,7 @@ impl PartitionLog {
             // The last one holds what comes next, too, unless the log has no records at all.
             let is_last = at + 1 == segments.len();
             let dead = end_offset <= log_start && (!is_last || log_start == end);
-            let start = segment.position.max(extent.start);
-            let live_bytes = position.saturating_sub(start);
-            // Buckets are measured on disk. Zero must keep meaning that nothing is live.
-            let live_bytes = (live_bytes - savings.between(start, position)).max(live_bytes.min(1));
+            let live_bytes = position.saturating_sub(segment.position.max(extent.start));
             let live_bytes = if dead { 0 } else { live_bytes };
             Held { segment: *segment, last: Index(next.0.saturating_sub(1)), live_bytes, dead }
         };

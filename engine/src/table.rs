@@ -18,6 +18,7 @@ mod build;
 pub(crate) mod clean;
 pub(crate) mod lookup;
 mod maintain;
+pub(crate) mod recent;
 pub(crate) mod row;
 mod serve;
 pub(crate) mod settled;

@@ -153,12 +153,25 @@ impl Recorded {
     }
 }
 
+fn unreplayed(db: &DB, payloads: &Payloads, accept_loss: bool) -> Result<Vec<Found>> {
+    if payloads.sizes().is_empty() {
+        return Ok(Vec::new());
+    }
+    if payloads.directory().join(NO_REPLAY).exists() {
+        tracing::warn!("skipping the replay of payload files, because a repair was run");
+        return Ok(Vec::new());
+    }
+    Recorded::read(db, payloads, &[], accept_loss)?.pending(payloads, accept_loss)
+}
+
+/// Whether the next start will replay frames.
+pub(crate) fn awaits_replay(db: &DB, payloads: &Payloads) -> Result<bool> {
+    Ok(!unreplayed(db, payloads, true)?.is_empty())
+}
+
 /// Writes the rows of the frames that RocksDB lacks, without a sync: the frames stay valid until [`reopen`].
 pub(crate) fn replay(db: &DB, payloads: &Payloads, accept_loss: bool) -> Result<()> {
-    if payloads.sizes().is_empty() || payloads.directory().join(NO_REPLAY).exists() {
-        return Ok(());
-    }
-    let frames = Recorded::read(db, payloads, &[], accept_loss)?.pending(payloads, accept_loss)?;
+    let frames = unreplayed(db, payloads, accept_loss)?;
     if !frames.is_empty() {
         tracing::info!(frames = frames.len(), "replaying payload file frames");
     }

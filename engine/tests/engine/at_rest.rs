@@ -1,7 +1,7 @@
 //! Batches that are compressed at rest: readers get the original, replicas the stored form, and sizes count both.
 
 use jangbu_engine::inspect::Store;
-use jangbu_engine::{Error, Index, NewEntry, Offset, Options, PayloadPart, Term, at_rest, batch};
+use jangbu_engine::{Error, Index, NewEntry, Offset, Options, PayloadPart, at_rest, batch};
 
 use crate::fixture::{append, batch_entry, durable, log, open, plain_and_stored};
 
@@ -64,16 +64,15 @@ fn replicas_agree_on_checksums_and_retention_whichever_form_they_store() {
 }
 
 #[test]
-fn a_bucket_with_few_live_compressed_batches_is_emptied() {
+fn a_live_bucket_is_not_copied_because_other_buckets_of_its_log_are_compressed() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path(), Options { bucket_bytes_max: 1 << 20, ..Options::default() });
-    let stored = |at| plain_and_stored(batch_entry(at, 1, 1, BYTES)).1;
-    append(&log(&engine, 1), (0..30).map(stored).collect());
-    (0..12).for_each(|at| append(&log(&engine, 2), vec![batch_entry(at, 1, 1, BYTES)]));
-    log(&engine, 2).purge(jangbu_engine::LogId { term: Term(1), index: Index(11) }).unwrap();
-    assert!(engine.relocate(u64::MAX, true).unwrap() > 0, "3 MB of records take little of 1 MiB");
-    assert_eq!(engine.drop_dead_buckets().unwrap(), 1);
-    assert_eq!(log(&engine, 1).read(Offset(0), Offset(30), usize::MAX).unwrap().len(), 30);
+    for at in 0..200 {
+        let (plain, stored) = plain_and_stored(batch_entry(at, 1, 1, BYTES));
+        append(&log(&engine, 1), vec![if (90..115).contains(&at) { plain } else { stored }]);
+    }
+    assert!(engine.stats().buckets > 2);
+    assert_eq!(engine.relocate(1 << 30, true).unwrap(), 0);
 }
 
 #[test]

@@ -107,7 +107,8 @@ fn frames_restore_what_the_wal_lost_in_a_power_cut() {
     }
     let copy = cut.keep_frames(dir.path());
     assert_eq!(problems(copy.path()), [], "a store that awaits replay is consistent");
-    for _ in 0..2 {
+    for is_first in [true, false] {
+        assert_eq!(Store::open(copy.path()).unwrap().awaits_replay().unwrap(), is_first);
         let engine = open(copy.path(), uncached());
         assert_eq!([1, 2].map(|id| read_all(&log(&engine, id))), [[0, 1, 2, 3]; 2]);
     }

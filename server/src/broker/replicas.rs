@@ -11,6 +11,7 @@
 use std::collections::{HashMap, HashSet};
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use jangbu_engine::{Engine, KeyIndex, PartitionId, PartitionLog, RetentionClass};
@@ -29,7 +30,7 @@ use crate::resources::metrics::Metrics;
 /// Partitions started or stopped at the same time.
 const PARALLEL_MAX: usize = 64;
 /// How long a start waits for the only replica of a partition to elect itself, in order to quiesce it.
-const SOLE_ELECTION_TIMEOUT: Duration = Duration::from_millis(500);
+const SOLE_ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 /// Bytes read from the disk before they are asked for, over all partitions.
 const READ_AHEAD_BYTES_MAX: usize = 16 << 20;
 
@@ -211,13 +212,21 @@ impl Replicas {
         };
         // Neighbours share blocks on disk, so that what one start reads serves the next.
         missing.sort_unstable_by_key(|wanted| wanted.partition.group);
-        let mut tasks = JoinSet::new();
+        let (mut tasks, is_prompt) = (JoinSet::new(), Arc::new(AtomicBool::new(true)));
         for wanted in missing {
             if tasks.len() >= PARALLEL_MAX {
                 joined(tasks.join_next().await)?;
             }
-            let replicas = Arc::clone(self);
-            tasks.spawn(async move { replicas.start_or_fence(wanted).await });
+            let (replicas, is_prompt) = (Arc::clone(self), Arc::clone(&is_prompt));
+            tasks.spawn(async move {
+                let placed = &wanted.partition;
+                let sole = (placed.brokers == [replicas.broker]).then_some(placed.group);
+                replicas.start_or_fence(wanted).await?;
+                if let Some(partition) = sole.and_then(|id| replicas.get(id)) {
+                    quiesce(&partition, &is_prompt).await;
+                }
+                Ok(())
+            });
         }
         while !tasks.is_empty() {
             joined(tasks.join_next().await)?;
@@ -299,14 +308,7 @@ impl Replicas {
         let partition = Partition::start(wanted.replica, log, &self.shared).await;
         let partition = partition.map_err(failed)?;
         partition.set_durability(wanted.durability);
-        let partition = Arc::new(partition);
-        self.running.write().insert(id, Arc::clone(&partition));
-        // Otherwise thousands of new partitions would each hold a Raft instance until they count as idle.
-        if wanted.partition.brokers == [self.broker]
-            && partition.wait_for_leader(SOLE_ELECTION_TIMEOUT).await
-        {
-            partition.rest(Duration::ZERO).await;
-        }
+        self.running.write().insert(id, Arc::new(partition));
         Ok(())
     }
 
@@ -358,6 +360,18 @@ impl Replicas {
             tasks.spawn(async move { partition.shutdown().await });
         }
         tasks.join_all().await;
+    }
+}
+
+/// Stops the Raft instance of a sole replica once it has elected itself, so that thousands of new partitions do not hold one each.
+/// After one election that is not prompt, the rest are left to the idle task.
+async fn quiesce(partition: &Partition, is_prompt: &AtomicBool) {
+    if !is_prompt.load(Ordering::Relaxed) {
+        return;
+    }
+    match partition.wait_for_leader(SOLE_ELECTION_TIMEOUT).await {
+        true => partition.rest(Duration::ZERO).await,
+        false => is_prompt.store(false, Ordering::Relaxed),
     }
 }
 

@@ -55,12 +55,24 @@ impl From<std::io::Error> for Error {
     }
 }
 
-/// Writes the survey of the stopped node in `dir` to `file`, and returns the node's id. Does not modify `dir`.
+/// Opens the store for a survey. After a power failure it must be started once, or acknowledged entries would be missing from it.
+fn open_store(dir: &Path) -> Result<Store, Error> {
+    let store = Store::open(dir)?;
+    if !store.awaits_replay()? {
+        return Ok(store);
+    }
+    drop(store);
+    apply::open(dir)?.close()?;
+    Ok(Store::open(dir)?)
+}
+
+/// Writes the survey of the stopped node in `dir` to `file`, and returns the node's id. Modifies `dir` only to
+/// complete its recovery from a power failure.
 ///
 /// # Errors
 /// If the node is running, is not part of a cluster or is being recovered, or the file cannot be written.
 pub fn export(dir: &Path, file: &Path) -> Result<i32, Error> {
-    let store = Store::open(dir)?;
+    let store = open_store(dir)?;
     if pending(&store)?.is_some() {
         let text = "the recovery of this data directory was interrupted; run the command without \
                     --export to complete it first";
@@ -91,7 +103,7 @@ impl Recovery {
     /// # Errors
     /// If the node is running or is not part of a cluster, or the surveys are unreadable, outdated or inconsistent.
     pub fn plan(dir: &Path, files: &[PathBuf]) -> Result<Option<Self>, Error> {
-        let store = Store::open(dir)?;
+        let store = open_store(dir)?;
         let own = survey::take(&store)?;
         let pending = pending(&store)?;
         let resumed = pending.is_some();

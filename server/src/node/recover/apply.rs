@@ -85,7 +85,7 @@ impl Change<'_> {
     }
 }
 
-fn open(dir: &Path) -> Result<Engine, Error> {
+pub(super) fn open(dir: &Path) -> Result<Engine, Error> {
     let config = Config { data: dir.to_owned(), ..Config::default() };
     let options = parts::engine_options(&config, &Sizes::of(&config))?;
     // A failure also fails every later write, and closing.

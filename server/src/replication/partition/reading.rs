@@ -84,11 +84,15 @@ impl Partition {
     /// [`Error::Log`].
     pub(crate) async fn read(&self, from: Offset, bytes_max: usize) -> Result<Vec<Entry>, Error> {
         let until = self.bounds().high_watermark;
-        let is_cached = from == until || self.log.is_cached(from);
-        if is_cached { &self.metrics.cached_reads } else { &self.metrics.disk_reads }.add(1);
-        if from == until || self.log.is_quick_to_read(from, bytes_max) {
-            return Ok(self.log.read_records(from, until, bytes_max)?);
+        if from == until || self.log.is_cached(from) {
+            self.metrics.cached_reads.add(1);
+            if from == until || self.log.is_quick_to_read(from, bytes_max) {
+                return Ok(self.log.read_records(from, until, bytes_max)?);
+            }
+            // Not on the readers, which may all be waiting for the disk.
+            return self.on_disk(move |log| log.read_records(from, until, bytes_max)).await;
         }
+        self.metrics.disk_reads.add(1);
         let ahead = &self.disk.ahead;
         let Some(reading) = ahead.take(self.id, from) else {
             let read = move |log: PartitionLog| log.read_records(from, until, bytes_max);
@@ -105,7 +109,7 @@ impl Partition {
     pub(crate) fn read_ahead(&self, from: Offset, bytes_max: usize, record_bytes: usize) -> bool {
         let Some(from) = self.disk.ahead.behind(self.id, from) else { return true };
         let Bounds { log_start, high_watermark: until } = self.bounds();
-        if from >= until || from < log_start || self.log.is_quick_to_read(from, bytes_max) {
+        if from >= until || from < log_start || self.log.is_cached(from) {
             return true;
         }
         // Room is set aside for what there can be.

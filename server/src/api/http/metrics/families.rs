@@ -407,7 +407,7 @@ static FAMILIES: &[Family] = &[
     ),
     counter(
         "jangbu_engine_read_wait_seconds_total",
-        "Time disk reads were delayed to give priority to write-ahead log syncs.",
+        "Time disk reads were delayed to give priority to syncs.",
         |from, page| page.seconds(from.engine.read_wait_nanos),
     ),
     histogram(
@@ -425,7 +425,7 @@ static FAMILIES: &[Family] = &[
     ),
     histogram(
         "jangbu_engine_sync_duration_seconds",
-        "Duration of one sync of the write-ahead log, which all partitions share.",
+        "Duration of one sync of the write-ahead log, or of one write and sync of a payload file.",
         |from, page| page.histogram(&[], &from.engine.sync, seconds),
     ),
     // What the engine holds.

@@ -56,7 +56,7 @@ pub(super) static FAMILIES: &[Family] = &[
     ),
     gauge(
         "jangbu_disk_sync_latency_seconds",
-        "Recent duration of write-ahead log syncs, or the age of a sync that hangs.",
+        "Recent duration of disk syncs, or the age of a sync that hangs.",
         |from, page| page.labelled(&[], from.broker.sync_latency().as_secs_f64()),
     ),
     gauge(
