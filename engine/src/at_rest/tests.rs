@@ -1,3 +1,5 @@
+//! The stored form round-trips, detects damage, and is skipped where it would not pay.
+
 use proptest::prelude::{any, prop_assert, proptest};
 
 use super::*;
