@@ -62,6 +62,8 @@ pub(crate) struct Core {
     pub(crate) counters: Counters,
     pub(crate) write_latency: Latency,
     pub(crate) sync_latency: Latency,
+    /// How long the writer waits for memtable flushes.
+    pub(crate) flush_wait: Latency,
     pub(crate) corrupt_reads: Arc<CorruptReads>,
     pub(crate) read_gate: ReadGate,
     /// Where logs with a key index begin.
@@ -121,6 +123,7 @@ impl Core {
             counters: Counters::default(),
             write_latency: Latency::default(),
             sync_latency: Latency::default(),
+            flush_wait: Latency::default(),
             corrupt_reads,
             read_gate: ReadGate::default(),
             failure: Mutex::new(None),

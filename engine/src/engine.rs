@@ -241,7 +241,9 @@ impl Engine {
     #[must_use]
     pub fn sync_latency(&self) -> std::time::Duration {
         let core = &self.handle.core;
-        core.sync_latency.current().max(core.write_latency.current())
+        // A writer that waits for a flush starts no write that could show the hang.
+        let flush = core.flush_wait.overdue(crate::latency::FLUSH_WAIT_MAX);
+        core.sync_latency.current().max(core.write_latency.current()).max(flush)
     }
 
     /// What the engine holds and has done.

@@ -1,10 +1,13 @@
-//! How long the disk currently takes to write and sync the WAL.
+//! How long the disk currently takes to commit a write group and to sync the WAL.
 //!
 //! Histograms only count what has finished, so they cannot show a disk that hangs. This also counts what is in progress.
 
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+
+/// A wait for flushes of up to this long is back-pressure from a busy disk, and does not count as latency.
+pub(crate) const FLUSH_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The duration of the last operation of one kind, and the start of the current one. Operations do not overlap.
 #[derive(Debug, Default)]
@@ -25,6 +28,12 @@ impl Latency {
         let (last, begun) = *self.0.lock();
         last.max(begun.map_or(Duration::ZERO, |begun| begun.elapsed()))
     }
+
+    /// The age of the current operation if that exceeds `limit`, and otherwise zero.
+    pub(crate) fn overdue(&self, limit: Duration) -> Duration {
+        let age = self.0.lock().1.map(|begun| begun.elapsed());
+        age.filter(|age| *age > limit).unwrap_or_default()
+    }
 }
 
 #[cfg(test)]
@@ -40,5 +49,16 @@ mod tests {
             latency.current()
         });
         assert!(latency.current() >= during);
+    }
+
+    #[test]
+    fn an_operation_is_overdue_only_past_the_limit_and_while_it_runs() {
+        let latency = Latency::default();
+        latency.measure(|| {
+            while latency.current().is_zero() {}
+            assert!(!latency.overdue(Duration::ZERO).is_zero());
+            assert!(latency.overdue(Duration::MAX).is_zero());
+        });
+        assert!(latency.overdue(Duration::ZERO).is_zero());
     }
 }

@@ -247,13 +247,25 @@ impl<'db> Writer<'db> {
         commands: &mut [Command],
         before_sync: impl FnOnce(&mut [Command]),
     ) -> Result<Route> {
+        if !matches!(commands, [Command { op: Op::Relocate(_), .. }]) {
+            self.wait_for_flushes();
+        }
+        // Every step may sync, as when it creates a bucket or a payload file, and so every step may hang.
+        let latency = &self.core.write_latency;
+        latency.measure(|| self.build_and_commit(commands, before_sync))
+    }
+
+    fn build_and_commit(
+        &mut self,
+        commands: &mut [Command],
+        before_sync: impl FnOnce(&mut [Command]),
+    ) -> Result<Route> {
         self.place(commands)?;
         if let [command @ Command { partition: Some(partition), op: Op::Relocate(piece), .. }] =
             &*commands
         {
             return self.relocate(partition, piece, self.placement.takes(command, partition));
         }
-        self.wait_for_flushes();
         let bytes = bytes_of(&*commands) + commands.len() * RECORD_OVERHEAD;
         let framed_bytes = self.placement.bytes;
         let mut batch = WriteBatch::with_capacity_bytes(bytes - framed_bytes + (4 << 10));
@@ -265,8 +277,7 @@ impl<'db> Writer<'db> {
         counters.changes.fetch_add(u64::from(!batch.is_empty()), Ordering::Relaxed);
         counters.group_bytes.observe((batch.size_in_bytes() + framed_bytes) as u64);
         counters.group_commands.observe(commands.len() as u64);
-        let latency = &self.core.write_latency;
-        let route = latency.measure(|| self.commit(batch, || before_sync(commands)))?;
+        let route = self.commit(batch, || before_sync(commands))?;
         counters.group_write.observe_duration(begun.elapsed());
         // A family that is held keeps the tables of its bucket from going.
         self.bucket = None;
@@ -283,14 +294,17 @@ impl<'db> Writer<'db> {
         }
         let begun = Instant::now();
         let buckets = self.core.buckets.lock().ids();
-        while self.is_over() && self.db.is_flushing(&buckets) {
-            let errors = self.db.background_errors();
-            if errors > self.errors {
-                self.errors = errors;
-                break;
+        let core = self.core;
+        core.flush_wait.measure(|| {
+            while self.is_over() && self.db.is_flushing(&buckets) {
+                let errors = self.db.background_errors();
+                if errors > self.errors {
+                    self.errors = errors;
+                    break;
+                }
+                std::thread::sleep(FLUSH_POLL);
             }
-            std::thread::sleep(FLUSH_POLL);
-        }
+        });
         let waited = nanos(begun.elapsed());
         self.core.counters.flush_wait_nanos.fetch_add(waited, Ordering::Relaxed);
     }
