@@ -223,7 +223,7 @@ class Faults(Moves):
             try:
                 connection = Connection(self.cluster.nodes[leader - 1].kafka, 3)
                 for _ in range(8):
-                    connection.produce(self.witnessed, partition, b"%012d" % next(Witness.values) + bytes(900_000))
+                    connection.produce(self.witnessed, partition, b"%012d" % next(Witness.values) + random.randbytes(900_000))
                 connection.close()
             except OSError:
                 pass  # It tries again.

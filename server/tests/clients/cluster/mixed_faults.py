@@ -119,7 +119,7 @@ class Round:
         self.undo.callback(self.victim.device.delay_syncs, 0)
 
     def full(self) -> None:
-        """Fills the disk, and writes until the node's preallocated WAL space is used up and it exits."""
+        """Fills the disk, and writes until the node has used its preallocated space and exits."""
         leader, device = self.rig.others(self.victim)[0], self.victim.device
         self.rig.create_topic(FLOOD[0], [leader], {"retention.ms": "1000"})
         replicas.move_leaders(self.rig, {FLOOD: leader})
@@ -130,7 +130,7 @@ class Round:
         for _ in range(self.rng.choice([0, FLOOD_RECORDS])):
             if self.victim.runs():
                 with contextlib.suppress(OSError):
-                    direct.produce(leader.kafka, FLOOD, bytes(FLOOD_RECORD_BYTES), 2)
+                    direct.produce(leader.kafka, FLOOD, self.rng.randbytes(FLOOD_RECORD_BYTES), 2)
 
     def make_room(self) -> None:
         """A node either resumes by itself or, if a write has failed, exits and is restarted."""
