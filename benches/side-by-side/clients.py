@@ -63,7 +63,8 @@ class Clients(Bench):
     def call(self, verb, side, *arguments):
         """Topics are made and deleted by one and the same program."""
         program = self.programs[side.name] if verb in ("produce", "consume") else self.programs["librdkafka"]
-        command = [program, verb, side.address, *map(str, arguments)]
+        # The Rust load generator is always idempotent, so both are.
+        command = [program, verb, side.address, *(str(each) for each in arguments if each != "idempotent=0")]
         out = subprocess.run(command, stdout=subprocess.PIPE, text=True, timeout=900)
         if out.returncode:
             raise RuntimeError(f"{' '.join(command)} exited with status {out.returncode}: {out.stdout}")
