@@ -1,0 +1,20 @@
+//! Avro, JSON Schema, Protobuf and XML Schema: parsing, compatibility rules, validation and conversion to JSON.
+//!
+//! Everything here is synchronous and does no I/O. [`Schema`] is the entry point.
+//!
+//! Not here: subjects, versions and ids (`server/src/coordinator/schemas.rs`).
+
+mod avro;
+mod format;
+pub mod frame;
+mod json;
+mod json_text;
+pub mod limits;
+mod protobuf;
+mod schema;
+mod xml;
+
+pub use format::{
+    Column, ColumnType, EncodeOptions, Import, Incompatibility, InvalidSchema, Policy, Violation,
+};
+pub use schema::{Schema, SchemaType};

@@ -1,0 +1,201 @@
+//! A parsed schema of any type.
+
+use std::borrow::Cow;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::format::{
+    Column, EncodeOptions, Format, Import, Incompatibility, InvalidSchema, Policy, Violation,
+};
+use crate::limits::{IMPORT_BYTES_MAX, IMPORTS_MAX, INCOMPATIBILITIES_MAX, SCHEMA_BYTES_MAX};
+use crate::{avro, json, protobuf, xml};
+
+/// A schema language.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
+pub enum SchemaType {
+    /// Apache Avro.
+    #[default]
+    Avro,
+    /// JSON Schema.
+    Json,
+    /// Protocol Buffers.
+    Protobuf,
+    /// XML Schema 1.0.
+    Xml,
+}
+
+impl SchemaType {
+    /// Every type.
+    pub const ALL: [Self; 4] = [Self::Avro, Self::Json, Self::Protobuf, Self::Xml];
+
+    /// Its name in the registry's API.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Avro => "AVRO",
+            Self::Json => "JSON",
+            Self::Protobuf => "PROTOBUF",
+            Self::Xml => "XML",
+        }
+    }
+
+    /// The type of that name, in any case.
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|each| each.name().eq_ignore_ascii_case(name))
+    }
+}
+
+impl fmt::Display for SchemaType {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+/// A valid schema with its references resolved.
+///
+/// A *payload* is what follows the schema id in a record. In Protobuf it begins with the message indexes.
+#[derive(Debug)]
+pub struct Schema(Parsed);
+
+#[derive(Debug)]
+enum Parsed {
+    Avro(Box<avro::Avro>),
+    Json(Box<json::Json>),
+    Protobuf(Box<protobuf::Protobuf>),
+    Xml(Box<xml::Xml>),
+}
+
+macro_rules! dispatch {
+    ($schema:expr, $parsed:ident => $call:expr) => {
+        match &$schema.0 {
+            Parsed::Avro($parsed) => $call,
+            Parsed::Json($parsed) => $call,
+            Parsed::Protobuf($parsed) => $call,
+            Parsed::Xml($parsed) => $call,
+        }
+    };
+}
+
+impl Schema {
+    /// Parses `text`. `imports` holds every schema that it refers to, directly or not, each before those that refer to it.
+    ///
+    /// # Errors
+    /// If the schema is invalid, has an unresolved reference or exceeds a [limit](crate::limits).
+    pub fn parse(
+        kind: SchemaType,
+        text: &str,
+        imports: &[Import<'_>],
+    ) -> Result<Self, InvalidSchema> {
+        check_sizes(text, imports)?;
+        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+        Ok(Self(match kind {
+            SchemaType::Avro => Parsed::Avro(Box::new(Format::parse(text, imports)?)),
+            SchemaType::Json => Parsed::Json(Box::new(Format::parse(text, imports)?)),
+            SchemaType::Protobuf => Parsed::Protobuf(Box::new(Format::parse(text, imports)?)),
+            SchemaType::Xml => Parsed::Xml(Box::new(Format::parse(text, imports)?)),
+        }))
+    }
+
+    /// Its language.
+    pub fn kind(&self) -> SchemaType {
+        match self.0 {
+            Parsed::Avro(_) => SchemaType::Avro,
+            Parsed::Json(_) => SchemaType::Json,
+            Parsed::Protobuf(_) => SchemaType::Protobuf,
+            Parsed::Xml(_) => SchemaType::Xml,
+        }
+    }
+
+    /// The text to store and return. It parses to a schema with the same [`Self::identity`].
+    pub fn text(&self) -> &str {
+        dispatch!(self, parsed => parsed.text())
+    }
+
+    /// Bytes that are equal for two spellings of one schema. They do not cover the imports.
+    pub fn identity(&self) -> Vec<u8> {
+        dispatch!(self, parsed => parsed.identity())
+    }
+
+    /// For Protobuf, the `FileDescriptorProto` in Base64.
+    pub fn serialized(&self) -> Option<String> {
+        dispatch!(self, parsed => parsed.serialized())
+    }
+
+    /// Why this schema cannot read all data that was written with `writer`; empty if it can.
+    pub fn incompatibilities(&self, writer: &Self, policy: Policy) -> Vec<Incompatibility> {
+        let mut found = match (&self.0, &writer.0) {
+            (Parsed::Avro(own), Parsed::Avro(other)) => own.incompatibilities(other, policy),
+            (Parsed::Json(own), Parsed::Json(other)) => own.incompatibilities(other, policy),
+            (Parsed::Protobuf(own), Parsed::Protobuf(other)) => {
+                own.incompatibilities(other, policy)
+            }
+            (Parsed::Xml(own), Parsed::Xml(other)) => own.incompatibilities(other, policy),
+            _ => vec![Incompatibility {
+                rule: "SCHEMA_TYPE_CHANGED",
+                path: "$".to_owned(),
+                reason: format!(
+                    "the reader is {} and the writer is {}",
+                    self.kind(),
+                    writer.kind()
+                ),
+            }],
+        };
+        found.truncate(INCOMPATIBILITIES_MAX);
+        found
+    }
+
+    /// Checks a payload.
+    ///
+    /// # Errors
+    /// The first violation.
+    pub fn validate(&self, payload: &[u8]) -> Result<(), Violation> {
+        dispatch!(self, parsed => parsed.validate(payload))
+    }
+
+    /// The name that the record name strategies use: Avro's full name, a JSON Schema's title, the full name of the
+    /// payload's Protobuf message, or the local name of its XML root element.
+    pub fn record_name(&self, payload: &[u8]) -> Option<Cow<'_, str>> {
+        dispatch!(self, parsed => parsed.record_name(payload))
+    }
+
+    /// Appends the payload for a JSON value to `out`. An XML document is given as a string.
+    ///
+    /// # Errors
+    /// If the value does not match, or has a field that would be lost. `out` may then have grown.
+    pub fn encode(
+        &self,
+        value: &Value,
+        options: EncodeOptions<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Violation> {
+        dispatch!(self, parsed => parsed.encode(value, options, out))
+    }
+
+    /// A payload as plain JSON, which [`Self::encode`] accepts.
+    ///
+    /// # Errors
+    /// If the payload is malformed.
+    pub fn decode(&self, payload: &[u8]) -> Result<Value, Violation> {
+        dispatch!(self, parsed => parsed.decode(payload))
+    }
+
+    /// The top-level fields of the record type that `payload` has; `None` if it is not a record with declared fields.
+    pub fn columns(&self, payload: &[u8]) -> Option<Vec<Column>> {
+        dispatch!(self, parsed => parsed.columns(payload))
+    }
+}
+
+fn check_sizes(text: &str, imports: &[Import<'_>]) -> Result<(), InvalidSchema> {
+    let import_bytes: usize = imports.iter().map(|import| import.text.len()).sum();
+    Err(InvalidSchema(if text.len() > SCHEMA_BYTES_MAX {
+        format!("the schema has {} bytes; the limit is {SCHEMA_BYTES_MAX}", text.len())
+    } else if imports.len() > IMPORTS_MAX {
+        format!("the schema refers to more than {IMPORTS_MAX} schemas")
+    } else if import_bytes > IMPORT_BYTES_MAX {
+        format!("the referenced schemas have more than {IMPORT_BYTES_MAX} bytes")
+    } else {
+        return Ok(());
+    }))
+}
