@@ -188,8 +188,7 @@ fn judge(answer: &PartitionProduceResponse, topic: &str) -> Answer {
         return Answer::Acknowledged(Some(answer.base_offset).filter(|offset| *offset >= 0));
     };
     let about = Box::new(About::of("produce to", topic, Some(answer.index)));
-    let message = answer.error_message.as_deref().filter(|text| !text.is_empty());
-    let error = Error::Broker { about, code, message: message.map(str::to_owned) };
+    let error = Error::Broker { about, code, message: message(answer) };
     match code {
         ErrorCode::DuplicateSequenceNumber => {
             Answer::Acknowledged(Some(answer.base_offset).filter(|offset| *offset >= 0))
@@ -208,6 +207,25 @@ fn judge(answer: &PartitionProduceResponse, topic: &str) -> Answer {
     }
 }
 
+/// Errors of single records that a message quotes.
+const RECORD_ERRORS_MAX: usize = 3;
+
+/// The broker's message, followed by those of the first records that it names (KIP-467) unless it repeats them.
+fn message(answer: &PartitionProduceResponse) -> Option<String> {
+    let summary = answer.error_message.as_deref().unwrap_or_default();
+    let mut parts: Vec<_> = [summary.to_owned()].into_iter().filter(|s| !s.is_empty()).collect();
+    for record in answer.record_errors.iter().take(RECORD_ERRORS_MAX) {
+        let reason = record.batch_index_error_message.as_deref().unwrap_or_default();
+        if !summary.contains(reason) {
+            parts.push(format!("record {} of the batch: {reason}", record.batch_index));
+        }
+    }
+    if answer.record_errors.len() > RECORD_ERRORS_MAX {
+        parts.push(format!("{} records are reported as invalid", answer.record_errors.len()));
+    }
+    (!parts.is_empty()).then(|| parts.join("; "))
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
@@ -215,9 +233,12 @@ mod tests {
     use bytes::{Bytes, BytesMut};
     use kafka_protocol::messages::ProduceRequest;
     use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+    use kafka_protocol::messages::produce_response::{
+        BatchIndexAndErrorMessage, PartitionProduceResponse,
+    };
     use kafka_protocol::protocol::Encodable;
 
-    use super::{Acks, body};
+    use super::{Acks, body, message};
     use crate::batch::{Builder, Identity, Stamped};
     use crate::client::topic_name;
     use crate::{Compression, Record};
@@ -226,6 +247,21 @@ mod tests {
         let mut builder = Builder::new();
         builder.push(&Record::new(None::<Bytes>, value.repeat(200)), 7);
         builder.seal(Compression::None, None).unwrap().stamp(Identity::NONE, -1)
+    }
+
+    #[test]
+    fn a_refusal_quotes_each_record_error_once() {
+        let record = |index, reason: &'static str| {
+            BatchIndexAndErrorMessage::default()
+                .with_batch_index(index)
+                .with_batch_index_error_message(Some(reason.into()))
+        };
+        let refusal = PartitionProduceResponse::default()
+            .with_error_message(Some("record 1: no id".into()))
+            .with_record_errors(vec![record(1, "no id"), record(4, "$.a: too long")]);
+        let expected = "record 1: no id; record 4 of the batch: $.a: too long";
+        assert_eq!(message(&refusal).as_deref(), Some(expected));
+        assert_eq!(message(&PartitionProduceResponse::default()), None);
     }
 
     #[test]
