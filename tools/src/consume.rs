@@ -1,5 +1,6 @@
 //! `jangbu consume`: reads records to standard output, or to a file.
 
+pub(crate) mod decode;
 mod export;
 mod group;
 pub(crate) mod print;
@@ -12,7 +13,9 @@ use std::time::{Duration, Instant};
 
 use jangbu_client::{Client, Consumer, ConsumerConfig, Error, Position, Received, Topic};
 
+use decode::Decoder;
 use export::Export;
+pub(crate) use export::TABLE_COLUMNS;
 use print::Printer;
 
 use crate::cli::ConsumeArgs;
@@ -37,22 +40,29 @@ enum Out {
 
 impl Out {
     /// A file that is gone on with says where `spans` begin.
-    fn open(
+    async fn open(
         args: &ConsumeArgs,
         topic: &Topic,
         json: bool,
+        decoder: &mut Decoder,
         spans: &mut Spans,
     ) -> anyhow::Result<Self> {
         Ok(match &args.to {
-            Some(to) => Self::File(Box::new(Export::open(args, topic, to, spans)?)),
+            Some(to) => {
+                decoder.never_hint();
+                let mut export = Export::open(args, topic, to, json, spans)?;
+                export.prepare(decoder).await;
+                Self::File(Box::new(export))
+            }
             None => Self::Print(Printer::new(args, json)),
         })
     }
 
-    fn write(&mut self, received: &Received) -> anyhow::Result<()> {
+    async fn write(&mut self, received: &Received, decoder: &mut Decoder) -> anyhow::Result<()> {
+        let decoded = decoder.decode(received).await?;
         match self {
-            Self::Print(printer) => Ok(printer.print(received)?),
-            Self::File(export) => export.write(received),
+            Self::Print(printer) => Ok(printer.print(received, &decoded)?),
+            Self::File(export) => export.write(received, decoded, decoder).await,
         }
     }
 
@@ -80,6 +90,7 @@ struct Run<'a> {
     /// Where to stop, by partition. Empty when following.
     ends: BTreeMap<i32, i64>,
     out: Out,
+    decoder: Decoder,
     progress: Option<Progress>,
     printed: u64,
 }
@@ -87,12 +98,14 @@ struct Run<'a> {
 /// Reads until the end, the count, or for ever.
 pub(crate) async fn run(args: &ConsumeArgs, json: bool) -> anyhow::Result<()> {
     let client = connect(&args.brokers).await?;
+    let mut decoder =
+        Decoder::new(args.decode.then_some(&args.registry), &args.brokers, json).await?;
     if let Some(group) = &args.group {
-        return group::run(&client, args, group, Printer::new(args, json)).await;
+        return group::run(&client, args, group, Printer::new(args, json), decoder).await;
     }
     let topic = client.topic(&args.topic).await?;
     let mut spans = spans(&client, args, &topic).await?;
-    let mut out = Out::open(args, &topic, json, &mut spans)?;
+    let mut out = Out::open(args, &topic, json, &mut decoder, &mut spans).await?;
     let ahead = |span: &Range<i64>| u64::try_from(span.end.saturating_sub(span.start)).unwrap_or(0);
     let left: u64 = spans.values().map(ahead).sum();
     if left == 0 && !args.follow {
@@ -120,6 +133,7 @@ pub(crate) async fn run(args: &ConsumeArgs, json: bool) -> anyhow::Result<()> {
         consumer,
         ends: if args.follow { BTreeMap::new() } else { ends.collect() },
         out,
+        decoder,
         progress: (args.to.is_some() || output_is_file())
             .then(|| Progress::new(total, Unit::Records)),
         printed: 0,
@@ -134,7 +148,7 @@ pub(crate) async fn run(args: &ConsumeArgs, json: bool) -> anyhow::Result<()> {
         progress.show(run.printed, run.printed);
         progress.finish();
     }
-    done
+    done.and(run.decoder.finish())
 }
 
 /// Each partition asked for, from where the flags say to where it ends now.
@@ -173,7 +187,7 @@ impl Run<'_> {
                 if self.is_counted_out() {
                     return Ok(());
                 }
-                self.print(received)?;
+                self.print(received).await?;
             }
             self.leave_finished();
             let counted_out = self.is_counted_out();
@@ -237,11 +251,11 @@ impl Run<'_> {
         self.args.count.is_some_and(|count| self.printed >= count)
     }
 
-    fn print(&mut self, received: &Received) -> anyhow::Result<()> {
+    async fn print(&mut self, received: &Received) -> anyhow::Result<()> {
         let end = self.ends.get(&received.partition);
         let is_wanted = self.args.follow || end.is_some_and(|end| received.offset < *end);
         if is_wanted {
-            self.out.write(received)?;
+            self.out.write(received, &mut self.decoder).await?;
             self.printed += 1;
         }
         Ok(())

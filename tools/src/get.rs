@@ -1,13 +1,16 @@
 //! `jangbu get`: prints the value of a key, its history, or all keys with the same beginning.
 
+mod encoded;
 mod spread;
 
 use std::io::{self, BufWriter, IsTerminal, Write};
 
+use bytes::Bytes;
 use jangbu_client::{Client, KeyAnswer, KeyQuery, KeySearch, Received};
 
 use crate::cli::GetArgs;
-use crate::consume::print::to_json;
+use crate::consume::decode::{self, Decoded, Decoder};
+use crate::consume::print::write_json;
 use crate::output;
 use crate::topic::connect;
 use spread::Spread;
@@ -31,10 +34,19 @@ pub(crate) enum Missing {
 /// Asks, and prints what was found.
 pub(crate) async fn run(args: &GetArgs, json: bool) -> anyhow::Result<()> {
     let client = connect(&args.brokers).await?;
+    let mut decoder =
+        Decoder::new(args.decode.then_some(&args.registry), &args.brokers, json).await?;
     if args.prefix {
-        return list(&client, args, json).await;
+        list(&client, args, &mut decoder, json).await?;
+    } else {
+        look_up(&client, args, &mut decoder, json).await?;
     }
-    let mut query = described(args, KeyQuery::key(args.key.clone()));
+    decoder.finish()
+}
+
+/// The query for the records of one key.
+fn key_query(args: &GetArgs, key: Bytes) -> KeyQuery {
+    let mut query = described(args, KeyQuery::key(key));
     if let Some(partition) = args.partition {
         query = query.partition(partition);
     }
@@ -44,7 +56,20 @@ pub(crate) async fn run(args: &GetArgs, json: bool) -> anyhow::Result<()> {
     if let Some(count) = args.history {
         query = query.limit(count);
     }
-    let search = client.search(&args.topic, &query).await?;
+    query
+}
+
+/// Prints the value or the history of a key.
+async fn look_up(
+    client: &Client,
+    args: &GetArgs,
+    decoder: &mut Decoder,
+    json: bool,
+) -> anyhow::Result<()> {
+    let search = match &args.key_schema.key_schema {
+        Some(subject) => encoded::search(client, args, subject, |key| key_query(args, key)).await?,
+        None => client.search(&args.topic, &key_query(args, args.key.clone().into())).await?,
+    };
     let answer = &search.answer;
     if answer.records.is_empty() {
         return Err(missing(args, &search).into());
@@ -53,10 +78,11 @@ pub(crate) async fn run(args: &GetArgs, json: bool) -> anyhow::Result<()> {
     let mut out = BufWriter::new(io::stdout().lock());
     if args.history.is_some() {
         for found in &answer.records {
-            history_line(&mut out, found, json)?;
+            history_line(&mut out, found, &decoder.decode(found).await?, json)?;
         }
     } else {
-        value(&mut out, args, &answer.records[0], json)?;
+        let found = &answer.records[0];
+        value(&mut out, args, found, &decoder.decode(found).await?, json)?;
     }
     Ok(out.flush()?)
 }
@@ -83,42 +109,62 @@ fn missing(args: &GetArgs, search: &KeySearch) -> Missing {
 
 /// Prints a warning on standard error, so that standard output holds only what was asked for.
 fn warn(warning: Option<String>, json: bool) {
-    match warning {
-        Some(text) if json => output::note(&serde_json::json!({ "warning": text }).to_string()),
-        Some(text) => output::note(&format!("warning: {text}")),
-        None => {}
+    if let Some(text) = warning {
+        decode::note("warning", &text, json);
     }
 }
 
 /// Prints the value as it is, or the whole record in JSON.
-fn value(out: &mut impl Write, args: &GetArgs, found: &Received, json: bool) -> anyhow::Result<()> {
-    let Some(value) = &found.record.value else {
+fn value(
+    out: &mut impl Write,
+    args: &GetArgs,
+    found: &Received,
+    decoded: &Decoded,
+    json: bool,
+) -> anyhow::Result<()> {
+    let shown = decoded.apply(found);
+    let Some(value) = &shown.record.value else {
         let Received { partition, offset, .. } = *found;
         let (key, topic) = (output::visible(&args.key), args.topic.clone());
         return Err(Missing::Deleted { key, topic, partition, offset }.into());
     };
     if json {
-        writeln!(out, "{}", to_json(found))?;
-        return Ok(());
+        return Ok(json_line(out, found, decoded)?);
     }
     out.write_all(value)?;
-    if io::stdout().is_terminal() {
+    if decoded.value.is_some() || io::stdout().is_terminal() {
         out.write_all(b"\n")?;
     }
     Ok(())
 }
 
-fn history_line(out: &mut impl Write, found: &Received, json: bool) -> io::Result<()> {
+fn json_line(out: &mut impl Write, found: &Received, decoded: &Decoded) -> io::Result<()> {
+    write_json(out, found, decoded)?;
+    out.write_all(b"\n")
+}
+
+fn history_line(
+    out: &mut impl Write,
+    found: &Received,
+    decoded: &Decoded,
+    json: bool,
+) -> io::Result<()> {
     if json {
-        return writeln!(out, "{}", to_json(found));
+        return json_line(out, found, decoded);
     }
+    let found = decoded.apply(found);
     write!(out, "{}\t{}\t", found.offset, found.record.timestamp_ms.unwrap_or(-1))?;
     out.write_all(found.record.value.as_deref().unwrap_or(b"(deleted)"))?;
     out.write_all(b"\n")
 }
 
 /// Prints the keys of one partition after the other.
-async fn list(client: &Client, args: &GetArgs, json: bool) -> anyhow::Result<()> {
+async fn list(
+    client: &Client,
+    args: &GetArgs,
+    decoder: &mut Decoder,
+    json: bool,
+) -> anyhow::Result<()> {
     let partitions = match args.partition {
         Some(partition) => vec![partition],
         None => {
@@ -145,7 +191,7 @@ async fn list(client: &Client, args: &GetArgs, json: bool) -> anyhow::Result<()>
                     spread.note(found);
                 }
                 if found.record.value.is_some() {
-                    key_line(&mut out, found, json)?;
+                    key_line(&mut out, found, &decoder.decode(found).await?, json)?;
                     (left, printed) = (left.saturating_sub(1), printed.saturating_add(1));
                 }
             }
@@ -164,10 +210,16 @@ async fn list(client: &Client, args: &GetArgs, json: bool) -> anyhow::Result<()>
     Ok(())
 }
 
-fn key_line(out: &mut impl Write, found: &Received, json: bool) -> io::Result<()> {
+fn key_line(
+    out: &mut impl Write,
+    found: &Received,
+    decoded: &Decoded,
+    json: bool,
+) -> io::Result<()> {
     if json {
-        return writeln!(out, "{}", to_json(found));
+        return json_line(out, found, decoded);
     }
+    let found = decoded.apply(found);
     out.write_all(found.record.key.as_deref().unwrap_or_default())?;
     out.write_all(b"\t")?;
     out.write_all(found.record.value.as_deref().unwrap_or_default())?;

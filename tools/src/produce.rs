@@ -3,17 +3,22 @@
 //! ```text
 //! files.rs ──inputs──> input.rs, csv_rows.rs, json.rs, parquet.rs ──rows──> batches.rs (a thread) ──batches──> the producer
 //! ```
+//!
+//! With a schema, each row passes through `encode.rs` as it is read.
 
 mod batches;
 mod csv_rows;
+mod encode;
 mod files;
 mod input;
 mod json;
 mod pace;
 mod parquet;
 mod records;
+mod typed_parquet;
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
@@ -24,9 +29,12 @@ use jangbu_client::{
 use serde_json::json;
 
 use batches::Batch;
+use encode::Encoder;
+pub(crate) use encode::Target;
 pub(crate) use input::BadRow;
 use input::{Counter, Row, Rows, fits};
 use pace::Pace;
+pub(crate) use records::from_base64;
 
 use crate::cli::ProduceArgs;
 use crate::output;
@@ -54,12 +62,16 @@ struct Run<'a> {
 
 /// Writes all rows. A bad row ends the run, after everything before it is written.
 pub(crate) async fn run(args: &ProduceArgs, json: bool) -> anyhow::Result<()> {
-    let inputs = files::inputs(&args.file, args.format)?;
+    let encoder = Encoder::load(args).await?.map(Arc::new);
+    let inputs = match encoder.as_deref().filter(|encoder| encoder.has_value_schema()) {
+        Some(encoder) => files::inputs_for_schema(args, encoder.is_xml())?,
+        None => files::inputs(&args.file, args.format)?,
+    };
     // What is wrong with any file is told before anything is sent.
     for input in &inputs {
         fits(input.format, args.key.as_deref(), args.key_separator.as_deref())?;
         if input.bytes.is_some() {
-            Rows::open(input, args, &Counter::default())?;
+            Rows::open(input, args, encoder.clone(), &Counter::default())?;
         }
     }
     let total = inputs.iter().map(|input| input.bytes).sum::<Option<u64>>();
@@ -78,7 +90,7 @@ pub(crate) async fn run(args: &ProduceArgs, json: bool) -> anyhow::Result<()> {
         pace: args.rate.map(|rate| Pace::new(rate, started)),
     };
     let read = Counter::default();
-    let mut batches = batches::read(inputs, args, &read);
+    let mut batches = batches::read(inputs, args, encoder, &read);
     let mut outcome = Ok(());
     while let Some(batch) = batches.recv().await {
         outcome = match batch {

@@ -6,6 +6,7 @@ use clap::{Args, ValueEnum};
 
 use super::Brokers;
 use crate::consume::template::Template;
+use crate::registry::RegistryArgs;
 use crate::timestamp::Timestamp;
 
 const CONSUME_EXAMPLES: &str = "\
@@ -24,6 +25,10 @@ Files (--to):
   .json .jsonl .ndjson      same as --format json
   .parquet                  a directory of Parquet files with the same columns; keys and values are binary
 
+With --decode, keys and values that carry a schema id are written as JSON, and all others as stored. CSV and Parquet files
+get a typed column for each field of the schemas. A record that cannot be decoded is written as stored, with a warning,
+and the exit code is 1.
+
 Template placeholders (as in kcat -f):
   %t topic  %p partition  %o offset  %T timestamp in ms  %h headers  %% percent sign
   %k key  %K key length  %s value  %S value length (-1 if null)  %R value length as 4 big-endian bytes
@@ -36,6 +41,8 @@ Examples:
   jangbu consume flights --timestamp 2026-01-31T12:00:00Z --format json > flights.jsonl
   jangbu consume flights --partition 0 --partition 2 --offset 1000
   jangbu consume flights --from-beginning --to flights.parquet --resume
+  jangbu consume flights --from-beginning --decode
+  jangbu consume flights --from-beginning --decode --to flights.parquet
   jangbu consume flights --group billing --follow
   jangbu consume flights --group billing --group-protocol consumer --follow";
 
@@ -90,6 +97,11 @@ pub(crate) struct ConsumeArgs {
     /// exactly once, however the previous run ended
     #[arg(long, requires = "to")]
     pub resume: bool,
+    /// Decode Avro, JSON Schema, Protobuf and XML keys and values to JSON, using the schema registry
+    #[arg(long)]
+    pub decode: bool,
+    #[command(flatten)]
+    pub registry: RegistryArgs,
     #[command(flatten)]
     pub brokers: Brokers,
 }

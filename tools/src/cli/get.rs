@@ -4,6 +4,8 @@ use clap::Args;
 use jangbu_client::Partitioner;
 
 use super::Brokers;
+use super::produce::KeySchemaArgs;
+use crate::registry::RegistryArgs;
 use crate::timestamp::Timestamp;
 
 const GET_EXAMPLES: &str = "\
@@ -14,12 +16,17 @@ printed, with a warning on standard error. --partitioner or --partition queries 
 The value is printed unchanged, followed by a newline on a terminal. The exit code is 5 if the key is absent or deleted.
 --history prints one line per record: offset, timestamp (ms), value. --prefix prints one line per key: key, value.
 
+With --key-schema, KEY is JSON and is encoded with that subject's schema. A string needs no quotes, and a record with one
+field can be given as that field's value.
+
 Examples:
   jangbu get state N14228
   jangbu get state N14228 --json
   jangbu get state N14228 --partitioner crc32
   jangbu get state N14228 --at-time 2026-01-31T12:00:00Z
   jangbu get state N14228 --history 5
+  jangbu get flights N14228 --decode
+  jangbu get orders '{\"shop\":\"a\",\"id\":7}' --key-schema orders-key --decode
   jangbu get state N1 --prefix --count 20";
 
 /// Look up the value of a key.
@@ -42,7 +49,7 @@ pub(crate) struct GetArgs {
         value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub history: Option<u32>,
     /// List all keys that start with KEY, in byte order within each partition
-    #[arg(long)]
+    #[arg(long, conflicts_with = "key_schema")]
     pub prefix: bool,
     /// With --prefix, stop after this many keys
     #[arg(long, value_name = "N", requires = "prefix", value_parser = clap::value_parser!(u64).range(1..))]
@@ -57,6 +64,13 @@ pub(crate) struct GetArgs {
     /// Allow stale reads from any replica
     #[arg(long)]
     pub stale_ok: bool,
+    /// Decode Avro, JSON Schema, Protobuf and XML keys and values to JSON, using the schema registry
+    #[arg(long)]
+    pub decode: bool,
+    #[command(flatten)]
+    pub key_schema: KeySchemaArgs,
+    #[command(flatten)]
+    pub registry: RegistryArgs,
     #[command(flatten)]
     pub brokers: Brokers,
 }

@@ -4,6 +4,7 @@ use clap::{Args, ValueEnum};
 use jangbu_client::{Compression, Header};
 
 use super::Brokers;
+use crate::registry::RegistryArgs;
 
 const PRODUCE_EXAMPLES: &str = "\
 Formats:
@@ -11,6 +12,12 @@ Formats:
   csv      the first row names the columns; each row becomes a JSON object of strings
   json     each line is a JSON object, sent unchanged
   parquet  each row becomes a JSON object; binary values that are not text are base64-encoded
+  xml      the file is one value
+
+With --schema, each row is encoded with the subject's Avro, JSON, Protobuf or XML schema and prefixed with the schema id.
+Lines are then JSON values or XML documents, and CSV cells are converted to the types of their fields. The first row that
+does not match stops the command with exit code 4, after all earlier rows are written. --key-schema encodes the key: the
+--key column, the text before --key-separator, or else the columns that the key schema names.
 
 Rows that have `value` and `headers`, and otherwise only fields that `jangbu consume` exports (topic, partition, offset,
 timestamp, key), are imported as the original records. With --key they are treated as ordinary rows.
@@ -24,6 +31,10 @@ Examples:
   jangbu produce flights flights.csv --key tailnum --compression lz4
   jangbu produce events events.jsonl --key user --rate 1000
   jangbu produce trips trips.parquet --key id
+  jangbu produce flights flights.csv --schema flights-value --key tailnum --null NA
+  echo '{\"id\":7,\"total\":\"12.50\"}' | jangbu produce orders --schema orders-value --schema-version 2
+  jangbu produce orders orders.parquet --schema orders-value --message shop.Order --key id --key-schema orders-key
+  jangbu produce invoices invoices/ --schema invoices-value
   jangbu produce logs /var/log/app --format lines
   jangbu consume flights --from-beginning --to flights.jsonl; jangbu produce copy flights.jsonl --keep-partitions
   echo '{\"key\":\"ada\",\"value\":\"hi\",\"headers\":{\"trace\":\"7\"}}' | jangbu produce greetings --format json
@@ -40,7 +51,7 @@ pub(crate) struct ProduceArgs {
     /// File or directory to read, or `-` for standard input
     #[arg(default_value = "-", value_name = "FILE|DIR|-")]
     pub file: String,
-    /// Input format [default: by file extension (.csv, .json, .jsonl, .ndjson, .parquet), otherwise lines]
+    /// Input format [default: by file extension (.csv, .json, .jsonl, .ndjson, .parquet; .xml with --schema), otherwise lines]
     #[arg(long, value_enum)]
     pub format: Option<InputFormat>,
     /// Column to use as the record key (csv, json and parquet)
@@ -71,7 +82,44 @@ pub(crate) struct ProduceArgs {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub rate: Option<u32>,
     #[command(flatten)]
+    pub schema: SchemaArgs,
+    /// Cell text that stands for null, such as NA (csv, with --schema)
+    #[arg(long, value_name = "TEXT", requires = "schema")]
+    pub null: Option<String>,
+    #[command(flatten)]
+    pub key_schema: KeySchemaArgs,
+    #[command(flatten)]
+    pub registry: RegistryArgs,
+    #[command(flatten)]
     pub brokers: Brokers,
+}
+
+/// The schema of values.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct SchemaArgs {
+    /// Encode values with the schema of this subject
+    #[arg(long, value_name = "SUBJECT")]
+    pub schema: Option<String>,
+    /// Version of --schema [default: the latest]
+    #[arg(long, value_name = "N", requires = "schema", value_parser = clap::value_parser!(i32).range(1..))]
+    pub schema_version: Option<i32>,
+    /// Protobuf message of values [default: the first in the schema]
+    #[arg(long, value_name = "NAME", requires = "schema")]
+    pub message: Option<String>,
+}
+
+/// The schema of keys.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct KeySchemaArgs {
+    /// Encode keys with the schema of this subject
+    #[arg(long, value_name = "SUBJECT")]
+    pub key_schema: Option<String>,
+    /// Version of --key-schema [default: the latest; `get` tries the last 10]
+    #[arg(long, value_name = "N", requires = "key_schema", value_parser = clap::value_parser!(i32).range(1..))]
+    pub key_schema_version: Option<i32>,
+    /// Protobuf message of keys [default: the first in the schema]
+    #[arg(long, value_name = "NAME", requires = "key_schema")]
+    pub key_message: Option<String>,
 }
 
 /// What the input of `produce` is.
@@ -85,6 +133,8 @@ pub(crate) enum InputFormat {
     Json,
     /// Rows of a Parquet file.
     Parquet,
+    /// One XML document.
+    Xml,
 }
 
 fn header(text: &str) -> Result<Header, String> {

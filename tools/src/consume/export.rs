@@ -9,6 +9,7 @@
 //! - One run at a time writes a file: it holds a lock on it.
 
 mod parquet;
+mod table;
 mod text;
 
 use std::collections::BTreeMap;
@@ -22,8 +23,11 @@ use jangbu_client::{Received, Topic};
 use serde::{Deserialize, Serialize};
 
 use self::parquet::Parts;
+pub(crate) use self::table::COLUMNS as TABLE_COLUMNS;
+use self::table::{Field, Sink, Table};
 use self::text::{Style, Text};
 use super::Spans;
+use super::decode::{Decoded, Decoder};
 use crate::cli::ConsumeArgs;
 use crate::explain::BadUsage;
 
@@ -44,6 +48,12 @@ struct Kept {
     end: u64,
     /// The offset that comes next, by partition.
     next: BTreeMap<i32, i64>,
+    /// Whether the records are decoded.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    decoded: bool,
+    /// The columns from schemas, once a table of decoded records has rows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    columns: Option<Vec<Field>>,
 }
 
 /// What is written, and where to.
@@ -53,11 +63,43 @@ pub(super) struct Export {
     kept: Kept,
     last: Instant,
     is_dirty: bool,
+    /// A sync has failed, so records that `kept` counts may be missing from the file.
+    has_failed: bool,
 }
 
 enum Out {
     Text(Text),
     Parquet(Box<Parts>),
+    Table(Box<Table>),
+}
+
+impl Out {
+    /// Continues `file`, which is at `to`, from its checkpoint.
+    fn open(
+        file: File,
+        to: &Path,
+        style: Option<Style>,
+        kept: &Kept,
+        json: bool,
+    ) -> anyhow::Result<Self> {
+        let table = |sink| Self::Table(Box::new(Table::new(sink, kept.columns.clone(), json)));
+        let Some(style) = style else {
+            let parts = Box::new(Parts::open(to, file, kept.end)?);
+            return Ok(if kept.decoded {
+                table(Sink::Parquet(parts))
+            } else {
+                Self::Parquet(parts)
+            });
+        };
+        let mut text = Text::open(file, style, kept.end)?;
+        if kept.decoded && style == Style::Csv {
+            return Ok(table(Sink::Csv(text)));
+        }
+        if kept.end == 0 {
+            text.write_header()?;
+        }
+        Ok(Self::Text(text))
+    }
 }
 
 impl Kept {
@@ -75,6 +117,12 @@ impl Kept {
                 "{to} contains records from a deleted topic named {known}; export the new topic to another file"
             );
         }
+        if self.decoded != args.decode {
+            let how = if self.decoded { "with" } else { "without" };
+            bail!(
+                "{to} was exported {how} --decode; resume it {how} that flag, or export to another file"
+            );
+        }
         Ok(())
     }
 }
@@ -88,6 +136,7 @@ impl Export {
         args: &ConsumeArgs,
         topic: &Topic,
         to: &Path,
+        json: bool,
         spans: &mut Spans,
     ) -> anyhow::Result<Self> {
         let style = style(to)?;
@@ -116,28 +165,50 @@ impl Export {
                     beside.display()
                 )
             }
-            None => {
-                Kept { topic: args.topic.clone(), id: topic.id(), end: 0, next: BTreeMap::new() }
-            }
+            None => Kept {
+                topic: args.topic.clone(),
+                id: topic.id(),
+                end: 0,
+                next: BTreeMap::new(),
+                decoded: args.decode,
+                columns: None,
+            },
         };
         for (partition, span) in spans {
             span.start = *kept.next.entry(*partition).or_insert(span.start);
         }
         let cannot = || format!("cannot write {}", to.display());
-        let file = match style {
-            Some(style) => Out::Text(Text::open(file, style, kept.end).with_context(cannot)?),
-            None => Out::Parquet(Box::new(Parts::open(to, file, kept.end).with_context(cannot)?)),
-        };
-        let export = Self { file, beside, kept, last: Instant::now(), is_dirty: true };
+        let file = Out::open(file, to, style, &kept, json).with_context(cannot)?;
+        let export =
+            Self { file, beside, kept, last: Instant::now(), is_dirty: true, has_failed: false };
         // Before the first byte: whatever stops this run, the file can be gone on with.
         export.note()?;
         Ok(export)
     }
 
-    pub(super) fn write(&mut self, received: &Received) -> anyhow::Result<()> {
+    /// Loads the columns that a table has if its first rows have no schema.
+    pub(super) async fn prepare(&mut self, decoder: &Decoder) {
+        if let (Out::Table(table), None) = (&mut self.file, &self.kept.columns) {
+            table.set_fallback(decoder.topic_columns(&self.kept.topic).await);
+        }
+    }
+
+    /// Adds a record. If this is cancelled, the record is neither in the file nor in the checkpoint.
+    pub(super) async fn write(
+        &mut self,
+        received: &Received,
+        decoded: Decoded,
+        decoder: &Decoder,
+    ) -> anyhow::Result<()> {
         match &mut self.file {
-            Out::Text(text) => text.write(received)?,
+            Out::Text(text) => text.write(received, &decoded)?,
             Out::Parquet(parts) => parts.write(received)?,
+            Out::Table(table) => {
+                if let Some(part) = decoded.value.as_ref().filter(|part| table.is_new(part)) {
+                    table.add_columns(decoder.related_columns(&received.topic, part).await);
+                }
+                table.write(received, decoded);
+            }
         }
         self.kept.next.insert(received.partition, received.offset + 1);
         self.is_dirty = true;
@@ -149,6 +220,10 @@ impl Export {
         let is_due = match &self.file {
             Out::Text(_) => self.last.elapsed() >= KEEP,
             Out::Parquet(parts) => parts.is_full() || self.last.elapsed() >= KEEP_PART,
+            Out::Table(table) => {
+                let interval = if table.is_parquet() { KEEP_PART } else { KEEP };
+                table.is_full() || self.last.elapsed() >= interval
+            }
         };
         if is_due { self.keep() } else { Ok(()) }
     }
@@ -156,13 +231,20 @@ impl Export {
     /// Syncs what was written, and then keeps where it ends.
     pub(super) fn keep(&mut self) -> anyhow::Result<()> {
         self.last = Instant::now();
-        if !self.is_dirty {
+        if !self.is_dirty || self.has_failed {
             return Ok(());
         }
+        self.has_failed = true;
         self.kept.end = match &mut self.file {
             Out::Text(text) => text.sync()?,
             Out::Parquet(parts) => parts.finish()?,
+            Out::Table(table) => {
+                let end = table.sync()?;
+                self.kept.columns = table.written_fields();
+                end
+            }
         };
+        self.has_failed = false;
         self.note()?;
         self.is_dirty = false;
         Ok(())

@@ -8,6 +8,7 @@ use jangbu_client::{
     Client, Consumer, ConsumerConfig, GroupConfig, GroupProtocol, OffsetReset, TopicPartition,
 };
 
+use super::decode::Decoder;
 use super::print::Printer;
 use super::{Spans, spans};
 use crate::cli::{ConsumeArgs, MemberProtocol};
@@ -27,7 +28,8 @@ pub(super) async fn run(
     client: &Client,
     args: &ConsumeArgs,
     group: &str,
-    mut printer: Printer,
+    printer: Printer,
+    decoder: Decoder,
 ) -> anyhow::Result<()> {
     let topic = client.topic(&args.topic).await?;
     let ahead = if args.follow { Spans::new() } else { spans(client, args, &topic).await? };
@@ -42,30 +44,47 @@ pub(super) async fn run(
         ..ConsumerConfig::default()
     });
     consumer.subscribe(&[&args.topic])?;
+    let mut out = Out { printer, decoder, pending: None };
     let read = tokio::select! {
-        read = read(&mut consumer, args, &ahead, &mut printer) => read,
+        read = read(&mut consumer, args, &ahead, &mut out) => read,
         () = stop::asked() => Ok(()),
     };
-    printer.flush()?;
+    out.printer.flush()?;
+    if let Some((partition, offset)) = out.pending {
+        consumer.seek(&args.topic, partition, offset);
+    }
     let committed = consumer.commit().await;
     consumer.close().await?;
     read?;
-    Ok(committed?)
+    committed?;
+    out.decoder.finish()
+}
+
+/// Where records go.
+struct Out {
+    printer: Printer,
+    decoder: Decoder,
+    /// The partition and offset of a record that is received but not printed, while its schema is loaded.
+    pending: Option<(i32, i64)>,
 }
 
 async fn read(
     consumer: &mut Consumer,
     args: &ConsumeArgs,
     ahead: &Spans,
-    printer: &mut Printer,
+    out: &mut Out,
 ) -> anyhow::Result<()> {
+    let Out { printer, decoder, pending } = out;
     let (mut printed, mut last_flush, mut last_commit) = (0, Instant::now(), Instant::now());
     let mut without = 0;
     while args.count.is_none_or(|count| printed < count) {
         match tokio::time::timeout(QUIET, consumer.next_record()).await {
             Ok(received) => {
                 let received = received?;
-                printer.print(&received)?;
+                *pending = Some((received.partition, received.offset));
+                let decoded = decoder.decode(&received).await?;
+                *pending = None;
+                printer.print(&received, &decoded)?;
                 printed += 1;
                 if !args.follow && received.offset + 1 >= end(ahead, received.partition) {
                     // What came later is left to the next run.

@@ -4,8 +4,11 @@ use std::io::{self, BufWriter, Stdout, Write};
 
 use jangbu_client::Received;
 use jangbu_server::bytes_in_json::text_or_base64;
+use serde::Serializer;
+use serde::ser::SerializeMap;
 use serde_json::{Value, json};
 
+use super::decode::Decoded;
 use super::template::Template;
 use crate::cli::{ConsumeArgs, OutputFormat};
 
@@ -35,10 +38,11 @@ impl Printer {
     ///
     /// # Errors
     /// When standard output is closed.
-    pub(crate) fn print(&mut self, received: &Received) -> io::Result<()> {
-        let record = &received.record;
+    pub(crate) fn print(&mut self, received: &Received, decoded: &Decoded) -> io::Result<()> {
+        let shown = decoded.apply(received);
+        let record = &shown.record;
         let format = match &self.how {
-            How::Template(template) => return template.write(&mut self.out, received),
+            How::Template(template) => return template.write(&mut self.out, &shown),
             How::Format(format) => *format,
         };
         match format {
@@ -58,7 +62,7 @@ impl Printer {
                 self.out.write_all(b"\t")?;
                 self.out.write_all(record.value.as_deref().unwrap_or_default())?;
             }
-            OutputFormat::Json => serde_json::to_writer(&mut self.out, &to_json(received))?,
+            OutputFormat::Json => write_json(&mut self.out, received, decoded)?,
         }
         self.out.write_all(b"\n")
     }
@@ -79,8 +83,40 @@ fn hex(out: &mut impl Write, bytes: Option<&[u8]>) -> io::Result<()> {
     }
 }
 
+/// Writes a record as an object, with its decoded parts as nested JSON.
+///
+/// # Errors
+/// When `out` cannot be written.
+pub(crate) fn write_json(
+    out: &mut impl Write,
+    received: &Received,
+    decoded: &Decoded,
+) -> io::Result<()> {
+    let stored = to_json(received);
+    let mut serializer = serde_json::Serializer::new(out);
+    let mut object = serializer.serialize_map(None)?;
+    for (name, value) in stored.as_object().into_iter().flatten() {
+        match (name.as_str(), decoded) {
+            ("key", Decoded { key: Some(part), .. })
+            | ("value", Decoded { value: Some(part), .. }) => {
+                object.serialize_entry(name, &part.json)?;
+            }
+            _ => object.serialize_entry(name, value)?,
+        }
+    }
+    for (name, part) in [("key_schema_id", &decoded.key), ("value_schema_id", &decoded.value)] {
+        if let Some(part) = part {
+            object.serialize_entry(name, &part.schema_id())?;
+        }
+    }
+    if let Some(error) = &decoded.error {
+        object.serialize_entry("decode_error", error)?;
+    }
+    Ok(object.end()?)
+}
+
 /// A record as an object.
-pub(crate) fn to_json(received: &Received) -> Value {
+fn to_json(received: &Received) -> Value {
     let record = &received.record;
     let headers: Vec<Value> = record
         .headers

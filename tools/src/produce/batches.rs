@@ -2,9 +2,12 @@
 //!
 //! A batch never waits for rows that are not there yet: what somebody types is sent line by line.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use tokio::sync::mpsc::{self, Receiver, Sender};
 
+use super::encode::Encoder;
 use super::files::Input;
 use super::input::{BadRow, Counter, Row, Rows};
 use crate::cli::ProduceArgs;
@@ -27,6 +30,7 @@ pub(super) struct Batch {
 pub(super) fn read(
     inputs: Vec<Input>,
     args: &ProduceArgs,
+    encoder: Option<Arc<Encoder>>,
     counter: &Counter,
 ) -> Receiver<anyhow::Result<Batch>> {
     let (batches, receiver) = mpsc::channel(WAITING);
@@ -34,7 +38,7 @@ pub(super) fn read(
     // Whoever takes them may be gone before the end: then nobody wants more.
     std::thread::spawn(move || {
         for input in &inputs {
-            let rows = match Rows::open(input, &args, &counter) {
+            let rows = match Rows::open(input, &args, encoder.clone(), &counter) {
                 Ok(rows) => rows,
                 Err(error) => {
                     let _ = batches.blocking_send(Err(error));

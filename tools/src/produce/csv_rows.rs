@@ -22,7 +22,8 @@ pub(super) struct CsvRows<R> {
     cells: csv::StringRecord,
     columns: Vec<String>,
     key: Option<usize>,
-    are_records: bool,
+    /// Whether the rows are exported records.
+    pub(super) are_records: bool,
 }
 
 impl<R: Read> CsvRows<R> {
@@ -110,7 +111,7 @@ impl<R: Read> CsvRows<R> {
 }
 
 /// What a cell of a record stands for, as `consume` writes it.
-fn bytes(cell: &str) -> Result<Option<Bytes>, String> {
+pub(super) fn bytes(cell: &str) -> Result<Option<Bytes>, String> {
     match cell.strip_prefix("base64:") {
         None if cell.is_empty() => Ok(None),
         None => Ok(Some(Bytes::copy_from_slice(cell.as_bytes()))),

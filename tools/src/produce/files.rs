@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 
-use crate::cli::InputFormat;
+use crate::cli::{InputFormat, ProduceArgs};
 
 /// A file, or standard input.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,14 +19,36 @@ pub(super) struct Input {
 
 /// The inputs that `file` stands for: standard input for `-`, all files of a directory, else a file.
 pub(super) fn inputs(file: &str, format: Option<InputFormat>) -> anyhow::Result<Vec<Input>> {
+    list(file, format, InputFormat::Lines, told_by)
+}
+
+/// As [`inputs`] for values that have a schema: text is JSON or XML by default.
+pub(super) fn inputs_for_schema(args: &ProduceArgs, is_xml: bool) -> anyhow::Result<Vec<Input>> {
+    let are_lines = is_xml || args.key_separator.is_some() || args.tombstones;
+    let default = if are_lines { InputFormat::Lines } else { InputFormat::Json };
+    let is_xml_file =
+        |path: &Path| path.extension().is_some_and(|it| it.eq_ignore_ascii_case("xml"));
+    list(&args.file, args.format, default, |path| match told_by(path) {
+        Some(InputFormat::Lines) => Some(default),
+        None if is_xml_file(path) && args.key_separator.is_none() => Some(InputFormat::Xml),
+        told => told,
+    })
+}
+
+fn list(
+    file: &str,
+    format: Option<InputFormat>,
+    default: InputFormat,
+    told_by: impl Fn(&Path) -> Option<InputFormat>,
+) -> anyhow::Result<Vec<Input>> {
     if file == "-" {
-        let (name, format) = ("standard input".to_owned(), format.unwrap_or(InputFormat::Lines));
+        let (name, format) = ("standard input".to_owned(), format.unwrap_or(default));
         return Ok(vec![Input { path: None, name, format, bytes: None }]);
     }
     let path = Path::new(file);
     let cannot = || format!("cannot open {file}");
     if !path.metadata().with_context(cannot)?.is_dir() {
-        let format = format.or_else(|| told_by(path)).unwrap_or(InputFormat::Lines);
+        let format = format.or_else(|| told_by(path)).unwrap_or(default);
         return Ok(vec![input(path, format)?]);
     }
     let mut paths = Vec::new();

@@ -11,11 +11,15 @@ use encoding_rs_io::{DecodeReaderBytes, DecodeReaderBytesBuilder};
 use jangbu_client::Record;
 
 use super::csv_rows::CsvRows;
+use super::encode::Encoder;
 use super::files::Input;
 use super::json::row as json_row;
 use super::parquet::ParquetRows;
 use crate::cli::{InputFormat, ProduceArgs};
 use crate::explain::BadUsage;
+
+/// The size of an XML file that is one value.
+const DOCUMENT_BYTES_MAX: u64 = 256 << 20;
 
 /// A row that cannot be sent, with its place.
 #[derive(Debug)]
@@ -76,7 +80,7 @@ struct Source {
 }
 
 impl Source {
-    fn open(input: &Input, counter: &Counter) -> anyhow::Result<Self> {
+    fn open(input: &Input, has_schema: bool, counter: &Counter) -> anyhow::Result<Self> {
         let (from, is_live): (Box<dyn Read + Send>, _) = match &input.path {
             None => (Box::new(io::stdin()), true),
             Some(path) => {
@@ -89,7 +93,8 @@ impl Source {
         let counted = Counted { from, counter: counter.clone() };
         let from: Box<dyn Read + Send> = match input.format {
             // Lines are bytes, whatever they mean.
-            InputFormat::Lines => Box::new(counted),
+            InputFormat::Lines if !has_schema => Box::new(counted),
+            InputFormat::Xml => Box::new(counted),
             _ => Box::new(decoded(counted)),
         };
         Ok(Self { from, is_live })
@@ -119,13 +124,25 @@ fn decoded<R: Read>(from: R) -> DecodeReaderBytes<R, Vec<u8>> {
 pub(crate) struct Rows {
     file: String,
     kind: Kind,
+    encoder: Option<Arc<Encoder>>,
 }
 
 enum Kind {
-    Lines { from: Lines, separator: Option<Vec<u8>> },
-    Json { from: Lines, key: Option<String> },
-    Csv { from: CsvRows<Source>, is_live: bool },
+    Lines {
+        from: Lines,
+        separator: Option<Vec<u8>>,
+    },
+    Json {
+        from: Lines,
+        key: Option<String>,
+    },
+    Csv {
+        from: CsvRows<Source>,
+        is_live: bool,
+    },
     Parquet(ParquetRows),
+    /// `None` once it is read.
+    Xml(Option<Lines>),
 }
 
 /// A line's number and text.
@@ -148,7 +165,7 @@ pub(super) fn fits(
             "--key-separator applies only to the lines format; for other formats use --key COLUMN"
         ));
     }
-    if key.is_some() && format == InputFormat::Lines {
+    if key.is_some() && matches!(format, InputFormat::Lines | InputFormat::Xml) {
         bail!(BadUsage(
             "--key applies only to csv, json and parquet; for lines use --key-separator, or add --format"
         ));
@@ -164,12 +181,14 @@ impl Rows {
     pub(crate) fn open(
         input: &Input,
         args: &ProduceArgs,
+        encoder: Option<Arc<Encoder>>,
         counter: &Counter,
     ) -> anyhow::Result<Self> {
         let (key, separator) = (args.key.as_deref(), args.key_separator.as_deref());
         let kind = match (input.format, &input.path) {
             (InputFormat::Parquet, Some(path)) => Kind::Parquet(
                 ParquetRows::open(path, key, counter)
+                    .and_then(|rows| rows.encoded(path, encoder.clone()))
                     .with_context(|| format!("cannot read {}", input.name))?,
             ),
             (InputFormat::Parquet, None) => {
@@ -178,17 +197,16 @@ impl Rows {
                 ))
             }
             _ => {
-                return Self::of(
-                    Source::open(input, counter)?,
-                    &input.name,
-                    input.format,
-                    key,
-                    separator,
-                    args.delimiter,
-                );
+                let has_schema = encoder.as_deref().is_some_and(Encoder::has_value_schema);
+                let source = Source::open(input, has_schema, counter)?;
+                Self::of(source, &input.name, input.format, key, separator, args.delimiter)?.kind
             }
         };
-        Ok(Self { file: input.name.clone(), kind })
+        let mut rows = Self { file: input.name.clone(), kind, encoder };
+        if let (Kind::Csv { from, .. }, Some(encoder)) = (&mut rows.kind, &rows.encoder) {
+            from.are_records &= encoder.takes_exports();
+        }
+        Ok(rows)
     }
 
     /// Rows that come one after the other.
@@ -212,9 +230,10 @@ impl Rows {
                 let is_live = source.is_live;
                 Kind::Csv { from: CsvRows::open(source, file, key, delimiter)?, is_live }
             }
+            InputFormat::Xml => Kind::Xml(Some(Lines::new(source))),
             InputFormat::Parquet => bail!("Parquet cannot be read as a stream"),
         };
-        Ok(Self { file: file.to_owned(), kind })
+        Ok(Self { file: file.to_owned(), kind, encoder: None })
     }
 
     /// Whether the next row is here already, or will be without waiting for whoever writes it.
@@ -222,24 +241,54 @@ impl Rows {
         match &self.kind {
             Kind::Lines { from, .. } | Kind::Json { from, .. } => from.is_at_hand(),
             Kind::Csv { is_live, .. } => !is_live,
-            Kind::Parquet(_) => true,
+            Kind::Parquet(_) | Kind::Xml(_) => true,
         }
     }
 
     fn next_row(&mut self) -> Result<Option<Row>, Bad> {
-        match &mut self.kind {
-            Kind::Lines { from, separator } => {
-                let Some((line, text)) = from.next()? else { return Ok(None) };
-                split_line(text, separator.as_deref(), line).map(Some)
+        let encoder = self.encoder.as_deref();
+        let encoded = |row: Row, encode: fn(&Encoder, Row) -> Result<Row, String>| match encoder {
+            Some(encoder) => {
+                let line = row.line;
+                encode(encoder, row).map(Some).map_err(|reason| (line, reason))
             }
+            None => Ok(Some(row)),
+        };
+        match &mut self.kind {
+            Kind::Lines { from, separator } => loop {
+                let Some((line, text)) = from.next()? else { return Ok(None) };
+                if !(encoder.is_some_and(Encoder::has_value_schema) && text.trim_ascii().is_empty())
+                {
+                    return encoded(
+                        split_line(text, separator.as_deref(), line)?,
+                        Encoder::document,
+                    );
+                }
+            },
             Kind::Json { from, key } => loop {
                 let Some((line, text)) = from.next()? else { return Ok(None) };
                 if !text.trim_ascii().is_empty() {
-                    return json_row(text, key.as_deref(), line).map(Some);
+                    return match encoder {
+                        Some(encoder) => encoder.json_line(text, line).map_err(|why| (line, why)),
+                        None => json_row(text, key.as_deref(), line),
+                    }
+                    .map(Some);
                 }
             },
-            Kind::Csv { from, .. } => from.next(),
+            Kind::Csv { from, .. } => {
+                let encode = if from.are_records { Encoder::exported } else { Encoder::csv };
+                from.next()?.map_or(Ok(None), |row| encoded(row, encode))
+            }
             Kind::Parquet(rows) => rows.next(),
+            Kind::Xml(from) => {
+                let Some(mut from) = from.take() else { return Ok(None) };
+                let is_whole = |line: &[u8]| encoder.is_some_and(|encoder| encoder.accepts(line));
+                let (text, has_more) = from.document(is_whole).map_err(|reason| (1, reason))?;
+                if has_more {
+                    self.kind = Kind::Lines { from, separator: None };
+                }
+                encoded(split_line(text, None, 1)?, Encoder::document)
+            }
         }
     }
 }
@@ -260,6 +309,22 @@ impl Lines {
 
     fn is_at_hand(&self) -> bool {
         !self.from.get_ref().is_live || self.from.buffer().contains(&b'\n')
+    }
+
+    /// All of the input, or its first line if that `is_whole` document already. Also returns whether lines may follow.
+    fn document(&mut self, is_whole: impl Fn(&[u8]) -> bool) -> Result<(Vec<u8>, bool), String> {
+        let (mut text, mut from) = (Vec::new(), self.from.by_ref().take(DOCUMENT_BYTES_MAX));
+        from.read_until(b'\n', &mut text).map_err(|error| error.to_string())?;
+        self.number = 1;
+        if is_whole(text.trim_ascii_end()) {
+            text.truncate(text.trim_ascii_end().len());
+            return Ok((text, true));
+        }
+        from.read_to_end(&mut text).map_err(|error| error.to_string())?;
+        if from.limit() == 0 {
+            return Err(format!("the document exceeds {DOCUMENT_BYTES_MAX} bytes"));
+        }
+        Ok((text, false))
     }
 
     fn next(&mut self) -> Result<Option<Line>, Bad> {

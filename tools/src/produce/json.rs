@@ -4,6 +4,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use jangbu_client::Record;
+use jangbu_schemas::frame::{KEY_HEADER, VALUE_HEADER};
 use serde::de::{DeserializeSeed, Error, IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
@@ -12,10 +13,11 @@ use super::input::{Bad, Row};
 use super::records;
 
 pub(super) fn row(text: Vec<u8>, key: Option<&str>, line: u64) -> Result<Row, Bad> {
-    parsed(text, key, line).map_err(|reason| (line, reason))
+    parsed(text, key, line).map(|(row, _)| row).map_err(|reason| (line, reason))
 }
 
-fn parsed(text: Vec<u8>, key: Option<&str>, line: u64) -> Result<Row, String> {
+/// The row, and whether it is an exported record.
+pub(super) fn parsed(text: Vec<u8>, key: Option<&str>, line: u64) -> Result<(Row, bool), String> {
     let object = std::str::from_utf8(&text).map_err(no_object)?;
     // Most lines are no records: only those with headers are looked at twice.
     let ([found], _) = fields(object, [key.unwrap_or("headers")])?;
@@ -24,12 +26,12 @@ fn parsed(text: Vec<u8>, key: Option<&str>, line: u64) -> Result<Row, String> {
         (Some(column), None) => return Err(format!("missing field {column:?}")),
         (None, None) => None,
         (None, Some(_)) => match record(object, line)? {
-            Some(record) => return Ok(record),
+            Some(record) => return Ok((record, true)),
             None => None,
         },
     };
     let record = Record { key, value: Some(text.into()), ..Record::default() };
-    Ok(Row { record, partition: None, line })
+    Ok((Row { record, partition: None, line }, false))
 }
 
 /// The record that an object with headers is, if it is one.
@@ -42,7 +44,22 @@ fn record(object: &str, line: u64) -> Result<Option<Row>, String> {
     if has_others || field("value").is_none() {
         return Ok(None);
     }
-    records::row(line, |name| field(name).map_or(Ok(None), bytes)).map(Some)
+    // What `consume --decode` has decoded is JSON, even if it is a string or null.
+    let is_decoded = |name: &str| match name {
+        "key" => field("key_schema_id").is_some(),
+        "value" => field("value_schema_id").is_some(),
+        _ => false,
+    };
+    let mut row = records::row(line, |name| match field(name) {
+        Some(json) if is_decoded(name) => Ok(Some(Bytes::copy_from_slice(json.get().as_bytes()))),
+        other => other.map_or(Ok(None), bytes),
+    })?;
+    for (name, header) in [("key", KEY_HEADER), ("value", VALUE_HEADER)] {
+        if is_decoded(name) {
+            records::drop_header(&mut row.record, header);
+        }
+    }
+    Ok(Some(row))
 }
 
 fn no_object(error: impl fmt::Display) -> String {

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::path::Path;
+use std::sync::Arc;
 
 use anyhow::Context;
 use bytes::Bytes;
@@ -9,13 +10,17 @@ use jangbu_client::Record;
 use parquet::file::reader::{FileReader, SerializedFileReader};
 use parquet::record::reader::RowIter;
 use parquet::record::{Field, Row as Fields};
+use parquet::schema::types::TypePtr;
 use serde_json::Value;
 
+use super::encode::Encoder;
 use super::input::{Bad, Counter, Row};
-use super::records;
+use super::{records, typed_parquet};
 
 pub(super) struct ParquetRows {
     rows: RowIter<'static>,
+    root: TypePtr,
+    encoder: Option<Arc<Encoder>>,
     key: Option<String>,
     are_records: bool,
     counter: Counter,
@@ -43,8 +48,35 @@ impl ParquetRows {
         }
         let count = u64::try_from(metadata.num_rows()).unwrap_or(0);
         let (key, counter) = (key.map(str::to_owned), counter.clone());
+        let root = metadata.schema_descr().root_schema_ptr();
         let rows = reader.into_iter();
-        Ok(Self { rows, key, are_records, counter, bytes, counted: 0, number: 0, count })
+        Ok(Self {
+            rows,
+            root,
+            encoder: None,
+            key,
+            are_records,
+            counter,
+            bytes,
+            counted: 0,
+            number: 0,
+            count,
+        })
+    }
+
+    /// Encodes all rows of the file at `path`, of which none has been read yet.
+    pub(super) fn encoded(
+        mut self,
+        path: &Path,
+        encoder: Option<Arc<Encoder>>,
+    ) -> anyhow::Result<Self> {
+        if let Some(encoder) = &encoder {
+            self.are_records &= encoder.takes_exports();
+            if !self.are_records {
+                self.rows = typed_parquet::open(path, &self.root)?;
+            }
+        }
+        Ok(Self { encoder, ..self })
     }
 
     pub(super) fn next(&mut self) -> Result<Option<Row>, Bad> {
@@ -62,7 +94,17 @@ impl ParquetRows {
                     other => other.and_then(bytes),
                 })
             });
+            let record = match &self.encoder {
+                Some(encoder) => record.and_then(|record| encoder.exported(record)),
+                None => record,
+            };
             return record.map(Some).map_err(|reason| (self.number, reason));
+        }
+        if let Some(encoder) = &self.encoder {
+            let (key, wants_text) = (self.key.as_deref(), |name: &str| encoder.wants_text(name));
+            let typed = typed_parquet::row(&row, &self.root, key, wants_text, self.number);
+            let encoded = typed.and_then(|(row, fields)| encoder.table(row, fields));
+            return encoded.map(Some).map_err(|reason| (self.number, reason));
         }
         let value = serde_json::to_vec(&row.to_json_value());
         let value = value.map_err(|error| (self.number, error.to_string()))?;

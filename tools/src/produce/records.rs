@@ -13,8 +13,18 @@ use super::input::Row;
 use super::json;
 
 /// What `consume` writes of a record.
-pub(super) const FIELDS: [&str; 7] =
-    ["topic", "partition", "offset", "timestamp", "key", "value", "headers"];
+pub(super) const FIELDS: [&str; 10] = [
+    "topic",
+    "partition",
+    "offset",
+    "timestamp",
+    "key",
+    "value",
+    "headers",
+    "key_schema_id",
+    "value_schema_id",
+    "decode_error",
+];
 
 /// Whether rows with these columns are records.
 pub(super) fn are_in<S: AsRef<str>>(columns: &[S]) -> bool {
@@ -35,6 +45,11 @@ pub(super) fn row(
         timestamp_ms: number("timestamp", field("timestamp")?)?,
     };
     Ok(Row { record, partition: number("partition", field("partition")?)?, line })
+}
+
+/// Removes every header of that name.
+pub(super) fn drop_header(record: &mut Record, name: &str) {
+    record.headers.retain(|header| header.name != name);
 }
 
 fn number<T: FromStr>(name: &str, text: Option<Bytes>) -> Result<Option<T>, String> {
@@ -58,7 +73,7 @@ fn headers(text: &[u8]) -> Result<Vec<Header>, String> {
 }
 
 /// The bytes that `consume` writes as this text, in base64.
-pub(super) fn from_base64(text: &str) -> Result<Bytes, String> {
+pub(crate) fn from_base64(text: &str) -> Result<Bytes, String> {
     let wrong = || format!("{text:?} is not valid base64");
     let digits = text.strip_suffix("==").or_else(|| text.strip_suffix('=')).unwrap_or(text);
     if !text.len().is_multiple_of(4) {

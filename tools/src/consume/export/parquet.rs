@@ -18,7 +18,7 @@ use super::rename;
 use super::text::headers;
 
 /// Bytes of keys, values and headers after which a file is full; they are in memory until then.
-const PART: usize = 64 << 20;
+pub(super) const PART: usize = 64 << 20;
 /// What a row takes beside them.
 const ROW: usize = 64;
 
@@ -127,33 +127,49 @@ impl Parts {
         if rows.offsets.is_empty() {
             return Ok(self.count);
         }
+        self.write_part(Arc::clone(&self.schema), |group| {
+            column::<Int32Type>(group, &rows.partitions, None)?;
+            column::<Int64Type>(group, &rows.offsets, None)?;
+            optional::<Int64Type>(group, &rows.timestamps)?;
+            [&rows.keys, &rows.values, &rows.headers]
+                .into_iter()
+                .try_for_each(|field| optional::<ByteArrayType>(group, field))
+        })
+    }
+
+    /// Writes the next file, whose columns come from `fill`, and returns how many files there are.
+    pub(super) fn write_part(
+        &mut self,
+        schema: TypePtr,
+        fill: impl FnOnce(&mut Group<'_>) -> anyhow::Result<()>,
+    ) -> anyhow::Result<u64> {
         let path = self.directory.join(format!("part-{:05}.parquet", self.count));
         let unfinished = path.with_extension("parquet.new");
-        self.write_file(&unfinished, &rows)
+        self.write_file(&unfinished, schema, fill)
             .and_then(|()| Ok(rename(&unfinished, &path)?))
             .with_context(|| format!("cannot write {}", path.display()))?;
         self.count += 1;
         Ok(self.count)
     }
 
-    fn write_file(&self, path: &Path, rows: &Rows) -> anyhow::Result<()> {
-        let (schema, properties) = (Arc::clone(&self.schema), Arc::clone(&self.properties));
+    fn write_file(
+        &self,
+        path: &Path,
+        schema: TypePtr,
+        fill: impl FnOnce(&mut Group<'_>) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        let properties = Arc::clone(&self.properties);
         let mut writer = SerializedFileWriter::new(File::create(path)?, schema, properties)?;
         let mut group = writer.next_row_group()?;
-        column::<Int32Type>(&mut group, &rows.partitions, None)?;
-        column::<Int64Type>(&mut group, &rows.offsets, None)?;
-        optional::<Int64Type>(&mut group, &rows.timestamps)?;
-        for field in [&rows.keys, &rows.values, &rows.headers] {
-            optional::<ByteArrayType>(&mut group, field)?;
-        }
+        fill(&mut group)?;
         group.close()?;
         Ok(writer.into_inner()?.sync_all()?)
     }
 }
 
-type Group<'a> = SerializedRowGroupWriter<'a, File>;
+pub(super) type Group<'a> = SerializedRowGroupWriter<'a, File>;
 
-fn column<T: DataType>(
+pub(super) fn column<T: DataType>(
     group: &mut Group<'_>,
     values: &[T::T],
     levels: Option<&[i16]>,

@@ -7,7 +7,8 @@ use jangbu_client::Received;
 use jangbu_server::bytes_in_json::{base64, text_or_base64};
 use serde_json::Value;
 
-use crate::consume::print::to_json;
+use crate::consume::decode::Decoded;
+use crate::consume::print::write_json;
 
 const HEADER: [&str; 6] = ["partition", "offset", "timestamp", "key", "value", "headers"];
 
@@ -32,17 +33,26 @@ impl Text {
         }
         file.set_len(end)?;
         file.seek(SeekFrom::End(0))?;
-        let mut text = Self { out: BufWriter::with_capacity(1 << 20, file), style };
-        if end == 0 && style == Style::Csv {
-            writeln!(text.out, "{}", HEADER.join(","))?;
-        }
-        Ok(text)
+        Ok(Self { out: BufWriter::with_capacity(1 << 20, file), style })
     }
 
-    pub(super) fn write(&mut self, received: &Received) -> io::Result<()> {
+    /// Begins an empty file of stored records.
+    pub(super) fn write_header(&mut self) -> io::Result<()> {
+        match self.style {
+            Style::Csv => writeln!(self.out, "{}", HEADER.join(",")),
+            Style::Json => Ok(()),
+        }
+    }
+
+    /// The end of the file, for rows in another layout.
+    pub(super) fn out(&mut self) -> &mut impl Write {
+        &mut self.out
+    }
+
+    pub(super) fn write(&mut self, received: &Received, decoded: &Decoded) -> io::Result<()> {
         match self.style {
             Style::Json => {
-                serde_json::to_writer(&mut self.out, &to_json(received))?;
+                write_json(&mut self.out, received, decoded)?;
                 self.out.write_all(b"\n")
             }
             Style::Csv => {
@@ -88,7 +98,7 @@ pub(super) fn headers(received: &Received) -> Value {
 }
 
 /// Text as it is, and nothing where there is nothing. Other bytes are base64, as is text that looks like one of these.
-fn cell(bytes: Option<&bytes::Bytes>) -> String {
+pub(super) fn cell(bytes: Option<&bytes::Bytes>) -> String {
     let Some(bytes) = bytes else { return String::new() };
     match std::str::from_utf8(bytes) {
         Ok(text) if !text.is_empty() && !text.starts_with("base64:") => text.to_owned(),

@@ -1,0 +1,111 @@
+//! `consume --decode --to`: the columns come from the schemas, and `produce --schema` restores the files.
+
+use std::fs::File;
+
+use parquet::file::reader::{FileReader, SerializedFileReader};
+use parquet::record::Field;
+use serde_json::{Value, json};
+
+use super::{Topic, lines, stderr};
+
+fn record(fields: &Value) -> String {
+    json!({"type": "record", "name": "Trip", "fields": fields}).to_string()
+}
+
+/// The rows of one file of `out.parquet`.
+fn part(topic: &Topic, number: u32) -> Vec<Vec<(String, Field)>> {
+    let path = topic.files.path().join(format!("out.parquet/part-{number:05}.parquet"));
+    let reader = SerializedFileReader::new(File::open(path).unwrap()).unwrap();
+    reader.get_row_iter(None).unwrap().map(|row| row.unwrap().into_columns()).collect()
+}
+
+fn cell<'a>(row: &'a [(String, Field)], name: &str) -> &'a Field {
+    &row.iter().find(|(column, _)| column == name).unwrap().1
+}
+
+#[test]
+fn every_type_survives_an_export_and_an_import_in_each_format() {
+    let Some(topic) = Topic::new(&[]) else { return };
+    let fields = json!([
+        {"name": "day", "type": {"type": "int", "logicalType": "date"}},
+        {"name": "at", "type": {"type": "long", "logicalType": "timestamp-nanos"}},
+        {"name": "fare", "type": {"type": "bytes", "logicalType": "decimal", "precision": 30, "scale": 2}},
+        {"name": "raw", "type": "bytes"},
+        {"name": "ratio", "type": "double"},
+        {"name": "stops", "type": {"type": "array", "items": {"type": "map", "values": "long"}}},
+        {"name": "_offset", "type": ["null", "string"]},
+    ]);
+    topic.register("value", "avro", &record(&fields));
+    let value = json!({
+        "day": "1969-12-31", "at": "1970-01-01T00:00:01.000001001Z",
+        "fare": "-1234567890123456789012345.60", "raw": "/wA=", "ratio": "NaN",
+        "stops": [{"a,\"b\"": i64::MAX}], "_offset": "its own",
+    });
+    topic.ok("produce @ --schema @-value --key day -H trace=7", &value.to_string());
+    topic.put(b"\xff", None, &[]);
+    let records = |name: &str| {
+        let mut all =
+            lines(&topic.ok(&format!("consume {name} --from-beginning --decode --json"), ""));
+        all.iter_mut().for_each(|record| record["topic"] = Value::Null);
+        all
+    };
+    assert_eq!(records("@")[0]["value"], value);
+    for format in ["parquet", "csv", "jsonl"] {
+        topic.ok(&format!("consume @ --from-beginning --decode --to %/out.{format}"), "");
+        topic.ok(&format!("topic create @-{format} --partitions 1"), "");
+        topic.ok(&format!("produce @-{format} %/out.{format} --schema @-value"), "");
+        assert_eq!(records(&format!("@-{format}")), records("@"), "{format}");
+    }
+    let row = &part(&topic, 0)[0];
+    assert_eq!(cell(row, "day"), &Field::Date(-1));
+    assert_eq!(cell(row, "at"), &Field::TimestampMicros(1_000_001));
+    assert_eq!(cell(row, "fare").to_string(), "-1234567890123456789012345.60");
+    assert_eq!(cell(row, "raw"), &Field::Bytes(vec![0xff, 0].into()));
+}
+
+#[test]
+fn no_field_of_any_version_is_lost() {
+    let Some(topic) = Topic::new(&[]) else { return };
+    let optional = |name| json!({"name": name, "type": "string", "default": ""});
+    let versions = [
+        (json!([{"name": "n", "type": "int"}, optional("old")]), json!({"n": 1, "old": "a"})),
+        (
+            json!([{"name": "n", "type": "long"}, optional("new")]),
+            json!({"n": 1_i64 << 40, "new": "b"}),
+        ),
+        (
+            json!([{"name": "n", "type": "double"}, optional("late")]),
+            json!({"n": 0.5, "late": "c"}),
+        ),
+    ];
+    let evolve = |(fields, value): &(Value, Value)| {
+        topic.register("value", "avro", &record(fields));
+        topic.ok("produce @ --schema @-value", &value.to_string());
+    };
+    let export = |flags| topic.run(&format!("consume @ --decode --resume --to {flags}"), "");
+    versions[..2].iter().for_each(evolve);
+    topic.ok("produce @", "unframed");
+    for flags in ["%/out.parquet", "%/out.csv --count 1", "%/out.csv"] {
+        assert_eq!(stderr(&export(flags)).matches("warning").count(), 0);
+    }
+    let rows = part(&topic, 0);
+    let column = |name| rows.iter().map(|row| cell(row, name).clone()).collect::<Vec<_>>();
+    assert_eq!(column("n"), [Field::Long(1), Field::Long(1 << 40), Field::Null]);
+    assert_eq!(column("new"), [Field::Null, Field::Str("b".into()), Field::Null]);
+    assert_eq!(column("_value"), [Field::Null, Field::Null, Field::Str("unframed".into())]);
+
+    evolve(&versions[2]);
+    assert!(stderr(&export("%/out.parquet")).contains("lack the new columns late"));
+    let row = &part(&topic, 1)[0];
+    assert_eq!(cell(row, "late"), &Field::Str("c".into()));
+    assert_eq!(cell(row, "_extra"), &Field::Str(r#"{"n":0.5}"#.into()));
+    assert!(stderr(&export("%/out.csv")).contains("field \"late\" has no column"));
+    let csv = std::fs::read_to_string(topic.files.path().join("out.csv")).unwrap();
+    assert!(
+        csv.starts_with("_partition,_offset,_timestamp,_key,n,old,new,_key_schema_id,"),
+        "{csv}"
+    );
+    assert!(csv.ends_with("\"{\"\"late\"\":\"\"c\"\"}\"\n"), "{csv}");
+    let raw = topic.run("consume @ --resume --to %/out.csv", "");
+    assert!(stderr(&raw).contains("was exported with --decode"), "{}", stderr(&raw));
+}
