@@ -3,7 +3,7 @@
 Usage: demo.py JANGBU FLIGHTS.csv, beside which is weather.csv
 
 What is checked: as many records as rows, per key the same rows in the same order, offsets without a gap
-in each partition, one partition per key. The bus is demo_bus.py. Exits non-zero when anything is off. Ends its own processes only.
+in each partition, one partition per key. The bus is demo_bus.py; schemas are demo_schemas.py. Exits non-zero when anything is off. Ends its own processes only.
 """
 
 import collections
@@ -16,6 +16,7 @@ import sys
 import time
 
 import demo_bus
+import demo_schemas
 from demo_node import HOME, Node, Off, rate, step, tail
 
 TOPIC, KEY, PARTITIONS = "flights", "tailnum", 6
@@ -164,6 +165,7 @@ def run(node, path):
     demo_bus.run(node, path)
     step("Look up a key")
     ask(node, header, by_key)
+    demo_schemas.run(node.binary, node.kafka, path)
     print(f"stopped with SIGTERM in {node.stop() * 1000:.0f} ms")
 
 
@@ -198,6 +200,7 @@ and in another terminal:
   {binary} topic describe {TOPIC}
   {binary} consume {TOPIC} --from-beginning --count 5
   {binary} get {TOPIC} KEY --history 3
+  {binary} consume {demo_schemas.TOPIC} --from-beginning --decode --count 5
   kcat -b 127.0.0.1:9092 -C -t {TOPIC} -o -5 -e""")
     return 0
 

@@ -19,7 +19,7 @@ class Off(Exception):
     """Something is not as promised."""
 
 
-def step(text):
+def step(text: str) -> None:
     print(f"\n== {text}", flush=True)
 
 
