@@ -75,6 +75,8 @@ mod partitioner;
 mod producer;
 mod protobuf;
 mod record;
+#[cfg(feature = "schema")]
+pub mod schema;
 mod setters;
 mod sizes;
 

@@ -1,0 +1,196 @@
+//! Serde values as Avro, with the id of their schema.
+//!
+//! `apache-avro` parses, encodes and decodes, and its mapping of serde types applies. Its limits on nesting and on
+//! allocation are process-wide (`apache_avro::util`). Not here: schema resolution (`avro/resolve.rs`).
+
+mod resolve;
+#[cfg(test)]
+mod tests;
+
+use std::collections::HashSet;
+use std::fmt::Display;
+use std::sync::Arc;
+
+use apache_avro::Schema;
+use apache_avro::reader::datum::GenericDatumReader;
+use apache_avro::schema::ResolvedSchema;
+use apache_avro::writer::datum::GenericDatumWriter;
+use bytes::Bytes;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use super::cache::Cache;
+use super::wire::{prefixed, shortened, undecodable};
+use super::{Definition, Error, Framed, Registry, Result, SchemaType, Source, Tag};
+
+/// A schema and those that it refers to.
+#[derive(Debug)]
+struct Parsed {
+    dependencies: Vec<Schema>,
+    root: Schema,
+    text_bytes: usize,
+}
+
+impl Parsed {
+    async fn fetch(registry: &Registry, definition: &Definition) -> Result<Self> {
+        let dependencies = registry.dependencies(definition).await?;
+        let mut ids = HashSet::new();
+        let distinct = dependencies.iter().filter(|each| ids.insert(each.target.id));
+        let texts: Vec<_> = distinct.map(|each| each.target.definition.schema.as_str()).collect();
+        Self::new(&definition.schema, &texts)
+    }
+
+    /// Parses the texts as the fields of one record, so that each sees every type that an earlier one defines.
+    /// The library's own list parser accepts only named types, and resolves only their outermost names.
+    fn new(root: &str, dependencies: &[&str]) -> Result<Self> {
+        fn invalid(error: impl Display) -> Error {
+            Error::InvalidSchema(shortened(error))
+        }
+        let (mut fields, mut text_bytes) = (Vec::new(), 0);
+        for text in dependencies.iter().chain([&root]) {
+            let schema: Value =
+                serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(invalid)?;
+            fields.push(json!({ "name": format!("f{}", fields.len()), "type": schema }));
+            text_bytes += text.len();
+        }
+        let all = json!({ "type": "record", "name": "jangbu_schema_list", "fields": fields });
+        let mut dependencies: Vec<_> = match Schema::parse(all).map_err(invalid)? {
+            Schema::Record(all) => all.fields.into_iter().map(|field| field.schema).collect(),
+            _ => Vec::new(),
+        };
+        let root = dependencies.pop().expect("a record parses to a record with its fields");
+        let parsed = Self { dependencies, root, text_bytes };
+        parsed.names().map_err(invalid)?;
+        Ok(parsed)
+    }
+
+    fn names(&self) -> apache_avro::AvroResult<ResolvedSchema<'_>> {
+        ResolvedSchema::new_with_schemata(self.dependencies.iter().chain([&self.root]).collect())
+    }
+
+    fn write<T: Serialize>(&self, value: &T, out: &mut Vec<u8>) -> Result<()> {
+        let written = self.names().and_then(|names| {
+            let writer = GenericDatumWriter::builder(&self.root).resolved_schemata(names);
+            writer.build()?.write_ser(out, value)
+        });
+        written.map(drop).map_err(|error| Error::Encode(shortened(error)))
+    }
+
+    fn read<T: DeserializeOwned>(&self, mut payload: &[u8], reader: Option<&Self>) -> Result<T> {
+        let names = self.names().map_err(undecodable)?;
+        let datum = GenericDatumReader::builder(&self.root).resolved_writer_schemata(names.clone());
+        let datum = datum.build().map_err(undecodable)?;
+        let mut value = datum.read_value(&mut payload).map_err(undecodable)?;
+        if !payload.is_empty() {
+            return Err(undecodable(format!("{} bytes follow the value", payload.len())));
+        }
+        if let Some(reader) = reader {
+            let reader_names = reader.names().map_err(undecodable)?;
+            let both =
+                resolve::Names { writer: names.get_names(), reader: reader_names.get_names() };
+            value = both.resolve(value, &self.root, &reader.root).map_err(undecodable)?;
+        }
+        apache_avro::from_value(&value).map_err(undecodable)
+    }
+}
+
+/// Encodes serde values with one Avro schema.
+///
+/// ```no_run
+/// use jangbu_client::schema::{AvroDecoder, AvroEncoder, Registry, RegistryConfig, Source};
+///
+/// #[derive(serde::Serialize, serde::Deserialize)]
+/// struct Flight {
+///     origin: String,
+/// }
+///
+/// # async fn example() -> jangbu_client::schema::Result<()> {
+/// let registry = Registry::new(RegistryConfig::for_urls("http://127.0.0.1:9600/registry"))?;
+/// let encoder = AvroEncoder::new(&registry, "flights-value", Source::Latest).await?;
+/// let value = encoder.encode(&Flight { origin: "ICN".into() })?;
+/// let flight: Flight = AvroDecoder::new(&registry).decode(&value).await?;
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Debug, Clone)]
+pub struct AvroEncoder {
+    id: i32,
+    schema: Arc<Parsed>,
+}
+
+impl AvroEncoder {
+    /// An encoder for one schema of `subject`.
+    ///
+    /// # Errors
+    /// Those of the registry, and [`Error::InvalidSchema`] if the schema is not valid Avro.
+    pub async fn new(registry: &Registry, subject: &str, source: Source) -> Result<Self> {
+        let (id, definition) = source.select(registry, subject, SchemaType::Avro).await?;
+        Ok(Self { id, schema: Arc::new(Parsed::fetch(registry, &definition).await?) })
+    }
+
+    /// The id of its schema.
+    pub fn id(&self) -> i32 {
+        self.id
+    }
+
+    /// A record's key or value.
+    ///
+    /// # Errors
+    /// [`Error::Encode`] if the value does not match the schema.
+    pub fn encode<T: Serialize>(&self, value: &T) -> Result<Bytes> {
+        let mut bytes = prefixed(self.id);
+        self.schema.write(value, &mut bytes)?;
+        Ok(bytes.into())
+    }
+}
+
+/// Decodes Avro that was written with any registered schema. Clones share a cache.
+#[derive(Debug, Clone)]
+pub struct AvroDecoder {
+    registry: Registry,
+    reader: Option<Arc<Parsed>>,
+    writers: Arc<Cache<Tag, Arc<Parsed>>>,
+}
+
+impl AvroDecoder {
+    /// A decoder that gives serde each record in the shape of its writer's schema.
+    pub fn new(registry: &Registry) -> Self {
+        Self { registry: registry.clone(), reader: None, writers: Arc::new(registry.new_cache()) }
+    }
+
+    /// A decoder that first resolves each record to the `reader` schema, with its defaults, aliases and promotions.
+    /// Only the references of `reader` need to be registered.
+    ///
+    /// # Errors
+    /// Those of the registry, and [`Error::InvalidSchema`] if `reader` is not valid Avro.
+    pub async fn with_reader(registry: &Registry, reader: &Definition) -> Result<Self> {
+        let reader = Parsed::fetch(registry, reader).await?;
+        Ok(Self { reader: Some(Arc::new(reader)), ..Self::new(registry) })
+    }
+
+    /// Decodes a key or value that begins with its schema id.
+    ///
+    /// # Errors
+    /// [`Error::Decode`], [`Error::InvalidSchema`], and those of the registry.
+    pub async fn decode<T: DeserializeOwned>(&self, bytes: &[u8]) -> Result<T> {
+        self.decode_framed(&Framed::parse(bytes)?).await
+    }
+
+    /// Decodes a key or value that may be tagged in a header.
+    ///
+    /// # Errors
+    /// As [`Self::decode`].
+    pub async fn decode_framed<T: DeserializeOwned>(&self, framed: &Framed<'_>) -> Result<T> {
+        let writer = match self.writers.get(&framed.tag) {
+            Some(writer) => writer,
+            None => {
+                let definition = framed.schema(&self.registry, SchemaType::Avro).await?;
+                let writer = Arc::new(Parsed::fetch(&self.registry, &definition).await?);
+                self.writers.insert(framed.tag, Arc::clone(&writer), writer.text_bytes);
+                writer
+            }
+        };
+        writer.read(&framed.payload, self.reader.as_deref())
+    }
+}

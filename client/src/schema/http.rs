@@ -1,0 +1,197 @@
+//! JSON requests to a registry, with failover between its URLs and retries.
+//!
+//! Invariants:
+//! - Every request of the client may be repeated safely.
+//! - Redirects are not followed, so credentials go only to the URL that they came with.
+
+#[cfg(test)]
+mod tests;
+
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Instant;
+
+use bytes::Bytes;
+use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
+use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
+use hyper::{Method, Request, StatusCode};
+use hyper_rustls::{ConfigBuilderExt, HttpsConnector, HttpsConnectorBuilder};
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::{TokioExecutor, TokioTimer};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use super::endpoint::{self, Endpoint};
+use super::{Error, RegistryConfig, Result};
+use crate::config::LONGEST;
+
+const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
+const ACCEPTED: &str = "application/vnd.schemaregistry.v1+json, application/json";
+/// The characters of a registry's error message that are kept.
+const MESSAGE_CHARS_MAX: usize = 16_384;
+
+#[derive(Debug)]
+pub(super) struct Http {
+    client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    endpoints: Vec<Endpoint>,
+    /// The index of the endpoint that is tried first.
+    preferred: AtomicUsize,
+    /// Until the first response, a failure to connect is taken for a wrong address and is not retried.
+    has_responded: AtomicBool,
+    config: RegistryConfig,
+}
+
+impl Http {
+    pub(super) fn new(config: RegistryConfig) -> Result<Self> {
+        let endpoints = endpoint::parse_list(&config.urls)?;
+        let mut tcp = HttpConnector::new();
+        tcp.enforce_http(false);
+        tcp.set_nodelay(true);
+        tcp.set_connect_timeout(Some(config.connect_timeout.min(LONGEST)));
+        let connector = HttpsConnectorBuilder::new().with_tls_config(tls(&endpoints)?);
+        let connector = connector.https_or_http().enable_http1().wrap_connector(tcp);
+        let client =
+            Client::builder(TokioExecutor::new()).pool_timer(TokioTimer::new()).build(connector);
+        let (preferred, has_responded) = Default::default();
+        Ok(Self { client, endpoints, preferred, has_responded, config })
+    }
+
+    pub(super) fn urls(&self) -> impl Iterator<Item = &str> {
+        self.endpoints.iter().map(|endpoint| endpoint.url.as_str())
+    }
+
+    pub(super) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T> {
+        self.call(Method::GET, path, None).await
+    }
+
+    /// Tries each URL in turn, and pauses between rounds.
+    pub(super) async fn call<T: DeserializeOwned>(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<T> {
+        let body = body.map(|body| Bytes::from(body.to_string()));
+        let (started, count) = (Instant::now(), self.endpoints.len());
+        let mut index = self.preferred.load(Ordering::Relaxed);
+        let (mut attempts, mut rounds) = (0, 0);
+        loop {
+            let error = match self.attempt(&self.endpoints[index], &method, path, &body).await {
+                Err(error) if error.is_retriable() => error,
+                done => return done,
+            };
+            tracing::debug!(%error, path, "schema registry request failed");
+            index = (index + 1) % count;
+            self.preferred.store(index, Ordering::Relaxed);
+            attempts += 1;
+            if attempts % count == 0 {
+                rounds += 1;
+                let pause = crate::Config::default().backoff(rounds);
+                let is_late = started.elapsed() + pause > self.config.retry_timeout;
+                if is_late || !self.has_responded.load(Ordering::Relaxed) {
+                    return Err(error);
+                }
+                tokio::time::sleep(pause).await;
+            }
+        }
+    }
+
+    async fn attempt<T: DeserializeOwned>(
+        &self,
+        endpoint: &Endpoint,
+        method: &Method,
+        path: &str,
+        body: &Option<Bytes>,
+    ) -> Result<T> {
+        let url = &endpoint.url;
+        let mut request = Request::builder()
+            .method(method)
+            .uri(format!("{url}{path}"))
+            .header(ACCEPT, ACCEPTED)
+            .header(USER_AGENT, concat!("jangbu-client/", env!("CARGO_PKG_VERSION")));
+        if body.is_some() {
+            request = request.header(CONTENT_TYPE, MEDIA_TYPE);
+        }
+        if let Some(authorization) = &endpoint.authorization {
+            request = request.header(AUTHORIZATION, authorization);
+        }
+        let request = request
+            .body(Full::new(body.clone().unwrap_or_default()))
+            .map_err(|error| Error::InvalidArgument(format!("invalid request: {error}")))?;
+        let after = self.config.request_timeout;
+        let (status, body) = tokio::time::timeout(after, self.exchange(url, request))
+            .await
+            .map_err(|_| Error::Timeout { url: url.clone(), after })??;
+        if !status.is_success() {
+            return Err(rejection(url, status, &body));
+        }
+        let body: &[u8] = if body.is_empty() { b"null" } else { &body };
+        serde_json::from_slice(body).map_err(|error| Error::BadResponse {
+            url: url.clone(),
+            reason: format!("not the JSON of a schema registry: {error}"),
+        })
+    }
+
+    async fn exchange(
+        &self,
+        url: &str,
+        request: Request<Full<Bytes>>,
+    ) -> Result<(StatusCode, Bytes)> {
+        let response =
+            self.client.request(request).await.map_err(|error| unreachable(url, &error))?;
+        self.has_responded.store(true, Ordering::Relaxed);
+        let (status, limit) = (response.status(), self.config.response_bytes_max);
+        match Limited::new(response.into_body(), limit).collect().await {
+            Ok(body) => Ok((status, body.to_bytes())),
+            Err(error) if error.is::<LengthLimitError>() => Err(Error::BadResponse {
+                url: url.to_owned(),
+                reason: format!("the body has more than {limit} bytes"),
+            }),
+            Err(error) => Err(unreachable(url, &*error)),
+        }
+    }
+}
+
+/// Trusts the system's certificates, or those in `SSL_CERT_FILE` and `SSL_CERT_DIR`. Plain HTTP needs none.
+fn tls(endpoints: &[Endpoint]) -> Result<rustls::ClientConfig> {
+    let failed = |reason: String| Error::InvalidArgument(format!("cannot set up TLS: {reason}"));
+    #[allow(deprecated, reason = "the other provider, aws-lc, is a large C build")]
+    let provider = rustls::crypto::ring::default_provider();
+    let builder = rustls::ClientConfig::builder_with_provider(provider.into())
+        .with_safe_default_protocol_versions()
+        .map_err(|error| failed(error.to_string()))?;
+    let builder = if endpoints.iter().any(|endpoint| endpoint.url.starts_with("https:")) {
+        builder.with_native_roots().map_err(|error| failed(error.to_string()))?
+    } else {
+        builder.with_root_certificates(rustls::RootCertStore::empty())
+    };
+    Ok(builder.with_no_client_auth())
+}
+
+fn unreachable(url: &str, mut error: &dyn std::error::Error) -> Error {
+    while let Some(cause) = error.source() {
+        error = cause;
+    }
+    Error::Unreachable { url: url.to_owned(), reason: error.to_string() }
+}
+
+/// The error for a response that is not a success. Proxies and other servers send bodies of their own.
+fn rejection(url: &str, status: StatusCode, body: &[u8]) -> Error {
+    #[derive(Deserialize)]
+    struct Body {
+        error_code: u32,
+        message: Option<String>,
+    }
+    let (code, message) = match serde_json::from_slice::<Body>(body) {
+        Ok(Body { error_code, message: Some(message) }) => {
+            (error_code, message.chars().take(MESSAGE_CHARS_MAX).collect())
+        }
+        Ok(Body { error_code, message: None }) => (error_code, format!("HTTP {status}")),
+        Err(_) if status.is_redirection() || matches!(status.as_u16(), 400 | 404 | 405) => {
+            return Error::BadResponse { url: url.to_owned(), reason: format!("HTTP {status}") };
+        }
+        Err(_) => (status.as_u16().into(), format!("HTTP {status} from {url}")),
+    };
+    Error::Rejected { status: status.as_u16(), code, message }
+}
