@@ -11,6 +11,7 @@ pub(crate) mod health;
 mod inspect;
 mod produce;
 mod recover;
+pub(crate) mod schema;
 mod serve;
 pub(crate) mod top;
 mod topic;
@@ -34,9 +35,9 @@ Exit codes:
   0  success
   1  a broker rejected the request, or another error occurred
   2  invalid command line
-  3  no broker is reachable
-  4  invalid row in the input
-  5  topic, partition, group, key, broker or cluster not found
+  3  no broker or schema registry is reachable
+  4  invalid row or schema in the input
+  5  topic, partition, group, key, schema, broker or cluster not found
   6  timed out waiting for a response or acknowledgement
 
 Named clusters are defined in ~/.config/jangbu/clusters.toml (or the file named by JANGBU_CLUSTERS):
@@ -54,6 +55,7 @@ Examples:
   jangbu consume flights --from-beginning --count 10
   jangbu get state N14228
   jangbu group describe billing --watch
+  jangbu schema register flights-value flight.avsc
   jangbu --cluster prod topic list";
 
 /// A durable, distributed commit log compatible with the Kafka protocol.
@@ -88,6 +90,9 @@ pub(crate) enum Command {
     /// List, describe and delete consumer groups, and reset their offsets.
     #[command(subcommand)]
     Group(group::GroupCommand),
+    /// List, register, check, delete, export and import schemas.
+    #[command(subcommand)]
+    Schema(schema::SchemaCommand),
     /// Monitor brokers, topics and groups in real time.
     Top(top::TopArgs),
     /// Produce records from a file or standard input.

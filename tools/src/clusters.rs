@@ -23,6 +23,8 @@ pub(crate) struct Cluster {
     pub brokers: String,
     /// `host:port` of the nodes' HTTP ports, separated by commas.
     pub http: Option<String>,
+    /// The URLs of its schema registry, separated by commas.
+    pub registry: Option<String>,
 }
 
 /// The file with the clusters.
@@ -37,7 +39,7 @@ struct Clusters {
 
 impl Cluster {
     fn at(brokers: String) -> Self {
-        Self { brokers, http: None }
+        Self { brokers, http: None, registry: None }
     }
 
     /// Where its nodes answer HTTP.

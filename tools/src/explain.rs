@@ -2,11 +2,13 @@
 
 use std::process::ExitCode;
 
+use jangbu_client::schema::{self, code};
 use jangbu_client::{Error, ErrorCode};
 
 use crate::get::Missing;
 use crate::output;
 use crate::produce::BadRow;
+use crate::schema::BadInput;
 
 /// A broker refused, or something failed.
 const FAILED: u8 = 1;
@@ -14,7 +16,7 @@ const FAILED: u8 = 1;
 const BAD_USAGE: u8 = 2;
 /// No broker answers.
 const UNREACHABLE: u8 = 3;
-/// The input has a bad row.
+/// The input has a bad row, or is not a valid schema.
 const BAD_INPUT: u8 = 4;
 /// What was named does not exist.
 const NOT_FOUND: u8 = 5;
@@ -37,7 +39,12 @@ pub(crate) fn report(error: &anyhow::Error, json: bool) -> ExitCode {
     if is_closed_output(error) {
         return ExitCode::SUCCESS;
     }
-    output::error(&format!("{error:#}"), hint(error), json);
+    let mut text = format!("{error:#}");
+    // A registry's messages quote subjects and schemas that others chose.
+    if !json && registry_error(error).is_some() {
+        text = output::visible(&text);
+    }
+    output::error(&text, hint(error), json);
     ExitCode::from(code(error))
 }
 
@@ -59,8 +66,50 @@ fn client_error(error: &anyhow::Error) -> Option<&Error> {
     error.chain().find_map(|cause| cause.downcast_ref())
 }
 
+fn registry_error(error: &anyhow::Error) -> Option<&schema::Error> {
+    error.chain().find_map(|cause| cause.downcast_ref())
+}
+
+fn registry_code(error: &schema::Error) -> u8 {
+    match error {
+        schema::Error::InvalidArgument(_) => BAD_USAGE,
+        schema::Error::Unreachable { .. } => UNREACHABLE,
+        schema::Error::Timeout { .. } => LATE,
+        schema::Error::Rejected { code: code::INVALID_SCHEMA, .. } => BAD_INPUT,
+        _ if error.is_not_found() => NOT_FOUND,
+        _ => FAILED,
+    }
+}
+
+fn registry_hint(error: &schema::Error) -> Option<&'static str> {
+    Some(match error {
+        schema::Error::Unreachable { .. } => {
+            "check that the registry is running, or specify another with --registry URL"
+        }
+        schema::Error::BadResponse { .. } | schema::Error::Rejected { code: 404, .. } => {
+            "check the URL; jangbu serves its registry at http://HOST:9600/registry"
+        }
+        schema::Error::Rejected { status: 401, .. } => {
+            "put the credentials in the URL: https://USER:PASSWORD@HOST"
+        }
+        schema::Error::Rejected { status: 409, .. } => {
+            "change the schema, or the subject's level with `jangbu schema config SUBJECT --compatibility LEVEL`"
+        }
+        schema::Error::Rejected { code: code::SUBJECT_NOT_FOUND, .. } => {
+            "list subjects with `jangbu schema list`"
+        }
+        schema::Error::Rejected { code: code::VERSION_NOT_FOUND, .. } => {
+            "list versions with `jangbu schema list SUBJECT`"
+        }
+        schema::Error::Rejected { code: code::REFERENCE_EXISTS, .. } => {
+            "first delete the schemas that refer to it"
+        }
+        _ => return None,
+    })
+}
+
 fn code(error: &anyhow::Error) -> u8 {
-    if error.chain().any(|cause| cause.is::<BadRow>()) {
+    if error.chain().any(|cause| cause.is::<BadRow>() || cause.is::<BadInput>()) {
         return BAD_INPUT;
     }
     if error.is::<BadUsage>() {
@@ -71,6 +120,9 @@ fn code(error: &anyhow::Error) -> u8 {
         || error.chain().any(|cause| cause.is::<NotFound>() || cause.is::<Missing>())
     {
         return NOT_FOUND;
+    }
+    if let Some(error) = registry_error(error) {
+        return registry_code(error);
     }
     match client_error(error) {
         Some(Error::Unreachable { .. }) => UNREACHABLE,
@@ -89,6 +141,9 @@ fn code(error: &anyhow::Error) -> u8 {
 
 /// What to do next, where that is known.
 fn hint(error: &anyhow::Error) -> Option<&'static str> {
+    if let Some(error) = registry_error(error) {
+        return registry_hint(error);
+    }
     match client_error(error)? {
         Error::Unreachable { .. } => Some(
             "start a node with `jangbu serve`, or specify a running broker with --brokers HOST:PORT",
@@ -118,6 +173,9 @@ fn hint(error: &anyhow::Error) -> Option<&'static str> {
         Error::Broker { code: ErrorCode::MessageTooLarge, .. } => {
             Some("the record exceeds the topic's max.message.bytes; raise that config")
         }
+        Error::Broker { code: ErrorCode::InvalidRecord, .. } => Some(
+            "the whole batch was refused; if the topic enforces a schema, add --schema SUBJECT to encode and check each row",
+        ),
         Error::Broker { code: ErrorCode::TopicAlreadyExists, .. } => {
             Some("choose another name, or delete the topic first with `jangbu topic delete NAME`")
         }

@@ -18,6 +18,8 @@ mod pages;
 mod produce;
 mod progress;
 mod recover;
+mod registry;
+mod schema;
 mod serve;
 mod stop;
 mod timestamp;
@@ -59,6 +61,7 @@ async fn run(cli: &Cli) -> anyhow::Result<()> {
         Command::Config(command) => config::run(command, cli.json).await,
         Command::Cluster(command) => cluster::run(command, cli.json).await,
         Command::Group(command) => group::run(command, cli.json).await,
+        Command::Schema(command) => schema::run(command, cli.json).await,
         Command::Top(args) => top::run(args, cli.json).await,
         Command::Produce(args) => produce::run(args, cli.json).await,
         Command::Consume(args) => consume::run(args, cli.json).await,

@@ -34,6 +34,8 @@ pub(crate) enum Unit {
     Records,
     /// Partitions that move.
     Partitions,
+    /// Anything else, with the words that follow the count, such as "subjects read".
+    Items(&'static str),
 }
 
 impl Progress {
@@ -59,6 +61,7 @@ impl Progress {
                 Unit::Bytes | Unit::Records => rate(records, elapsed),
                 Unit::Stored => format!("checked, {}", byte_rate(done, elapsed)),
                 Unit::Partitions => moved(done, self.total, elapsed),
+                Unit::Items(label) => format!("{label}, {}/s", per_second(done, elapsed)),
             });
             return;
         }
@@ -71,6 +74,9 @@ impl Progress {
             |total| format!("{} of {}", output::human_bytes(done), output::human_bytes(total));
         match (self.unit, self.total) {
             (Unit::Partitions, total) => format!("{done} of {total} partitions moved"),
+            (Unit::Items(label), total) => {
+                format!("{} of {} {label}", output::grouped(done), output::grouped(total))
+            }
             (Unit::Stored, total) => {
                 format!("{} checked, {}", of_bytes(total), byte_rate(done, elapsed))
             }
@@ -148,6 +154,7 @@ fn bar(total: u64, unit: Unit) -> ProgressBar {
             "{bar:30} {percent:>3}% {bytes}/{total_bytes} eta {eta} {msg}"
         }
         (Unit::Records, _) => "{bar:30} {percent:>3}% eta {eta} {msg}",
+        (Unit::Items(_), _) => "{bar:30} {pos}/{len} eta {eta} {msg}",
         (Unit::Partitions, _) => "{bar:30} {pos}/{len} {msg}",
     };
     let style = ProgressStyle::with_template(template).expect("the template is well formed");

@@ -17,4 +17,6 @@ mod healing;
 mod node;
 mod recover;
 mod replication_factor;
+mod schema;
+mod schema_records;
 mod top;

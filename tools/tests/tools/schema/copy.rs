@@ -1,0 +1,95 @@
+//! `jangbu schema export` and `import` keep ids, versions and settings, and leave the target's modes as they were.
+
+use serde_json::{Value, json};
+
+use super::{JSON_SCHEMA, Node, PROTO, XSD, record};
+
+/// A registry with gaps in its ids and versions, references against the alphabet, and soft-deleted versions.
+fn filled() -> Node {
+    let node = Node::start();
+    for kind in ["int", "long", "double"] {
+        node.ok("register z", record("Z", &[("a", kind)]));
+    }
+    node.ok("delete z --version 1 --permanent --yes", "");
+    node.ok("register a --reference Z=z", record("A", &[("z", "Z")]));
+    node.ok("register gone --reference Z=z:2", record("G", &[("z", "Z")]));
+    node.ok("delete gone", "");
+    node.ok("delete z --version 2", "");
+    for (subject, text) in
+        [("air/gate.proto", PROTO), ("same", PROTO), ("x", XSD), ("j", JSON_SCHEMA)]
+    {
+        node.ok(&format!("register {subject}"), text);
+    }
+    node.ok("delete j", "");
+    node.ok("register j", JSON_SCHEMA);
+    node.ok("config --compatibility full", "");
+    node.ok("config j --compatibility none --policy lenient --mode readonly", "");
+    node
+}
+
+#[test]
+fn a_copy_from_a_file_or_a_url_equals_the_source_and_can_be_repeated() {
+    let (source, dir) = (filled(), tempfile::tempdir().unwrap());
+    let file = dir.path().join("schemas.json").display().to_string();
+    assert_eq!(source.json(&format!("export {file}"), "")[0]["subjects"], 7);
+    let exported = std::fs::read_to_string(&file).unwrap();
+    for import in [format!("import {file}"), format!("import --from {}", source.url())] {
+        let target = Node::start();
+        let planned = target.json(&format!("{import} --dry-run"), "").remove(0);
+        assert_eq!(target.ok("list --deleted", ""), "");
+        assert_eq!(target.json(&import, "")[0]["imported"], planned["imported"]);
+        assert_eq!(target.ok("export", ""), exported);
+
+        let again = json!({
+            "subjects": 7, "imported": 0, "already_present": planned["imported"],
+            "soft_deleted": 0, "settings_changed": 0, "dry_run": false,
+        });
+        assert_eq!(target.json(&import, ""), [again]);
+        let highest = source.json("list --deleted", "").iter().map(|row| row["id"].as_i64()).max();
+        assert!(target.json("register new", r#""int""#)[0]["id"].as_i64() > highest.unwrap());
+    }
+}
+
+fn export(versions: &[(&str, i32, i32, &str)]) -> String {
+    let subject = |&(name, version, id, schema): &(&str, i32, i32, &str)| json!({ "name": name, "versions": [{ "subject": name, "version": version, "id": id, "schema": schema }] });
+    json!({ "format": "jangbu-schemas/1", "subjects": versions.iter().map(subject).collect::<Value>() }).to_string()
+}
+
+#[test]
+fn a_conflict_or_a_damaged_file_changes_nothing() {
+    let node = Node::start();
+    let own = record("A", &[("a", "int")]);
+    node.ok("import", export(&[("a", 1, 5, &own)]));
+    let before = node.ok("export", "");
+    let taken = export(&[("fine", 1, 4, r#""long""#), ("b", 1, 5, r#""int""#)]);
+    node.fails(
+        "import",
+        taken,
+        1,
+        r#"id 5 is "b" version 1 in the source, but a different schema ("a" version 1)"#,
+    );
+    node.fails("import", export(&[("a", 1, 6, &own)]), 1, "has id 6 in the source, but id 5");
+    node.fails(
+        "import",
+        export(&[("b", 1, 7, r#""int""#), ("c", 1, 7, r#""long""#)]),
+        1,
+        "id 7 has different",
+    );
+    node.fails("import", export(&[("b", 0, 7, r#""int""#)]), 4, "invalid number");
+    node.fails("import", &before[..before.len() / 2], 4, "is not a file of `jangbu schema export`");
+    // The registry stores another spelling than the file has.
+    assert_eq!(node.json("import", export(&[("a", 1, 5, &own)]))[0]["already_present"], 1);
+    assert_eq!(node.ok("export", ""), before);
+}
+
+#[test]
+fn a_failed_import_restores_the_modes_and_can_be_continued() {
+    let node = Node::start();
+    node.ok("config a --mode readonly", "");
+    let with = |second| export(&[("a", 3, 10, r#""int""#), ("b", 1, 11, second)]);
+    node.fails("import", with(r#""Missing""#), 4, r#"cannot import "b" version 1 with id 11"#);
+    assert_eq!(node.setting("config a", "mode"), "READONLY subject");
+    assert_eq!(node.setting("config b", "mode"), "READWRITE global");
+    let report = node.json("import", with(r#""long""#)).remove(0);
+    assert_eq!((&report["imported"], &report["already_present"]), (&json!(1), &json!(1)));
+}
