@@ -181,6 +181,23 @@ pub fn headers(encoded: &[u8]) -> Option<Vec<RecordHeader<'_>>> {
     rest.is_empty().then_some(found)
 }
 
+/// The value of the last header called `name` in [`Record::headers`]; `None` if there is none or it is null.
+#[inline]
+#[must_use]
+pub fn last_header<'a>(encoded: &'a [u8], name: &[u8]) -> Option<&'a [u8]> {
+    let (count, mut rest) = zigzag_varint(encoded, 5)?;
+    let mut found = None;
+    for _ in 0..count {
+        let (each, at) = nullable(rest)?;
+        let (value, at) = nullable(at)?;
+        if each == Some(name) {
+            found = value;
+        }
+        rest = at;
+    }
+    found
+}
+
 /// The head of a record behind its length, and what follows it.
 fn head(record: &[u8]) -> Option<(Head, &[u8])> {
     let (timestamp_delta, rest) = varint(record.get(1..)?)?;

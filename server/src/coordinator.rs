@@ -5,6 +5,7 @@
 
 pub(crate) mod groups;
 pub(crate) mod runtime;
+pub(crate) mod schemas;
 
 use std::sync::Arc;
 
@@ -15,15 +16,19 @@ use crate::config::memory::Sizes;
 #[derive(Debug)]
 pub(crate) struct Coordinators {
     pub(crate) groups: groups::Coordinator,
+    pub(crate) schemas: Arc<schemas::Registry>,
 }
 
 impl Coordinators {
     pub(crate) fn new(broker: &Arc<Broker>, sizes: &Sizes) -> Self {
-        Self { groups: groups::Coordinator::new(Arc::clone(broker), sizes.members) }
+        Self {
+            groups: groups::Coordinator::new(Arc::clone(broker), sizes.members),
+            schemas: Arc::new(schemas::Registry::new(Arc::clone(broker))),
+        }
     }
 
     /// Runs until the node drains.
     pub(crate) async fn run(&self) {
-        self.groups.run().await;
+        tokio::join!(self.groups.run(), self.schemas.run());
     }
 }

@@ -1,10 +1,11 @@
 //! The HTTP port: `/healthz` (the process lives), `/readyz` (it can serve), `/metrics` (Prometheus),
-//! and keys (`http/keys.rs`), for a bounded number of clients (`http/clients.rs`).
+//! keys (`http/keys.rs`) and the schema registry (`http/registry.rs`), for a bounded number of clients (`http/clients.rs`).
 
 mod body;
 mod clients;
 mod keys;
 mod metrics;
+mod registry;
 
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use axum::Router;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
-use axum::routing::get;
+use axum::routing::{any, get};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
@@ -23,6 +24,7 @@ use crate::api::status::Status;
 struct Shared {
     status: Arc<Status>,
     draining: CancellationToken,
+    uploads: registry::Uploads,
 }
 
 /// Serves until the node drains, also while it is not ready yet.
@@ -34,7 +36,10 @@ pub(crate) async fn run(status: Arc<Status>, listener: TcpListener, draining: Ca
         .route("/topics/{topic}/keys", get(keys::list))
         .route("/topics/{topic}/keys/", get(keys::get))
         .route("/topics/{topic}/keys/{*key}", get(keys::get))
-        .with_state(Shared { status, draining: draining.clone() });
+        .route("/registry", any(registry::serve))
+        .route("/registry/", any(registry::serve))
+        .route("/registry/{*path}", any(registry::serve))
+        .with_state(Shared { status, draining: draining.clone(), uploads: Default::default() });
     let clients = Clients::new(listener);
     let serving = axum::serve(clients, routes).with_graceful_shutdown(draining.cancelled_owned());
     if let Err(error) = serving.await {

@@ -77,7 +77,7 @@ impl Status {
         self.broker.get()
     }
 
-    /// Makes the coordinators available to `/metrics`.
+    /// Makes the coordinators available to the HTTP port and to other nodes.
     pub(crate) fn set_coordinators(&self, coordinators: &Arc<Coordinators>) {
         self.coordinators.get_or_init(|| Arc::downgrade(coordinators));
     }

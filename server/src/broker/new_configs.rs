@@ -11,7 +11,12 @@ use crate::broker::topics::Refusal;
 use crate::protocol::version;
 
 /// The topic and broker configs that version 1 lacks, each with the version that added it.
-const ADDED: [(&str, u32); 7] = [
+const ADDED: [(&str, u32); 13] = [
+    ("confluent.key.schema.validation", version::SCHEMAS),
+    ("confluent.key.subject.name.strategy", version::SCHEMAS),
+    ("confluent.value.schema.validation", version::SCHEMAS),
+    ("confluent.value.subject.name.strategy", version::SCHEMAS),
+    ("jangbu.key.payload.validation", version::SCHEMAS),
     ("jangbu.metrics.max.series", version::OPERATIONS),
     ("jangbu.scrub.interval.ms", version::OPERATIONS),
     ("jangbu.scrub.rate.bytes.per.second", version::OPERATIONS),
@@ -19,9 +24,19 @@ const ADDED: [(&str, u32); 7] = [
     ("jangbu.storage.compression.level", version::STORAGE),
     ("jangbu.storage.payload.files", version::STORAGE),
     ("jangbu.validate.compressed", version::OPERATIONS),
+    ("jangbu.value.payload.validation", version::SCHEMAS),
 ];
 
 impl Broker {
+    /// A broker that is not known to support metadata version `needed`.
+    pub(crate) fn lacking(&self, needed: u32) -> Option<i32> {
+        let image = self.controller.image();
+        // The metadata version rises only a moment after the last broker has connected.
+        let is_older = |id: &i32| *id != self.id() && self.peers.version(*id) < needed;
+        let mut brokers = image.brokers.keys().copied();
+        if image.metadata_version < needed { brokers.find(is_older) } else { None }
+    }
+
     /// Checks that every broker knows the names in `configs`.
     ///
     /// # Errors
@@ -30,12 +45,8 @@ impl Broker {
         &self,
         configs: &BTreeMap<String, String>,
     ) -> Result<(), Refusal> {
-        let image = self.controller.image();
-        let added = ADDED.into_iter().filter(|(name, _)| configs.contains_key(*name));
-        // The metadata version rises only a moment after the last broker has connected.
-        for (name, needed) in added.filter(|(_, needed)| image.metadata_version < *needed) {
-            let is_older = |id: &&i32| **id != self.id() && self.peers.version(**id) < needed;
-            if let Some(id) = image.brokers.keys().find(is_older) {
+        for (name, needed) in ADDED.into_iter().filter(|(name, _)| configs.contains_key(*name)) {
+            if let Some(id) = self.lacking(needed) {
                 let text = format!(
                     "{name} needs metadata version {needed}, but broker {id} is down or runs an \
                      older release; upgrade every broker first"

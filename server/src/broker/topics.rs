@@ -13,6 +13,8 @@ use crate::controller::{self, Candidate, NewTopic, TopicPartition, candidates, p
 
 /// Where consumer groups and their offsets are stored, as in Kafka.
 pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
+/// Where the schema registry is stored.
+pub(crate) const SCHEMAS_TOPIC: &str = "__jangbu_schemas";
 /// As in Kafka: the name is part of file and metric names there.
 const NAME_BYTES_MAX: usize = 249;
 /// What Kafka keeps its metadata in.
@@ -48,7 +50,25 @@ pub(crate) async fn catch_up(broker: &Broker) {
 
 /// Topics of the broker's own, to which clients do not write.
 pub(crate) fn is_internal(topic: &str) -> bool {
-    matches!(topic, OFFSETS_TOPIC | "__transaction_state")
+    matches!(topic, OFFSETS_TOPIC | SCHEMAS_TOPIC | "__transaction_state")
+}
+
+/// Refuses new `configs` with which the schema registry's topic could lose records.
+///
+/// # Errors
+/// POLICY_VIOLATION.
+pub(crate) fn check_protected(
+    topic: &controller::Topic,
+    configs: &BTreeMap<String, String>,
+) -> Result<(), Refusal> {
+    let is_changed = |name: &&str| configs.get(*name) != topic.configs.get(*name);
+    match ["cleanup.policy", "jangbu.durability"].into_iter().find(is_changed) {
+        Some(name) if topic.name == SCHEMAS_TOPIC => {
+            let text = format!("{name} of {SCHEMAS_TOPIC} cannot be changed");
+            Err(Refusal::new(ResponseError::PolicyViolation, text))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Whether `name` is one that Kafka allows.

@@ -37,8 +37,8 @@ pub use describe::{
 pub(crate) use effective::OFFSETS_PARTITIONS_MAX;
 pub(crate) use group::{ASSIGNMENT_INTERVAL, HEARTBEAT_INTERVAL, SESSION_TIMEOUT, describe_group};
 pub use jangbu_engine::records::codec::Compression;
-pub(crate) use settings::ExtraSettings;
 pub use settings::{Durability, TimestampType, TopicSettings};
+pub(crate) use settings::{Enforcement, ExtraSettings, SubjectStrategy};
 pub use topic::{
     Accept, Policy, Standing, topic_config, topic_configs, topic_policies, validate_broker_config,
     validate_topic_config, validate_topic_configs,

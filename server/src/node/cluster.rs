@@ -83,6 +83,8 @@ pub(crate) struct Cluster {
     requests: Arc<Semaphore>,
     lookups: Arc<Semaphore>,
     lookup_turns: Semaphore,
+    /// Separate from `requests`, so that clients of the registry cannot crowd out the cluster's own.
+    schemas: Arc<Semaphore>,
 }
 
 impl Cluster {
@@ -129,6 +131,7 @@ impl Cluster {
             requests: Arc::new(Semaphore::new(REQUESTS_MAX)),
             lookups: Arc::new(Semaphore::new(LOOKUPS_ADMITTED_MAX)),
             lookup_turns: Semaphore::new(LOOKUPS_MAX),
+            schemas: Arc::new(Semaphore::new(REQUESTS_MAX)),
         };
         Ok((cluster, standing))
     }
@@ -307,6 +310,13 @@ impl Service for Answers {
             Request::ReadHighWatermarks(read) => cluster.spawn(incoming, async move |cluster| {
                 Ok(Response::HighWatermarks(cluster.broker()?.serve_high_watermarks(&read.groups)))
             }),
+            Request::Schemas(request) => {
+                cluster.spawn_within(&cluster.schemas, incoming, async move |cluster| {
+                    let coordinators =
+                        cluster.status.coordinators().ok_or("the node is starting")?;
+                    Ok(Response::Schemas(Arc::clone(&coordinators.schemas).serve(request).await))
+                });
+            }
             Request::Quorum(_) => {
                 let controller = cluster.controller.get().ok_or("the node is starting".to_owned());
                 let state = controller.map(|controller| controller.quorum_here());

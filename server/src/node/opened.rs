@@ -171,7 +171,7 @@ impl Opened {
         standing: &Standing,
         address: &Address,
     ) -> Result<Arc<Controller>, Error> {
-        let started = parts::broker_values(&self.config, self.kafka_addr, address);
+        let started = parts::broker_values(&self.config, self.kafka_addr, self.http_addr, address);
         let holder = Holder { broker: standing.node, started };
         let rebuilder = Rebuilder { cluster: Arc::clone(&self.cluster), holder };
         let controller = Arc::new(rebuilder.start().await?);

@@ -127,13 +127,18 @@ pub(super) fn peer_address(
 pub(super) fn broker_values(
     config: &Config,
     listening: SocketAddr,
+    http: SocketAddr,
     address: &Broker,
 ) -> BrokerValues {
     let mut values = BrokerValues::default();
     let node = address.id.to_string();
     let listeners = format!("PLAINTEXT://{listening}");
     let advertised = format!("PLAINTEXT://{}:{}", address.host, address.port);
+    let host =
+        if http.ip().is_unspecified() { address.host.clone() } else { http.ip().to_string() };
+    let registry = format!("http://{}/registry", host_port(&(host, http.port())));
     let pairs = [
+        ("jangbu.schema.registry.url", registry),
         ("node.id", node.clone()),
         ("broker.id", node),
         ("process.roles", "broker,controller".to_owned()),

@@ -134,6 +134,8 @@ pub(crate) struct Metrics {
     /// Bytes of batches before and after their compression at rest.
     pub(crate) compression_input_bytes: Counter,
     pub(crate) compression_output_bytes: Counter,
+    /// Batches that schema validation rejected.
+    pub(crate) schema_rejected_batches: Counter,
     /// Reads of a partition served from memory.
     pub(crate) cached_reads: Counter,
     /// Reads of a partition that had to go to RocksDB.
@@ -182,6 +184,7 @@ impl Metrics {
             fetched_bytes: Counter::default(),
             compression_input_bytes: Counter::default(),
             compression_output_bytes: Counter::default(),
+            schema_rejected_batches: Counter::default(),
             cached_reads: Counter::default(),
             disk_reads: Counter::default(),
             connections_open: Counter::default(),

@@ -16,7 +16,7 @@ use super::{LOOK, MOVES_AT_A_TIME, carry_out, plan};
 use crate::cli::AlterArgs;
 use crate::topic::{connect, warning};
 
-const OFFSETS_TOPIC: &str = "__consumer_offsets";
+const INTERNAL_TOPICS: [&str; 2] = ["__consumer_offsets", "__jangbu_schemas"];
 const OFFSETS_FACTOR: &str = "offsets.topic.replication.factor";
 /// How long the metadata of a broker may lag behind a completed reassignment.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
@@ -71,7 +71,7 @@ async fn check_lowering(
              `jangbu config set topic {name} min.insync.replicas={factor}`"
         );
     }
-    if name == OFFSETS_TOPIC
+    if INTERNAL_TOPICS.contains(&name)
         && let Some(controller) = view.cluster.controller
         && let Some(minimum) =
             number(client, &ConfigResource::Broker(controller), OFFSETS_FACTOR).await?

@@ -13,7 +13,7 @@ use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 
 use super::order::ProduceOrder;
 use super::origin::Origin;
-use crate::coordinator::{Coordinators, groups};
+use crate::coordinator::{Coordinators, groups, schemas};
 use crate::protocol::codes::ErrorCodes;
 use crate::protocol::{Key, layouts};
 use crate::resources::answers::Reserved;
@@ -202,6 +202,11 @@ impl Call {
     /// The group coordinator of this node.
     pub(crate) fn groups(&self) -> &groups::Coordinator {
         &self.coordinators.groups
+    }
+
+    /// The schema registry of this node.
+    pub(crate) fn schemas(&self) -> &Arc<schemas::Registry> {
+        &self.coordinators.schemas
     }
 
     /// Whether its answer waits for other members of a group, who may need the room of this request for theirs. What of it is kept then has

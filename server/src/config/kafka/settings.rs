@@ -148,6 +148,38 @@ pub(crate) struct ExtraSettings {
     pub(crate) validate_compressed: bool,
     /// The zstd level at which uncompressed batches are compressed at rest, unless that is off.
     pub(crate) at_rest_level: Option<i32>,
+    /// What record keys must satisfy.
+    pub(crate) key_schema: Enforcement,
+    /// What record values must satisfy.
+    pub(crate) value_schema: Enforcement,
+}
+
+/// How the keys or the values of a topic are checked against the schema registry.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Enforcement {
+    /// Whether each must be tagged with a schema.
+    pub(crate) requires_id: bool,
+    /// Whether each must be valid under its schema.
+    pub(crate) checks_payload: bool,
+    pub(crate) strategy: SubjectStrategy,
+}
+
+impl Enforcement {
+    pub(crate) fn is_on(self) -> bool {
+        self.requires_id || self.checks_payload
+    }
+}
+
+/// Which subject the schema of a key or value must be registered under.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum SubjectStrategy {
+    /// `TOPIC-key` or `TOPIC-value`.
+    #[default]
+    Topic,
+    /// The record's name.
+    Record,
+    /// `TOPIC-` and the record's name.
+    TopicRecord,
 }
 
 impl ExtraSettings {
@@ -164,7 +196,28 @@ impl ExtraSettings {
         broker: &BrokerConfigs,
     ) -> Result<Self, Invalid> {
         let text = |name| text(name, topic, broker);
+        let enforcement = |[id, payload, strategy]: [&'static str; 3]| {
+            Ok::<_, Invalid>(Enforcement {
+                requires_id: boolean(text(id)?).unwrap_or(false),
+                checks_payload: boolean(text(payload)?).unwrap_or(false),
+                strategy: match text(strategy)?.rsplit('.').next() {
+                    Some("RecordNameStrategy") => SubjectStrategy::Record,
+                    Some("TopicRecordNameStrategy") => SubjectStrategy::TopicRecord,
+                    _ => SubjectStrategy::Topic,
+                },
+            })
+        };
         Ok(Self {
+            key_schema: enforcement([
+                "confluent.key.schema.validation",
+                "jangbu.key.payload.validation",
+                "confluent.key.subject.name.strategy",
+            ])?,
+            value_schema: enforcement([
+                "confluent.value.schema.validation",
+                "jangbu.value.payload.validation",
+                "confluent.value.subject.name.strategy",
+            ])?,
             segment_ms: number("segment.ms", text("segment.ms")?)?,
             segment_bytes: number("segment.bytes", text("segment.bytes")?)?,
             validate_compressed: boolean(text("jangbu.validate.compressed")?).unwrap_or(true),

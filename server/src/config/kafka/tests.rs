@@ -21,7 +21,8 @@ const KAFKA_BROKER: &str = include_str!("kafka-4.3-broker-defaults.tsv");
 const DOCS: &str = include_str!("../../../../docs/configuration.md");
 
 /// Kafka's default would be slower for the first, and untrue for the others: no JMX, no Java classes, no such groups.
-const BROKER_DIFFERS: [&str; 8] = [
+const BROKER_DIFFERS: [&str; 9] = [
+    "jangbu.schema.registry.url",
     "group.consumer.assignment.interval.ms",
     "group.coordinator.rebalance.protocols",
     "log.dir",
@@ -350,11 +351,15 @@ fn a_broker_reports_what_it_was_started_with_and_hides_secrets() {
     let ask = Ask { synonyms: true, ..Ask::default() };
     let broker = broker(&[("node.id", "1"), ("broker.id", "1"), ("ssl.key.password", "secret")]);
     let rows = describe_broker(&broker, &ask);
-    assert_eq!(rows.len(), 348);
+    assert_eq!(rows.len(), 349);
     let changeable = rows.iter().filter(|row| !row.read_only).map(|row| row.name);
     let mut taken: BTreeSet<_> =
         topic_configs().iter().filter_map(|def| def.broker_synonym).collect();
-    taken.extend(BROKER_MORE.iter().filter(|name| **name != "jangbu.heal.after.ms"));
+    taken.extend(
+        BROKER_MORE.iter().filter(|name| {
+            !matches!(**name, "jangbu.heal.after.ms" | "jangbu.schema.registry.url")
+        }),
+    );
     taken.extend(["log.cleaner.backoff.ms", "log.cleaner.io.max.bytes.per.second"]);
     taken.insert("producer.id.expiration.ms");
     taken.extend(DYNAMIC);
@@ -378,7 +383,7 @@ fn keys_synonyms_and_documentation_come_only_when_asked_for() {
     let rows = describe_topic(&map(&[]), &BrokerConfigs::default(), &ask);
     assert_eq!(rows[0].documentation, topic_config("retention.ms").map(|def| def.doc));
     let all = Ask { keys: Some(&[]), ..Ask::default() };
-    assert_eq!(describe_topic(&map(&[]), &BrokerConfigs::default(), &all).len(), 38);
+    assert_eq!(describe_topic(&map(&[]), &BrokerConfigs::default(), &all).len(), 44);
 }
 
 #[test]
@@ -526,6 +531,8 @@ fn extra_settings_follow_the_topic_else_the_broker_else_the_default() {
     let kafkas = ExtraSettings {
         segment_ms: 604_800_000,
         segment_bytes: 1 << 30,
+        key_schema: Default::default(),
+        value_schema: Default::default(),
         validate_compressed: true,
         at_rest_level: Some(1),
     };
@@ -536,7 +543,7 @@ fn extra_settings_follow_the_topic_else_the_broker_else_the_default() {
         segment_ms: 5,
         segment_bytes: 2 << 20,
         validate_compressed: false,
-        at_rest_level: Some(1),
+        ..kafkas
     };
     assert_eq!(ExtraSettings::new(&topic, &broker), Ok(expected));
 }

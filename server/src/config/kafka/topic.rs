@@ -17,6 +17,10 @@ static CONFIGS: &[ConfigDef] = rows! {
     "compression.lz4.level" Int "9" (1, 17) rw "Compression level used when the broker compresses with lz4." => "compression.lz4.level";
     "compression.type" String "producer" (one "uncompressed" "zstd" "lz4" "snappy" "gzip" "producer") rw "Compression codec of stored batches; producer retains the codec set by the producer." => "compression.type";
     "compression.zstd.level" Int "3" (-131072, 22) rw "Compression level used when the broker compresses with zstd." => "compression.zstd.level";
+    "confluent.key.schema.validation" Boolean "false" () rw "Whether each record key must have the id of a schema that is registered under its subject.";
+    "confluent.key.subject.name.strategy" String "io.confluent.kafka.serializers.subject.TopicNameStrategy" (one "io.confluent.kafka.serializers.subject.TopicNameStrategy" "io.confluent.kafka.serializers.subject.RecordNameStrategy" "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy" "TopicNameStrategy" "RecordNameStrategy" "TopicRecordNameStrategy") rw "How the subject of a record key is named for schema validation.";
+    "confluent.value.schema.validation" Boolean "false" () rw "Whether each record value must have the id of a schema that is registered under its subject.";
+    "confluent.value.subject.name.strategy" String "io.confluent.kafka.serializers.subject.TopicNameStrategy" (one "io.confluent.kafka.serializers.subject.TopicNameStrategy" "io.confluent.kafka.serializers.subject.RecordNameStrategy" "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy" "TopicNameStrategy" "RecordNameStrategy" "TopicRecordNameStrategy") rw "How the subject of a record value is named for schema validation.";
     "delete.retention.ms" Long "86400000" (min 0) rw "Retention time for tombstones in compacted topics, in ms." => "log.cleaner.delete.retention.ms";
     "file.delete.delay.ms" Long "60000" (min 0) rw "Delay before the file of a deleted segment is removed, in ms." => "log.segment.delete.delay.ms";
     "flush.messages" Long "9223372036854775807" (min 1) rw "Number of messages after which a partition is synced to disk." => "log.flush.interval.messages";
@@ -25,9 +29,11 @@ static CONFIGS: &[ConfigDef] = rows! {
     "index.interval.bytes" Int "4096" (min 0) rw "Bytes between offset index entries." => "log.index.interval.bytes";
     "jangbu.durability" String "strict" (one "strict" "relaxed") rw "When a record is acknowledged: after a majority of replicas has synced it (strict), or after a majority has written it, with the sync following within 50 ms (relaxed).";
     "jangbu.key.index" Boolean "false" () rw "Whether the topic supports key lookups; compacted topics always do.";
+    "jangbu.key.payload.validation" Boolean "false" () rw "Whether each record key must be valid under its schema; JSON and XML without a schema id are validated against the latest version of the subject.";
     "jangbu.storage.compression" String "zstd" (one "zstd" "none") rw "Codec with which uncompressed batches are stored and replicated; consumers receive them as they were produced.";
     "jangbu.storage.compression.level" Int "1" (-7, 19) rw "zstd level for jangbu.storage.compression; lower is faster.";
     "jangbu.validate.compressed" Boolean "true" () rw "Whether each compressed batch is decompressed to validate its record count, offsets and timestamps; if false, a plausible batch header is trusted.";
+    "jangbu.value.payload.validation" Boolean "false" () rw "Whether each record value must be valid under its schema; JSON and XML without a schema id are validated against the latest version of the subject.";
     "leader.replication.throttled.replicas" List "" (replicas) rw "Leader replicas whose replication is throttled: partition:broker pairs or *.";
     "local.retention.bytes" Long "-2" (min -2) rw "Bytes retained locally when remote storage is enabled; -2 means use retention.bytes." => "log.local.retention.bytes";
     "local.retention.ms" Long "-2" (min -2) rw "Local retention time when remote storage is enabled, in ms; -2 means use retention.ms." => "log.local.retention.ms";
@@ -98,6 +104,10 @@ static POLICIES: &[Policy] = policies! {
     "compression.lz4.level" Acts Accept::Any, "applies when the broker compresses batches";
     "compression.type" Acts Accept::Any, "batches with a different codec are recompressed";
     "compression.zstd.level" Acts Accept::Any, "applies when the broker compresses batches";
+    "confluent.key.schema.validation" Acts Accept::Any, "keys without a schema id of their subject are rejected";
+    "confluent.key.subject.name.strategy" Acts Accept::Any, "names the subject that keys are validated against";
+    "confluent.value.schema.validation" Acts Accept::Any, "values without a schema id of their subject are rejected";
+    "confluent.value.subject.name.strategy" Acts Accept::Any, "names the subject that values are validated against";
     "delete.retention.ms" Acts Accept::Any, "sets how long tombstones are retained in a compacted topic";
     "file.delete.delay.ms" NoMeaning Accept::Any, "there are no segment files";
     "flush.messages" Acts Accept::Any, "a limit overrides jangbu.durability=relaxed";
@@ -106,9 +116,11 @@ static POLICIES: &[Policy] = policies! {
     "index.interval.bytes" NoMeaning Accept::Any, "the storage engine manages the offset index";
     "jangbu.durability" Acts Accept::Any, "with relaxed, records are acknowledged before they are synced";
     "jangbu.key.index" Acts Accept::Any, "every record is indexed by key";
+    "jangbu.key.payload.validation" Acts Accept::Any, "keys that do not match their schema are rejected";
     "jangbu.storage.compression" Acts Accept::Any, "uncompressed batches are compressed at rest";
     "jangbu.storage.compression.level" Acts Accept::Any, "applies when batches are compressed at rest";
     "jangbu.validate.compressed" Acts Accept::Any, "compressed batches are decompressed and their records validated";
+    "jangbu.value.payload.validation" Acts Accept::Any, "values that do not match their schema are rejected";
     "leader.replication.throttled.replicas" Acts Accept::Any, "selects which replicas being added are throttled; an empty list selects all";
     "local.retention.bytes" Stored Accept::Any, "applies only to remote storage, which is not supported";
     "local.retention.ms" Stored Accept::Any, "applies only to remote storage, which is not supported";

@@ -1,5 +1,5 @@
 //! When a broker counts as lost, and having its replicas rebuilt elsewhere. Also adds replicas to
-//! `__consumer_offsets` when the cluster has grown.
+//! the internal topics when the cluster has grown.
 //!
 //! Every node notes since when the metadata say that a broker is dead, by its own clock. So the time goes on when another
 //! node comes to lead the metadata, and begins anew only on a node that has itself just started.
@@ -15,6 +15,7 @@ use crate::broker::Broker;
 use crate::controller::{Data, HealingPlan, healing_plan, restoration, top_up_plan};
 use crate::coordinator::groups::Machine;
 use crate::coordinator::runtime::{InternalTopic, StateMachine};
+use crate::coordinator::schemas;
 
 /// How often it is looked what is to be healed.
 const LOOK: Duration = Duration::from_millis(500);
@@ -95,6 +96,7 @@ impl Healing {
             }
         }
         top_up(broker, &Machine::TOPIC, &spared).await;
+        top_up(broker, &schemas::Machine::TOPIC, &spared).await;
     }
 
     fn say(&mut self, lost: BTreeSet<i32>, plan: &HealingPlan) {

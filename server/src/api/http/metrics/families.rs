@@ -467,6 +467,11 @@ static FAMILIES: &[Family] = &[
         "Bytes of those batches after compression.",
         |from, page| page.value(from.metrics.compression_output_bytes.get()),
     ),
+    counter(
+        "jangbu_schema_rejected_batches_total",
+        "Produced batches that schema validation rejected.",
+        |from, page| page.value(from.metrics.schema_rejected_batches.get()),
+    ),
     gauge(
         "jangbu_disk_bytes",
         "Size of the file system that holds the data directory.",

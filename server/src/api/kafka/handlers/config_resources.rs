@@ -109,6 +109,7 @@ async fn change_topic(
     let (scope, seen) = (Scope::Topic, topic.configs.clone());
     let configs = wish.changed(scope, &seen)?;
     broker.check_known_to_all(&configs)?;
+    crate::broker::topics::check_protected(&topic, &configs)?;
     if validate_only {
         return Ok(Ok(()));
     }

@@ -10,8 +10,8 @@ use kafka_protocol::protocol::StrBytes;
 use super::topics::each_once;
 use crate::api::kafka::call::Call;
 use crate::broker::Broker;
-use crate::broker::topics::OFFSETS_TOPIC;
 use crate::broker::topics::{self, Refusal};
+use crate::broker::topics::{OFFSETS_TOPIC, SCHEMAS_TOPIC};
 use crate::config::PARTITIONS_MAX;
 use crate::controller::Topic;
 
@@ -75,6 +75,9 @@ fn new_partitions(
         // Groups are found by the hash of their name: most would be looked for where they are not.
         let text = "The number of partitions for the offsets topic cannot be changed.";
         return Err(invalid(text.to_owned()));
+    }
+    if topic.name == SCHEMAS_TOPIC {
+        return Err(invalid(format!("{SCHEMAS_TOPIC} must have one partition")));
     }
     if count <= existing {
         return Err(invalid(format!(

@@ -102,6 +102,10 @@ async fn create(
         topics::catch_up(broker).await;
     }
     topics::check_name(broker, &topic.name)?;
+    if topic.name.replace('.', "_") == topics::SCHEMAS_TOPIC {
+        let text = format!("{} is created by the schema registry", topics::SCHEMAS_TOPIC);
+        return Err(Refusal::new(ResponseError::InvalidTopicException, text));
+    }
     let pairs = topic.configs.iter().map(|c| (c.name.as_str(), c.value.as_deref()));
     configs::validate_topic_configs(pairs)
         .map_err(|e| Refusal::new(ResponseError::InvalidConfig, e.to_string()))?;

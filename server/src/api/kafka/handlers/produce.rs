@@ -14,6 +14,7 @@ mod append;
 mod at_rest;
 mod check;
 mod compression;
+mod schemas;
 mod validate;
 
 use std::sync::Arc;
@@ -42,6 +43,7 @@ use crate::api::kafka::order::Target;
 use crate::broker::topics::is_internal;
 use crate::broker::{Broker, Lookup, now_ms};
 use crate::controller::{self, Topic};
+use crate::coordinator::schemas::Registry;
 use crate::resources::quotas::{Kind, as_number};
 
 /// A topic is named by id from this version on (KIP-516).
@@ -92,7 +94,7 @@ pub(crate) async fn begin(broker: Arc<Broker>, mut call: Call) -> Result<Answer,
     let quotas = broker.quotas_set();
     let bytes = as_number(call.body.len());
     let topics = request.topic_data.into_iter();
-    let begun = topics.map(|data| begin_topic(context, call.version, data, whole.as_ref()));
+    let begun = topics.map(|data| begin_topic(context, &call, data, whole.as_ref()));
     let topics: Vec<BegunTopic> = stream::iter(begun).buffered(TOGETHER_MAX).collect().await;
     Ok(Answer::Later(Box::pin(async move {
         // Batches that had to wait before they were proposed still get time to commit.
@@ -130,17 +132,17 @@ fn check_request(request: &ProduceRequest) -> Option<Refusal> {
 
 async fn begin_topic(
     context: Context<'_>,
-    version: i16,
+    call: &Call,
     data: TopicProduceData,
     whole: Option<&Refusal>,
 ) -> BegunTopic {
-    let broker = context.broker;
+    let (broker, version, registry) = (context.broker, call.version, call.schemas());
     let (topic, missing) = if version >= VERSION_TOPIC_IDS {
         (broker.topic_by_id(data.topic_id), ResponseError::UnknownTopicId)
     } else {
         (broker.topic(&data.name), ResponseError::UnknownTopicOrPartition)
     };
-    let (found, name, id) = (topic.as_deref(), data.name.as_str(), data.topic_id);
+    let (found, name, id) = (topic.as_ref(), data.name.as_str(), data.topic_id);
     let begun = data.partition_data.into_iter().map(|part| async move {
         let target = Target::new(name, id, part.index);
         let outcome = match (whole, found) {
@@ -152,7 +154,8 @@ async fn begin_topic(
             }
             (None, Some(topic)) => {
                 let records = part.records.unwrap_or_default();
-                begin_partition(context, (topic, part.index), target, records, version).await
+                let to = (topic, part.index, target);
+                begin_partition(context, registry, to, records, version).await
             }
         };
         let outcome = outcome.inspect_err(|rejection| context.rejected(target, rejection));
@@ -166,8 +169,8 @@ async fn begin_topic(
 
 async fn begin_partition(
     context: Context<'_>,
-    (topic, index): (&Topic, i32),
-    target: Target,
+    registry: &Arc<Registry>,
+    (topic, index, target): (&Arc<Topic>, i32, Target),
     records: Bytes,
     version: i16,
 ) -> Result<Proposed, Rejection> {
@@ -179,7 +182,12 @@ async fn begin_partition(
         Lookup::Unknown => return Err(Rejection::new(ResponseError::UnknownTopicOrPartition, "")),
     };
     let rules = Rules::new(version, topic, index, now_ms());
-    let admitted = admit::admit(records, rules, &broker.recoding).await?;
+    let admitted = if topic.extra.key_schema.is_on() || topic.extra.value_schema.is_on() {
+        // Boxed, so that other topics do not pay for the size of this future.
+        Box::pin(schemas::admit(broker, registry, topic, records, rules)).await?
+    } else {
+        admit::admit(records, rules, &broker.recoding).await?
+    };
     let Admitted { batch, header, append_time } = admitted;
     let batch = at_rest::stored_form(broker, topic, &partition, batch).await;
     let full = |text| Rejection::new(ResponseError::KafkaStorageError, text);

@@ -17,13 +17,14 @@ use kafka_protocol::ResponseError;
 use tokio::sync::Semaphore;
 
 use super::check::{self, Rejection, Rules};
-use super::{compression, validate};
+use super::compression;
+use super::validate::{self, Valid};
 use crate::config::kafka::TimestampType;
 
 /// A compressed batch up to this size is validated inline: a thread hop would add more than a few percent.
-const INLINE_BATCH_BYTES_MAX: usize = 64 << 10;
+pub(super) const INLINE_BATCH_BYTES_MAX: usize = 64 << 10;
 /// An inline validation stops at this decompressed size and starts again on a blocking thread.
-const INLINE_DECOMPRESSED_BYTES_MAX: u64 = 512 << 10;
+pub(super) const INLINE_DECOMPRESSED_BYTES_MAX: u64 = 512 << 10;
 
 /// A batch as it goes into the log.
 #[derive(Debug)]
@@ -67,7 +68,21 @@ pub(super) async fn admit(
         }
         findings => findings?.verdict(&rules)?,
     };
-    if !valid.is_sequential {
+    finish(records, header, valid, rules, recoding).await
+}
+
+/// Makes a batch whose records are `valid` what the topic stores.
+///
+/// # Errors
+/// As [`admit`].
+pub(super) async fn finish(
+    records: Bytes,
+    header: Header,
+    valid: Valid,
+    rules: Rules<'_>,
+    recoding: &Semaphore,
+) -> Result<Admitted, Rejection> {
+    if !valid.is_sequential || is_recompressed(&header, &rules) {
         return blocking(rebuild, records, header, rules, recoding).await;
     }
     Ok(stamp(records, header, valid.max_timestamp, &rules))
@@ -78,13 +93,13 @@ fn is_recompressed(header: &Header, rules: &Rules<'_>) -> bool {
 }
 
 /// Runs `work` on a blocking thread, once `recoding` has a permit.
-async fn blocking(
-    work: fn(Bytes, Header, &Rules<'_>) -> Result<Admitted, Rejection>,
+pub(super) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce(Bytes, Header, &Rules<'_>) -> Result<T, Rejection> + Send + 'static,
     records: Bytes,
     header: Header,
     rules: Rules<'_>,
     recoding: &Semaphore,
-) -> Result<Admitted, Rejection> {
+) -> Result<T, Rejection> {
     let stopping = |_| Rejection::new(ResponseError::NotLeaderOrFollower, "the node is stopping");
     let _permit = recoding.acquire().await.map_err(stopping)?;
     let Rules { version, validate_compressed, now_ms, index, .. } = rules;
@@ -155,6 +170,6 @@ fn stamp(records: Bytes, header: Header, max_timestamp: i64, rules: &Rules<'_>) 
     Admitted { batch: bytes.freeze(), header, append_time }
 }
 
-fn invalid(text: String) -> Rejection {
+pub(super) fn invalid(text: String) -> Rejection {
     Rejection::new(ResponseError::InvalidRecord, text)
 }

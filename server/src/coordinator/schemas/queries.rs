@@ -1,0 +1,224 @@
+//! Reads of the table, and the JSON in which schemas are returned.
+//!
+//! [`query`] runs under the shard's lock and only copies names and pointers; [`Found::render`] runs outside it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use jangbu_schemas::SchemaType;
+use serde::Serialize;
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+use uuid::Uuid;
+
+use super::cache::Described;
+use super::error::{Code, Error};
+use super::model::{Reference, Stored, Version};
+use super::records::json;
+use super::request::{Form, Listing, Query, Selector, Visibility, Wanted};
+use super::source::Source;
+use super::table::{GLOBAL, Table};
+
+/// The size of the schemas in one list.
+const LIST_BYTES_MAX: usize = 32 << 20;
+
+/// A subject version.
+#[derive(Debug, Serialize)]
+pub(super) struct Place {
+    subject: String,
+    version: i32,
+    id: i32,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    deleted: bool,
+}
+
+impl Place {
+    pub(super) fn new(subject: &str, (version, Version { id, deleted }): (i32, Version)) -> Self {
+        Self { subject: subject.to_owned(), version, id, deleted }
+    }
+}
+
+/// The result of a query.
+#[derive(Debug)]
+pub(super) enum Found {
+    Value(Value),
+    Schema(Option<Place>, Source, Form),
+    Schemas(Vec<(Place, Arc<Stored>)>),
+    Binding { id: i32, source: Source, subjects: BTreeSet<String> },
+}
+
+pub(super) fn query(table: &Table, query: &Query) -> Result<Found, Error> {
+    Ok(Found::Value(match query {
+        Query::SchemaById { id, form } => {
+            return Ok(Found::Schema(None, Source::of(table, *id)?, *form));
+        }
+        Query::SchemaByGuid { guid, form } => {
+            return Ok(Found::Schema(None, Source::of(table, id_of(table, *guid)?)?, *form));
+        }
+        Query::Version { subject, selector, visibility, form } => {
+            let found = table.version(subject, *selector, *visibility)?;
+            return Found::version(table, Place::new(subject, found), *form);
+        }
+        Query::Schemas { listing, is_latest_only } => {
+            return schemas(table, listing, *is_latest_only);
+        }
+        Query::Binding(wanted) => return binding(table, wanted),
+        Query::SubjectsOfId { id, listing } => {
+            table.schema(*id)?;
+            let subjects: BTreeSet<_> = table.uses(*id, listing.visibility).map(|u| u.0).collect();
+            json!(listing.page(subjects.into_iter()))
+        }
+        Query::VersionsOfId { id, listing } => {
+            table.schema(*id)?;
+            let uses = listing.page(table.uses(*id, listing.visibility)).into_iter();
+            uses.map(|(subject, version)| json!({"subject": subject, "version": version})).collect()
+        }
+        Query::Subjects(listing) => {
+            let all = table.subjects(&listing.prefix);
+            let is_deleted = |subject| !table.has_subject(subject, Visibility::Live);
+            json!(listing.page(all.filter(|subject| listing.visibility.shows(is_deleted(subject)))))
+        }
+        Query::Versions { subject, listing } => {
+            let counted = match listing.visibility {
+                Visibility::Live => Visibility::Live,
+                Visibility::All | Visibility::Deleted => Visibility::All,
+            };
+            table.version(subject, Selector::Latest, counted)?;
+            json!(listing.page(table.versions(subject, listing.visibility).map(|v| v.0)))
+        }
+        Query::ReferencedBy { subject, selector, listing } => {
+            let (number, _) = table
+                .version(subject, *selector, Visibility::Live)
+                .or_else(|e| table.version(subject, *selector, Visibility::All).map_err(|_| e))?;
+            let is_used = |id: &i32| table.uses(*id, listing.visibility).next().is_some();
+            json!(listing.page(table.referrers(subject, number).filter(is_used)))
+        }
+        Query::Config { subject, inherits } => {
+            if !inherits && subject != GLOBAL && table.own_config(subject).is_none() {
+                return Err(Code::ConfigNotFound.error(format!(
+                    "Subject '{subject}' does not have subject-level compatibility configured"
+                )));
+            }
+            json!(table.config(subject))
+        }
+        Query::Mode { subject, inherits } => {
+            if !inherits && subject != GLOBAL && table.own_mode(subject).is_none() {
+                let text =
+                    format!("Subject '{subject}' does not have subject-level mode configured");
+                return Err(Code::ModeNotFound.error(text));
+            }
+            json!({"mode": table.mode(subject)})
+        }
+    }))
+}
+
+fn id_of(table: &Table, guid: Uuid) -> Result<i32, Error> {
+    let missing = || Code::SchemaNotFound.error(format!("Schema {guid} not found"));
+    table.ids_by_guid(guid).next().ok_or_else(missing)
+}
+
+fn schemas(table: &Table, listing: &Listing, is_latest_only: bool) -> Result<Found, Error> {
+    let versions = table.subjects(&listing.prefix).flat_map(|subject| {
+        let all = || table.versions(subject, listing.visibility);
+        let first = all().next_back().filter(|_| is_latest_only).map_or(i32::MIN, |last| last.0);
+        all().filter(move |found| found.0 >= first).map(move |found| (subject, found))
+    });
+    let (mut found, mut bytes) = (Vec::new(), 0);
+    for (subject, version) in listing.page(versions) {
+        let stored = table.schema(version.1.id)?;
+        bytes += stored.bytes() + subject.len();
+        if bytes > LIST_BYTES_MAX {
+            let text = "The list exceeds 32 MiB; request it in pages with offset and limit";
+            return Err(Code::NotPermitted.error(text));
+        }
+        found.push((Place::new(subject, version), Arc::clone(stored)));
+    }
+    Ok(Found::Schemas(found))
+}
+
+fn binding(table: &Table, wanted: &Wanted) -> Result<Found, Error> {
+    let subjects_of = |id| table.uses(id, Visibility::Live).map(|(subject, _)| subject.to_owned());
+    let (id, subjects) = match wanted {
+        Wanted::Id(id) => (*id, subjects_of(*id).collect()),
+        Wanted::Guid(guid) => {
+            (id_of(table, *guid)?, table.ids_by_guid(*guid).flat_map(subjects_of).collect())
+        }
+        Wanted::Latest(subject) => {
+            (table.version(subject, Selector::Latest, Visibility::Live)?.1.id, BTreeSet::new())
+        }
+    };
+    Ok(Found::Binding { id, source: Source::of(table, id)?, subjects })
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Shown<'a> {
+    #[serde(flatten)]
+    place: Option<&'a Place>,
+    guid: Uuid,
+    /// Absent for Avro.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    schema_type: Option<SchemaType>,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    references: &'a [Reference],
+    #[serde(skip_serializing_if = "Option::is_none")]
+    metadata: Option<&'a RawValue>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rule_set: Option<&'a RawValue>,
+    schema: &'a str,
+}
+
+fn show<'a>(place: Option<&'a Place>, stored: &'a Stored, schema: &'a str) -> Shown<'a> {
+    Shown {
+        place,
+        guid: stored.guid,
+        schema_type: Some(stored.schema_type).filter(|kind| *kind != SchemaType::Avro),
+        references: &stored.references,
+        metadata: stored.metadata.as_deref(),
+        rule_set: stored.rule_set.as_deref(),
+        schema,
+    }
+}
+
+impl Found {
+    pub(super) fn version(table: &Table, place: Place, form: Form) -> Result<Self, Error> {
+        let source = Source::of(table, place.id)?;
+        Ok(Self::Schema(Some(place), source, form))
+    }
+
+    /// Whether rendering it may take more than a few milliseconds.
+    pub(super) fn is_costly(&self) -> bool {
+        match self {
+            Self::Schema(_, source, form) => needs_parser(source, *form),
+            Self::Schemas(_) => true,
+            Self::Value(_) | Self::Binding { .. } => false,
+        }
+    }
+
+    /// The response body.
+    pub(super) fn render(self) -> Result<Vec<u8>, Error> {
+        Ok(match self {
+            Self::Value(value) => json(&value),
+            Self::Schema(place, source, form) => {
+                let parsed = needs_parser(&source, form).then(|| source.parse()).transpose()?;
+                let serialized = parsed.and_then(|schema| schema.serialized());
+                let text = serialized.as_deref().unwrap_or(&source.stored.text);
+                if form.is_bare {
+                    text.into()
+                } else {
+                    json(&show(place.as_ref(), &source.stored, text))
+                }
+            }
+            Self::Schemas(all) => {
+                let shown =
+                    all.iter().map(|(place, stored)| show(Some(place), stored, &stored.text));
+                json(&shown.collect::<Vec<_>>())
+            }
+            Self::Binding { id, source, subjects } => json(&Described::new(id, &source, subjects)),
+        })
+    }
+}
+
+fn needs_parser(source: &Source, form: Form) -> bool {
+    form.is_serialized && source.stored.schema_type == SchemaType::Protobuf
+}
