@@ -1,0 +1,94 @@
+//! Apache Avro: a schema and its imports are compiled to one graph, which every operation walks.
+//!
+//! In JSON, a union is the plain value of its branch, `bytes` and `fixed` are Base64, and dates,
+//! times, timestamps, decimals and UUIDs are readable strings.
+//!
+//! Not here: the schema id in front of a payload (`frame.rs`).
+
+mod compatibility;
+mod decimal;
+mod decode;
+mod encode;
+mod fault;
+mod graph;
+mod parse;
+mod spelling;
+mod syntax;
+mod temporal;
+#[cfg(test)]
+mod tests;
+mod validate;
+mod wire;
+
+use std::borrow::Cow;
+
+use serde_json::Value;
+
+use self::graph::{Graph, Id, Kind};
+use crate::format::{
+    Column, EncodeOptions, Format, Import, Incompatibility, InvalidSchema, Policy, Violation,
+};
+
+/// A valid Avro schema.
+#[derive(Debug)]
+pub(crate) struct Avro {
+    text: Box<str>,
+    graph: Graph,
+}
+
+impl Avro {
+    /// The type of a payload: the root, or the branch that it takes if the root is a union.
+    fn type_of(&self, payload: &[u8]) -> Option<Id> {
+        match &self.graph[self.graph.root].kind {
+            Kind::Union(union) => wire::Cursor::new(payload).branch(union).ok(),
+            _ => Some(self.graph.root),
+        }
+    }
+}
+
+impl Format for Avro {
+    fn parse(text: &str, imports: &[Import<'_>]) -> Result<Self, InvalidSchema> {
+        let graph = parse::compile(text, imports)?;
+        Ok(Self { text: spelling::compact(text).into(), graph })
+    }
+
+    fn text(&self) -> &str {
+        &self.text
+    }
+
+    fn identity(&self) -> Vec<u8> {
+        spelling::identity(&self.text)
+    }
+
+    fn incompatibilities(&self, writer: &Self, _: Policy) -> Vec<Incompatibility> {
+        compatibility::check(&self.graph, &writer.graph)
+    }
+
+    fn validate(&self, payload: &[u8]) -> Result<(), Violation> {
+        Ok(validate::payload(&self.graph, payload)?)
+    }
+
+    fn record_name(&self, payload: &[u8]) -> Option<Cow<'_, str>> {
+        self.graph[self.type_of(payload)?].kind.name().map(|name| Cow::Borrowed(&*name.full))
+    }
+
+    fn encode(
+        &self,
+        value: &Value,
+        options: EncodeOptions<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Violation> {
+        let start = out.len();
+        encode::payload(&self.graph, value, options.is_text, out)?;
+        // The limit on values that occupy no bytes depends on the size of the whole payload.
+        self.validate(&out[start..])
+    }
+
+    fn decode(&self, payload: &[u8]) -> Result<Value, Violation> {
+        Ok(decode::payload(&self.graph, payload)?)
+    }
+
+    fn columns(&self, payload: &[u8]) -> Option<Vec<Column>> {
+        decode::columns(&self.graph, self.type_of(payload)?)
+    }
+}

@@ -1,0 +1,180 @@
+//! Turns JSON into a payload: records, arrays and maps here, the rest in the modules below.
+//!
+//! A missing field takes its default, or null if it has none and allows that. An unknown field is
+//! refused. A schema's defaults are checked by encoding them.
+//!
+//! Invariant: the work is bounded by a budget, because defaults may expand exponentially.
+
+mod scalar;
+mod text;
+mod union;
+
+use std::collections::HashMap;
+
+use serde_json::{Map, Value};
+
+use super::fault::{Fault, clip};
+use super::graph::{Field, Graph, Id, Kind, Record};
+use super::validate::check_depth;
+use super::wire::{put_bytes, put_count};
+use crate::format::{InvalidSchema, Violation};
+
+/// The steps for one payload. A step is a value, a field or a branch that is examined, or
+/// [`STEP_BYTES`] of a string or of output.
+const PAYLOAD_STEPS_MAX: usize = 50_000_000;
+/// The steps for all defaults of a schema.
+const DEFAULTS_STEPS_MAX: usize = 1_000_000;
+const STEP_BYTES: usize = 8;
+
+/// The notation of a value.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Notation {
+    /// What `decode` writes.
+    Plain,
+    /// A CSV row or one of its cells.
+    Text,
+    /// A default in a schema: bytes are code points, and logical types have no form of their own.
+    Default,
+}
+
+pub(super) fn payload(
+    graph: &Graph,
+    value: &Value,
+    is_text: bool,
+    out: &mut Vec<u8>,
+) -> Result<(), Fault> {
+    let notation = if is_text { Notation::Text } else { Notation::Plain };
+    Encoder::new(graph, out, PAYLOAD_STEPS_MAX).value(graph.root, value, notation, 0)
+}
+
+pub(super) fn check_defaults(graph: &Graph) -> Result<(), InvalidSchema> {
+    let mut out = Vec::new();
+    let mut encoder = Encoder::new(graph, &mut out, DEFAULTS_STEPS_MAX);
+    for node in &graph.nodes {
+        let Kind::Record(record) = &node.kind else { continue };
+        for field in &record.fields {
+            let Some(default) = &field.default else { continue };
+            encoder.out.clear();
+            encoder.value(field.id, default, Notation::Default, 0).map_err(|fault| {
+                let Violation { path, reason } = fault.into();
+                let at = if path == "$" { String::new() } else { format!(" at {path}") };
+                let (record, field) = (clip(&record.name.full), clip(&field.name));
+                InvalidSchema(format!("{record}.{field}: invalid default{at}: {reason}"))
+            })?;
+        }
+    }
+    Ok(())
+}
+
+struct Encoder<'a> {
+    graph: &'a Graph,
+    out: &'a mut Vec<u8>,
+    steps_left: usize,
+    /// What was chosen for a union and the address of an object. Without it, each retry of an outer
+    /// branch would repeat the search in all unions below. It has at most one entry per step.
+    choices: HashMap<(Id, usize), union::Choice>,
+}
+
+impl<'a> Encoder<'a> {
+    fn new(graph: &'a Graph, out: &'a mut Vec<u8>, steps_left: usize) -> Self {
+        Self { graph, out, steps_left, choices: HashMap::new() }
+    }
+
+    fn spend(&mut self, steps: usize) -> Result<(), Fault> {
+        self.steps_left = self.steps_left.saturating_sub(steps);
+        if self.steps_left == 0 {
+            return Err(Fault::new("the value is too large or too complex to encode"));
+        }
+        Ok(())
+    }
+
+    /// `depth` counts the records, arrays and maps around the value.
+    fn value(&mut self, id: Id, value: &Value, how: Notation, depth: usize) -> Result<(), Fault> {
+        self.spend(1 + value.as_str().map_or(0, str::len) / STEP_BYTES)?;
+        let graph = self.graph;
+        match (&graph[id].kind, value) {
+            (_, Value::String(cell)) if how == Notation::Text => self.cell(id, cell, depth),
+            (Kind::Union(union), _) => self.union(id, union, value, how, depth),
+            (Kind::Record(record), Value::Object(object)) => {
+                self.record(record, object, how, depth + 1)
+            }
+            (Kind::Array(id), Value::Array(items)) => self.array(*id, items, how, depth + 1),
+            (Kind::Map(id), Value::Object(object)) => self.map(*id, object, how, depth + 1),
+            (kind, _) => {
+                if let Kind::Fixed(fixed) = kind {
+                    self.spend(fixed.size / STEP_BYTES)?;
+                }
+                scalar::encode(&graph[id], value, how == Notation::Default, self.out)
+            }
+        }
+    }
+
+    fn record(
+        &mut self,
+        record: &Record,
+        object: &Map<String, Value>,
+        how: Notation,
+        depth: usize,
+    ) -> Result<(), Fault> {
+        check_depth(depth)?;
+        // As in Java, a default may have members that the record lacks.
+        if how != Notation::Default {
+            self.spend(object.len().min(record.fields.len()))?;
+            if let Some(key) = object.keys().find(|key| record.field(key).is_none()) {
+                let reason = format!("the record {} has no such field", clip(&record.name.full));
+                return Err(Fault::new(reason).in_field(key));
+            }
+        }
+        for field in &record.fields {
+            self.spend(field.name.len() / (8 * STEP_BYTES))?;
+            self.field(field, object.get(&*field.name), how, depth)
+                .map_err(|fault| fault.in_field(&field.name))?;
+        }
+        Ok(())
+    }
+
+    fn field(
+        &mut self,
+        field: &Field,
+        value: Option<&Value>,
+        how: Notation,
+        depth: usize,
+    ) -> Result<(), Fault> {
+        match (value, &field.default) {
+            (Some(value), _) => self.value(field.id, value, how, depth),
+            (None, Some(default)) => self.value(field.id, default, Notation::Default, depth),
+            (None, None) if how != Notation::Default && self.graph.is_nullable(field.id) => {
+                self.value(field.id, &Value::Null, how, depth)
+            }
+            (None, None) => Err(Fault::new("the field is missing and has no default")),
+        }
+    }
+
+    fn array(&mut self, id: Id, items: &[Value], how: Notation, depth: usize) -> Result<(), Fault> {
+        check_depth(depth)?;
+        put_count(self.out, items.len());
+        for (index, item) in (0..).zip(items) {
+            self.value(id, item, how, depth).map_err(|fault| fault.in_item(index))?;
+        }
+        self.out.extend((!items.is_empty()).then_some(0));
+        Ok(())
+    }
+
+    fn map(
+        &mut self,
+        id: Id,
+        object: &Map<String, Value>,
+        how: Notation,
+        depth: usize,
+    ) -> Result<(), Fault> {
+        check_depth(depth)?;
+        put_count(self.out, object.len());
+        for (key, value) in object {
+            self.spend(key.len() / STEP_BYTES)?;
+            put_bytes(self.out, key.as_bytes());
+            self.value(id, value, how, depth).map_err(|fault| fault.in_entry(key))?;
+        }
+        self.out.extend((!object.is_empty()).then_some(0));
+        Ok(())
+    }
+}
