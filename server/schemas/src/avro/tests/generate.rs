@@ -128,9 +128,9 @@ impl<'a> Generator<'a> {
             (Some("array"), _) => self.evolve(&mut schema["items"]),
             (Some("map"), _) => self.evolve(&mut schema["values"]),
             (Some("fixed"), 1) => schema["size"] = self.below(4).into(),
-            (Some("enum"), 1..=4) => {
+            (Some("enum"), 1..=8) => {
                 schema["symbols"] = json!(["D", "C", "B", "A"][self.below(4)..]);
-                if change > 2 {
+                if change > 5 {
                     schema["default"] = "A".into();
                 }
             }

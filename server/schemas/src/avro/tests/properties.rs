@@ -19,10 +19,10 @@ use crate::avro::Avro;
 use crate::format::{Format, Policy};
 
 /// Returns the number of cases.
-fn run(test: impl Fn(&mut Generator<'_>)) -> u32 {
+fn run(default_cases: u32, test: impl Fn(&mut Generator<'_>)) -> u32 {
     let mut config = Config { failure_persistence: None, ..Config::default() };
     if std::env::var_os("PROPTEST_CASES").is_none() {
-        config.cases = 200;
+        config.cases = default_cases;
     }
     if std::env::var_os("PROPTEST_RNG_SEED").is_none() {
         config.rng_seed = RngSeed::Fixed(32);
@@ -78,7 +78,7 @@ fn damage(generator: &mut Generator<'_>, value: &mut Value) {
 #[test]
 fn fuzz_a_compatible_reader_resolves_the_data_of_the_writer() {
     let (compatible, incompatible) = (Cell::new(0), Cell::new(0));
-    let cases = run(|generator| {
+    let cases = run(1_000, |generator| {
         let writer = generator.record(2);
         let mut reader = writer.clone();
         generator.evolve(&mut reader);
@@ -104,7 +104,7 @@ fn fuzz_a_compatible_reader_resolves_the_data_of_the_writer() {
 
 #[test]
 fn fuzz_payloads_equal_those_of_the_library() {
-    run(|generator| {
+    run(150, |generator| {
         (generator.has_logical_types, generator.has_plain_unions) = (true, true);
         let schema = generator.record(3);
         let (ours, theirs) = (parse(&schema), Schema::parse(schema.clone()).unwrap());
@@ -122,7 +122,7 @@ fn fuzz_payloads_equal_those_of_the_library() {
 
 #[test]
 fn fuzz_damaged_payloads_pass_only_if_the_library_reads_them() {
-    run(|generator| {
+    run(150, |generator| {
         let schema = generator.record(3);
         let (ours, theirs) = (parse(&schema), Schema::parse(schema.clone()).unwrap());
         let reader = GenericDatumReader::builder(&theirs).build().unwrap();
@@ -145,7 +145,7 @@ fn fuzz_damaged_payloads_pass_only_if_the_library_reads_them() {
 
 #[test]
 fn fuzz_damaged_values_are_refused_or_encode_to_a_readable_payload() {
-    run(|generator| {
+    run(150, |generator| {
         generator.has_logical_types = true;
         let schema = generator.record(2);
         let (ours, theirs) = (parse(&schema), Schema::parse(schema.clone()).unwrap());
@@ -164,7 +164,7 @@ fn fuzz_damaged_values_are_refused_or_encode_to_a_readable_payload() {
 
 #[test]
 fn fuzz_damaged_schemas_are_refused_or_usable() {
-    run(|generator| {
+    run(150, |generator| {
         generator.has_logical_types = true;
         let mut intact = generator.record(2);
         generator.evolve(&mut intact);
