@@ -1,0 +1,133 @@
+//! Resolves a file's imports and names, from the given imports and the built-in files only.
+//!
+//! Public imports are expanded here and `prost-reflect` sees plain ones: its own expansion misses
+//! the second link of a chain, and takes exponential time on a dense graph.
+
+use std::collections::{BTreeSet, HashMap};
+
+use prost_reflect::{DescriptorPool, FileDescriptor};
+
+use super::builtin;
+use super::relax::PROTO3_MARKER;
+use super::shape::Totals;
+use super::source::{self, Header, Source, Visibility};
+use crate::format::Import;
+use crate::limits::REFERENCE_DEPTH_MAX;
+
+/// The name of the schema's own file, as in Confluent's registry.
+pub(super) const ROOT: &str = "default";
+/// A chain of imports: registered schemas, then built-in files.
+const IMPORT_DEPTH_MAX: usize = REFERENCE_DEPTH_MAX + 4;
+/// The imports of all files, after public ones are expanded.
+const EXPANDED_IMPORTS_MAX: usize = 200_000;
+
+#[derive(Debug, Clone)]
+pub(super) struct Linker<'a> {
+    texts: HashMap<&'a str, &'a str>,
+    pool: DescriptorPool,
+    files: Vec<Vec<u8>>,
+    /// For each linked file, the files that it imports publicly, directly or not.
+    exports: HashMap<String, BTreeSet<String>>,
+    /// The files whose imports are being linked.
+    chain: Vec<String>,
+    expanded_imports: usize,
+    totals: Totals,
+}
+
+impl<'a> Linker<'a> {
+    pub(super) fn new(imports: &[Import<'a>]) -> Self {
+        Self {
+            texts: imports.iter().map(|import| (import.name, import.text)).collect(),
+            pool: DescriptorPool::new(),
+            files: Vec::new(),
+            exports: HashMap::new(),
+            chain: vec![ROOT.to_owned()],
+            expanded_imports: 0,
+            totals: Totals::default(),
+        }
+    }
+
+    pub(super) fn read(&mut self, text: &str) -> Result<Source, String> {
+        Source::read(text, &mut self.totals)
+    }
+
+    /// Links what `source` imports, directly or not.
+    pub(super) fn add_imports(&mut self, source: &Source) -> Result<(), String> {
+        for (path, _) in &source.header.imports {
+            if self.exports.contains_key(path) {
+                continue;
+            }
+            if self.chain.contains(path) {
+                return Err(format!("'{path}' imports itself, directly or not"));
+            }
+            if self.chain.len() > IMPORT_DEPTH_MAX {
+                return Err(format!("a chain of imports is longer than {REFERENCE_DEPTH_MAX}"));
+            }
+            let in_import = |reason| format!("in the import '{path}': {reason}");
+            let imported = match self.texts.get(&**path) {
+                Some(text) => Source::read(text, &mut self.totals),
+                None => builtin::read(path, &mut self.totals).ok_or_else(|| {
+                    format!("the import '{path}' is not built in and no reference has that name")
+                })?,
+            }
+            .map_err(in_import)?;
+            self.chain.push(path.clone());
+            self.add_imports(&imported)?;
+            self.chain.pop();
+            self.add(path, &imported).map_err(in_import)?;
+        }
+        Ok(())
+    }
+
+    /// Links the schema's own file, after its imports. Also returns the input of [`rebuild`].
+    pub(super) fn finish(
+        mut self,
+        source: &Source,
+    ) -> Result<(FileDescriptor, Vec<Vec<u8>>), String> {
+        self.add(ROOT, source)?;
+        let file = self.pool.get_file_by_name(ROOT).ok_or("the file was not linked")?;
+        Ok((file, self.files))
+    }
+
+    fn add(&mut self, name: &str, source: &Source) -> Result<(), String> {
+        let (mut visible, mut exports) = (BTreeSet::new(), BTreeSet::new());
+        for (path, visibility) in &source.header.imports {
+            for each in self.exports.get(path).into_iter().flatten().chain([path]) {
+                self.expanded_imports += 1;
+                visible.insert(each.clone());
+                if *visibility == Visibility::Public {
+                    exports.insert(each.clone());
+                }
+            }
+            if self.expanded_imports > EXPANDED_IMPORTS_MAX {
+                return Err(format!("the files have more than {EXPANDED_IMPORTS_MAX} imports"));
+            }
+        }
+        let marker = source.needs_marker.then(|| PROTO3_MARKER.to_owned());
+        if let Some(marker) = &marker {
+            self.add_to_pool(&[], marker, &Header { is_proto3: true, imports: Vec::new() })?;
+        }
+        let imports = marker.into_iter().chain(visible).map(|path| (path, Visibility::Plain));
+        let is_proto3 = source.header.is_proto3 && !source.needs_marker;
+        self.add_to_pool(&source.bytes, name, &Header { is_proto3, imports: imports.collect() })?;
+        self.exports.insert(name.to_owned(), exports);
+        Ok(())
+    }
+
+    /// The pool ignores a file whose name it already has.
+    fn add_to_pool(&mut self, file: &[u8], name: &str, header: &Header) -> Result<(), String> {
+        let bytes = source::with_header(file, name, header)?;
+        self.pool.decode_file_descriptor_proto(&bytes[..]).map_err(|error| error.to_string())?;
+        self.files.push(bytes);
+        Ok(())
+    }
+}
+
+/// The pool of files that were linked before.
+pub(super) fn rebuild(files: &[Vec<u8>]) -> Option<DescriptorPool> {
+    let mut pool = DescriptorPool::new();
+    for file in files {
+        pool.decode_file_descriptor_proto(&file[..]).ok()?;
+    }
+    Some(pool)
+}
