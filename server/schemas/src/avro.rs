@@ -37,6 +37,11 @@ pub(crate) struct Avro {
 }
 
 impl Avro {
+    /// Whether the schema is `bytes`, for which Confluent's serializers write no length.
+    pub(crate) fn is_bytes(&self) -> bool {
+        matches!(self.graph[self.graph.root].kind, Kind::Bytes)
+    }
+
     /// The type of a payload: the root, or the branch that it takes if the root is a union.
     fn type_of(&self, payload: &[u8]) -> Option<Id> {
         match &self.graph[self.graph.root].kind {
@@ -69,7 +74,7 @@ impl Format for Avro {
     }
 
     fn record_name(&self, payload: &[u8]) -> Option<Cow<'_, str>> {
-        self.graph[self.type_of(payload)?].kind.name().map(|name| Cow::Borrowed(&*name.full))
+        Some(Cow::Borrowed(self.graph[self.type_of(payload)?].kind.label()))
     }
 
     fn encode(

@@ -55,7 +55,8 @@ impl fmt::Display for SchemaType {
 
 /// A valid schema with its references resolved.
 ///
-/// A *payload* is what follows the schema id in a record. In Protobuf it begins with the message indexes.
+/// A *payload* is what follows the schema id in a record. In Protobuf it begins with the message indexes. For the Avro
+/// schema `bytes` it is the value itself, without a length.
 #[derive(Debug)]
 pub struct Schema(Parsed);
 
@@ -151,6 +152,9 @@ impl Schema {
     /// # Errors
     /// The first violation.
     pub fn validate(&self, payload: &[u8]) -> Result<(), Violation> {
+        if self.is_raw() {
+            return Ok(());
+        }
         dispatch!(self, parsed => parsed.validate(payload))
     }
 
@@ -170,7 +174,13 @@ impl Schema {
         options: EncodeOptions<'_>,
         out: &mut Vec<u8>,
     ) -> Result<(), Violation> {
-        dispatch!(self, parsed => parsed.encode(value, options, out))
+        let start = out.len();
+        dispatch!(self, parsed => parsed.encode(value, options, out))?;
+        if self.is_raw() {
+            let length_end = out[start..].iter().position(|byte| *byte < 0x80).unwrap_or(0);
+            out.drain(start..=start + length_end);
+        }
+        Ok(())
     }
 
     /// A payload as plain JSON, which [`Self::encode`] accepts.
@@ -178,12 +188,22 @@ impl Schema {
     /// # Errors
     /// If the payload is malformed.
     pub fn decode(&self, payload: &[u8]) -> Result<Value, Violation> {
-        dispatch!(self, parsed => parsed.decode(payload))
+        let mut payload = Cow::Borrowed(payload);
+        if self.is_raw() {
+            let mut length = Vec::new();
+            prost::encoding::encode_varint(2 * payload.len() as u64, &mut length);
+            payload = Cow::Owned([&length, &*payload].concat());
+        }
+        dispatch!(self, parsed => parsed.decode(&payload))
     }
 
     /// The top-level fields of the record type that `payload` has; `None` if it is not a record with declared fields.
     pub fn columns(&self, payload: &[u8]) -> Option<Vec<Column>> {
         dispatch!(self, parsed => parsed.columns(payload))
+    }
+
+    fn is_raw(&self) -> bool {
+        matches!(&self.0, Parsed::Avro(avro) if avro.is_bytes())
     }
 }
 
@@ -198,4 +218,22 @@ fn check_sizes(text: &str, imports: &[Import<'_>]) -> Result<(), InvalidSchema> 
     } else {
         return Ok(());
     }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_payload_of_the_avro_schema_bytes_has_no_length() {
+        let schema = Schema::parse(SchemaType::Avro, r#"{"type": "bytes"}"#, &[]).unwrap();
+        for payload in [&[][..], b"abc", &[0xff; 300]] {
+            assert_eq!(schema.validate(payload), Ok(()));
+            let mut out = vec![9];
+            let decoded = schema.decode(payload).unwrap();
+            schema.encode(&decoded, EncodeOptions::default(), &mut out).unwrap();
+            assert_eq!(out, [&[9], payload].concat());
+        }
+        assert_eq!(schema.decode(b"abc").unwrap(), "YWJj");
+    }
 }
