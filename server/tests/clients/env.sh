@@ -75,6 +75,18 @@ need_node() {
   fi
 }
 
+# node_modules NAME: what server/tests/clients/NAME/package-lock.json pins, in $CLIENTS_DIR/NAME, and Node.js in PATH.
+node_modules() {
+  need_node && { cmp -s "$HERE/$1/package-lock.json" "$CLIENTS_DIR/$1/package-lock.json" || locked install_node_modules "$1"; }
+}
+install_node_modules() {
+  local out="$CLIENTS_DIR/$1"
+  cmp -s "$HERE/$1/package-lock.json" "$out/package-lock.json" && return
+  rm -rf "$out"
+  mkdir -p "$out/install" && cp "$HERE/$1"/package*.json "$out/install/" &&
+    (cd "$out/install" && npm ci --silent --ignore-scripts --no-audit --no-fund >&2) && mv "$out"/install/* "$out/"
+}
+
 # jars NAME: what server/tests/clients/NAME/pom.xml asks for, in $CLIENTS_DIR/NAME/jars, from Maven.
 jars() { locked install_jars "$@"; }
 install_jars() {

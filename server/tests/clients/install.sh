@@ -5,12 +5,12 @@ set -euo pipefail
 # shellcheck source=server/tests/clients/env.sh
 source "$(dirname "$0")/env.sh"
 
-for name in librdkafka kafka-python aiokafka kaskade; do venv "$name" "$HERE/$name/requirements.txt"; done
+for name in librdkafka kafka-python aiokafka kaskade schemas; do venv "$name" "$HERE/$name/requirements.txt"; done
 venv kafka-python-old "$HERE/kafka-python/requirements-old.txt"
 venv crash "$HERE/crash-requirements.txt"
 java_programs
 toolbox
 for name in streams spring connect; do jars "$name"; done
-need_node
+for name in kafkajs schemas; do node_modules "$name"; done
 need_go
 for module in franz-go go; do "$GO" -C "$HERE/$module" build ./...; done

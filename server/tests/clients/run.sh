@@ -48,13 +48,8 @@ suite_kafka-go() { go_suite kafka-go; }
 suite_aiokafka() { python_suite aiokafka aiokafka/requirements.txt aiokafka/suite_aiokafka.py; }
 suite_kaskade() { python_suite kaskade kaskade/requirements.txt kaskade/suite_kaskade.py; }
 suite_kafkajs() {
-  need_node || return 1
+  node_modules kafkajs || return 1
   local out="$CLIENTS_DIR/kafkajs"
-  if ! cmp -s "$HERE/kafkajs/package-lock.json" "$out/package-lock.json"; then
-    rm -rf "$out"
-    mkdir -p "$out/install" && cp "$HERE"/kafkajs/package*.json "$out/install/" &&
-      (cd "$out/install" && npm ci --silent --no-audit --no-fund >&2) && mv "$out"/install/* "$out/" || return 1
-  fi
   cp "$HERE/kafkajs/suite.mjs" "$out/" && node "$out/suite.mjs" "$BROKER"
 }
 suite_streams() {
