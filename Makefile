@@ -15,12 +15,12 @@ PARTS ?= run,compaction,groups,cluster,stored,clients
 SIDES ?= kafka,kafka-fsync,nats,nats-always,jangbu
 PAGE =
 
-.PHONY: help demo cluster-demo check test-one test test-clients soak build fmt lint docs bench bench-short bench-page bench-micro deb
+.PHONY: help demo cluster-demo check test-one test test-clients soak build fmt lint docs bench bench-short bench-schemas bench-page bench-micro deb
 
 help: ## List the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1|\2/p' Makefile | awk -F '|' '{ printf "%-21s %s\n", $$1, $$2 }'
 
-demo: ## Stream 336,776 rows through a node, kill it midway and verify them; then run consumer groups
+demo: ## Stream 336,776 rows through a node, kill it midway and verify them; then run consumer groups and schemas
 	@scripts/demo
 
 cluster-demo: ## Stream the same rows through three nodes and kill a leader
@@ -64,6 +64,9 @@ bench: build ## Benchmark against Kafka and NATS and write docs/benchmarks.md (a
 
 bench-short: build ## Measure the headline table against Kafka in 15 minutes and write target/bench/short.md
 	@benches/side-by-side/bench.py --jangbu "$${CARGO_TARGET_DIR:-target}/release/jangbu" --short --seconds $(DURATION)
+
+bench-schemas: build ## Measure schema enforcement and the registry in under four minutes
+	@benches/side-by-side/schema_bench.py "$${CARGO_TARGET_DIR:-target}/release/jangbu"
 
 bench-page: ## Regenerate docs/benchmarks.md and its charts from docs/charts/raw.jsonl
 	@benches/side-by-side/page.py docs/charts/raw.jsonl docs/benchmarks.md

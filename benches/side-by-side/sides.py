@@ -37,7 +37,7 @@ class Side:
     def __init__(self, name, directory):
         self.name, self.directory, self.pid, self.address = name, directory, None, None
 
-    def cpu(self):
+    def cpu(self) -> float:
         with open(f"/proc/{self.pid}/stat") as f:
             fields = f.read().rsplit(")", 1)[1].split()
         return (int(fields[11]) + int(fields[12])) / TICKS
@@ -62,7 +62,7 @@ class Side:
         """Whether files of deleted topics are about to be removed."""
         return False
 
-    def end(self):
+    def end(self) -> None:
         """Kills it if it runs."""
         if self.pid and os.path.exists(f"/proc/{self.pid}"):
             self.kill()
@@ -107,7 +107,7 @@ class Kafka(Side):
         with open(os.path.join(self.directory, "pid")) as f:
             self.pid = int(f.read())
 
-    def ended(self):
+    def ended(self) -> bool:
         return not os.path.exists(f"/proc/{self.pid}")
 
     def is_deleting(self):
@@ -139,7 +139,7 @@ class Server(Side):
                     raise RuntimeError(f"{self.name} did not start: exit status {self.process.returncode}") from None
                 time.sleep(0.01)
 
-    def ended(self):
+    def ended(self) -> bool:
         return self.process.poll() is not None
 
     def kill(self):
@@ -167,6 +167,15 @@ class Jangbu(Server):
     def command(self):
         command = [self.binary, "serve", "--data", os.path.join(self.directory, "data"), "--listen", self.address]
         return command + (self.extra if "--http" in self.extra else [*self.extra, "--http", "127.0.0.1:0"])
+
+
+class JangbuWithHttp(Jangbu):
+    """A node whose HTTP port is known before it starts."""
+
+    def __init__(self, name: str, directory: str, binary: str) -> None:
+        super().__init__(name, directory, binary)
+        self.http_port: int = free_port()
+        self.extra = ["--http", f"127.0.0.1:{self.http_port}"]
 
 
 class Nats(Server):

@@ -101,6 +101,7 @@ def client_suites() -> list[Step]:
         script("power cuts during compaction", "powercut.sh", "--compacted", "--cuts", "6"),
         script("coordinator failover, classic protocol", "coordinator.sh"),
         script("coordinator failover, consumer protocol", "coordinator.sh", "3", "consumer"),
+        script("schema registry and enforcement", "schemas.sh"),
         script("kill -9", "crash.sh"),
         script("kill -9 with relaxed durability", "crash.sh", "--kills", "3", "--config", "jangbu.durability=relaxed"),
         script("kill -9 during compaction", "compaction.sh"),
@@ -115,6 +116,7 @@ def delivery_suites() -> list[Step]:
         demo("demo", "demo"),
         demo("cluster demo", "cluster_demo"),
         process("benchmark smoke test", "benches/side-by-side/smoke", JANGBU),
+        process("schema benchmark smoke test", "benches/side-by-side/schema_bench.py", JANGBU, "--smoke"),
         process("Debian package", "scripts/test-deb", JANGBU),
         process("commands in the docs", "scripts/test-docs", JANGBU),
     ]
