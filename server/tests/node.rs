@@ -75,6 +75,12 @@ mod replication_factor;
 mod restart;
 #[path = "node/retention.rs"]
 mod retention;
+#[path = "node/schema_enforcement.rs"]
+mod schema_enforcement;
+#[path = "node/schema_registry.rs"]
+mod schema_registry;
+#[path = "node/schema_replication.rs"]
+mod schema_replication;
 #[path = "node/scrub.rs"]
 mod scrub;
 #[path = "node/time.rs"]

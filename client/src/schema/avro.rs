@@ -70,18 +70,33 @@ impl Parsed {
     }
 
     fn write<T: Serialize>(&self, value: &T, out: &mut Vec<u8>) -> Result<()> {
+        let start = out.len();
         let written = self.names().and_then(|names| {
             let writer = GenericDatumWriter::builder(&self.root).resolved_schemata(names);
             writer.build()?.write_ser(out, value)
         });
-        written.map(drop).map_err(|error| Error::Encode(shortened(error)))
+        written.map_err(|error| Error::Encode(shortened(error)))?;
+        if self.is_raw() {
+            let length_end = out[start..].iter().position(|byte| *byte < 0x80).unwrap_or(0);
+            out.drain(start..=start + length_end);
+        }
+        Ok(())
+    }
+
+    /// Whether the schema is `bytes`, for which Confluent's serializers write no length.
+    fn is_raw(&self) -> bool {
+        matches!(self.root, Schema::Bytes)
     }
 
     fn read<T: DeserializeOwned>(&self, mut payload: &[u8], reader: Option<&Self>) -> Result<T> {
         let names = self.names().map_err(undecodable)?;
         let datum = GenericDatumReader::builder(&self.root).resolved_writer_schemata(names.clone());
         let datum = datum.build().map_err(undecodable)?;
-        let mut value = datum.read_value(&mut payload).map_err(undecodable)?;
+        let mut value = if self.is_raw() {
+            apache_avro::types::Value::Bytes(std::mem::take(&mut payload).to_vec())
+        } else {
+            datum.read_value(&mut payload).map_err(undecodable)?
+        };
         if !payload.is_empty() {
             return Err(undecodable(format!("{} bytes follow the value", payload.len())));
         }

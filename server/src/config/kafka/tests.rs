@@ -21,8 +21,7 @@ const KAFKA_BROKER: &str = include_str!("kafka-4.3-broker-defaults.tsv");
 const DOCS: &str = include_str!("../../../../docs/configuration.md");
 
 /// Kafka's default would be slower for the first, and untrue for the others: no JMX, no Java classes, no such groups.
-const BROKER_DIFFERS: [&str; 9] = [
-    "jangbu.schema.registry.url",
+const BROKER_DIFFERS: [&str; 8] = [
     "group.consumer.assignment.interval.ms",
     "group.coordinator.rebalance.protocols",
     "log.dir",
@@ -34,11 +33,12 @@ const BROKER_DIFFERS: [&str; 9] = [
 ];
 
 /// Kafka knows the first two, and describes them only where they are set; the others are jangbu's.
-const BROKER_MORE: [&str; 8] = [
+const BROKER_MORE: [&str; 9] = [
     "follower.replication.throttled.rate",
     "leader.replication.throttled.rate",
     "jangbu.draining",
     "jangbu.heal.after.ms",
+    "jangbu.schema.registry.url",
     "jangbu.scrub.interval.ms",
     "jangbu.scrub.rate.bytes.per.second",
     "jangbu.metrics.max.series",
