@@ -107,3 +107,17 @@ proptest! {
         assert_eq!(read(Some(&schema)), read(None));
     }
 }
+
+#[test]
+fn the_schema_bytes_has_no_length_in_a_record() {
+    struct Raw(Vec<u8>);
+    impl Serialize for Raw {
+        fn serialize<S: serde::Serializer>(&self, to: S) -> std::result::Result<S::Ok, S::Error> {
+            to.serialize_bytes(&self.0)
+        }
+    }
+    let (schema, text, mut bytes) = (parsed(&json!("bytes")), "x".repeat(200), vec![9]);
+    schema.write(&Raw(text.clone().into()), &mut bytes).unwrap();
+    assert_eq!(bytes, [&[9], text.as_bytes()].concat());
+    assert_eq!(schema.read::<String>(&bytes[1..], None).unwrap(), text);
+}

@@ -1,7 +1,7 @@
 //! A message's bytes to JSON, by Protobuf's JSON mapping with the names of the .proto file.
 //!
 //! 64-bit integers are numbers. Fields without presence are shown with their defaults; others only
-//! if they are set. `prost-reflect` decodes the bytes, but its serializer is used only for leaves:
+//! if they are set. `prost-reflect` decodes the bytes, but its serializer is not used:
 //! it drops unknown fields, widens floats, fails on a foreign `Any` and recurses without a bound.
 
 use base64::Engine;
@@ -87,7 +87,7 @@ impl Decoder {
                 None => Value::Null,
             }),
             Some(WellKnown::Any) => self.any(message, levels)?,
-            Some(_) => as_string(message),
+            Some(kind) => well_known::as_string(&kind, message),
         };
         special.map_or_else(|| self.fields(message, Map::new(), levels), Ok)
     }
@@ -159,14 +159,6 @@ fn unpack(any: &DynamicMessage) -> Option<(String, DynamicMessage)> {
     let url = url.as_str().filter(|_| any.unknown_fields().next().is_none())?;
     let descriptor = well_known::resolve(&any.descriptor(), url)?;
     Some((url.to_owned(), DynamicMessage::decode(descriptor, bytes.as_bytes()?.clone()).ok()?))
-}
-
-/// The string for a timestamp, a duration or a field mask, if one stands for exactly this value.
-fn as_string(message: &DynamicMessage) -> Option<Value> {
-    let text = serde_json::to_value(message).ok()?;
-    let parsed = DynamicMessage::deserialize(message.descriptor(), &text).ok()?;
-    (parsed.fields().eq(message.fields()) && message.unknown_fields().next().is_none())
-        .then_some(text)
 }
 
 fn scalar(value: &Dynamic, kind: &Kind) -> Value {

@@ -6,7 +6,7 @@
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use prost_reflect::prost_types::{Duration, Timestamp};
-use prost_reflect::{DynamicMessage, FieldDescriptor, MessageDescriptor};
+use prost_reflect::{DynamicMessage, FieldDescriptor, MessageDescriptor, ReflectMessage};
 use serde_json::{Value, json};
 
 use super::scalar::{self, expected};
@@ -18,6 +18,8 @@ pub(super) const UNKNOWN_KEY: &str = "@unknown";
 
 /// The years 1 to 9999.
 const TIMESTAMP_SECONDS: std::ops::Range<i64> = -62_135_596_800..253_402_300_800;
+/// 10,000 years.
+const DURATION_SECONDS_MAX: u64 = 315_576_000_000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum WellKnown {
@@ -62,7 +64,7 @@ pub(super) fn expand(message: &MessageDescriptor, value: &Value) -> Result<Value
             let fields = duration.map(|it| json!({"seconds": it.seconds, "nanos": it.nanos}));
             (fields, "a duration such as \"1.5s\"")
         }
-        "google.protobuf.FieldMask" => (field_mask(message, value), "a list of field paths"),
+        "google.protobuf.FieldMask" => (field_mask(value), "a list of field paths"),
         "google.type.Date" => (date(&text), "a date such as \"2026-12-26\""),
         "google.type.Decimal" => {
             (scalar::decimal(&text).map(|_| json!({"value": text})), "a decimal number")
@@ -84,11 +86,44 @@ fn timestamp(value: &Value) -> Option<Value> {
     TIMESTAMP_SECONDS.contains(&seconds).then(|| json!({"seconds": seconds, "nanos": nanos}))
 }
 
-fn field_mask(message: &MessageDescriptor, value: &Value) -> Option<Value> {
-    let mask = DynamicMessage::deserialize(message.clone(), value).ok()?;
-    let paths = mask.get_field_by_number(1)?;
-    let paths: Option<Vec<_>> = paths.as_list()?.iter().map(|path| path.as_str()).collect();
-    Some(json!({"paths": paths?}))
+/// Paths are separated by commas, and their names are in lower camel case.
+fn field_mask(value: &Value) -> Option<Value> {
+    let text = value.as_str()?;
+    if !text.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | ',')) {
+        return None;
+    }
+    let snake =
+        |c: char| c.is_ascii_uppercase().then_some('_').into_iter().chain([c.to_ascii_lowercase()]);
+    let text: String = text.chars().flat_map(snake).collect();
+    Some(json!({"paths": text.split_terminator(',').collect::<Vec<_>>()}))
+}
+
+fn camel_case(path: &str) -> String {
+    let previous = [' '].into_iter().chain(path.chars());
+    let letters = previous.zip(path.chars()).filter(|(_, c)| *c != '_');
+    letters.map(|(before, c)| if before == '_' { c.to_ascii_uppercase() } else { c }).collect()
+}
+
+/// The string for a timestamp, a duration or a field mask, if one stands for exactly this value.
+pub(super) fn as_string(kind: &WellKnown, message: &DynamicMessage) -> Option<Value> {
+    let first = message.get_field_by_number(1)?;
+    let (text, fields) = if *kind == WellKnown::FieldMask {
+        let paths: Vec<_> =
+            first.as_list()?.iter().map(|path| path.as_str()).collect::<Option<_>>()?;
+        let camel: Vec<_> = paths.iter().map(|path| camel_case(path)).collect();
+        (camel.join(","), json!({"paths": paths}))
+    } else {
+        let (seconds, nanos) = (first.as_i64()?, message.get_field_by_number(2)?.as_i32()?);
+        let text = match kind {
+            _ if seconds.unsigned_abs() > DURATION_SECONDS_MAX => return None,
+            WellKnown::Timestamp => Timestamp { seconds, nanos }.to_string(),
+            _ => Duration { seconds, nanos }.to_string(),
+        };
+        (text, json!({"seconds": seconds, "nanos": nanos}))
+    };
+    let text = Value::String(text);
+    let is_exact = expand(&message.descriptor(), &text).is_ok_and(|parsed| parsed == fields);
+    (is_exact && message.unknown_fields().next().is_none()).then_some(text)
 }
 
 fn date(text: &str) -> Option<Value> {
