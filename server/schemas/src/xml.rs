@@ -1,0 +1,111 @@
+//! XML Schema 1.0. A payload is one XML document.
+//!
+//! The `xsd-schema` crate compiles schemas and validates documents. It sees a schema only after [`sources`] has
+//! resolved its locations in memory and [`cost`] has bounded what it expands to.
+//!
+//! A parsed schema holds only text: compiled forms are cached per thread ([`engine`]), and a comparison reads the
+//! text again ([`compatibility`]).
+
+mod builtin;
+mod compatibility;
+mod components;
+mod cost;
+mod document;
+mod encoding;
+mod engine;
+mod pattern;
+mod sources;
+#[cfg(test)]
+mod tests;
+mod validate;
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use serde_json::Value;
+
+use self::sources::Sources;
+use crate::format::{
+    Column, EncodeOptions, Format, Import, Incompatibility, InvalidSchema, Policy, Violation,
+};
+
+/// The length of a path or a reason in an error.
+const MESSAGE_BYTES_MAX: usize = 400;
+
+/// A valid XML Schema.
+#[derive(Debug)]
+pub(crate) struct Xml {
+    sources: Arc<Sources>,
+}
+
+impl Format for Xml {
+    fn parse(text: &str, imports: &[Import<'_>]) -> Result<Self, InvalidSchema> {
+        let check = || {
+            let sources = Sources::new(text, imports)?;
+            engine::check(&sources)?;
+            Ok(Self { sources: Arc::new(sources) })
+        };
+        check().map_err(|reason: String| InvalidSchema(shorten(&reason)))
+    }
+
+    fn text(&self) -> &str {
+        self.sources.main_text()
+    }
+
+    fn identity(&self) -> Vec<u8> {
+        let text = self.text();
+        document::parse(text).map_or_else(|_| text.into(), |tree| document::canonical(&tree))
+    }
+
+    fn incompatibilities(&self, writer: &Self, _policy: Policy) -> Vec<Incompatibility> {
+        compatibility::check(&self.sources, &writer.sources)
+    }
+
+    fn validate(&self, payload: &[u8]) -> Result<(), Violation> {
+        validate::document(&self.sources, &encoding::decode(payload).map_err(at_root)?)
+    }
+
+    fn record_name(&self, payload: &[u8]) -> Option<Cow<'_, str>> {
+        document::root_name(&encoding::decode(payload).ok()?).map(Cow::Owned)
+    }
+
+    fn encode(
+        &self,
+        value: &Value,
+        _options: EncodeOptions<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Violation> {
+        let text = value
+            .as_str()
+            .ok_or_else(|| at_root("expected a string that holds an XML document"))?;
+        let payload = encoding::encode(text).map_err(at_root)?;
+        self.validate(&payload)?;
+        out.extend_from_slice(&payload);
+        Ok(())
+    }
+
+    fn decode(&self, payload: &[u8]) -> Result<Value, Violation> {
+        let text = encoding::decode(payload).map_err(at_root)?;
+        validate::document(&self.sources, &text)?;
+        Ok(Value::String(text.into_owned()))
+    }
+
+    fn columns(&self, _payload: &[u8]) -> Option<Vec<Column>> {
+        None
+    }
+}
+
+/// A violation of the document as a whole.
+fn at_root(reason: impl AsRef<str>) -> Violation {
+    Violation { path: "/".to_owned(), reason: shorten(reason.as_ref()) }
+}
+
+/// Cuts the middle out of a long message, where a quoted value would be.
+fn shorten(message: &str) -> String {
+    if message.len() <= MESSAGE_BYTES_MAX {
+        return message.to_owned();
+    }
+    let head = message.floor_char_boundary(MESSAGE_BYTES_MAX / 2);
+    let tail = message.ceil_char_boundary(message.len() - MESSAGE_BYTES_MAX / 2 + 3);
+    format!("{}...{}", &message[..head], &message[tail..])
+}
