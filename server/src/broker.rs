@@ -39,6 +39,7 @@ use crate::resources::admission::Admission;
 use crate::resources::answers::AnswerRoom;
 use crate::resources::disk::Disk;
 use crate::resources::metrics::Metrics;
+use crate::resources::pool::Pool;
 use crate::resources::quotas::{Quotas, Table};
 use crate::resources::spill::Spill;
 
@@ -89,6 +90,8 @@ pub(crate) struct Broker {
     pub(crate) quotas: Quotas,
     /// Bounds how many batches are decompressed at a time.
     pub(crate) recoding: Semaphore,
+    /// Validates record payloads. These threads are few and long-lived because each caches compiled XML schemas.
+    pub(crate) validators: Pool,
     pub(crate) surveys: survey::Surveys,
     /// When a client was first not told a dead broker's death.
     pub(crate) departed: Mutex<BTreeMap<i32, Instant>>,

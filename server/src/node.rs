@@ -36,8 +36,12 @@ use crate::coordinator::Coordinators;
 use crate::resources::admission::Admission;
 use crate::resources::answers::AnswerRoom;
 use crate::resources::metrics::Metrics;
+use crate::resources::pool::Pool;
 pub use error::Error;
 use opened::{Opened, Ports};
+
+/// How long an idle payload validator thread keeps its compiled schemas.
+const VALIDATOR_IDLE: Duration = Duration::from_secs(600);
 
 /// How long it takes until the log says again which partitions have no leader.
 const LEADERS_TIMEOUT: Duration = Duration::from_secs(30);
@@ -108,6 +112,9 @@ impl Node {
             opened.cluster.network.clone(),
         );
         let replicas = Arc::new(replicas.map_err(|error| Error::Start(error.to_string()))?);
+        let cores = thread::available_parallelism().map_or(1, usize::from);
+        let validators =
+            Pool::new("validator", cores.max(2), |pool| pool.thread_keep_alive(VALIDATOR_IDLE));
         let broker = Arc::new(Broker {
             node: controller.broker(),
             admission: Admission::new(opened.sizes.requests),
@@ -131,7 +138,8 @@ impl Node {
             catch_up: Arc::clone(opened.cluster.network.throttle()),
             disk: ports.disk,
             sessions: FetchSessions::new(Limits::default()),
-            recoding: Semaphore::new(thread::available_parallelism().map_or(1, usize::from)),
+            recoding: Semaphore::new(cores),
+            validators: validators.map_err(|error| Error::Start(error.to_string()))?,
             surveys: Default::default(),
             quotas: crate::resources::quotas::Quotas::default(),
             departed: parking_lot::Mutex::default(),

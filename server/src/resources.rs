@@ -9,5 +9,6 @@ pub(crate) mod demand;
 pub(crate) mod descriptors;
 pub(crate) mod disk;
 pub(crate) mod metrics;
+pub(crate) mod pool;
 pub(crate) mod quotas;
 pub(crate) mod spill;

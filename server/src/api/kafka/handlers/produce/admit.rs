@@ -15,6 +15,7 @@ use jangbu_engine::records::codec::{self, Compression, DECOMPRESSED_BYTES_MAX};
 use jangbu_engine::records::{self, SCANNED_BYTES_MAX, ScanError};
 use kafka_protocol::ResponseError;
 use tokio::sync::Semaphore;
+use tokio::task::JoinError;
 
 use super::check::{self, Rejection, Rules};
 use super::compression;
@@ -93,24 +94,21 @@ fn is_recompressed(header: &Header, rules: &Rules<'_>) -> bool {
 }
 
 /// Runs `work` on a blocking thread, once `recoding` has a permit.
-pub(super) async fn blocking<T: Send + 'static>(
-    work: impl FnOnce(Bytes, Header, &Rules<'_>) -> Result<T, Rejection> + Send + 'static,
+async fn blocking(
+    work: fn(Bytes, Header, &Rules<'_>) -> Result<Admitted, Rejection>,
     records: Bytes,
     header: Header,
     rules: Rules<'_>,
     recoding: &Semaphore,
-) -> Result<T, Rejection> {
+) -> Result<Admitted, Rejection> {
     let stopping = |_| Rejection::new(ResponseError::NotLeaderOrFollower, "the node is stopping");
     let _permit = recoding.acquire().await.map_err(stopping)?;
-    let Rules { version, validate_compressed, now_ms, index, .. } = rules;
-    let (settings, topic) = (*rules.settings, rules.topic.to_owned());
-    let work = tokio::task::spawn_blocking(move || {
-        let (settings, topic) = (&settings, topic.as_str());
-        let rules = Rules { version, settings, validate_compressed, now_ms, topic, index };
-        work(records, header, &rules)
-    });
-    let failed = |_| Rejection::new(ResponseError::UnknownServerError, "batch validation failed");
-    work.await.map_err(failed)?
+    let work = rules.bind(move |rules| work(records, header, rules));
+    tokio::task::spawn_blocking(work).await.map_err(panicked)?
+}
+
+pub(super) fn panicked(_: JoinError) -> Rejection {
+    Rejection::new(ResponseError::UnknownServerError, "batch validation failed")
 }
 
 /// Validates a compressed batch of any size without holding its records in memory.

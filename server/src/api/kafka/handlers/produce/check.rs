@@ -40,6 +40,19 @@ impl<'a> Rules<'a> {
         Self { version, settings, validate_compressed, now_ms, topic: &topic.name, index }
     }
 
+    /// `work` with a copy of these rules, to be run on another thread.
+    pub(super) fn bind<T, F>(self, work: F) -> impl FnOnce() -> T + use<T, F>
+    where
+        F: FnOnce(&Rules<'_>) -> T,
+    {
+        let Self { version, validate_compressed, now_ms, index, .. } = self;
+        let (settings, topic) = (*self.settings, self.topic.to_owned());
+        move || {
+            let (settings, topic) = (&settings, topic.as_str());
+            work(&Rules { version, settings, validate_compressed, now_ms, topic, index })
+        }
+    }
+
     /// Whether a batch may be stored on the word of its header, without reading its records. A key index
     /// needs valid records, whatever `jangbu.validate.compressed` says.
     pub(super) fn trusts(&self, header: &Header) -> bool {

@@ -1,6 +1,6 @@
 //! Admits a batch to a topic that enforces schemas. Its records are decompressed once for all checks.
 //!
-//! Checking ids is cheap and runs inline for small batches. Payloads are validated on a blocking thread.
+//! Checking ids is cheap and runs inline for small batches. Payloads are validated on the `validator` threads.
 //!
 //! Not here: the rules (`coordinator/schemas/enforce.rs`).
 
@@ -11,6 +11,7 @@ use bytes::Bytes;
 use jangbu_engine::batch::{HEADER_BYTES, Header};
 use jangbu_engine::records::codec::{self, DECOMPRESSED_BYTES_MAX};
 use kafka_protocol::ResponseError;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::admit::{
     self, Admitted, INLINE_BATCH_BYTES_MAX, INLINE_DECOMPRESSED_BYTES_MAX, invalid,
@@ -74,12 +75,13 @@ async fn pass(
             return read(&checker, &plain, &header, &rules);
         }
     }
-    let work = move |records: Bytes, header: Header, rules: &Rules<'_>| {
+    let records = records.clone();
+    let work = rules.bind(move |rules| {
         let plain =
             codec::decompress_within(codec, &records[HEADER_BYTES..], DECOMPRESSED_BYTES_MAX - 1);
         read(&checker, &plain.map_err(|error| undecodable(&error))?, &header, rules)
-    };
-    admit::blocking(work, records.clone(), header, rules, &broker.recoding).await
+    });
+    AbortOnDropHandle::new(broker.validators.spawn(work)).await.map_err(admit::panicked)?
 }
 
 fn read(
