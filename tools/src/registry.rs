@@ -32,7 +32,7 @@ const ENTRY_BYTES_MIN: usize = 4096;
 /// The flag that names a registry.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct RegistryArgs {
-    /// Comma-separated schema registry URLs, each http[s]://[USER:PASSWORD@]HOST:PORT[/PATH] [env: JANGBU_REGISTRY=]
+    /// Comma-separated schema registry URLs (http or https, optionally with USER:PASSWORD@) [env: JANGBU_REGISTRY=]
     /// [default: that of the named cluster, otherwise the one that the brokers serve]
     #[arg(long, value_name = "URL")]
     pub registry: Option<String>,

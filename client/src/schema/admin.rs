@@ -115,7 +115,7 @@ impl Registry {
         optional(self.http().call::<IgnoredAny>(Method::DELETE, &path, None).await).map(drop)
     }
 
-    /// Registers a schema with the id and version that it has elsewhere, and returns the id that the registry reports.
+    /// Registers a schema with the id, GUID and version that it has elsewhere, and returns the registry's id for it.
     ///
     /// # Errors
     /// `OPERATION_NOT_PERMITTED` outside [`Mode::Import`] or if the id has another schema; `INVALID_SCHEMA`.
@@ -124,6 +124,9 @@ impl Registry {
         let mut body = json!(version.definition);
         body["id"] = version.id.into();
         body["version"] = version.version.into();
+        if let Some(guid) = &version.guid {
+            body["guid"] = guid.as_str().into();
+        }
         let imported = self.http().call(Method::POST, &path, Some(&body)).await;
         self.clear_cache();
         imported.map(|Registered { id }| id)

@@ -178,6 +178,9 @@ pub struct SubjectVersion {
     pub version: i32,
     /// The schema's id, which is the same in every subject.
     pub id: i32,
+    /// The schema's GUID, if the registry has GUIDs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub guid: Option<String>,
     /// The schema.
     #[serde(flatten)]
     pub definition: Definition,

@@ -123,10 +123,12 @@ async fn take(step: &Step<'_>, target: &Registry) -> anyhow::Result<()> {
                     bail!("the target stored it under another id or version");
                 };
                 let (has, wanted) = (&kept.definition, &stored.definition);
-                if (&has.metadata, &has.rule_set) != (&wanted.metadata, &wanted.rule_set) {
+                if (&has.metadata, &has.rule_set) != (&wanted.metadata, &wanted.rule_set)
+                    || stored.guid.is_some() && kept.guid != stored.guid
+                {
                     let what = describe(stored);
                     output::note(&format!(
-                        "warning: the target did not keep the metadata or rules of {what}"
+                        "warning: the target did not keep the GUID, metadata or rules of {what}"
                     ));
                 }
                 Ok(())

@@ -93,3 +93,12 @@ fn a_failed_import_restores_the_modes_and_can_be_continued() {
     let report = node.json("import", with(r#""long""#)).remove(0);
     assert_eq!((&report["imported"], &report["already_present"]), (&json!(1), &json!(1)));
 }
+
+#[test]
+fn an_import_keeps_the_guid_that_record_headers_name() {
+    let (node, guid) = (Node::start(), "01234567-89ab-cdef-0123-456789abcdef");
+    let mut file: Value = serde_json::from_str(&export(&[("a", 1, 5, r#""int""#)])).unwrap();
+    file["subjects"][0]["versions"][0]["guid"] = guid.into();
+    node.ok("import", file.to_string());
+    assert_eq!(node.json("export", "")[0]["subjects"][0]["versions"][0]["guid"], guid);
+}
