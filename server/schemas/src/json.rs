@@ -1,0 +1,189 @@
+//! JSON Schema, drafts 4 to 2020-12.
+//!
+//! ```text
+//!  text + imports --read--> graph --simplify, bounds--> graph --compile--> the library's validator
+//! ```
+//! The library sees only a document that is generated from the graph, so it follows no reference
+//! that has not been resolved and bounded here. `format` and `content*` are annotations, because
+//! serializers do not check them.
+
+mod bounds;
+mod compat;
+mod compile;
+mod explain;
+mod graph;
+mod number;
+mod payload;
+mod read;
+mod resolve;
+mod row;
+mod simplify;
+#[cfg(test)]
+mod tests;
+mod types;
+
+use std::borrow::Cow;
+use std::fmt::{self, Write};
+use std::sync::OnceLock;
+
+use serde_json::Value;
+
+use self::compile::{Compiled, Parts};
+use self::graph::{Graph, Id, Node};
+use crate::format::{
+    Column, EncodeOptions, Format, Import, Incompatibility, InvalidSchema, Policy, Violation,
+};
+use crate::json_text;
+
+/// The length of a name, a value or a library's message in an error.
+const EXCERPT_CHARS_MAX: usize = 160;
+/// The length beyond which a path in an error is cut.
+const PATH_BYTES_MAX: usize = 500;
+
+/// A JSON Schema with its references resolved.
+#[derive(Debug)]
+pub(crate) struct Json {
+    text: String,
+    title: Option<String>,
+    graph: Graph,
+    /// The nesting of a payload that can be validated within the stack.
+    depth_max: usize,
+    validator: Compiled,
+    /// Built on first use: valid payloads do not need it.
+    parts: OnceLock<Option<Parts>>,
+}
+
+impl Format for Json {
+    fn parse(text: &str, imports: &[Import<'_>]) -> Result<Self, InvalidSchema> {
+        let document = json_text::parse(text)?;
+        let mut graph = read::read(&document, imports)?;
+        compile::check_patterns(&graph)?;
+        simplify::simplify(&mut graph)?;
+        bounds::check_unevaluated(&graph)?;
+        let depth_max = bounds::payload_depth_max(&graph)?;
+        Ok(Self {
+            text: document.to_string(),
+            title: document.get("title").and_then(Value::as_str).map(str::to_owned),
+            validator: compile::whole(&graph)?,
+            graph,
+            depth_max,
+            parts: OnceLock::new(),
+        })
+    }
+
+    fn text(&self) -> &str {
+        &self.text
+    }
+
+    fn identity(&self) -> Vec<u8> {
+        json_text::parse(&self.text).map_or_else(|_| self.text.clone().into(), json_text::canonical)
+    }
+
+    fn incompatibilities(&self, writer: &Self, policy: Policy) -> Vec<Incompatibility> {
+        compat::incompatibilities(self, writer, policy, compat::STEPS_MAX)
+    }
+
+    fn validate(&self, payload: &[u8]) -> Result<(), Violation> {
+        let value = payload::parse(payload, self.depth_max)?;
+        if self.validator.is_valid(&value) {
+            return Ok(());
+        }
+        Err(explain::explain(self, value, payload.len()))
+    }
+
+    fn record_name(&self, _payload: &[u8]) -> Option<Cow<'_, str>> {
+        self.title.as_deref().map(Cow::Borrowed)
+    }
+
+    fn encode(
+        &self,
+        value: &Value,
+        options: EncodeOptions<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Violation> {
+        let text = if options.is_text {
+            row::convert(self, value)?.to_string()
+        } else {
+            value.to_string()
+        };
+        self.validate(text.as_bytes())?;
+        out.extend_from_slice(text.as_bytes());
+        Ok(())
+    }
+
+    fn decode(&self, payload: &[u8]) -> Result<Value, Violation> {
+        payload::parse_exactly(payload)
+    }
+
+    fn columns(&self, _payload: &[u8]) -> Option<Vec<Column>> {
+        row::columns(&self.graph)
+    }
+}
+
+impl Json {
+    fn parts(&self) -> Option<&Parts> {
+        self.parts.get_or_init(|| Parts::new(&self.graph)).as_ref()
+    }
+
+    /// Whether `value`, which is nested at most `depth_max` deep, is valid under a node.
+    /// It is left as it was.
+    fn accepts(&self, id: Id, value: &mut Value) -> bool {
+        match id {
+            Id::ANY => true,
+            Id::NEVER => false,
+            _ => self.parts().is_some_and(|parts| parts.accepts(id, value)),
+        }
+    }
+
+    /// The schemas that `node` itself applies to the property `name`.
+    fn member_schemas(&self, node: &Node, name: &str) -> Vec<Id> {
+        let mut found: Vec<Id> = node.property(name).map(|each| each.schema).into_iter().collect();
+        if !node.patterns.is_empty() {
+            let mut name = Value::from(name);
+            let matching =
+                node.patterns.iter().filter(|each| self.accepts(each.matcher, &mut name));
+            found.extend(matching.map(|each| each.schema));
+        }
+        if found.is_empty() {
+            found.extend(node.additional);
+        }
+        found
+    }
+}
+
+/// The beginning of `text`, for an error.
+fn excerpt(text: impl fmt::Display) -> String {
+    struct Bounded(String, usize);
+    impl Write for Bounded {
+        fn write_str(&mut self, text: &str) -> fmt::Result {
+            for character in text.chars() {
+                self.1 = self.1.checked_sub(1).ok_or(fmt::Error)?;
+                self.0.push(character);
+            }
+            Ok(())
+        }
+    }
+    let mut out = Bounded(String::new(), EXCERPT_CHARS_MAX);
+    if write!(out, "{text}").is_err() {
+        out.0.push_str("...");
+    }
+    out.0
+}
+
+/// The step of a path to the property `name`: `.name`, or `["a name"]`.
+fn member_step(name: &str) -> String {
+    let is_plain = |each: char| each.is_alphanumeric() || matches!(each, '_' | '-' | '$' | '@');
+    if !name.is_empty() && name.chars().all(is_plain) {
+        format!(".{}", excerpt(name))
+    } else {
+        format!("[{}]", Value::from(excerpt(name)))
+    }
+}
+
+fn push_step(path: &mut String, step: &str) {
+    if path.len() < PATH_BYTES_MAX {
+        path.push_str(step);
+    } else if !path.ends_with("...") {
+        path.push_str("...");
+    }
+}
