@@ -1,7 +1,8 @@
-//! Parses a JSON payload with a bound on its nesting.
+//! Parses a JSON payload with bounds on its nesting and its number of values.
 //!
 //! `Value`'s own deserializer has a fixed bound, and gives one object key a private meaning.
 
+use std::cell::Cell;
 use std::fmt;
 
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
@@ -11,10 +12,13 @@ use super::{excerpt, number};
 use crate::format::Violation;
 use crate::limits::PAYLOAD_DEPTH_MAX;
 
+/// A parsed value takes up to 100 times the bytes of its text, and a compressed record can be very large.
+const VALUES_MAX: usize = 1_000_000;
+
 /// Parses one JSON value. Of properties with the same name, the last counts.
 pub(super) fn parse(payload: &[u8], depth_max: usize) -> Result<Value, Violation> {
     let mut parser = serde_json::Deserializer::from_slice(payload);
-    let value = Level { depth: 0, depth_max }.deserialize(&mut parser);
+    let value = Level { depth: 0, depth_max, values: &Cell::new(0) }.deserialize(&mut parser);
     value.and_then(|value| parser.end().map(|()| value)).map_err(|error| Violation {
         path: "$".to_owned(),
         reason: if error.is_data() { error.to_string() } else { format!("invalid JSON: {error}") },
@@ -52,12 +56,14 @@ fn numbers(json: &[u8]) -> impl Iterator<Item = &str> {
 }
 
 #[derive(Clone, Copy)]
-struct Level {
+struct Level<'a> {
     depth: usize,
     depth_max: usize,
+    /// Those of the whole payload so far.
+    values: &'a Cell<usize>,
 }
 
-impl Level {
+impl Level<'_> {
     fn inner<E: Error>(self) -> Result<Self, E> {
         if self.depth == self.depth_max {
             return Err(E::custom(format!("nested deeper than {} levels", self.depth_max)));
@@ -66,15 +72,18 @@ impl Level {
     }
 }
 
-impl<'de> DeserializeSeed<'de> for Level {
+impl<'de> DeserializeSeed<'de> for Level<'_> {
     type Value = Value;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Value, D::Error> {
+        if self.values.replace(self.values.get() + 1) == VALUES_MAX {
+            return Err(Error::custom(format!("more than {VALUES_MAX} values")));
+        }
         deserializer.deserialize_any(self)
     }
 }
 
-impl<'de> Visitor<'de> for Level {
+impl<'de> Visitor<'de> for Level<'_> {
     type Value = Value;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -121,5 +130,17 @@ impl<'de> Visitor<'de> for Level {
             members.insert(name, access.next_value_seed(inner)?);
         }
         Ok(Value::Object(members))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_number_of_values_is_bounded() {
+        let zeros = |count| parse(format!("[{}0]", "0,".repeat(count)).as_bytes(), 1);
+        assert!(zeros(VALUES_MAX - 2).is_ok());
+        assert!(zeros(VALUES_MAX - 1).unwrap_err().reason.starts_with("more than 1000000 values"));
     }
 }
