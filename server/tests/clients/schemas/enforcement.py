@@ -2,12 +2,12 @@
 
 import itertools
 import json
-import re
+import struct
+import time
 from collections.abc import Sequence
 from dataclasses import replace
 
-from cluster import direct
-from confluent_kafka import KafkaError
+from cluster import direct, wire
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 from confluent_kafka.schema_registry import (
     Schema,
@@ -20,6 +20,7 @@ from confluent_kafka.serialization import MessageField
 from coordinator import until
 from kafka import KafkaProducer
 from kafka.errors import InvalidRecordError
+from kafka.record import MemoryRecordsBuilder
 from suite import equal
 
 from schemas.harness import CHECK_VALUE, CHECK_VALUE_ID, NODES, Cluster, Record, Tests
@@ -221,13 +222,29 @@ def an_idempotent_producer_continues_after_a_refused_batch(cluster: Cluster) -> 
     assert_stored(cluster, topic, accepted)
 
 
+def record_errors(cluster: Cluster, topic: str, batch: Sequence[Record]) -> dict[int, str]:
+    """Produce 8: the reason for each index. confluent-kafka reports one error for all records of a batch."""
+    builder = MemoryRecordsBuilder(magic=2, compression_type=0, batch_size=1 << 20)
+    for record in batch:
+        builder.append(timestamp=int(time.time() * 1000), key=record.key, value=record.value)
+    builder.close()
+    records = bytes(builder.buffer())
+    body = struct.pack(">hhi", -1, -1, 10_000) + wire.one(topic, 0) + struct.pack(">i", len(records)) + records
+    response = direct.request(cluster.address(cluster.leader(topic)), wire.PRODUCE, 8, body)
+    response.take(len(wire.one(topic, 0)))
+    code, _offsets_and_time = response.integer(2), response.take(24)
+    equal(code, InvalidRecordError.errno, "error code")
+    return {response.integer(): response.string() for _ in range(response.integer())}
+
+
 @TESTS.add()
 def a_refusal_names_the_record_and_the_field(cluster: Cluster) -> None:
     topic = cluster.topic(CHECK_VALUE)
     good = JSON.write(cluster.registry(1), topic)
     batch = [good, good, Record(good.value[:5] + b'{"id": 1, "address": {"city": 5}}'), good]
-    named = [error is not None and error.code() == KafkaError.INVALID_RECORD for error in cluster.send(topic, batch)]
-    equal(named, [False, False, True, False], "records that librdkafka reports as invalid")
+    [(index, reason)] = record_errors(cluster, topic, batch).items()
+    equal(index, 2, "index of the invalid record")
+    assert "address.city" in reason, f"{reason!r} does not name the field"
     producer = KafkaProducer(bootstrap_servers=cluster.bootstrap, linger_ms=20_000)
     try:
         futures = [producer.send(topic, record.value, partition=0) for record in batch]
@@ -235,7 +252,7 @@ def a_refusal_names_the_record_and_the_field(cluster: Cluster) -> None:
         assert all(future.failed() for future in futures), "a record of a refused batch was acknowledged"
         error = futures[2].exception
         assert isinstance(error, InvalidRecordError), f"kafka-python reports {error!r}"
-        assert re.search("address.city", str(error)), f"{error} does not name the field"
+        assert "address.city" in str(error), f"{error} does not name the field"
     finally:
         producer.close(5)
     assert_stored(cluster, topic, [])

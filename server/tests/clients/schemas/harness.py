@@ -121,7 +121,7 @@ class Cluster(Nodes):
     def refuses(self, topic: str, *records: Record, producer: Producer | None = None) -> None:
         errors = self.send(topic, records, producer)
         codes = {error.code() if error else None for error in errors}
-        # librdkafka gives the second code to the records that the response does not name.
+        # librdkafka may give this code to the records that the response does not name.
         codes.discard(KafkaError._INVALID_DIFFERENT_RECORD)
         assert codes == {KafkaError.INVALID_RECORD}, f"got error codes {codes}, want INVALID_RECORD, for {records[:3]}"
 
