@@ -62,6 +62,16 @@ pub(crate) struct Protobuf {
 }
 
 impl Protobuf {
+    /// Confluent's registry does not resolve options, so its schemas use `confluent.field_meta` without importing it.
+    fn compile_leniently(text: &str, imports: &[Import<'_>]) -> Result<Self, String> {
+        Self::compile(text, imports).or_else(|reason| {
+            if !(reason.contains("confluent.") && reason.ends_with("_meta' is not defined")) {
+                return Err(reason);
+            }
+            Self::compile(&format!("{text}\nimport \"confluent/meta.proto\";\n"), imports)
+        })
+    }
+
     fn compile(text: &str, imports: &[Import<'_>]) -> Result<Self, String> {
         let mut linker = Linker::new(imports);
         let source = linker.read(text)?;
@@ -125,7 +135,7 @@ impl Protobuf {
 impl Format for Protobuf {
     fn parse(text: &str, imports: &[Import<'_>]) -> Result<Self, InvalidSchema> {
         // prost-reflect panics on some files that redefine the types of `descriptor.proto`.
-        catch_unwind(AssertUnwindSafe(|| Self::compile(text, imports)))
+        catch_unwind(AssertUnwindSafe(|| Self::compile_leniently(text, imports)))
             .unwrap_or_else(|_| Err("the schema's options or defaults are malformed".to_owned()))
             .map_err(|reason| InvalidSchema(shorten(reason)))
     }

@@ -143,7 +143,7 @@ async fn is_clean(node: &Node) {
 }
 
 /// Waits until the cleaner has removed `count` records or more.
-async fn removes(node: &Node, count: u32) {
+pub(crate) async fn removes(node: &Node, count: u32) {
     until("records are removed", async || {
         (samples(node).await[REMOVED] >= f64::from(count)).then_some(())
     })
@@ -151,7 +151,7 @@ async fn removes(node: &Node, count: u32) {
 }
 
 /// Has cleaners look every tenth of a second.
-async fn look_often(node: &Node) {
+pub(crate) async fn look_often(node: &Node) {
     let mut client = Client::connect(node).await;
     set(&mut client, BROKER, "", "log.cleaner.backoff.ms", "100").await;
 }

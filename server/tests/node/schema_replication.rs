@@ -8,6 +8,7 @@ use kafka_protocol::records::{Compression, Record};
 use serde_json::json;
 use tempfile::tempdir;
 
+use crate::compaction::{look_often, removes};
 use crate::configs::{TOPIC, edit, set};
 use crate::forming::{Plan, stop_all};
 use crate::harness::{Client, start, topic_name};
@@ -82,6 +83,35 @@ async fn concurrent_registrations_agree_on_ids_and_are_checked_against_each_othe
     assert_eq!(again, ids);
     assert_eq!(Api::of(&nodes[0]).register("new", ints("z")).await, 22);
     stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_compacted_log_gives_the_same_registry_and_frees_no_id() {
+    let dir = tempdir().unwrap();
+    let node = start(dir.path()).await;
+    let api = Api::of(&node);
+    for (subject, fields) in [("kept", "a"), ("kept", "aB"), ("gone", "c")] {
+        api.register(subject, ints(fields)).await;
+    }
+    for path in ["kept/versions/1", "gone", "gone?permanent=true"] {
+        api.ok(&format!("DELETE /subjects/{path}")).await;
+    }
+    api.send("PUT /config", json!({"compatibility": "FULL"})).await;
+    let before = api.ok("GET /schemas?deleted=true").await;
+    let mut client = Client::connect(&node).await;
+    for (name, value) in [("delete.retention.ms", "0"), ("max.compaction.lag.ms", "1")] {
+        set(&mut client, TOPIC, STORE, name, value).await;
+    }
+    look_often(&node).await;
+    // Four records are superseded, and two tombstones expire.
+    removes(&node, 6).await;
+    node.shutdown().await;
+    let node = start(dir.path()).await;
+    let api = Api::of(&node);
+    assert_eq!(api.ok("GET /schemas?deleted=true").await, before);
+    assert_eq!(api.ok("GET /config").await["compatibilityLevel"], "FULL");
+    assert_eq!(api.register("new", ints("d")).await, 4);
+    node.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -16,7 +16,7 @@ pub(crate) fn write(mut to: impl Write, rows: Range<u64>, after: impl Fn(u64)) {
 
 /// Every row is there once, and those of one key are in their order.
 pub(crate) fn check(text: &str, rows: u64) {
-    let mut last = HashMap::<&str, u64>::new();
+    let mut last = HashMap::new();
     for line in text.lines() {
         let (key, row) = line.split_once('\t').unwrap();
         let row: u64 = row.parse().unwrap();

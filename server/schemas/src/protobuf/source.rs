@@ -62,7 +62,9 @@ impl Source {
         }
         // The error's `Debug` form is `FILE:LINE:COLUMN: MESSAGE`.
         let parsed = protox::file::File::from_source("", &clean).map_err(|error| {
-            let located = format!("{error:?}");
+            // protox gives a bad import path the message of a bad group name.
+            let located = format!("{error:?}")
+                .replace("invalid group name", "invalid import path or group name");
             match located.strip_prefix(':') {
                 _ if located.ends_with("limit for nested messages") => shape::too_deep(),
                 Some(rest) if rest.starts_with(char::is_numeric) => format!("line {rest}"),

@@ -34,8 +34,12 @@ fn shape(configs: &BrokerConfigs) -> (usize, usize) {
 }
 
 impl StateMachine for Machine {
-    const TOPIC: InternalTopic =
-        InternalTopic { name: SCHEMAS_TOPIC, configs: &[("cleanup.policy", "compact")], shape };
+    const TOPIC: InternalTopic = InternalTopic {
+        name: SCHEMAS_TOPIC,
+        // The active segment is never compacted, and every start replays it.
+        configs: &[("cleanup.policy", "compact"), ("segment.bytes", "16777216")],
+        shape,
+    };
 
     type Record = Record;
     type Table = Table;

@@ -228,3 +228,12 @@ fn large_and_deep_schemas_within_the_limits_are_accepted() {
     let dense: Vec<_> = dense.iter().map(|(name, text)| (&**name, &**text)).collect();
     parse_with("import '50';", &dense).unwrap();
 }
+
+#[test]
+fn confluents_options_need_no_import() {
+    let message = r#"message A { int32 n = 1 [(confluent.field_meta) = { doc: "d" }]; }"#;
+    let implied = proto3(message);
+    let explicit = proto3(&format!("import 'confluent/meta.proto'; {message}"));
+    assert_eq!(implied.identity(), explicit.identity());
+    assert_eq!(parse(implied.text()).text(), implied.text());
+}
