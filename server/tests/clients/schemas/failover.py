@@ -1,4 +1,4 @@
-"""The registry's leader is killed during concurrent registrations through all nodes; then all nodes are killed.
+"""The registry's leader is killed and paused during concurrent registrations through all nodes; then all nodes are killed.
 
 Writers race in three ways: each has subjects of its own, all add versions to one subject, and all register the same
 schemas. A request that fails for lack of a node or a leader is repeated, so each schema ends up acknowledged.
@@ -6,6 +6,7 @@ schemas. A request that fails for lack of a node or a leader is repeated, so eac
 
 import itertools
 import json
+import signal
 import threading
 from collections.abc import Iterable
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -22,6 +23,7 @@ from schemas.samples import AVRO, avro
 TESTS = Tests()
 TOPIC = "__jangbu_schemas"
 KILLS = 3
+PAUSES = 2
 WRITERS_PER_NODE = 2
 # Registrations through each running node between two steps of the test.
 PROGRESS = 12
@@ -127,18 +129,30 @@ def read_back(client: SchemaRegistryClient, acknowledged: list[Acknowledged]) ->
     return found
 
 
-def kill_leaders(cluster: Cluster) -> list[Acknowledged]:
+def find_leader(cluster: Cluster) -> int:
+    while (leader := cluster.leader(TOPIC)) < 0:
+        until("the registry has a leader", lambda: cluster.leader(TOPIC) > 0)
+    return leader
+
+
+def fail_leaders(cluster: Cluster) -> list[Acknowledged]:
     writers = Writers(cluster)
     try:
         writers.wait_for_progress(NODES)
         for _ in range(KILLS):
-            leader = -1
-            while leader < 0:
-                until("the registry has a leader", lambda: cluster.leader(TOPIC) > 0)
-                leader = cluster.leader(TOPIC)
+            leader = find_leader(cluster)
             cluster.kill(leader)
             writers.wait_for_progress(set(NODES) - {leader})
             cluster.start(leader)
+            writers.wait_for_progress(NODES)
+        # A paused leader wakes up with requests in progress, and still believes that it leads.
+        for _ in range(PAUSES):
+            leader = find_leader(cluster)
+            cluster.running[leader].send_signal(signal.SIGSTOP)
+            try:
+                writers.wait_for_progress(set(NODES) - {leader})
+            finally:
+                cluster.running[leader].send_signal(signal.SIGCONT)
             writers.wait_for_progress(NODES)
         writers.finish()
     finally:
@@ -150,7 +164,7 @@ def kill_leaders(cluster: Cluster) -> list[Acknowledged]:
 def ids_survive_leader_kills_and_a_full_restart(cluster: Cluster) -> None:
     topic = cluster.topic(CHECK_VALUE)
     good = AVRO.write(cluster.registry(1), topic)
-    acknowledged = kill_leaders(cluster)
+    acknowledged = fail_leaders(cluster)
     check_ids(acknowledged)
     subjects = cluster.registry(1).get_subjects(deleted=True)
     before = [read_back(cluster.registry(node), acknowledged) for node in NODES]
@@ -168,4 +182,4 @@ def ids_survive_leader_kills_and_a_full_restart(cluster: Cluster) -> None:
             schema_id = cluster.registry(node).register_schema(SHARED_SUBJECT, schema_with(field))
             acknowledged.append(Acknowledged(node, SHARED_SUBJECT, field, schema_id))
     check_ids(acknowledged)
-    print(f"# {len(acknowledged)} acknowledged registrations, {KILLS} leader kills")
+    print(f"# {len(acknowledged)} acknowledged registrations, {KILLS} leader kills, {PAUSES} pauses")
