@@ -156,6 +156,9 @@ impl Encoder {
             cells.values_mut().filter(|cell| *cell == null).for_each(|cell| *cell = Value::Null);
             row.record.key.take_if(|key| key == null);
         }
+        for target in self.key.iter().chain(&self.value) {
+            target.check_cells(&mut cells)?;
+        }
         let alternatives = Alternatives::new();
         self.table(row, Fields { value: Value::Object(cells), is_text: true, alternatives })
     }

@@ -127,6 +127,20 @@ fn a_row_that_does_not_match_stops_the_load_after_the_rows_before_it() {
 }
 
 #[test]
+fn a_blank_cell_is_null_and_a_number_is_not_a_date() {
+    let Some(topic) = Topic::new(&[]) else { return };
+    let day = json!({"name": "day", "type": ["null", {"type": "int", "logicalType": "date"}]});
+    topic.register(
+        "value",
+        "avro",
+        &json!({"type": "record", "name": "D", "fields": [day]}).to_string(),
+    );
+    let output = topic.run("produce @ --schema @-value --format csv", "day\n \n46024\n");
+    assert!(stderr(&output).contains(":3: $.day: 46024 is ambiguous"), "{}", stderr(&output));
+    assert_eq!(topic.decoded(), [json!({"day": null})]);
+}
+
+#[test]
 fn the_brokers_reason_for_refusing_a_batch_is_shown() {
     let Some(topic) = Topic::new(&["jangbu.value.payload.validation=true"]) else { return };
     topic.register("value", "json", r#"{"properties": {"seats": {"type": "integer"}}}"#);

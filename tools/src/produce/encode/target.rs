@@ -21,8 +21,8 @@ pub(crate) struct Target {
     message: Option<String>,
     /// The top-level fields; empty unless it is a record.
     columns: Vec<String>,
-    /// Those that hold text, in a language that has another type for bytes.
-    strings: Vec<String>,
+    /// Their types.
+    kinds: Vec<ColumnType>,
 }
 
 pub(super) fn invalid_json(error: serde_json::Error) -> String {
@@ -46,12 +46,8 @@ impl Target {
         let options = EncodeOptions { message: message_name, is_text: false };
         let _ = schema.encode(&Value::Object(Map::new()), options, &mut payload);
         let typed = schema.columns(&payload).unwrap_or_default();
-        let strings = typed.iter().filter(|column| {
-            column.kind == ColumnType::String && schema.kind() != SchemaType::Json
-        });
-        let strings = strings.map(|column| column.name.clone()).collect();
-        let columns = typed.into_iter().map(|column| column.name).collect();
-        Ok(Self { resolved, subject: subject.to_owned(), message, columns, strings })
+        let (columns, kinds) = typed.into_iter().map(|column| (column.name, column.kind)).unzip();
+        Ok(Self { resolved, subject: subject.to_owned(), message, columns, kinds })
     }
 
     /// The schema's language.
@@ -67,8 +63,33 @@ impl Target {
         self.columns.iter().any(|column| column == name)
     }
 
+    /// Whether the field holds text, in a language that has another type for bytes.
     pub(super) fn has_string_column(&self, name: &str) -> bool {
-        self.strings.iter().any(|column| column == name)
+        self.kind() != SchemaType::Json
+            && self.typed_columns().any(|column| column == (name, ColumnType::String))
+    }
+
+    fn typed_columns(&self) -> impl Iterator<Item = (&str, ColumnType)> {
+        self.columns.iter().map(String::as_str).zip(self.kinds.iter().copied())
+    }
+
+    /// Empties blank CSV cells of fields that are not text, and refuses a number as a date.
+    pub(super) fn check_cells(&self, cells: &mut Map<String, Value>) -> Result<(), String> {
+        for (name, kind) in self.typed_columns() {
+            let Some(Value::String(cell)) = cells.get_mut(name) else { continue };
+            match kind {
+                ColumnType::String | ColumnType::Json => {}
+                _ if cell.trim().is_empty() => cell.clear(),
+                ColumnType::Date if cell.trim().parse::<f64>().is_ok() => {
+                    let reason = format!(
+                        "{cell:.40} is ambiguous, because spreadsheets count days from 1900 and Avro from 1970; write the date as YYYY-MM-DD"
+                    );
+                    return Err(self.explain(&Violation { path: format!("$.{name}"), reason }));
+                }
+                _ => {}
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn value(&self, value: &Value, is_text: bool) -> Result<Bytes, Violation> {
