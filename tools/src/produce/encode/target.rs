@@ -120,7 +120,7 @@ impl Target {
 
     /// As [`Self::document`], but a string needs no quotes.
     pub(super) fn text(&self, text: &[u8]) -> Result<Bytes, String> {
-        if !self.columns.is_empty() || self.kind() == SchemaType::Xml {
+        if !self.columns.is_empty() && self.kind() != SchemaType::Xml {
             return self.document(text);
         }
         self.document(text).or_else(|reason| match std::str::from_utf8(text) {
