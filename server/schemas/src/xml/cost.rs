@@ -4,8 +4,11 @@
 //! larger ones. Where the same children can be counted in several ways, as in `(a{1,99}){1,99}`, it tracks every
 //! way. It also accepts some undefined names until a document needs them; here they are errors.
 
+mod work;
+
 use std::collections::{HashMap, HashSet};
 
+use self::work::{Shape, Work};
 use super::components::{Components, Item, Space, Type, UNBOUNDED};
 
 /// The nesting of groups and derivations, through references.
@@ -16,10 +19,6 @@ const PARTICLES_MAX: u64 = 10_000;
 const PARTS_MAX: u64 = 5_000;
 /// The particles, parts and facets that all types expand to.
 const TOTAL_MAX: u64 = 1_000_000;
-/// The pairs of particles that can compete for a child, in all types. Compilation compares each.
-const PAIRS_MAX: u64 = 8_000_000;
-/// How many pairs of required particles or of substitutes cost as much as one competing pair.
-const CHEAP_PAIRS: u64 = 32;
 /// The product of nested counts that can count the same children.
 const WAYS_MAX: u64 = 10_000;
 /// Up to this many ways are not charged to a payload.
@@ -63,18 +62,20 @@ pub(super) struct Measured {
     /// An estimate of the compiled schema's memory, without patterns.
     pub(super) bytes: usize,
     pub(super) ambiguity: Ambiguity,
+    /// An estimate of the time to compile it, without patterns.
+    pub(super) work: Work,
 }
 
 /// Checks that all references resolve and that the expansion is within the limits.
 pub(super) fn measure(components: &Components<'_>) -> Result<Measured, String> {
-    let mut meter = Meter { components, known: HashMap::new() };
-    let mut ambiguity = Ambiguity::default();
-    let members =
-        components.globals(Space::Element).filter(|each| each.get("substitutionGroup").is_some());
-    let (mut total, mut pairs) = (0, (members.count() as u64).pow(2) / CHEAP_PAIRS);
+    let mut work = Work::default();
+    let substitutes = work::substitutes(components, &mut work)?;
+    let mut meter = Meter { components, known: HashMap::new(), substitutes };
+    let (mut ambiguity, mut total) = (Ambiguity::default(), 0);
     let mut ambiguous = Vec::new();
     for &item in &components.items {
         check_references(components, item).map_err(|reason| locate(item, &reason))?;
+        work.add_item(&mut meter, item).map_err(|reason| locate(item, &reason))?;
         if !matches!(item.tag(), "complexType" | "simpleType" | "group" | "attributeGroup")
             || item.get("ref").is_some()
         {
@@ -82,7 +83,6 @@ pub(super) fn measure(components: &Components<'_>) -> Result<Measured, String> {
         }
         let cost = meter.cost(item, 0).map_err(|reason| locate(item, &reason))?;
         total += cost.particles + cost.parts + cost.facets;
-        pairs += cost.particles * (cost.optional + cost.particles / CHEAP_PAIRS);
         if total > TOTAL_MAX {
             return Err(too_large());
         } else if cost.ways() > WAYS_FREE {
@@ -92,16 +92,14 @@ pub(super) fn measure(components: &Components<'_>) -> Result<Measured, String> {
             ambiguous.push(item);
         }
     }
-    if pairs > PAIRS_MAX {
-        return Err(too_large());
-    }
     collect_names(components, ambiguous, &mut ambiguity);
     let expanded = usize::try_from(total).unwrap_or(usize::MAX) * EXPANDED_BYTES;
-    Ok(Measured { bytes: SCHEMA_BYTES + components.items.len() * ITEM_BYTES + expanded, ambiguity })
+    let bytes = SCHEMA_BYTES + components.items.len() * ITEM_BYTES + expanded;
+    Ok(Measured { bytes, ambiguity, work })
 }
 
 fn too_large() -> String {
-    "the schema is too large with its groups, base types and substitutes expanded".to_owned()
+    "the schema is too large with its groups and base types expanded".to_owned()
 }
 
 fn locate(item: Item<'_>, reason: &str) -> String {
@@ -156,10 +154,13 @@ fn collect_names<'a>(components: &Components<'a>, mut pending: Vec<Item<'a>>, ou
 #[derive(Debug, Clone, Copy, Default)]
 struct Cost {
     particles: u64,
-    /// The particles that may be skipped or are alternatives.
-    optional: u64,
+    shape: Shape,
     parts: u64,
     facets: u64,
+    /// The simple types among the parts.
+    members: u64,
+    /// Whether some of its values are not strings.
+    is_parsed: bool,
     /// Whether it needs at least one child.
     is_required: bool,
     /// If a loop in it can match all of its children, the product of the counts of such loops; else 0.
@@ -188,7 +189,9 @@ impl Cost {
         let alone = |one: Self, other: Self| if other.is_required { 0 } else { one.exposed };
         Self {
             particles: self.particles + next.particles,
-            optional: self.optional + next.optional,
+            shape: self.shape.join(next.shape),
+            members: self.members + next.members,
+            is_parsed: self.is_parsed || next.is_parsed,
             parts: self.parts + next.parts,
             facets: self.facets + next.facets,
             is_required: self.is_required || next.is_required,
@@ -204,7 +207,6 @@ impl Cost {
     fn or(self, other: Self) -> Self {
         let both = self.then(other);
         Self {
-            optional: both.optional + 1,
             is_required: self.is_required && other.is_required,
             exposed: self.exposed.max(other.exposed),
             ..both
@@ -219,8 +221,7 @@ impl Cost {
             _ => (if min > UNROLLED_MAX { 1 } else { min + 1 }, max),
         };
         self.particles = self.particles.saturating_mul(copies);
-        self.optional =
-            self.optional.saturating_mul(copies) + (max.saturating_sub(min)).min(copies);
+        self.shape = self.shape.repeat((min, max));
         self.empty_sum = self.empty_sum.saturating_mul(copies);
         if max > 1 {
             let own = if self.is_required { count } else { 1 };
@@ -259,6 +260,8 @@ struct Meter<'c, 'a> {
     components: &'c Components<'a>,
     /// The cost of each definition.
     known: HashMap<Item<'a>, Cost>,
+    /// The number of elements that can replace each head.
+    substitutes: HashMap<Item<'a>, u64>,
 }
 
 impl<'a> Meter<'_, 'a> {
@@ -266,7 +269,9 @@ impl<'a> Meter<'_, 'a> {
         let none = Cost::default();
         match item.tag() {
             "element" | "any" => {
-                return Cost { particles: 1, is_required: true, ..none }
+                let substitutes = self.substitutes.get(&self.components.target(item));
+                let shape = Shape::term(item, substitutes.copied().unwrap_or(0));
+                return Cost { particles: 1, shape, is_required: true, ..none }
                     .repeat(item.occurs())
                     .check();
             }
@@ -284,12 +289,26 @@ impl<'a> Meter<'_, 'a> {
             let mut cost = self.cost(part, depth + 1)?;
             if item.tag() == "restriction" && part.tag() == "complexType" {
                 // A restriction replaces the content model, and is compared with it.
-                cost = Cost { parts: cost.parts, facets: cost.facets + cost.particles, ..none };
+                let Cost { parts, members, is_parsed, .. } = cost;
+                cost = Cost {
+                    parts,
+                    members,
+                    is_parsed,
+                    facets: cost.facets + cost.particles,
+                    ..none
+                };
             }
             let join = if item.tag() == "choice" { Cost::or } else { Cost::then };
             inner = Some(inner.map_or(cost, |inner| join(inner, cost)).check()?);
         }
         let mut cost = inner.unwrap_or(none);
+        cost.is_parsed |= work::is_parsed(self.components, item);
+        cost.members += u64::from(item.tag() == "simpleType");
+        match item.tag() {
+            "all" => cost.shape = cost.shape.group(item, work::overlaps(self.components, item)),
+            "sequence" | "choice" => cost.shape = cost.shape.group(item, 0),
+            _ => {}
+        }
         match item.tag() {
             "sequence" | "choice" | "all" | "group" => {
                 cost.particles += 1;

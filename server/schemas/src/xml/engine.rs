@@ -4,21 +4,27 @@
 //! meets in a payload. So each thread compiles what it uses, and drops an entry that has grown or panicked.
 
 use std::cell::RefCell;
+use std::collections::HashMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Weak};
 
+use xsd_schema::parser::frames::ComplexContentResult;
 use xsd_schema::validation::{SchemaValidator, ValidationFlags};
 use xsd_schema::{
     RegexCompat, SchemaError, SchemaLoader, SchemaResolver, SchemaResult, SchemaSet,
     SchemaSetBuilder, XsdVersion,
 };
 
+use super::pattern::{self, Matcher};
 use super::sources::{SCHEME, Sources};
 
 /// The estimated memory of one thread's compiled schemas. The one in use stays even if it is larger.
 const CACHE_BYTES_MAX: usize = 64 << 20;
 /// The names from payloads that one compiled schema keeps.
 const GROWTH_BYTES_MAX: usize = 256 << 10;
+
+/// The matchers of a schema, by the translation that the library has in their place.
+pub(super) type Matchers = HashMap<String, Matcher>;
 
 #[ouroboros::self_referencing]
 struct Compiled {
@@ -32,6 +38,7 @@ struct Entry {
     /// Keeps the address from being reused.
     sources: Weak<Sources>,
     compiled: Compiled,
+    matchers: Matchers,
     bytes: usize,
     name_bytes_max: usize,
 }
@@ -49,7 +56,7 @@ pub(super) fn check(sources: &Sources) -> Result<(), String> {
 /// Runs `task` with the compiled schema.
 pub(super) fn with<T>(
     sources: &Arc<Sources>,
-    task: impl FnOnce(&SchemaSet, &SchemaValidator<'_>) -> T,
+    task: impl FnOnce(&SchemaSet, &SchemaValidator<'_>, &Matchers) -> T,
 ) -> Result<T, String> {
     let cached = CACHE.with_borrow_mut(|cache| {
         let index = cache.iter().rposition(|each| each.sources.as_ptr() == Arc::as_ptr(sources))?;
@@ -60,7 +67,7 @@ pub(super) fn with<T>(
         None => admit(sources)?,
     };
     let set = entry.compiled.borrow_set();
-    let result = contain(|| task(set, entry.compiled.borrow_validator()))?;
+    let result = contain(|| task(set, entry.compiled.borrow_validator(), &entry.matchers))?;
     if set.name_table.heap_bytes() <= entry.name_bytes_max {
         CACHE.with_borrow_mut(|cache| cache.push(entry));
     }
@@ -78,9 +85,14 @@ fn admit(sources: &Arc<Sources>) -> Result<Entry, String> {
         }
     });
     let compiled = contain(|| compile(sources))??;
+    let matcher = |(original, translated): (&String, &String)| {
+        Some((translated.clone(), pattern::matcher(original)?))
+    };
+    let matchers: Option<_> = sources.uncounted.iter().map(matcher).collect();
+    let matchers = matchers.ok_or("a pattern cannot be compiled")?;
     // The table's arrays double, so a single new name can double its size.
     let name_bytes_max = 2 * compiled.borrow_set().name_table.heap_bytes() + GROWTH_BYTES_MAX;
-    Ok(Entry { sources: Arc::downgrade(sources), compiled, bytes, name_bytes_max })
+    Ok(Entry { sources: Arc::downgrade(sources), compiled, matchers, bytes, name_bytes_max })
 }
 
 /// Turns a panic of the library into an error. The caller drops whatever `task` used.
@@ -97,17 +109,30 @@ fn compile(sources: &Sources) -> Result<Compiled, String> {
     // The patterns are translated already, so the strict syntax check does not apply.
     builder.set_regex_compatibility(RegexCompat::LenientMs);
     let built = builder.add("", &main).and_then(SchemaSetBuilder::compile);
-    let set = built.map_err(|error| describe(sources, &error))?.into_schema_set();
+    let mut set = built.map_err(|error| describe(sources, &error))?.into_schema_set();
     let failure = set.directive_failures().first().map(|failure| failure.error());
     if let Some(error) = failure.or(set.parsing_errors.first()) {
         return Err(describe(sources, error));
     }
+    compile_content_patterns(&mut set)?;
     let compiled = Compiled::new(set, |set| SchemaValidator::new(set, ValidationFlags::empty()));
     let failures = compiled.borrow_validator().content_model_failures();
     match failures.iter().map(|(_, reason)| reason).min() {
         Some(reason) => Err(format!("a content model cannot be compiled: {reason}")),
         None => Ok(compiled),
     }
+}
+
+/// The library would compile the patterns of a `simpleContent` restriction again for each value.
+fn compile_content_patterns(set: &mut SchemaSet) -> Result<(), String> {
+    for data in set.arenas.entries_mut().complex_types.values_mut() {
+        if let ComplexContentResult::Simple(content) = &mut data.content {
+            let compiled =
+                content.facets.compile_patterns(XsdVersion::V1_0, RegexCompat::LenientMs);
+            compiled.map_err(|error| error.to_string())?;
+        }
+    }
+    Ok(())
 }
 
 /// The library's message with the names and patterns that the user wrote.
@@ -176,7 +201,7 @@ mod tests {
         let sources = open_schema();
         for index in 0..3_000 {
             validate::document(&sources, &format!("<r><n{index:0>500}/></r>")).unwrap();
-            let bytes = with(&sources, |set, _| set.name_table.heap_bytes()).unwrap();
+            let bytes = with(&sources, |set, _, _| set.name_table.heap_bytes()).unwrap();
             assert!(bytes < 2 * GROWTH_BYTES_MAX, "{bytes} bytes after {index} payloads");
         }
     }
@@ -197,7 +222,7 @@ mod tests {
     #[test]
     fn a_panic_becomes_an_error_and_the_schema_still_works() {
         let sources = open_schema();
-        assert!(with(&sources, |_, _| panic!("injected")).is_err());
+        assert!(with(&sources, |_, _, _| panic!("injected")).is_err());
         validate::document(&sources, "<r/>").unwrap();
     }
 }

@@ -3,8 +3,12 @@
 //! The library's own conversion anchors only the outer branches of `a|b`, reads `^` and `$` as anchors and
 //! `[a-z-[aeiou]]` as a union. A translation uses only syntax that this conversion leaves alone, and no character
 //! that XML would need escaped.
+//!
+//! Where counts would make a translation large, the library gets it without them, and a [`Matcher`] has the last word.
 
 mod blocks;
+mod matcher;
+mod tree;
 
 use std::collections::HashMap;
 use std::iter::Peekable;
@@ -13,17 +17,23 @@ use std::str::Chars;
 use xsd_schema::types::facets::PatternFacet;
 use xsd_schema::{RegexCompat, XsdVersion};
 
+pub(super) use self::matcher::Matcher;
+use self::tree::Node;
+
 /// The nesting of groups and subtractions.
 const DEPTH_MAX: usize = 32;
-/// The characters and classes of one pattern with its counts expanded, which bounds the work per character matched.
+/// The characters and classes of one pattern with its groups unrolled, which bounds the work per character matched.
 const POSITIONS_MAX: u64 = 20_000;
 /// The estimated size of one compiled pattern.
 const PATTERN_BYTES_MAX: u64 = 10 << 20;
+/// Above this estimated size, counts are left to a [`Matcher`].
+const EXPANDED_BYTES_MAX: u64 = 256 << 10;
 /// The estimated size of all compiled patterns of a schema.
 const TOTAL_BYTES_MAX: u64 = 64 << 20;
 
 /// Estimates of compiled sizes.
 const PATTERN_BYTES: u64 = 8_000;
+const STATE_BYTES: u64 = 100;
 const RANGE_BYTES: u64 = 50;
 const NON_ASCII_BYTES: u64 = 1_000;
 const DIGIT_BYTES: u64 = 5_000;
@@ -46,15 +56,24 @@ const NAME_REST: &str = r"\x{2D}\x{2E}0-9\x{B7}\x{300}-\x{36F}\x{203F}\x{2040}";
 pub(super) struct Translator {
     /// The original of each translation.
     pub(super) originals: HashMap<String, String>,
+    /// For each original that needs a [`Matcher`], its translation.
+    pub(super) uncounted: HashMap<String, String>,
     bytes: u64,
 }
 
 impl Translator {
     /// Returns the translation.
     pub(super) fn add(&mut self, pattern: &str) -> Result<String, String> {
-        let (translated, size) = translate(pattern)
-            .map_err(|reason| format!("invalid pattern \"{pattern}\": {reason}"))?;
-        self.bytes += PATTERN_BYTES + size.bytes;
+        let (tree, plan) =
+            plan(pattern).map_err(|reason| format!("invalid pattern \"{pattern}\": {reason}"))?;
+        let translated = if plan.is_counted {
+            // No value has a NUL, so the second branch only tells translations apart.
+            let text = format!("(?:{}|\\x{{0}}{})", tree.uncounted().text(), self.uncounted.len());
+            self.uncounted.entry(pattern.to_owned()).or_insert(text).clone()
+        } else {
+            tree.text()
+        };
+        self.bytes += plan.bytes;
         if self.bytes > TOTAL_BYTES_MAX {
             return Err(format!("the patterns compile to more than {TOTAL_BYTES_MAX} bytes"));
         }
@@ -68,28 +87,73 @@ impl Translator {
     }
 }
 
-/// Compiles one pattern as the validator does, and estimates its size in bytes.
-pub(super) fn compile(pattern: &str) -> Option<(PatternFacet, u64)> {
-    let (translated, size) = translate(pattern).ok()?;
-    let facet = PatternFacet::new(translated, None, XsdVersion::V1_0, RegexCompat::LenientMs);
-    Some((facet.ok()?, PATTERN_BYTES + size.bytes))
+/// A compiled pattern.
+#[derive(Debug)]
+pub(super) enum Compiled {
+    Regex(PatternFacet),
+    Counted(Matcher),
 }
 
-#[derive(Debug, Clone, Copy, Default)]
-struct Size {
-    positions: u64,
-    bytes: u64,
+impl Compiled {
+    /// Whether the whole text matches.
+    pub(super) fn matches(&self, text: &str) -> bool {
+        match self {
+            Self::Regex(regex) => regex.matches(text),
+            Self::Counted(matcher) => matcher.matches(text),
+        }
+    }
+}
+
+/// Compiles one pattern as the validator does, and estimates its size in bytes.
+pub(super) fn compile(pattern: &str) -> Option<(Compiled, u64)> {
+    let (tree, plan) = plan(pattern).ok()?;
+    let compiled = if plan.is_counted {
+        Compiled::Counted(Matcher::new(&tree)?)
+    } else {
+        Compiled::Regex(facet(tree.text())?)
+    };
+    Some((compiled, plan.bytes))
+}
+
+fn facet(translated: String) -> Option<PatternFacet> {
+    PatternFacet::new(translated, None, XsdVersion::V1_0, RegexCompat::LenientMs).ok()
 }
 
 type Parsed<T> = Result<T, &'static str>;
 
-fn translate(pattern: &str) -> Parsed<(String, Size)> {
+/// How a pattern is compiled.
+struct Plan {
+    /// Whether it needs a [`Matcher`].
+    is_counted: bool,
+    bytes: u64,
+}
+
+fn plan(pattern: &str) -> Parsed<(Node, Plan)> {
+    let tree = parse(pattern)?;
+    let (expanded, positions) = (tree.size(), matcher::positions(&tree));
+    let uncounted_bytes = tree.uncounted().size().bytes;
+    if positions > POSITIONS_MAX || uncounted_bytes > PATTERN_BYTES_MAX {
+        return Err("it is too large with its groups unrolled; use * or + with maxLength");
+    }
+    let counted_bytes = uncounted_bytes + matcher::class_bytes(&tree) + positions * STATE_BYTES;
+    let is_counted = expanded.positions > POSITIONS_MAX
+        || expanded.bytes > counted_bytes.clamp(EXPANDED_BYTES_MAX, PATTERN_BYTES_MAX);
+    let bytes = PATTERN_BYTES + if is_counted { counted_bytes } else { expanded.bytes };
+    Ok((tree, Plan { is_counted, bytes }))
+}
+
+fn parse(pattern: &str) -> Parsed<Node> {
     let mut parser = Parser { rest: pattern.chars().peekable(), out: String::new() };
-    let size = parser.group(0)?;
+    let tree = parser.group(0)?;
     match parser.rest.next() {
-        None => Ok((parser.out, size)),
+        None => Ok(tree),
         Some(_) => Err("unmatched )"),
     }
+}
+
+/// The [`Matcher`] of a pattern, whatever its size with the counts expanded.
+pub(super) fn matcher(pattern: &str) -> Option<Matcher> {
+    Matcher::new(&plan(pattern).ok()?.0)
 }
 
 /// What follows a backslash.
@@ -101,6 +165,7 @@ enum Escape {
 
 struct Parser<'a> {
     rest: Peekable<Chars<'a>>,
+    /// The class being translated.
     out: String,
 }
 
@@ -110,34 +175,31 @@ impl Parser<'_> {
     }
 
     /// Branches up to a `)` or the end.
-    fn group(&mut self, depth: usize) -> Parsed<Size> {
+    fn group(&mut self, depth: usize) -> Parsed<Node> {
         if depth > DEPTH_MAX {
             return Err("groups are nested too deeply");
         }
-        let mut total = Size { positions: 1, bytes: RANGE_BYTES };
-        self.out.push_str("(?:");
+        let (mut branches, mut branch) = (Vec::new(), Vec::new());
         while let Some(first) = self.rest.next_if(|&c| c != ')') {
             if first == '|' {
-                self.out.push('|');
+                branches.push(std::mem::take(&mut branch));
                 continue;
             }
-            let size = self.atom(first, depth)?;
-            let count = self.quantifier()?;
-            total.positions += size.positions * count;
-            total.bytes += size.bytes * count;
-            if total.positions > POSITIONS_MAX || total.bytes > PATTERN_BYTES_MAX {
-                return Err("it is too large with its counts expanded; use * or + with maxLength");
-            }
+            let atom = self.atom(first, depth)?;
+            branch.push(match self.quantifier()? {
+                Some((min, max)) => Node::Repeat(Box::new(atom), min, max),
+                None => atom,
+            });
         }
-        self.out.push(')');
-        Ok(total)
+        branches.push(branch);
+        Ok(Node::Group(branches))
     }
 
-    fn atom(&mut self, first: char, depth: usize) -> Parsed<Size> {
+    fn atom(&mut self, first: char, depth: usize) -> Parsed<Node> {
         let bytes = match first {
             '(' => {
-                let size = self.group(depth + 1)?;
-                return if self.eat(')') { Ok(size) } else { Err("unmatched (") };
+                let group = self.group(depth + 1)?;
+                return if self.eat(')') { Ok(group) } else { Err("unmatched (") };
             }
             '[' => self.class(depth + 1)?,
             '.' => self.write(Escape::Class(r"[^\x{A}\x{D}]".to_owned(), NON_ASCII_BYTES)),
@@ -149,28 +211,29 @@ impl Parser<'_> {
             ']' => return Err("unmatched ]"),
             literal => self.write(Escape::Single(literal)),
         };
-        Ok(Size { positions: 1, bytes })
+        Ok(Node::Class(std::mem::take(&mut self.out), bytes))
     }
 
-    /// Returns how many copies of the atom it compiles to.
-    fn quantifier(&mut self) -> Parsed<u64> {
-        if let Some(mark) = self.rest.next_if(|c| matches!(c, '?' | '*' | '+')) {
-            self.out.push(mark);
-        } else if self.eat('{') {
-            let min = self.number()?;
-            let max = match self.eat(',') {
-                true if self.rest.peek() == Some(&'}') => None,
-                true => Some(self.number()?),
-                false => Some(min),
-            };
-            if !self.eat('}') || max.is_some_and(|max| max < min) {
-                return Err("malformed quantifier");
+    /// Returns the minimum and the maximum count.
+    fn quantifier(&mut self) -> Parsed<Option<(u32, Option<u32>)>> {
+        Ok(Some(match self.rest.next_if(|c| matches!(c, '?' | '*' | '+' | '{')) {
+            None => return Ok(None),
+            Some('?') => (0, Some(1)),
+            Some('*') => (0, None),
+            Some('+') => (1, None),
+            Some(_) => {
+                let min = self.number()?;
+                let max = match self.eat(',') {
+                    true if self.rest.peek() == Some(&'}') => None,
+                    true => Some(self.number()?),
+                    false => Some(min),
+                };
+                if !self.eat('}') || max.is_some_and(|max| max < min) {
+                    return Err("malformed quantifier");
+                }
+                (min, max)
             }
-            let upper = max.map(|max| max.to_string()).unwrap_or_default();
-            self.out.push_str(&format!("{{{min},{upper}}}"));
-            return Ok(max.unwrap_or(min).max(1).into());
-        }
-        Ok(1)
+        }))
     }
 
     fn number(&mut self) -> Parsed<u32> {

@@ -64,10 +64,14 @@ pub(super) struct Sources {
     pub(super) documents: Vec<Source>,
     /// The original of each translated pattern, for messages.
     pub(super) patterns: HashMap<String, String>,
+    /// The translation of each pattern whose counts the library does not check.
+    pub(super) uncounted: HashMap<String, String>,
     /// The content models that are costly to match.
     pub(super) ambiguity: Ambiguity,
     /// Whether it mentions `base64Binary`.
     pub(super) has_base64: bool,
+    /// Whether it mentions `anyURI`.
+    pub(super) has_uri: bool,
     /// An estimate of the compiled schema's memory.
     pub(super) compiled_bytes: usize,
 }
@@ -91,15 +95,17 @@ impl Sources {
 
         let trees = sources.trees()?;
         let (components, links) = sources.components(&trees)?;
-        let measured = cost::measure(&components)?;
+        let mut measured = cost::measure(&components)?;
         let mut translator = pattern::Translator::default();
         let edits = edits(&trees, &components, &links, &mut translator)?;
+        measured.work.add_patterns(translator.compiled_bytes())?;
         for (source, edits) in sources.documents.iter_mut().zip(edits) {
             source.edits = edits;
         }
         sources.compiled_bytes = measured.bytes + translator.compiled_bytes();
-        sources.has_base64 =
-            sources.documents.iter().any(|each| each.text.contains("base64Binary"));
+        let mentions = |name| sources.documents.iter().any(|each| each.text.contains(name));
+        (sources.has_base64, sources.has_uri) = (mentions("base64Binary"), mentions("anyURI"));
+        sources.uncounted = translator.uncounted;
         sources.ambiguity = measured.ambiguity;
         sources.patterns = translator.originals;
         Ok(sources)

@@ -5,6 +5,7 @@
 
 mod base64;
 mod guard;
+mod value;
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -19,6 +20,7 @@ use xsd_schema::xml::ParseLimits;
 use self::base64::Repairs;
 use self::guard::Guard;
 use super::document::ATTRIBUTES_MAX;
+use super::engine::Matchers;
 use super::sources::Sources;
 use super::{at_root, engine, shorten};
 use crate::format::Violation;
@@ -33,8 +35,8 @@ const EXPECTED_MAX: usize = 8;
 
 /// Checks a decoded document.
 pub(super) fn document(sources: &Arc<Sources>, text: &str) -> Result<(), Violation> {
-    let check = |set: &SchemaSet, validator: &SchemaValidator<'_>| {
-        let run = Run { sources, set, validator };
+    let check = |set: &SchemaSet, validator: &SchemaValidator<'_>, matchers: &Matchers| {
+        let run = Run { sources, set, validator, matchers };
         let mut repairs = Repairs::default();
         let verdict = run.pass(text, Some(&mut repairs));
         if repairs.is_empty() {
@@ -60,6 +62,7 @@ struct Run<'a> {
     sources: &'a Sources,
     set: &'a SchemaSet,
     validator: &'a SchemaValidator<'a>,
+    matchers: &'a Matchers,
 }
 
 impl Run<'_> {

@@ -3,6 +3,7 @@
 use super::{document, findings, model_root, parse_with, root, schema, simple_root};
 use crate::format::Format;
 use crate::limits::PAYLOAD_DEPTH_MAX;
+use crate::xml::sources::Sources;
 
 fn refuse(body: &str, expected: &str) {
     let error =
@@ -110,7 +111,83 @@ fn exponential_expansion_is_refused() {
             "<xs:simpleType name='t{index}'><xs:restriction base='xs:string'><xs:pattern value='\\w{{99}}'/></xs:restriction></xs:simpleType>"
         )
     };
-    refuse(&repeat(100, pattern), "patterns compile");
+    refuse(&repeat(1_000, pattern), "patterns compile");
+}
+
+/// The type `name` with a content model, as a restriction of `base`.
+fn restriction(name: &str, base: &str, model: &str) -> String {
+    format!(
+        "<xs:complexType name='{name}'><xs:complexContent><xs:restriction base='{base}'>{model}\
+         </xs:restriction></xs:complexContent></xs:complexType>"
+    )
+}
+
+fn elements(count: usize) -> String {
+    repeat(count, |index| format!("<xs:element name='e{index}' type='xs:int' minOccurs='0'/>"))
+}
+
+#[test]
+fn schemas_that_compile_slowly_are_refused() {
+    let pair =
+        |base: &str, own: &str| restriction("a", "xs:anyType", base) + &restriction("b", "a", own);
+    let wrapped = (0..30).fold(elements(1), |inner, index| {
+        format!(
+            "<xs:sequence><xs:choice>{inner}<xs:element name='w{index}'/></xs:choice></xs:sequence>"
+        )
+    });
+    let all = |inner: &str| format!("<xs:all>{inner}</xs:all>");
+    let sequence = |inner: &str| format!("<xs:sequence>{inner}</xs:sequence>");
+    refuse(&pair(&wrapped, &wrapped), "restrictions");
+    refuse(&pair(&all(&elements(20).repeat(4)), &sequence(&elements(21))), "restrictions");
+    let empty = "<xs:choice/>".repeat(15) + "<xs:element name='z'/>";
+    refuse(&pair(&all(&elements(20)), &sequence(&empty)), "restrictions");
+    let attributes = repeat(4_000, |index| format!("<xs:attribute name='a{index}'/>"));
+    let heirs = repeat(200, |index| restriction(&format!("c{index}"), "a", ""));
+    refuse(&(pair(&attributes, "") + &heirs), "too large to compile");
+
+    let choice = model_root(&format!("[ {}]*", repeat(1_500, |index| format!("a{index} "))));
+    refuse(&choice, "content models");
+    refuse(&root(&sequence(&"<xs:sequence minOccurs='0'/>".repeat(4_500))), "content models");
+    let open = repeat(100, |index| format!("( a{index} "));
+    refuse(&model_root(&format!("{open}z{}", " ){0,99}".repeat(100))), "content models");
+    refuse(&model_root("( a{unbounded,unbounded} )"), "Occurs");
+    let wildcards = repeat(1_000, |index| format!("<xs:any namespace='u{index}' minOccurs='0'/>"));
+    refuse(&root(&sequence(&wildcards)), "content models");
+    let members =
+        repeat(2_000, |index| format!("<xs:element name='m{index}' substitutionGroup='h'/>"));
+    let user = sequence("<xs:element ref='h'/>");
+    let users =
+        repeat(50, |index| format!("<xs:complexType name='c{index}'>{user}</xs:complexType>"));
+    refuse(&format!("<xs:element name='h'/>{members}{users}"), "content models");
+
+    let years = repeat(3_000, |index| format!("<xs:enumeration value='{}'/>", 1_000 + index));
+    let kind = |name: &str, base: &str| {
+        format!(
+            "<xs:simpleType name='{name}'><xs:restriction base='{base}'>{years}</xs:restriction></xs:simpleType>"
+        )
+    };
+    refuse(&(kind("a", "xs:gYear") + &kind("b", "a")), "enumerations");
+    schema(&(kind("a", "xs:token") + &kind("b", "a")));
+    let defaults =
+        repeat(999, |index| format!("<xs:element name='e{index}' type='a' default='3999'/>"));
+    refuse(&(kind("a", "xs:gYear") + &defaults), "default values");
+}
+
+#[test]
+fn thousands_of_types_and_restrictions_are_within_the_limits() {
+    let model = |count| {
+        format!(
+            "<xs:sequence>{}<xs:choice><xs:element name='x'/><xs:element name='y'/></xs:choice></xs:sequence>",
+            elements(count)
+        )
+    };
+    let types = repeat(3_000, |index| {
+        let count = if index % 100 == 0 { 100 } else { 10 };
+        format!("<xs:complexType name='t{index}'>{}</xs:complexType>", model(count))
+    });
+    let narrowed =
+        repeat(1_000, |index| restriction(&format!("n{index}"), &format!("t{index}"), &model(8)));
+    Sources::new(&document("", &(types + &narrowed)), &[]).unwrap();
 }
 
 #[test]

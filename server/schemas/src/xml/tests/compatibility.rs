@@ -71,6 +71,7 @@ fn simple_types() {
             ("NCName maxLength=3", "token maxLength=3", ""),
             ("string enumeration=A", "string enumeration=B enumeration=A", ""),
             ("string enumeration=AB", "string pattern=[A-Z]+ maxLength=2", ""),
+            ("string enumeration=AB", r"string pattern=\w{2,999}", ""),
             ("string enumeration=A", "token enumeration=A", ""),
             ("int enumeration=01", "int enumeration=1 enumeration=2", ""),
             ("int enumeration=1", "int maxInclusive=1", ""),

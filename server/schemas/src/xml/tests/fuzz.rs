@@ -334,3 +334,26 @@ fn fuzz_a_translated_pattern_compiles() {
         Ok(())
     });
 }
+
+#[test]
+fn fuzz_the_matcher_agrees_with_the_regex() {
+    let counts =
+        vec!["", "", "?", "*", "+", "{0}", "{2}", "{3}", "{0,2}", "{2,4}", "{3,4}", "{2,}"];
+    let atom = (sample::select(vec!["a", "é", "[aé]"]), sample::select(counts.clone()));
+    let atom = atom.prop_map(|(class, count)| format!("{class}{count}"));
+    let patterns = atom.prop_recursive(3, 8, 3, move |inner| {
+        let joints = sample::select(vec!["", "", "|"]);
+        (collection::vec(inner, 0..4), joints, sample::select(counts.clone()))
+            .prop_map(|(parts, joint, count)| format!("({}){count}", parts.join(joint)))
+    });
+    run(200, patterns, |text| {
+        let (regex, matcher) =
+            (pattern::compile(&text).unwrap().0, pattern::matcher(&text).unwrap());
+        // Each number's bits after the leading one spell a value.
+        for number in 1..256u32 {
+            let value = format!("{number:b}")[1..].replace('0', "a").replace('1', "é");
+            prop_assert!(matcher.matches(&value) == regex.matches(&value), "{text} on {value}");
+        }
+        Ok(())
+    });
+}

@@ -135,6 +135,77 @@ fn lists_and_unions() {
 }
 
 #[test]
+fn patterns_with_large_counts() {
+    let many = |count| "é".repeat(count);
+    for (pattern, max) in [
+        (r"\w{1,255}", 255),
+        (r"[\p{L}\p{N}.,-]{1,500}", 500),
+        (r"\i\c{0,254}", 255),
+        (r"\p{L}{1,4000}", 4_000),
+        (r".{0,65535}", 65_535),
+        (r"(\p{L}|-){1,300}", 300),
+        (r"\d{3}|\w{1,300}", 300),
+    ] {
+        check_texts(
+            &simple_root(&format!("string pattern={pattern}")),
+            &format!("a|{}", many(max)),
+            &format!("a\n|{}|{}<!---->a", many(max + 1), many(max)),
+        );
+    }
+    let (full, over) = (many(300), many(301));
+    check_texts(
+        &simple_root(r"token pattern=\w{2,300}(\s\w{2,300})* pattern=-+"),
+        &format!("--|\n{full}  {full} ab "),
+        &format!("|a|ab {over}|{full} a"),
+    );
+    let types = format!(
+        r"<xs:simpleType name='Word'><xs:restriction base='xs:string'><xs:pattern value='\w{{2,300}}'/></xs:restriction></xs:simpleType>
+        <xs:simpleType name='Short'><xs:restriction base='Word'><xs:maxLength value='999'/></xs:restriction></xs:simpleType>
+        <xs:simpleType name='Words'><xs:list itemType='Short'/></xs:simpleType>
+        <xs:simpleType name='Either'><xs:union memberTypes='Word xs:int'/></xs:simpleType>
+        <xs:complexType name='Text'><xs:simpleContent><xs:extension base='Short'>
+          <xs:attribute name='a' type='Word'/></xs:extension></xs:simpleContent></xs:complexType>
+        <xs:complexType name='Long'><xs:simpleContent><xs:restriction base='Text'>
+          <xs:pattern value='\w{{3,400}}'/></xs:restriction></xs:simpleContent></xs:complexType>
+        <xs:element name='l' type='Words'/><xs:element name='u' type='Either'/><xs:element name='t' type='Text'/>
+        <xs:element name='g' type='Long'/><xs:element name='d' type='Word' default='{full}' nillable='true'/>"
+    );
+    check_documents(
+        &types,
+        &format!(
+            "<l>ab {full}</l>|<u>1</u>|<u>ab</u>|<t a='{full}'>ab</t>|<g>abc</g>|<d/>|<d XSI xsi:nil='true'/>"
+        ),
+        &format!(
+            "<l>ab {over}</l>|<u>a</u>|<t a='{over}'>ab</t>|<t>a</t>|<t/>|<g>ab</g>|<g>{over}</g>|<d>a</d>"
+        ),
+    );
+}
+
+#[test]
+fn numbers_uris_and_base64_in_lists_and_unions() {
+    for (variety, valid, invalid) in [
+        ("list itemType='xs:integer'", "1 20", "1 2_0"),
+        ("list itemType='xs:decimal'", "1 2.5", "1_0.5"),
+        ("union memberTypes='xs:integer xs:date'", "10", "1_0"),
+        ("union memberTypes='xs:integer xs:NMTOKEN'", "1_0", "1,0"),
+        ("union memberTypes='xs:boolean xs:base64Binary'", "true|QU JD|QUJD\nQQ==", "QU J|tr ues"),
+        ("union memberTypes='xs:int xs:hexBinary'", "12", "1 2"),
+        ("list itemType='xs:base64Binary'", "QUJD QQ==", "QU JD"),
+        ("list itemType='xs:anyURI'", "a#b c#d", "a %"),
+        (
+            "restriction base='xs:anyURI'",
+            "|a b|http://a/b:c?d=%2F#e|urn:a:b|../장부|./1:a| mailto:a@b ",
+            "%|a%2|%zz|a#b#c|1:a|:a|a b:c",
+        ),
+    ] {
+        let kind = format!("<xs:simpleType><xs:{variety}/></xs:simpleType>");
+        check_texts(&format!("<xs:element name='r'>{kind}</xs:element>"), valid, invalid);
+        let attribute = root(&format!("<xs:attribute name='a'>{kind}</xs:attribute>"));
+        check(&document("", &attribute), valid, invalid, |text| format!("<r a='{text}'/>"));
+    }
+}
+
+#[test]
 fn content_models() {
     let many = |count| "a".repeat(count);
     for (model, valid, invalid) in [

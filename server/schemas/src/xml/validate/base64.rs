@@ -49,7 +49,7 @@ impl Repairs {
 }
 
 /// The value without whitespace, if it has some inside and nothing but the Base64 alphabet.
-fn unwrapped(value: &str) -> Option<String> {
+pub(super) fn unwrapped(value: &str) -> Option<String> {
     value.split_ascii_whitespace().nth(1)?;
     let joined: String = value.split_ascii_whitespace().collect();
     joined

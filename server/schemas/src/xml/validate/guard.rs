@@ -1,18 +1,17 @@
 //! Watches the library's pass over a document, and refuses what the library would let through or be slow on:
-//! DTDs, undeclared roots, huge numbers, `1_000` as an integer, non-ASCII spaces between elements, and many children
-//! under ambiguous counts.
+//! DTDs, undeclared roots, huge numbers, malformed [values](super::value), non-ASCII spaces between elements, and
+//! many children under ambiguous counts.
 
 use std::cell::RefCell;
 
-use xsd_schema::schema::model::DerivationSet;
+use xsd_schema::TypeKey;
 use xsd_schema::validation::{
     AttributeView, ContentType, DoctypeView, ElementStartView, SchemaInfo, TextKind,
     ValidationError, ValidationEventHandler, ValidationSubject,
 };
-use xsd_schema::{SimpleTypeKey, TypeKey};
 
 use super::Run;
-use super::base64::Repairs;
+use super::base64::{Repairs, unwrapped};
 use crate::format::Violation;
 use crate::xml::components::Name;
 use crate::xml::{at_root, engine, shorten};
@@ -32,7 +31,7 @@ struct Open {
     parent_bytes: usize,
     children: u64,
     kind: Option<TypeKey>,
-    is_element_only: bool,
+    content: Option<ContentType>,
 }
 
 pub(super) struct Guard<'a> {
@@ -48,8 +47,8 @@ pub(super) struct Guard<'a> {
     attribute_count: usize,
     /// The digits at the end of the current element's text.
     digits: usize,
-    /// The text of the current element, if it is Base64.
-    base64: Option<String>,
+    /// The text of the current element, if it has simple content.
+    value: String,
 }
 
 impl<'a> Guard<'a> {
@@ -70,7 +69,7 @@ impl<'a> Guard<'a> {
             tag_start: 0,
             attribute_count: 0,
             digits: 0,
-            base64: None,
+            value: String::new(),
         }
     }
 
@@ -130,17 +129,24 @@ impl<'a> Guard<'a> {
         self.check()
     }
 
-    fn is_a(&self, kind: Option<TypeKey>, base: SimpleTypeKey) -> bool {
-        let base = TypeKey::Simple(base);
-        kind.is_some_and(|kind| {
-            self.run.set.is_type_derived_from(kind, base, DerivationSet::empty())
-        })
+    /// Whether a value is Base64 that this pass repairs.
+    fn needs_repair(&self, kind: TypeKey, value: &str) -> bool {
+        self.run.sources.has_base64
+            && self.repairs.is_some()
+            && unwrapped(value).is_some()
+            && self.run.is_wrapped(kind, value)
     }
 
-    fn check_underscore(&self, kind: Option<TypeKey>, text: &str) -> Result<(), Violation> {
-        if text.contains('_') && self.is_a(kind, self.run.set.builtin_types().decimal) {
-            return Err(self.violation(&format!("'{text}' is not a number")));
+    /// Checks the text of the element that ends at `end`. An empty one may be nil or take a default.
+    fn end_value(&mut self, end: usize) -> Result<(), Violation> {
+        let kind = self.open.last().and_then(|open| open.kind);
+        let Some(kind) = kind.filter(|_| !self.value.is_empty()) else { return Ok(()) };
+        if !self.needs_repair(kind, &self.value) {
+            self.run.check_value(kind, &self.value).map_err(|reason| self.violation(&reason))?;
+        } else if let Some(repairs) = &mut self.repairs {
+            repairs.add_element(self.text, self.tag_start..end, &self.value);
         }
+        self.value.clear();
         Ok(())
     }
 
@@ -168,7 +174,8 @@ impl ValidationEventHandler for Guard<'_> {
     }
 
     fn on_element_start_offset(&mut self, offset: usize) -> Result<(), Violation> {
-        (self.tag_start, self.attribute_count, self.digits, self.base64) = (offset, 0, 0, None);
+        (self.tag_start, self.attribute_count, self.digits) = (offset, 0, 0);
+        self.value.clear();
         self.charge_errors()
     }
 
@@ -201,12 +208,7 @@ impl ValidationEventHandler for Guard<'_> {
         }
         if let Some(open) = self.open.last_mut() {
             open.kind = info.schema_type;
-            open.is_element_only = info.content_type == Some(ContentType::ElementOnly);
-        }
-        if self.run.sources.has_base64
-            && self.is_a(info.schema_type, self.run.set.builtin_types().base64_binary)
-        {
-            self.base64 = Some(String::new());
+            open.content = info.content_type;
         }
         self.check_tag(|| self.text.get(..self.tag_start).map(str::to_owned))
     }
@@ -223,19 +225,23 @@ impl ValidationEventHandler for Guard<'_> {
         view: AttributeView<'_>,
         info: &SchemaInfo,
     ) -> Result<(), Violation> {
-        if self.run.sources.has_base64
-            && self.is_a(info.schema_type, self.run.set.builtin_types().base64_binary)
-            && let Some(repairs) = &mut self.repairs
-        {
-            repairs.add_attribute(self.text, self.tag_start, self.attribute_count, view.value);
-        }
+        let index = self.attribute_count;
         self.attribute_count += 1;
-        self.check_underscore(info.schema_type, view.value)
+        let Some(kind) = info.schema_type else { return Ok(()) };
+        if !self.needs_repair(kind, view.value) {
+            self.run.check_value(kind, view.value).map_err(|reason| Violation {
+                path: shorten(&format!("{}/@{}", self.path, view.local_name)),
+                reason: shorten(&reason),
+            })?;
+        } else if let Some(repairs) = &mut self.repairs {
+            repairs.add_attribute(self.text, self.tag_start, index, view.value);
+        }
+        Ok(())
     }
 
     fn on_text(&mut self, _kind: TextKind, text: &str) -> Result<(), Violation> {
-        let Some(&Open { kind, is_element_only, .. }) = self.open.last() else { return Ok(()) };
-        if is_element_only {
+        let Some(&Open { kind, content, .. }) = self.open.last() else { return Ok(()) };
+        if content == Some(ContentType::ElementOnly) {
             self.check()?;
             return if text.is_ascii() {
                 Ok(())
@@ -243,24 +249,21 @@ impl ValidationEventHandler for Guard<'_> {
                 Err(self.violation("text is not allowed here"))
             };
         }
-        if let Some(value) = &mut self.base64 {
-            value.push_str(text);
+        if content == Some(ContentType::TextOnly) {
+            self.value.push_str(text);
         }
         let types = self.run.set.builtin_types();
         let textual = [types.string, types.hex_binary, types.base64_binary];
         self.digits = match count_digits(self.digits, text) {
             Some(digits) => digits,
-            None if textual.into_iter().any(|base| self.is_a(kind, base)) => 0,
+            None if textual.into_iter().any(|base| self.run.is_a(kind, base)) => 0,
             None => return Err(self.too_many_digits()),
         };
-        self.check_underscore(kind, text)?;
         self.check()
     }
 
     fn on_element_end_offset(&mut self, end: usize) -> Result<(), Violation> {
-        if let (Some(value), Some(repairs)) = (self.base64.take(), &mut self.repairs) {
-            repairs.add_element(self.text, self.tag_start..end, &value);
-        }
+        self.end_value(end)?;
         self.check_tag(|| {
             let read = self.text.get(..end)?;
             match read.strip_suffix("/>") {
