@@ -35,7 +35,7 @@ Exit codes:
   0  success
   1  a broker rejected the request, or another error occurred
   2  invalid command line
-  3  no broker or schema registry is reachable
+  3  no broker is reachable, or no schema registry
   4  invalid row or schema in the input
   5  topic, partition, group, key, schema, broker or cluster not found
   6  timed out waiting for a response or acknowledgement
