@@ -3,6 +3,9 @@
 //! Nothing here knows topics, placement or which partitions exist.
 
 pub(crate) mod consensus;
+#[cfg(test)]
+mod fixtures;
+pub(crate) mod mutation;
 pub(crate) mod partition;
 pub(crate) mod peer;
 pub(crate) mod producers;

@@ -26,6 +26,10 @@ fn refused_code(error: &producers::Refused) -> ResponseError {
     match error {
         producers::Refused::OutOfOrder { .. } => ResponseError::OutOfOrderSequenceNumber,
         producers::Refused::StaleEpoch { .. } => ResponseError::InvalidProducerEpoch,
+        producers::Refused::Unverified { .. } | producers::Refused::InTransaction { .. } => {
+            ResponseError::InvalidTxnState
+        }
+        producers::Refused::StaleCoordinator { .. } => ResponseError::TransactionCoordinatorFenced,
     }
 }
 

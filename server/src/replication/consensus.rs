@@ -121,7 +121,7 @@ pub(crate) struct Committed {
     pub(crate) base_offset: Offset,
     /// The offset after the last record.
     pub(crate) next_offset: Offset,
-    /// A batch's fixed header, or a whole command.
+    /// A batch's fixed header, or a whole marker or command.
     pub(crate) payload: Bytes,
 }
 
@@ -159,8 +159,8 @@ pub(crate) trait StateMachine: std::fmt::Debug + Send + Sync + 'static {
     /// understand is answered, not refused.
     fn apply(&mut self, entry: &Committed) -> Bytes;
 
-    /// Called when the first entry of a new leader is applied: from now on it may answer.
-    fn new_term(&mut self) {}
+    /// Called when the first entry of a new leader is applied: from now on it may answer. That entry stands at `next_offset`.
+    fn new_term(&mut self, _term: Term, _next_offset: Offset) {}
 
     /// Forgets the batches from `next_offset` on, which a power cut has taken from the leader. False if it cannot.
     fn roll_back(&mut self, _next_offset: Offset) -> bool {
@@ -172,6 +172,11 @@ pub(crate) trait StateMachine: std::fmt::Debug + Send + Sync + 'static {
 
     /// Replaces the state by that of a checkpoint taken where the log's next offset was `next_offset`.
     fn restore(&mut self, checkpoint: &[u8], next_offset: Offset) -> Result<(), String>;
+
+    /// Takes a snapshot into an idempotent machine that has applied the entries up to it from its own log.
+    fn merge(&mut self, snapshot: &[u8], next_offset: Offset) -> Result<(), String> {
+        self.restore(snapshot, next_offset)
+    }
 }
 
 /// Who leads the group, as this replica sees it.

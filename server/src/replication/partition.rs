@@ -6,16 +6,20 @@
 //! - An idempotent producer's batch is proposed at most once, however often it is sent.
 //! - Batches are opaque: only their fixed header is read.
 //!
-//! Not here: Kafka requests and answers (the handlers), which partitions exist (`replicas.rs`), the disk (`reading.rs`).
+//! Not here: Kafka requests and answers (the handlers), which partitions exist (`replicas.rs`), the disk (`reading.rs`),
+//! markers and `read_committed` (`transactions.rs`).
 
 mod ahead;
 mod cleaning;
+mod guards;
 mod keys;
 mod machine;
 mod members;
 mod quick;
 mod readers;
 mod reading;
+mod tables;
+mod transactions;
 mod waiters;
 
 use std::sync::Arc;
@@ -34,13 +38,16 @@ use tokio::sync::{Notify, Semaphore};
 use crate::replication::consensus::{
     self, Clock, Group, Leadership, Log, Network, Proposal, ReplicaId,
 };
+pub(crate) use crate::replication::producers::OpenTransaction;
 use crate::replication::producers::{Refused, Seen};
 use crate::resources::metrics::Metrics;
 pub(crate) use ahead::ReadAhead;
+pub(crate) use guards::Guard;
 pub(crate) use keys::Wanted;
-use machine::{Judgement, PartitionMachine, Progress};
+use machine::{PartitionMachine, Progress};
 pub(crate) use quick::Quick;
 pub(crate) use readers::Readers;
+use tables::Judgement;
 pub(crate) use waiters::Waiting;
 
 /// How long a batch may be in flight before it is looked whether it still is.
@@ -49,6 +56,9 @@ const TWIN_TIMEOUT: Duration = Duration::from_secs(1);
 const SETTLING: Duration = Duration::from_secs(5);
 /// For so long after batches came to nothing, those that were sent right behind them may come.
 const FOLLOWING: Duration = Duration::from_secs(1);
+
+/// The held lock [`Partition::order`].
+type Order<'a> = tokio::sync::MutexGuard<'a, Option<tokio::time::Instant>>;
 
 /// Why a partition did not do what was asked.
 #[derive(Debug, thiserror::Error)]
@@ -413,27 +423,42 @@ impl<L: Log> Partition<L> {
         batch: Bytes,
         header: &Header,
     ) -> Result<Appending<L>, Error> {
+        self.append_guarded(epoch, after, None, batch, header).await
+    }
+
+    /// The same for any data batch. One that opens a transaction needs the `guard` that [`Partition::verification`] gave
+    /// before the coordinator confirmed the transaction.
+    ///
+    /// # Errors
+    /// As [`Partition::append_after`].
+    pub(crate) async fn append_guarded(
+        self: &Arc<Self>,
+        epoch: i32,
+        after: Option<Round>,
+        guard: Option<Guard>,
+        batch: Bytes,
+        header: &Header,
+    ) -> Result<Appending<L>, Error> {
         if self.has_abdicated() {
             return Err(Error::NotLeader);
         }
         tokio::select! {
             biased;
-            appending = self.append_in_order(epoch, after, batch, header) => appending,
-            // Otherwise the connection would wait for the hung disk, and its client would not find the new leader.
-            () = self.abdication() => {
-                self.progress.doubt();
-                Err(Error::NotLeader)
-            }
+            appending = self.append_in_order(epoch, after, guard, batch, header) => appending,
+            error = self.abdicated() => Err(error),
         }
     }
 
-    async fn append_in_order(
-        self: &Arc<Self>,
-        epoch: i32,
-        after: Option<Round>,
-        batch: Bytes,
-        header: &Header,
-    ) -> Result<Appending<L>, Error> {
+    /// Returns once this replica has abdicated. Otherwise a proposer would wait for the hung disk, and its client would not
+    /// find the new leader.
+    async fn abdicated(&self) -> Error {
+        self.abdication().await;
+        self.progress.doubt();
+        Error::NotLeader
+    }
+
+    /// Takes the order once a proposal can follow at once, if this replica leads in `epoch`; -1 is any.
+    async fn take_order(&self, epoch: i32) -> Result<(Order<'_>, Round), Error> {
         let quorum_failures = self.quorum_failures.load(Ordering::Relaxed);
         let mut lost = self.order.lock().await;
         self.check_leader(epoch)?;
@@ -457,18 +482,29 @@ impl<L: Log> Partition<L> {
         if !leadership.local {
             return Err(self.not_leading());
         }
-        let round = Round { term: leadership.term, number: self.round.load(Ordering::Relaxed) };
+        Ok((lost, Round { term: leadership.term, number: self.round.load(Ordering::Relaxed) }))
+    }
+
+    async fn append_in_order(
+        self: &Arc<Self>,
+        epoch: i32,
+        after: Option<Round>,
+        guard: Option<Guard>,
+        batch: Bytes,
+        header: &Header,
+    ) -> Result<Appending<L>, Error> {
+        let (lost, round) = self.take_order(epoch).await?;
         if after.is_some_and(|after| after != round) {
             return Err(Error::Interrupted);
         }
         let follows_lost = || lost.is_some_and(|at| at.elapsed() < FOLLOWING);
-        let judgement = match self.progress.judge(header, leadership.term, follows_lost) {
+        let judgement = match self.progress.judge(header, guard, round.term, follows_lost) {
             Ok(judgement) => judgement,
             Err(refused) => {
                 drop(lost);
                 // What is missing here another replica may have taken, which leads since.
                 self.group.linearize().await?;
-                if self.follows_refused(&refused, header, leadership.term) {
+                if self.follows_refused(&refused, header, round.term) {
                     return Err(Error::NotLeader);
                 }
                 return Err(refused.into());
@@ -481,7 +517,7 @@ impl<L: Log> Partition<L> {
             }
             Judgement::Duplicate(seen) => Step::Known(seen),
             Judgement::InFlight => Step::InFlight(*header),
-            Judgement::Early => return Err(Error::NotLeader),
+            Judgement::Retry => return Err(Error::NotLeader),
         };
         Ok(Appending { partition: Arc::clone(self), step, round })
     }
@@ -607,26 +643,30 @@ impl<L: Log> Partition<L> {
         Ok(self.group.purge(upto, pressed).await?)
     }
 
-    /// Cleans a little; `None` while another replica is sent what is settled. May read the disk.
+    /// Cleans a little, below the last stable offset; `None` while another replica is sent what is settled. May read the disk.
     ///
     /// # Errors
     /// As [`PartitionLog::clean`].
     pub(crate) fn clean(&self, rules: &CleanRules) -> jangbu_engine::Result<Option<CleanStep>> {
-        self.group.with_settled(|| self.log.clean(rules)).transpose()
+        let rules = CleanRules { until: rules.until.min(self.last_stable()), ..rules.clone() };
+        self.group.with_settled(|| self.log.clean(&rules)).transpose()
     }
 
     /// The last offsets of the batches that stay when the log is cleaned up to `until`, ascending: of each producer's last
     /// one, so that its sequences can be told from the log, and of the last one of all, so that readers reach the end.
+    /// For `read_committed` readers the end is the last stable offset.
     pub(crate) fn kept(&self, until: Offset) -> Vec<Offset> {
         let mut kept = self.progress.last_offsets();
-        let last = Offset(until.0 - 1);
-        if let Err(at) = kept.binary_search(&last) {
-            kept.insert(at, last);
+        for end in [until, until.min(self.last_stable())] {
+            let last = Offset(end.0 - 1);
+            if let Err(at) = kept.binary_search(&last) {
+                kept.insert(at, last);
+            }
         }
         kept
     }
 
-    /// Notifies `notify` whenever the high watermark moves, until the result is dropped.
+    /// Notifies `notify` whenever the high watermark or the last stable offset moves, until the result is dropped.
     pub(crate) fn watch(self: &Arc<Self>, notify: &Arc<Notify>) -> Waiting {
         Waiting::new(Arc::clone(&self.progress), notify)
     }
@@ -669,6 +709,12 @@ impl<L: Log> Partition<L> {
         self.progress.waiters.notify_all();
         tracing::debug!(partition = %self.id, "partition stopped");
     }
+}
+
+/// A partition's state machine by itself.
+#[cfg(test)]
+pub(crate) fn test_machine<L: Log>(log: L) -> PartitionMachine<L> {
+    PartitionMachine::new(Arc::default(), log, Arc::default())
 }
 
 /// Kafka carries 31 bits of the term. More elections than that cannot happen: at one a second they

@@ -1,18 +1,22 @@
-//! Idempotent producers of one partition (KIP-98): which batch comes next, which was seen before.
+//! Idempotent and transactional producers of one partition (KIP-98): which batch comes next, which was seen before.
 //!
 //! Pure state, built from committed batches and so the same on every replica, but for silent producers, which each forgets by
 //! itself; no clock, no I/O.
 //!
 //! Invariants:
 //! - A producer's batches are consecutive in sequence, the newest last, at most [`BATCHES_MAX`].
-//! - Recording a batch again changes nothing, whatever was recorded since.
-//! - Sequences count from 0 to `i32::MAX` and then start at 0 again.
+//! - Recording a batch or marker again changes nothing, whatever was recorded since.
+//! - Sequences count from 0 to `i32::MAX` and then start at 0 again. They continue across a marker and restart with a new epoch.
+
+mod open;
 
 use std::collections::{HashMap, VecDeque};
 
-use jangbu_engine::{Offset, batch::Header};
+use jangbu_engine::Offset;
+use jangbu_engine::batch::{Header, Marker};
 
 use crate::protocol::proto::partition as proto;
+pub(crate) use open::{OpenTransaction, OpenTransactions};
 
 /// Batches remembered per producer, which is also what clients may have in flight.
 const BATCHES_MAX: usize = 5;
@@ -46,6 +50,17 @@ pub(crate) enum Refused {
     /// A newer instance of the producer has taken over.
     #[error("producer {producer_id} sent stale epoch {epoch}; the current epoch is {current}")]
     StaleEpoch { producer_id: i64, epoch: i16, current: i16 },
+    /// The batch would open a transaction that its coordinator has not confirmed, or that has ended since.
+    #[error("producer {producer_id} has no ongoing transaction on this partition")]
+    Unverified { producer_id: i64 },
+    /// A non-transactional batch of a producer whose transaction is open.
+    #[error("producer {producer_id} sent a non-transactional batch during a transaction")]
+    InTransaction { producer_id: i64 },
+    /// The marker comes from a coordinator that has been replaced.
+    #[error(
+        "marker of producer {producer_id} has stale coordinator epoch {epoch}; the current one is {current}"
+    )]
+    StaleCoordinator { producer_id: i64, epoch: i32, current: i32 },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -73,6 +88,10 @@ pub(crate) struct Described {
     pub(crate) last_sequence: i32,
     /// The largest timestamp of its newest batch.
     pub(crate) last_timestamp: i64,
+    /// Of its newest marker; -1 without one.
+    pub(crate) coordinator_epoch: i32,
+    /// The first offset of its open transaction.
+    pub(crate) transaction_start: Option<Offset>,
 }
 
 /// One producer's recent batches.
@@ -81,6 +100,17 @@ pub(crate) struct Producer {
     epoch: i16,
     batches: VecDeque<Batch>,
     last_timestamp: i64,
+    /// The offset of its newest batch without a sequence; see [`is_sequenced`].
+    unsequenced: Option<Offset>,
+    /// Of its newest marker.
+    coordinator_epoch: Option<i32>,
+    /// Of its newest marker, if that is of the current epoch.
+    marker_timestamp: Option<i64>,
+}
+
+/// Whether a producer's batch has a sequence. Markers and the offsets that a group coordinator writes for it have none.
+pub(crate) fn is_sequenced(batch: &Header) -> bool {
+    batch.base_sequence >= 0 || !batch.is_transactional()
 }
 
 /// The sequence of the last record of a batch that starts at `first`, wrapping as Kafka does.
@@ -91,16 +121,35 @@ fn sequence_after(first: i32, steps: i32) -> i32 {
 }
 
 impl Producer {
-    fn new(epoch: i16) -> Self {
-        Self { epoch, batches: VecDeque::with_capacity(BATCHES_MAX), last_timestamp: -1 }
+    pub(crate) fn new(epoch: i16) -> Self {
+        Self {
+            epoch,
+            batches: VecDeque::with_capacity(BATCHES_MAX),
+            last_timestamp: -1,
+            unsequenced: None,
+            coordinator_epoch: None,
+            marker_timestamp: None,
+        }
+    }
+
+    pub(crate) fn epoch(&self) -> i16 {
+        self.epoch
+    }
+
+    /// Refuses an epoch that has been fenced.
+    pub(crate) fn check_epoch(&self, producer_id: i64, epoch: i16) -> Result<(), Refused> {
+        if epoch < self.epoch {
+            return Err(Refused::StaleEpoch { producer_id, epoch, current: self.epoch });
+        }
+        Ok(())
     }
 
     /// Judges a batch of this producer.
     pub(crate) fn check(&self, batch: &Header) -> Result<Verdict, Refused> {
         let (producer_id, sequence) = (batch.producer_id, batch.base_sequence);
-        if batch.producer_epoch < self.epoch {
-            let (epoch, current) = (batch.producer_epoch, self.epoch);
-            return Err(Refused::StaleEpoch { producer_id, epoch, current });
+        self.check_epoch(producer_id, batch.producer_epoch)?;
+        if !is_sequenced(batch) {
+            return Ok(Verdict::Append);
         }
         let last = self.batches.back().map(|b| b.last_sequence);
         let out_of_order = Refused::OutOfOrder { producer_id, sequence, last: last.unwrap_or(-1) };
@@ -117,19 +166,75 @@ impl Producer {
                 Ok(Verdict::Duplicate(Seen { offset: seen.base_offset, timestamp: seen.timestamp }))
             }
             (None, Some(last)) if sequence_after(last, 1) != sequence => Err(out_of_order),
+            (None, None) if sequence != 0 => Err(out_of_order),
             (None, _) => Ok(Verdict::Append),
         }
     }
 
-    fn last_offset(&self) -> Option<Offset> {
+    /// Judges a marker of this producer. `is_open` says whether it has an open transaction.
+    pub(crate) fn check_marker(
+        &self,
+        marker: &Marker,
+        is_v2: bool,
+        is_open: bool,
+    ) -> Result<(), Refused> {
+        let (producer_id, epoch) = (marker.producer_id, marker.producer_epoch);
+        self.check_epoch(producer_id, epoch)?;
+        // A V2 marker has the epoch of the next transaction, which a resent one must not end (KAFKA-19999). The last epoch
+        // cannot be bumped.
+        if is_v2 && is_open && epoch == self.epoch && epoch != i16::MAX {
+            return Err(Refused::StaleEpoch { producer_id, epoch, current: self.epoch });
+        }
+        match self.coordinator_epoch {
+            Some(current) if marker.coordinator_epoch < current => {
+                let epoch = marker.coordinator_epoch;
+                Err(Refused::StaleCoordinator { producer_id, epoch, current })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether its newest marker has the epochs of `marker` and is not older than `timestamp`.
+    pub(crate) fn has_marker(&self, marker: &Marker, timestamp: i64) -> bool {
+        self.epoch == marker.producer_epoch
+            && self.coordinator_epoch == Some(marker.coordinator_epoch)
+            && self.marker_timestamp >= Some(timestamp)
+    }
+
+    /// The base offset of its newest batch that has a sequence.
+    fn last_sequenced(&self) -> Option<Offset> {
         self.batches.back().map(|batch| batch.base_offset)
     }
 
-    /// Remembers an appended batch.
-    fn record(&mut self, batch: &Header, base_offset: Offset) {
-        if batch.producer_epoch != self.epoch {
+    /// The base offset of its newest batch or marker.
+    fn last_offset(&self) -> Option<Offset> {
+        self.last_sequenced().max(self.unsequenced)
+    }
+
+    fn enter_epoch(&mut self, epoch: i16) {
+        if epoch != self.epoch {
             self.batches.clear();
-            self.epoch = batch.producer_epoch;
+            self.marker_timestamp = None;
+            self.epoch = epoch;
+        }
+    }
+
+    /// Remembers an appended marker.
+    pub(crate) fn record_marker(&mut self, marker: &Marker, timestamp: i64, offset: Offset) {
+        self.enter_epoch(marker.producer_epoch);
+        self.unsequenced = Some(offset);
+        self.coordinator_epoch = Some(marker.coordinator_epoch);
+        self.marker_timestamp = Some(timestamp);
+        self.last_timestamp = timestamp;
+    }
+
+    /// Remembers an appended batch.
+    pub(crate) fn record(&mut self, batch: &Header, base_offset: Offset) {
+        self.enter_epoch(batch.producer_epoch);
+        self.last_timestamp = batch.max_timestamp;
+        if !is_sequenced(batch) {
+            self.unsequenced = Some(base_offset);
+            return;
         }
         if self.batches.len() == BATCHES_MAX {
             self.batches.pop_front();
@@ -140,7 +245,6 @@ impl Producer {
             base_offset,
             timestamp: batch.max_timestamp,
         });
-        self.last_timestamp = batch.max_timestamp;
     }
 
     /// Whether `other` has recorded the same last batch.
@@ -161,12 +265,6 @@ impl Producers {
         self.by_id.get(&producer_id)
     }
 
-    /// Judges a batch. A producer that is not known may start anywhere: its earlier batches may have
-    /// been removed by retention (as Kafka's `ProducerAppendInfo` does).
-    pub(crate) fn check(&self, batch: &Header) -> Result<Verdict, Refused> {
-        self.get(batch.producer_id).map_or(Ok(Verdict::Append), |producer| producer.check(batch))
-    }
-
     /// Whether exactly this batch is remembered.
     pub(crate) fn check_duplicate(&self, batch: &Header) -> Verdict {
         match self.get(batch.producer_id).map(|producer| producer.check(batch)) {
@@ -177,7 +275,7 @@ impl Producers {
 
     /// Whether the newest batch that is remembered of a producer lies at `offset` or behind it.
     pub(crate) fn has_written_since(&self, producer_id: i64, offset: Offset) -> bool {
-        self.get(producer_id).and_then(Producer::last_offset).is_some_and(|last| last >= offset)
+        self.get(producer_id).and_then(Producer::last_sequenced).is_some_and(|last| last >= offset)
     }
 
     /// The last offset of each producer's newest batch, ascending.
@@ -189,12 +287,17 @@ impl Producers {
     }
 
     /// Forgets the producers whose last batch lies before `end` and has no timestamp of `since_ms` or later, but for those
-    /// of `kept`. What they send next may start anywhere.
-    pub(crate) fn forget_silent(&mut self, end: Offset, since_ms: i64, kept: &Self) {
+    /// that `is_kept` names. What they send next may start anywhere.
+    pub(crate) fn forget_silent(
+        &mut self,
+        end: Offset,
+        since_ms: i64,
+        is_kept: impl Fn(i64) -> bool,
+    ) {
         self.by_id.retain(|id, producer| {
             producer.last_timestamp >= since_ms
                 || producer.last_offset().is_none_or(|last| last >= end)
-                || kept.by_id.contains_key(id)
+                || is_kept(*id)
         });
         self.by_id.shrink_to(2 * self.by_id.len());
     }
@@ -203,6 +306,12 @@ impl Producers {
     /// in flight, unless that was of an earlier epoch.
     pub(crate) fn truncate(&mut self, end: Offset) {
         self.by_id.retain(|_, producer| {
+            if producer.unsequenced.take_if(|offset| *offset >= end).is_some() {
+                producer.marker_timestamp = None;
+            }
+            if producer.batches.is_empty() {
+                return producer.unsequenced.is_some();
+            }
             producer.batches.retain(|batch| batch.base_offset < end);
             let Some(last) = producer.batches.back() else { return false };
             producer.last_timestamp = last.timestamp;
@@ -210,15 +319,27 @@ impl Producers {
         });
     }
 
-    /// What each producer has written, by its id.
-    pub(crate) fn described(&self) -> Vec<Described> {
-        let describe = |(id, producer): (&i64, &Producer)| Described {
-            id: *id,
+    /// Whether a marker or another batch without a sequence is remembered at `offset` or after it.
+    pub(crate) fn has_unsequenced_since(&self, offset: Offset) -> bool {
+        self.by_id.values().any(|producer| producer.unsequenced >= Some(offset))
+    }
+
+    /// What each producer has written, by its id. Every open transaction is listed, so that an operator can abort it.
+    pub(crate) fn described(&self, open: &OpenTransactions) -> Vec<Described> {
+        let describe = |id: i64, producer: &Producer| Described {
+            id,
             epoch: producer.epoch,
             last_sequence: producer.batches.back().map_or(-1, |batch| batch.last_sequence),
             last_timestamp: producer.last_timestamp,
+            coordinator_epoch: producer.coordinator_epoch.unwrap_or(-1),
+            transaction_start: open.first_of(id),
         };
-        let mut described: Vec<Described> = self.by_id.iter().map(describe).collect();
+        let mut described: Vec<_> = self.by_id.iter().map(|(id, p)| describe(*id, p)).collect();
+        for unknown in open.iter().filter(|open| self.get(open.producer_id).is_none()) {
+            let last_timestamp = unknown.timestamp;
+            let producer = Producer { last_timestamp, ..Producer::new(unknown.epoch) };
+            described.push(describe(unknown.producer_id, &producer));
+        }
         described.sort_unstable_by_key(|producer| producer.id);
         described
     }
@@ -226,33 +347,22 @@ impl Producers {
     /// Remembers a committed batch. One that is not behind what is remembered of its producer was recorded before: this
     /// state may be newer than the place in the log from which it is applied again.
     pub(crate) fn record(&mut self, batch: &Header, base_offset: Offset) {
-        let known = self.get(batch.producer_id).and_then(Producer::last_offset);
-        if known.is_none_or(|known| base_offset > known) {
-            self.producer(batch).record(batch, base_offset);
+        if let Some(producer) = self.before(batch.producer_id, batch.producer_epoch, base_offset) {
+            producer.record(batch, base_offset);
         }
     }
 
-    /// Remembers a batch that is proposed: its offset is not known yet.
-    pub(crate) fn expect(&mut self, batch: &Header) {
-        self.producer(batch).record(batch, Offset(-1));
+    /// The same for a committed marker.
+    pub(crate) fn record_marker(&mut self, marker: &Marker, timestamp: i64, offset: Offset) {
+        if let Some(producer) = self.before(marker.producer_id, marker.producer_epoch, offset) {
+            producer.record_marker(marker, timestamp, offset);
+        }
     }
 
-    fn producer(&mut self, batch: &Header) -> &mut Producer {
-        let new = || Producer::new(batch.producer_epoch);
-        self.by_id.entry(batch.producer_id).or_insert_with(new)
-    }
-
-    /// Puts in a copy of one producer's state, to build on.
-    pub(crate) fn insert(&mut self, producer_id: i64, producer: Producer) {
-        self.by_id.insert(producer_id, producer);
-    }
-
-    pub(crate) fn remove(&mut self, producer_id: i64) {
-        self.by_id.remove(&producer_id);
-    }
-
-    pub(crate) fn clear(&mut self) {
-        self.by_id.clear();
+    /// The state of a producer, created if necessary, unless it includes `offset` already.
+    fn before(&mut self, producer_id: i64, epoch: i16, offset: Offset) -> Option<&mut Producer> {
+        let producer = self.by_id.entry(producer_id).or_insert_with(|| Producer::new(epoch));
+        (producer.last_offset() < Some(offset)).then_some(producer)
     }
 
     pub(crate) fn encode(&self) -> Vec<proto::Producer> {
@@ -267,6 +377,9 @@ impl Producers {
             epoch: i32::from(producer.epoch),
             batches: producer.batches.iter().map(batch).collect(),
             last_timestamp: producer.last_timestamp,
+            unsequenced_offset: producer.unsequenced.map(|offset| offset.0),
+            coordinator_epoch: producer.coordinator_epoch,
+            marker_timestamp: producer.marker_timestamp,
         };
         self.by_id.iter().map(producer).collect()
     }
@@ -281,10 +394,15 @@ impl Producers {
                 base_offset: Offset(b.base_offset),
                 timestamp: b.timestamp,
             });
-            let epoch = i16::try_from(producer.epoch).map_err(|e| e.to_string())?;
-            let batches = batches.collect();
-            let last_timestamp = producer.last_timestamp;
-            by_id.insert(producer.id, Producer { epoch, batches, last_timestamp });
+            let decoded = Producer {
+                epoch: i16::try_from(producer.epoch).map_err(|e| e.to_string())?,
+                batches: batches.collect(),
+                last_timestamp: producer.last_timestamp,
+                unsequenced: producer.unsequenced_offset.map(Offset),
+                coordinator_epoch: producer.coordinator_epoch,
+                marker_timestamp: producer.marker_timestamp,
+            };
+            by_id.insert(producer.id, decoded);
         }
         Ok(Self { by_id })
     }
@@ -294,83 +412,4 @@ impl Producers {
 mod fuzz;
 
 #[cfg(test)]
-mod tests {
-    use proptest::prelude::{Strategy, any, prop_assert, prop_assert_eq, proptest};
-
-    use super::*;
-
-    fn header(producer_id: i64, producer_epoch: i16, base_sequence: i32) -> Header {
-        Header {
-            base_offset: Offset(0),
-            batch_bytes: 61,
-            leader_epoch: 0,
-            crc: 0,
-            attributes: 0,
-            last_offset_delta: 0,
-            base_timestamp: 0,
-            max_timestamp: i64::from(base_sequence),
-            producer_id,
-            producer_epoch,
-            base_sequence,
-            record_count: 1,
-        }
-    }
-
-    /// A log as leaders let it come about: what is not the next batch of its producer is not in it.
-    fn log(wishes: &[(i64, bool)]) -> Vec<(Header, Offset)> {
-        let mut known = Producers::default();
-        let mut log = Vec::new();
-        let mut epochs = HashMap::new();
-        for (&(id, new_epoch), offset) in wishes.iter().zip(0..) {
-            let epoch: &mut i16 = epochs.entry(id).or_default();
-            *epoch += i16::from(new_epoch);
-            let last = known.get(id).filter(|known| known.epoch == *epoch);
-            let next = last.and_then(|known| known.batches.back());
-            let header = header(id, *epoch, next.map_or(0, |batch| batch.last_sequence + 1));
-            assert_eq!(known.check(&header), Ok(Verdict::Append));
-            known.record(&header, Offset(offset));
-            log.push((header, Offset(offset)));
-        }
-        log
-    }
-
-    fn wishes() -> impl Strategy<Value = Vec<(i64, bool)>> {
-        let wish = (0..4_i64, any::<u8>()).prop_map(|(id, dice)| (id, dice < 30));
-        proptest::collection::vec(wish, 1..60)
-    }
-
-    fn apply(state: &mut Producers, log: &[(Header, Offset)]) {
-        for (header, offset) in log {
-            state.record(header, *offset);
-        }
-    }
-
-    proptest! {
-        #[test]
-        fn a_state_that_is_newer_than_where_it_is_applied_from_comes_to_the_same(
-            wishes in wishes(), from in any::<proptest::sample::Index>(),
-            until in any::<proptest::sample::Index>(),
-        ) {
-            let log = log(&wishes);
-            let mut whole = Producers::default();
-            apply(&mut whole, &log);
-            let mut state = Producers::default();
-            apply(&mut state, &log[..until.index(log.len() + 1)]);
-            let from = from.index(until.index(log.len() + 1) + 1);
-            let mut state = Producers::decode(state.encode()).unwrap();
-            apply(&mut state, &log[from..]);
-            prop_assert_eq!(state, whole);
-        }
-
-        #[test]
-        fn what_was_recorded_is_a_duplicate(wishes in wishes()) {
-            let log = log(&wishes);
-            let mut state = Producers::default();
-            for (header, offset) in &log {
-                state.record(header, *offset);
-                let verdict = state.check_duplicate(header);
-                prop_assert!(matches!(verdict, Verdict::Duplicate(seen) if seen.offset == *offset));
-            }
-        }
-    }
-}
+mod tests;

@@ -12,7 +12,7 @@
 use std::io;
 use std::sync::Arc;
 
-use jangbu_engine::batch::{HEADER_BYTES, Header};
+use jangbu_engine::batch::{Header, head_bytes};
 use jangbu_engine::{EntryKind, Offset, Term};
 use openraft::EntryPayload;
 use tokio::sync::{Mutex, oneshot};
@@ -116,11 +116,11 @@ impl<M: StateMachine> Replica<M> {
     }
 }
 
-/// What applying needs of an entry: no more than a batch's header.
+/// What applying needs of an entry: a batch's header, or a whole marker.
 fn head_of(entry: &Entry) -> Entry {
     let mut head = entry.clone();
     if let EntryPayload::Normal(payload) = &mut head.payload {
-        payload.bytes.truncate(HEADER_BYTES);
+        payload.bytes.truncate(head_bytes(&payload.bytes));
     }
     head
 }

@@ -5,7 +5,7 @@
 //! them. So a follower compares each new leader's entries with what it had committed when that term began. On a difference it
 //! rolls its state back, which turns the entries into an uncommitted tail that Raft truncates.
 //!
-//! Only batches can be lost: every other entry is synced on a majority before it commits, with everything before it.
+//! Only non-transactional batches can be lost: every other entry is synced on a majority before it commits, with everything before it.
 
 use std::sync::Arc;
 

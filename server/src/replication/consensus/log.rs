@@ -7,8 +7,8 @@ use std::fmt::Debug;
 
 use bytes::Bytes;
 use jangbu_engine::{
-    CleanRules, CleanStep, Entry, Epoch, Index, LogId, LogState, NewEntry, Offset, PartitionId,
-    PartitionLog, PayloadPart, Result, Settled,
+    Aborted, CleanRules, CleanStep, Entry, Epoch, Index, LogId, LogState, NewEntry, Offset,
+    PartitionId, PartitionLog, PayloadPart, Result, Settled,
 };
 
 /// Called once a change is durable, or with the reason why it never will be.
@@ -87,6 +87,10 @@ pub(crate) trait Log: Clone + Debug + Send + Sync + 'static {
     ) -> Result<()>;
     /// See [`PartitionLog::staged`].
     fn staged(&self) -> Option<Offset>;
+    /// See [`PartitionLog::add_aborted`].
+    fn add_aborted(&self, aborted: Aborted) -> Result<()>;
+    /// See [`PartitionLog::aborted_floor`].
+    fn aborted_floor(&self) -> Offset;
 }
 
 /// Whether a log holds this entry, or began behind it. Another entry in its place, and those behind that one, were never
@@ -217,5 +221,13 @@ impl Log for PartitionLog {
 
     fn staged(&self) -> Option<Offset> {
         self.staged()
+    }
+
+    fn add_aborted(&self, aborted: Aborted) -> Result<()> {
+        self.add_aborted(aborted)
+    }
+
+    fn aborted_floor(&self) -> Offset {
+        self.aborted_floor()
     }
 }

@@ -33,7 +33,7 @@ const DAMAGE_RETRY: Duration = Duration::from_millis(500);
 /// A new leader sends up to so many of its last entries again, even to a follower that has them (openraft's `calc_mid`).
 const PROBED_ENTRIES: u64 = 16;
 /// Payload bytes read at a time for applying.
-const APPLY_BYTES_MAX: usize = 4 << 20;
+pub(super) const APPLY_BYTES_MAX: usize = 4 << 20;
 
 /// A group's log. Clones share it.
 #[derive(Debug, Clone)]
@@ -166,7 +166,7 @@ fn key_log_ids(epochs: &[jangbu_engine::Epoch], range: &RangeInclusive<LogId>) -
         .collect()
 }
 
-fn from_engine(entry: EngineEntry) -> io::Result<Entry> {
+pub(super) fn from_engine(entry: EngineEntry) -> io::Result<Entry> {
     let next_offset = entry.next_offset();
     let id = log_id(jangbu_engine::LogId { term: entry.term, index: entry.index });
     let payload = match entry.kind {
@@ -201,7 +201,7 @@ pub(super) fn to_engine(entry: Entry) -> NewEntry {
 
 impl<L: Log> RaftLogReader<Types> for LogStore<L> {
     /// Only a start reads this, to find memberships and to apply again what is behind the checkpoint:
-    /// neither needs more than a batch's header.
+    /// neither needs more than a batch's header, or a whole marker.
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
@@ -210,7 +210,7 @@ impl<L: Log> RaftLogReader<Types> for LogStore<L> {
         self.read(start, end, PayloadPart::Header).await
     }
 
-    /// Only applying reads this stream, and applying needs no more than a batch's header.
+    /// Only applying reads this stream, and applying needs no more than a batch's header, or a whole marker.
     async fn entries_stream<RB>(
         &mut self,
         range: RB,

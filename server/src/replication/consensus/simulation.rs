@@ -4,7 +4,7 @@
 //! handed to the engine: producers' state, groups, openraft, messages as bytes. Replaced are the engine (`disk.rs`), the
 //! connections (`link.rs`), and where openraft draws and wakes (`runtime.rs`); time is tokio's paused clock.
 //!
-//! - `clients.rs` and `incidents.rs` say what happens, `oracle.rs` what must hold all the while.
+//! - `clients.rs`, `transactions.rs` and `incidents.rs` say what happens, `oracle.rs` and `ledger.rs` what must hold all the while.
 //! - `JANGBU_SIM_SEED=1234` replays one seed and prints its trace, `JANGBU_SIM_SEEDS=5000` runs as many, from
 //!   `JANGBU_SIM_FROM` on.
 //!
@@ -15,12 +15,15 @@ mod clients;
 mod disk;
 mod image;
 mod incidents;
+mod ledger;
 mod link;
 mod oracle;
 mod plan;
 mod random;
 mod records;
 mod runtime;
+mod scenarios;
+mod transactions;
 mod world;
 
 use std::collections::BTreeMap;
@@ -37,9 +40,11 @@ use self::clients::Clients;
 use self::incidents::Incidents;
 use self::plan::Plan;
 use self::random::Random;
+use self::transactions::Transactor;
 use self::world::World;
 
 use crate::replication::consensus::Clock;
+use crate::replication::mutation::{self, Mutation};
 
 pub(crate) use self::link::Link;
 pub(crate) use self::runtime::{Rng, Watch, thread_rng};
@@ -62,10 +67,21 @@ struct Outcome {
     trace: String,
     violation: Option<String>,
     acknowledged: u64,
+    /// Aborted and committed transactions.
+    transactions: [u64; 2],
 }
 
 /// Runs one seed.
 fn simulate(seed: u64) -> Outcome {
+    simulate_with(seed, |plan| plan, live)
+}
+
+/// Runs `script` on started nodes, with the plan that `adjust` makes of the seed's.
+fn simulate_with(
+    seed: u64,
+    adjust: impl FnOnce(Plan) -> Plan,
+    script: impl AsyncFnOnce(&Arc<World>),
+) -> Outcome {
     runtime::seed_thread(Some(seed));
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
@@ -74,35 +90,46 @@ fn simulate(seed: u64) -> Outcome {
         .unwrap();
     let world = runtime.block_on(async {
         let mut random = Random::new(seed);
-        let plan = Plan::draw(&mut random);
+        let plan = adjust(Plan::draw(&mut random));
         let world = World::new(plan, random);
         world.note(format_args!("seed {seed}: {:?}", world.plan));
-        live(&world).await;
+        begin(&world).await;
+        script(&world).await;
         world.end();
         world
     });
     let violation = world.violation();
     let acknowledged = world.known(|oracle| oracle.acknowledged);
+    let transactions = world.known(|oracle| oracle.ledger.outcomes);
     let trace = world.trace();
     drop(runtime);
     runtime::seed_thread(None);
     assert_eq!(Arc::strong_count(&world), 1, "memory lasts for any number of seeds");
-    Outcome { trace, violation, acknowledged }
+    Outcome { trace, violation, acknowledged, transactions }
 }
 
-async fn live(world: &Arc<World>) {
+async fn begin(world: &Arc<World>) {
     for node in 1..=world.plan.nodes {
         world.start(node).await;
     }
     let (_, first, _) = &world.running()[0];
     first.elect().await;
+    tokio::spawn(look_after_followers(Arc::clone(world)));
+}
+
+async fn live(world: &Arc<World>) {
     let clients = Arc::new(Clients::default());
     let mut producing = Vec::new();
     for id in 0..world.plan.producers {
         producing.push(tokio::spawn(Arc::clone(&clients).produce(Arc::clone(world), id)));
     }
+    for id in (world.plan.producers..).take(world.plan.transactors) {
+        producing.push(tokio::spawn(Transactor::new(world, id).run(Arc::clone(&clients))));
+    }
+    if world.plan.transactors > 0 {
+        tokio::spawn(transactions::consume(Arc::clone(&clients), Arc::clone(world)));
+    }
     tokio::spawn(Arc::clone(&clients).read(Arc::clone(world)));
-    tokio::spawn(look_after_followers(Arc::clone(world)));
     let incidents = Incidents::new(world);
     for _ in 0..world.plan.incidents {
         let quiet = world.draw(|random| random.millis(world.plan.quiet_ms.clone()));
@@ -198,7 +225,14 @@ fn uneven(world: &World) -> Option<String> {
             let (is, leaders) = (replica.bounds(), leader.bounds());
             return Some(format!("{:#x} has {is:?}, its leader {leaders:?}", member.0));
         }
-        world.look_at_records(*member, leader.bounds().high_watermark);
+        let (stable, open) = (replica.last_stable(), replica.open_transactions());
+        if stable != replica.bounds().high_watermark || !open.is_empty() {
+            return Some(format!(
+                "hanging transaction: {:#x} has LSO {stable}, {open:?}",
+                member.0
+            ));
+        }
+        world.look_at_records(replica);
     }
     None
 }
@@ -268,11 +302,29 @@ fn whatever_happens_the_invariants_hold() {
 
 #[test]
 fn the_same_seed_is_the_same_run() {
-    let mut acknowledged = 0;
+    let (mut acknowledged, mut aborted, mut committed) = (0, 0, 0);
     for seed in [1, 2, 3, 4] {
         let (first, second) = (simulate(seed), simulate(seed));
         acknowledged += first.acknowledged;
+        aborted += first.transactions[0];
+        committed += first.transactions[1];
         assert_eq!(first.trace, second.trace, "seed {seed}");
     }
     assert!(acknowledged > 80, "runs with {acknowledged} acknowledgements prove little");
+    assert!(aborted.min(committed) >= 3, "{aborted} aborts and {committed} commits prove little");
+}
+
+#[test]
+fn the_oracle_finds_each_mutation() {
+    for (mutation, anomalies) in [
+        (Mutation::SkipMarker, &["torn transaction", "hanging transaction"][..]),
+        (Mutation::NoAbortedAfterSnapshot, &["aborted read"]),
+        (Mutation::NoFencing, &["hanging transaction"]),
+    ] {
+        mutation::SIMULATED.set(Some(mutation));
+        let mut violations = (0..300).filter_map(|seed| simulate(seed).violation);
+        let is_found = violations.any(|found| anomalies.iter().any(|name| found.contains(name)));
+        mutation::SIMULATED.set(None);
+        assert!(is_found, "{mutation:?} goes unnoticed");
+    }
 }

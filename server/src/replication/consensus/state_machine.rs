@@ -3,9 +3,11 @@
 //! Invariants:
 //! - A checkpoint is queued behind the entries it stands for, so it is never durable without them.
 //! - A snapshot that was installed is stored before the log begins anew behind it, or on top of what was staged for it
-//!   (`staging.rs`). A log that holds the snapshot's entry is left as it is: others may count on what lies behind it.
+//!   (`staging.rs`). A log that holds the snapshot's entry is left as it is, and applied (`state_machine/held.rs`).
 //! - What is applied again after a restart is bounded by [`CHECKPOINT_ENTRIES_MAX`] and
 //!   [`CHECKPOINT_BYTES_MAX`], never by the length of the log.
+
+mod held;
 
 use std::io;
 use std::sync::Arc;
@@ -136,7 +138,7 @@ impl<M: StateMachine> State<M> {
         let newer = self.applied.as_ref().map(term) != Some(term(&entry.log_id));
         self.applied = Some(entry.log_id);
         if newer {
-            self.machine.new_term();
+            self.machine.new_term(Term(term(&entry.log_id)), self.next_offset);
         }
         self.entries_since_checkpoint += 1;
         match entry.payload {
@@ -393,8 +395,14 @@ impl<M: StateMachine> RaftStateMachine<Types> for Applier<M> {
         meta: &SnapshotMeta,
         snapshot: Bytes,
     ) -> Result<(), io::Error> {
-        // Stored first: a start that finds the log behind its checkpoint does what is left to do.
         let checkpoint = Checkpoint::decode(&snapshot)?;
+        if let Some(last) = meta.last_log_id
+            && M::IDEMPOTENT
+            && log::holds(&self.log, codec::engine_log_id(&last))
+        {
+            return self.install_held(last, &checkpoint).await;
+        }
+        // Stored first: a start that finds the log behind its checkpoint does what is left to do.
         let stored = snapshot.clone();
         durably(|done| {
             let _saving = self.saving.lock();

@@ -10,6 +10,8 @@
 //!
 //! Not here: the other end (`staging.rs`).
 
+mod decided;
+
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -101,7 +103,7 @@ impl<L: Log> Source for Settled<L> {
 }
 
 /// What lies below `until`, settled or not: a replica that was sent a snapshot whose entries it held has not settled
-/// them all.
+/// them all. The receiver stores everything as settled, so aborted batches are left out.
 fn below<L: Log>(log: &L, from: Offset, until: Offset) -> jangbu_engine::Result<Vec<Entry>> {
     let from = from.max(log.state().log_start_offset);
     let settled = log.settled().map_or(Offset(0), |settled| settled.next_offset);
@@ -111,8 +113,17 @@ fn below<L: Log>(log: &L, from: Offset, until: Offset) -> jangbu_engine::Result<
             return Ok(found);
         }
     }
-    let from = from.max(settled);
-    if from >= until { Ok(Vec::new()) } else { log.read(from, until, PIECE_BYTES) }
+    let mut from = from.max(settled);
+    while from < until {
+        let found = log.read(from, until, PIECE_BYTES)?;
+        let Some(next) = end(&found) else { break };
+        let found = decided::without_aborted(log, found)?;
+        if !found.is_empty() {
+            return Ok(found);
+        }
+        from = next;
+    }
+    Ok(Vec::new())
 }
 
 /// The offset behind the last of some batches.

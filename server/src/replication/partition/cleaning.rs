@@ -42,8 +42,8 @@ impl Partition {
         }
     }
 
-    /// How dirty the log is, and up to where it may be cleaned: to `end`, or the first record that is
-    /// younger than `lag_ms`, of those that are not settled.
+    /// How dirty the log is, and up to where it may be cleaned: to `end`, the first transaction that is open or not indexed,
+    /// or the first record that is younger than `lag_ms`, of those that are not settled.
     ///
     /// # Errors
     /// [`Error::Log`], [`Error::Stopped`].
@@ -53,6 +53,7 @@ impl Partition {
         lag_ms: i64,
         now_ms: i64,
     ) -> Result<(Offset, Cleanliness), Error> {
+        let end = end.min(self.indexed());
         self.on_disk(move |log| {
             let settled = log.settled().map_or(Offset(0), |settled| settled.next_offset);
             let mut until = end;
@@ -75,6 +76,7 @@ impl Partition {
         self: &Arc<Self>,
         rules: CleanRules,
     ) -> Result<Option<CleanStep>, Error> {
+        let rules = CleanRules { until: rules.until.min(self.indexed()), ..rules };
         let partition = Arc::clone(self);
         self.on_disk(move |_| partition.clean(&rules)).await
     }

@@ -1,11 +1,13 @@
-//! What a partition knows of its keys: records below the high watermark and not below the log start, by the key index.
+//! What a partition knows of its keys: records below the last stable offset and not below the log start, by the key index.
+//!
+//! Transactional records enter the index once they are committed, so a lookup first brings it up to the last stable offset.
 //!
 //! Not here: whether this replica may answer ([`Partition::linearize`]), requests and answers (`lookup.rs`).
 
 use bytes::Bytes;
 use jangbu_engine::{KeyIndex, KeyPage, KeyRecord, Offset, PartitionLog};
 
-use super::{Bounds, Error, Partition};
+use super::{Error, Partition};
 
 /// Records looked at together on the way to a time.
 const PIECE_COUNT: usize = 256;
@@ -13,6 +15,8 @@ const PIECE_COUNT: usize = 256;
 const PIECE_BYTES: usize = 256 << 10;
 /// Pieces of one page of keys: many keys may be deleted, or newer than what is asked for.
 const PIECES_MAX: usize = 8;
+/// Log bytes that a lookup has indexed in one step.
+const INDEX_STEP_BYTES: u64 = 4 << 20;
 
 /// How much of what was found is wanted.
 #[derive(Debug, Clone, Copy)]
@@ -34,8 +38,8 @@ enum Below {
 }
 
 impl Below {
-    fn of(wanted: Offset, high_watermark: Offset) -> Self {
-        if wanted <= high_watermark { Self::Exactly(wanted) } else { Self::AtLeast(high_watermark) }
+    fn of(wanted: Offset, indexed: Offset) -> Self {
+        if wanted <= indexed { Self::Exactly(wanted) } else { Self::AtLeast(indexed) }
     }
 
     fn read<T>(
@@ -63,6 +67,37 @@ impl Partition {
         self.log.key_index()
     }
 
+    /// The offset below which every transaction is decided and, if committed, in the key index. No I/O.
+    pub(super) fn indexed(&self) -> Offset {
+        let stable = self.last_stable();
+        self.log.committed_indexed(stable, self.progress.transactional_end()).min(stable)
+    }
+
+    /// Enters about `bytes_max` more of the committed transactions in the key index. True once no more can be entered.
+    ///
+    /// # Errors
+    /// [`Error::Log`], [`Error::Stopped`].
+    pub(crate) async fn index_committed(&self, bytes_max: u64) -> Result<bool, Error> {
+        self.index_below(self.last_stable(), bytes_max).await
+    }
+
+    async fn index_below(&self, stable: Offset, bytes_max: u64) -> Result<bool, Error> {
+        let end = self.progress.transactional_end();
+        let before = self.log.committed_indexed(stable, end);
+        if before >= stable {
+            return Ok(true);
+        }
+        let cursor = self.on_disk(move |log| log.index_committed(stable, end, bytes_max)).await?;
+        Ok(cursor >= stable || cursor <= before)
+    }
+
+    /// Where to look for records below `wanted`, once every transaction that was committed before the call is indexed.
+    async fn below(&self, wanted: Offset) -> Result<Below, Error> {
+        let stable = self.last_stable();
+        while !self.index_below(stable, INDEX_STEP_BYTES).await? {}
+        Ok(Below::of(wanted, self.indexed()))
+    }
+
     /// The records of a key, newest first, tombstones included.
     ///
     /// # Errors
@@ -72,9 +107,9 @@ impl Partition {
         key: Bytes,
         wanted: Wanted,
     ) -> Result<Vec<KeyRecord>, Error> {
-        let Bounds { log_start, high_watermark } = self.bounds();
+        let log_start = self.bounds().log_start;
         let Wanted { below, count_max, bytes_max } = wanted;
-        let below = Below::of(below, high_watermark);
+        let below = self.below(below).await?;
         let mut found = if count_max == 1 {
             let get = move |log: PartitionLog| below.read(&log, |below| log.get(&key, below));
             self.on_the_spot(get).await?.into_iter().collect()
@@ -127,8 +162,8 @@ impl Partition {
         wanted: Wanted,
         tombstones: bool,
     ) -> Result<KeyPage, Error> {
-        let Bounds { log_start, high_watermark } = self.bounds();
-        let below = Below::of(wanted.below, high_watermark);
+        let log_start = self.bounds().log_start;
+        let below = self.below(wanted.below).await?;
         let (mut page, mut bytes) = (KeyPage { next: after, ..KeyPage::default() }, 0);
         let mut values = 0;
         for _ in 0..PIECES_MAX {

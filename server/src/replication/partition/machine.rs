@@ -1,45 +1,42 @@
-//! A partition's state machine: committed batches move the high watermark and the producers' state,
-//! commands move the log start.
+//! A partition's state machine: committed batches move the high watermark, the last stable offset (LSO) and the producers'
+//! state; commands move the log start.
 //!
-//! Beside the committed producer state stands a tentative one, with the batches that are proposed and
-//! not yet committed. It is a guess of this leader in this term only, and is thrown away with it.
+//! Invariants:
+//! - An aborted transaction is in the log's aborted index before the LSO passes its first offset.
+//! - Producer state may be newer than the applied entry; the open transactions never are. A snapshot at an older boundary
+//!   starts without any: what lies below a boundary is deleted or settled, so it has no aborted or undecided record.
+//!
+//! Not here: which batches may be proposed (`tables.rs`).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
 use bytes::Bytes;
-use jangbu_engine::{EntryKind, Offset, Term, batch::Header};
+use jangbu_engine::batch::{Header, Marker};
+use jangbu_engine::{Aborted, EntryKind, Offset, Term};
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::sync::Notify;
 
+use super::guards::Guard;
+use super::tables::{Judgement, Tables};
 use super::waiters::Waiters;
 use crate::protocol::proto::partition as proto;
 use crate::replication::consensus::{Committed, Log, StateMachine};
-use crate::replication::producers::{Described, Producers, Refused, Seen, Verdict};
-
-/// What to do with a batch, given also what is in flight.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Judgement {
-    Append,
-    Duplicate(Seen),
-    InFlight,
-    /// It is not the first one of its producer, of which nothing is known: those before it may be about to come again.
-    Early,
-}
-
-#[derive(Debug, Default)]
-struct Tables {
-    committed: Producers,
-    tentative: Producers,
-    tentative_term: Term,
-}
+use crate::replication::mutation::{self, Mutation};
+use crate::replication::producers::{
+    Described, OpenTransactions, Producers, Refused, Seen, Verdict,
+};
 
 /// What applying has reached; shared with the partition.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     high_watermark: AtomicI64,
-    tables: Mutex<Tables>,
+    /// The LSO. Stored after the high watermark.
+    stable: AtomicI64,
+    /// The offset after the last transactional data batch. Stored before the high watermark.
+    transactional_end: AtomicI64,
+    pub(super) tables: Mutex<Tables>,
     doubtful: AtomicBool,
     /// The high watermark when it was last looked for silent producers.
     looked_at: AtomicI64,
@@ -53,58 +50,43 @@ impl Progress {
         Offset(self.high_watermark.load(Ordering::Acquire))
     }
 
+    pub(super) fn stable(&self) -> Offset {
+        Offset(self.stable.load(Ordering::Acquire))
+    }
+
+    /// No applied transactional data batch ends after this offset.
+    pub(super) fn transactional_end(&self) -> Offset {
+        Offset(self.transactional_end.load(Ordering::Acquire))
+    }
+
     /// How often the state was taken from a snapshot.
     pub(super) fn restored(&self) -> u64 {
         self.restored.load(Ordering::Acquire)
     }
 
-    /// Judges a batch and, if it is to be appended, remembers it as in flight. `follows_lost` says whether it may have been sent
-    /// right behind some that came to nothing.
+    /// See [`Tables::judge`].
     pub(super) fn judge(
         &self,
         batch: &Header,
+        guard: Option<Guard>,
         term: Term,
-        follows_lost: impl FnOnce() -> bool,
+        follows_lost: impl Fn() -> bool,
     ) -> Result<Judgement, Refused> {
         if batch.producer_id < 0 {
             return Ok(Judgement::Append);
         }
         let mut tables = self.tables.lock();
-        if tables.tentative_term != term {
-            tables.tentative.clear();
-            tables.tentative_term = term;
-        }
-        if let Verdict::Duplicate(seen) = tables.committed.check_duplicate(batch) {
-            return Ok(Judgement::Duplicate(seen));
-        }
-        let id = batch.producer_id;
-        if tables.tentative.get(id).is_none()
-            && let Some(known) = tables.committed.get(id).cloned()
-        {
-            tables.tentative.insert(id, known);
-        }
-        if batch.base_sequence > 0 && tables.tentative.get(id).is_none() && follows_lost() {
-            return Ok(Judgement::Early);
-        }
-        let verdict = tables.tentative.check(batch);
-        match verdict {
-            Ok(Verdict::Append) => {
-                tables.tentative.expect(batch);
-                Ok(Judgement::Append)
-            }
-            Ok(Verdict::Duplicate(_)) => Ok(Judgement::InFlight),
-            Err(refused) => {
-                tables.forget_settled(id);
-                Err(refused)
-            }
+        if tables.enter(term) {
+            tables.judge(batch, guard, follows_lost)
+        } else {
+            Ok(Judgement::Retry)
         }
     }
 
     /// Whether a batch of this producer is in flight, or committed at `offset` or behind it.
     pub(super) fn has_taken_since(&self, producer_id: i64, offset: Offset) -> bool {
         let tables = self.tables.lock();
-        tables.tentative.get(producer_id).is_some()
-            || tables.committed.has_written_since(producer_id, offset)
+        tables.has_in_flight(producer_id) || tables.committed.has_written_since(producer_id, offset)
     }
 
     /// Notes that a proposal came to nothing while its leader may still lead: what is remembered as in flight is
@@ -120,7 +102,7 @@ impl Progress {
 
     /// Forgets what was in flight when nothing is any more: what is not in the log by now never will be.
     pub(super) fn forget_in_flight(&self) {
-        self.tables.lock().tentative.clear();
+        self.tables.lock().forget_in_flight();
         self.doubtful.store(false, Ordering::Release);
     }
 
@@ -134,7 +116,8 @@ impl Progress {
 
     /// The producers whose batches are applied, by their ids.
     pub(super) fn described(&self) -> Vec<Described> {
-        self.tables.lock().committed.described()
+        let tables = self.tables.lock();
+        tables.committed.described(&tables.open)
     }
 
     /// What is known of producers by what is applied.
@@ -147,9 +130,7 @@ impl Progress {
     /// each replica does so by itself, as in Kafka.
     pub(super) fn forget_silent_producers(&self, since_ms: i64) {
         let end = self.looked_at.swap(self.high_watermark().0, Ordering::Relaxed);
-        let mut tables = self.tables.lock();
-        let Tables { committed, tentative, .. } = &mut *tables;
-        committed.forget_silent(Offset(end), since_ms, tentative);
+        self.tables.lock().forget_silent(Offset(end), since_ms);
     }
 
     /// The last offset of each producer's last committed batch, ascending.
@@ -157,23 +138,16 @@ impl Progress {
         self.tables.lock().committed.last_offsets()
     }
 
-    fn advance(&self, next_offset: Offset) {
+    fn advance(&self, next_offset: Offset, stable: Offset) {
         self.high_watermark.store(next_offset.0, Ordering::Release);
+        self.stable.store(stable.0, Ordering::Release);
         self.waiters.notify_all();
     }
 }
 
-impl Tables {
-    /// Drops a producer's tentative state when nothing of it is in flight any more.
-    fn forget_settled(&mut self, producer_id: i64) {
-        let settled = match (self.tentative.get(producer_id), self.committed.get(producer_id)) {
-            (Some(tentative), Some(committed)) => tentative.is_level_with(committed),
-            _ => false,
-        };
-        if settled {
-            self.tentative.remove(producer_id);
-        }
-    }
+/// The LSO of a log that is applied up to `next_offset`, regardless of its start.
+fn stable_at(next_offset: Offset, first_open: Option<Offset>) -> Offset {
+    first_open.map_or(next_offset, |first| first.min(next_offset))
 }
 
 /// Applies a partition's entries.
@@ -185,6 +159,14 @@ pub(crate) struct PartitionMachine<L> {
     terms: Arc<Notify>,
     /// Where the log is to begin once it is long enough: a snapshot said so.
     owed_start: Option<Offset>,
+    /// A copy of [`OpenTransactions::first`], so that batches without a producer take no lock.
+    first_open: Option<Offset>,
+    /// A copy of the log start, for the same reason.
+    log_start: Offset,
+    /// The term of the newest entry that the state includes; 0 if a checkpoint did not say.
+    newest_term: Term,
+    /// How far the restored producer state reaches. Only a snapshot's lies beyond the high watermark.
+    restored_end: Offset,
 }
 
 /// The command that moves the log start to `offset`.
@@ -195,7 +177,24 @@ pub(super) fn set_log_start(offset: Offset) -> Bytes {
 
 impl<L: Log> PartitionMachine<L> {
     pub(super) fn new(progress: Arc<Progress>, log: L, terms: Arc<Notify>) -> Self {
-        Self { progress, log, terms, owed_start: None }
+        let machine = Self {
+            progress,
+            log_start: log.state().log_start_offset,
+            log,
+            terms,
+            owed_start: None,
+            first_open: None,
+            newest_term: Term(0),
+            restored_end: Offset(0),
+        };
+        machine.advance(Offset(0));
+        machine
+    }
+
+    /// Publishes the high watermark and the LSO, and wakes whoever waits for them.
+    fn advance(&self, next_offset: Offset) {
+        let stable = stable_at(next_offset, self.first_open).max(self.log_start);
+        self.progress.advance(next_offset, stable);
     }
 
     /// Carries out a command that stands at `next_offset` of the log. Applied again after a restart it
@@ -210,18 +209,64 @@ impl<L: Log> PartitionMachine<L> {
         }
     }
 
-    fn move_start(&self, start: Offset) {
+    fn move_start(&mut self, start: Offset) {
         // A log that is closed or deleted meanwhile has nobody left to see its start.
         if let Err(error) = self.log.set_log_start(start) {
             tracing::debug!(%error, "failed to advance the log start offset");
         }
-        self.progress.waiters.notify_all();
+        self.log_start = self.log.state().log_start_offset;
+        self.advance(self.progress.high_watermark());
     }
 
     fn move_owed_start(&mut self, next_offset: Offset) {
         if let Some(start) = self.owed_start.take_if(|start| *start <= next_offset) {
             self.move_start(start);
         }
+    }
+
+    /// Takes over a checkpoint's log start: at once up to `next_offset`, the rest when the log is long enough.
+    fn owe_start(&mut self, start: Offset, next_offset: Offset) {
+        self.owed_start = (start > next_offset).then_some(start);
+        self.move_start(start.min(next_offset));
+    }
+
+    fn apply_batch(&mut self, header: &Header, entry: &Committed) {
+        let mut tables = self.progress.tables.lock();
+        tables.apply(header, entry.base_offset);
+        if header.is_transactional() {
+            self.first_open = tables.open.first();
+            self.progress.transactional_end.fetch_max(entry.next_offset.0, Ordering::AcqRel);
+        }
+    }
+
+    fn apply_marker(&mut self, timestamp: i64, entry: &Committed) {
+        let offset = entry.base_offset;
+        let Some(marker) = Marker::parse(&entry.payload) else {
+            return tracing::error!(%offset, "cannot decode a committed transaction marker");
+        };
+        let mut tables = self.progress.tables.lock();
+        let ended = tables.apply_marker(&marker, timestamp, offset);
+        self.first_open = tables.open.first();
+        drop(tables);
+        let Some(first) = ended.filter(|_| !marker.is_commit) else { return };
+        if offset < self.restored_end && mutation::is_on(Mutation::NoAbortedAfterSnapshot) {
+            return;
+        }
+        let stable = stable_at(entry.next_offset, self.first_open);
+        let aborted = Aborted { producer_id: marker.producer_id, first, marker: offset, stable };
+        // Fails only for a closed or deleted log, which serves no reads and stores no checkpoint.
+        if let Err(error) = self.log.add_aborted(aborted) {
+            tracing::debug!(%error, "failed to index an aborted transaction");
+        }
+    }
+
+    /// Forgets the producers' batches from `next_offset` on, which the log has lost.
+    fn truncate(&mut self, next_offset: Offset) {
+        let mut tables = self.progress.tables.lock();
+        tables.committed.truncate(next_offset);
+        tables.forget_in_flight();
+        self.progress.transactional_end.fetch_min(next_offset.0, Ordering::AcqRel);
+        self.restored_end = self.restored_end.min(next_offset);
     }
 }
 
@@ -231,7 +276,15 @@ impl<L: Log> StateMachine for PartitionMachine<L> {
     /// Recording a batch again, and moving the log start where it is, change nothing.
     const IDEMPOTENT: bool = true;
 
-    fn new_term(&mut self) {
+    fn new_term(&mut self, term: Term, next_offset: Offset) {
+        let is_newer = self.newest_term != Term(0) && term > self.newest_term;
+        if is_newer && next_offset < self.restored_end {
+            // A snapshot included entries that this leader lacks, after a forced recovery or a relaxed topic's power cut.
+            self.truncate(next_offset);
+        }
+        if self.newest_term != Term(0) || next_offset >= self.restored_end {
+            self.newest_term = self.newest_term.max(term);
+        }
         self.terms.notify_one();
         // Whoever waits here for what another replica gives now.
         self.progress.waiters.notify_all();
@@ -245,46 +298,71 @@ impl<L: Log> StateMachine for PartitionMachine<L> {
             return Bytes::new();
         }
         match Header::parse_prefix(&entry.payload) {
-            Ok(header) if header.producer_id >= 0 => {
-                let mut tables = self.progress.tables.lock();
-                tables.committed.record(&header, entry.base_offset);
-                tables.forget_settled(header.producer_id);
-            }
-            Ok(_) => {}
+            Ok(header) if header.producer_id < 0 => {}
+            Ok(header) if header.is_control() => self.apply_marker(header.max_timestamp, entry),
+            Ok(header) => self.apply_batch(&header, entry),
             Err(error) => tracing::error!(%error, "cannot decode the header of a committed batch"),
         }
         self.move_owed_start(entry.next_offset);
-        self.progress.advance(entry.next_offset);
+        self.advance(entry.next_offset);
         Bytes::new()
     }
 
+    /// Transactional batches and markers are synced before they commit, so a power cut loses none. Their effects cannot be undone.
     fn roll_back(&mut self, next_offset: Offset) -> bool {
-        if self.log.state().log_start_offset > next_offset {
+        let is_final = self.log.state().log_start_offset > next_offset
+            || self.progress.transactional_end() > next_offset
+            || self.progress.tables.lock().committed.has_unsequenced_since(next_offset);
+        if is_final {
             return false;
         }
-        let mut tables = self.progress.tables.lock();
-        tables.committed.truncate(next_offset);
-        tables.tentative.clear();
-        drop(tables);
+        self.truncate(next_offset);
         self.progress.restored.fetch_add(1, Ordering::AcqRel);
-        self.progress.advance(next_offset);
+        self.advance(next_offset);
         true
     }
 
     fn checkpoint(&self) -> Bytes {
         let log_start = self.log.state().log_start_offset.max(self.owed_start.unwrap_or_default());
-        let producers = self.progress.tables.lock().committed.encode();
-        proto::Checkpoint { producers, log_start: log_start.0 }.encode_to_vec().into()
+        let position = self.progress.high_watermark();
+        let tables = self.progress.tables.lock();
+        let checkpoint = proto::Checkpoint {
+            producers: tables.committed.encode(),
+            log_start: log_start.0,
+            open: tables.open.encode(),
+            position: position.0,
+            transactional_end: self.progress.transactional_end().0,
+            newest_term: self.newest_term.0,
+            newest_end: self.restored_end.max(position).0,
+        };
+        drop(tables);
+        checkpoint.encode_to_vec().into()
     }
 
     fn restore(&mut self, checkpoint: &[u8], next_offset: Offset) -> Result<(), String> {
         let stored = proto::Checkpoint::decode(checkpoint).map_err(|e| e.to_string())?;
         let committed = Producers::decode(stored.producers)?;
-        self.owed_start = Some(Offset(stored.log_start));
-        self.move_owed_start(next_offset);
-        *self.progress.tables.lock() = Tables { committed, ..Tables::default() };
+        let open = if stored.position == next_offset.0 {
+            OpenTransactions::decode(&stored.open)?
+        } else {
+            OpenTransactions::default()
+        };
+        self.owe_start(Offset(stored.log_start), next_offset);
+        self.first_open = open.first();
+        (self.newest_term, self.restored_end) =
+            (Term(stored.newest_term), Offset(stored.newest_end));
+        *self.progress.tables.lock() = Tables::new(committed, open);
+        self.progress.transactional_end.store(stored.transactional_end, Ordering::Release);
         self.progress.restored.fetch_add(1, Ordering::AcqRel);
-        self.progress.advance(next_offset);
+        self.advance(next_offset);
+        Ok(())
+    }
+
+    /// This replica keeps unsettled batches below the snapshot, so it must keep the transactions that they opened too.
+    fn merge(&mut self, snapshot: &[u8], next_offset: Offset) -> Result<(), String> {
+        let stored = proto::Checkpoint::decode(snapshot).map_err(|e| e.to_string())?;
+        let start = Offset(stored.log_start).max(self.owed_start.unwrap_or_default());
+        self.owe_start(start, next_offset);
         Ok(())
     }
 }
@@ -293,79 +371,4 @@ impl<L: Log> StateMachine for PartitionMachine<L> {
 mod fuzz;
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn header(base_sequence: i32) -> Header {
-        Header {
-            base_offset: Offset(0),
-            batch_bytes: 61,
-            leader_epoch: 0,
-            crc: 0,
-            attributes: 0,
-            last_offset_delta: 0,
-            base_timestamp: 0,
-            max_timestamp: 0,
-            producer_id: 7,
-            producer_epoch: 0,
-            base_sequence,
-            record_count: 1,
-        }
-    }
-
-    #[test]
-    fn a_batch_whose_proposal_came_to_nothing_is_appended_when_it_is_sent_again() {
-        let progress = Progress::default();
-        let judge = |sequence| progress.judge(&header(sequence), Term(1), || false);
-        assert_eq!(judge(0), Ok(Judgement::Append));
-        assert_eq!(judge(0), Ok(Judgement::InFlight));
-        progress.doubt();
-        assert!(progress.is_doubtful());
-        progress.forget_in_flight();
-        assert!(!progress.is_doubtful());
-        assert_eq!(judge(0), Ok(Judgement::Append));
-        assert_eq!(judge(1), Ok(Judgement::Append), "in flight right behind it");
-    }
-
-    #[test]
-    fn nobody_begins_behind_its_first_batch_while_that_may_come_again() {
-        let progress = Progress::default();
-        let judge = |sequence, lost| progress.judge(&header(sequence), Term(1), || lost);
-        assert_eq!(judge(6, true), Ok(Judgement::Early));
-        assert_eq!(judge(0, true), Ok(Judgement::Append), "nothing was remembered of it");
-        assert_eq!(judge(1, true), Ok(Judgement::Append));
-        progress.forget_in_flight();
-        assert_eq!(judge(6, false), Ok(Judgement::Append), "the topic may have been recreated");
-    }
-
-    #[test]
-    fn a_producer_is_forgotten_when_it_is_silent_and_its_records_are_old() {
-        let progress = Progress::default();
-        let write = |offset, max_timestamp| {
-            let batch = Header { max_timestamp, ..header(0) };
-            let batch = Header { producer_id: offset, ..batch };
-            progress.tables.lock().committed.record(&batch, Offset(offset));
-            progress.advance(Offset(offset + 1));
-        };
-        let left = || progress.described().iter().map(|one| one.id).collect::<Vec<_>>();
-        write(0, 10);
-        write(1, 99);
-        write(2, 10);
-        progress.forget_silent_producers(50);
-        assert_eq!(left(), [0, 1, 2], "they may have written just now");
-        write(3, 10);
-        assert_eq!(
-            progress.judge(&Header { producer_id: 2, ..header(1) }, Term(1), || false),
-            Ok(Judgement::Append)
-        );
-        progress.forget_silent_producers(50);
-        assert_eq!(left(), [1, 2, 3], "something of 2 is in flight");
-    }
-
-    #[test]
-    fn what_is_in_flight_is_forgotten_with_its_term() {
-        let progress = Progress::default();
-        assert_eq!(progress.judge(&header(0), Term(1), || false), Ok(Judgement::Append));
-        assert_eq!(progress.judge(&header(0), Term(2), || false), Ok(Judgement::Append));
-    }
-}
+mod tests;

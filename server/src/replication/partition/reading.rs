@@ -83,7 +83,17 @@ impl Partition {
     /// # Errors
     /// [`Error::Log`].
     pub(crate) async fn read(&self, from: Offset, bytes_max: usize) -> Result<Vec<Entry>, Error> {
-        let until = self.bounds().high_watermark;
+        self.read_below(from, self.bounds().high_watermark, bytes_max, true).await
+    }
+
+    /// The same below `until`, which is at most the high watermark. What was read ahead is used only if `may_be_stale`.
+    pub(super) async fn read_below(
+        &self,
+        from: Offset,
+        until: Offset,
+        bytes_max: usize,
+        may_be_stale: bool,
+    ) -> Result<Vec<Entry>, Error> {
         if from == until || self.log.is_cached(from) {
             self.metrics.cached_reads.add(1);
             if from == until || self.log.is_quick_to_read(from, bytes_max) {
@@ -94,13 +104,14 @@ impl Partition {
         }
         self.metrics.disk_reads.add(1);
         let ahead = &self.disk.ahead;
-        let Some(reading) = ahead.take(self.id, from) else {
+        let Some(reading) = may_be_stale.then(|| ahead.take(self.id, from)).flatten() else {
             let read = move |log: PartitionLog| log.read_records(from, until, bytes_max);
             let reading = self.disk.readers.read(self.log.clone(), read);
             return AbortOnDropHandle::new(reading).await.map_err(|_| Error::Stopped)?;
         };
         let mut found = reading.await.map_err(|_| Error::Stopped)??;
         ahead.keep_rest(self.id, &mut found, bytes_max);
+        found.retain(|batch| batch.base_offset < until);
         Ok(found)
     }
 
@@ -110,6 +121,10 @@ impl Partition {
         let Some(from) = self.disk.ahead.behind(self.id, from) else { return true };
         let Bounds { log_start, high_watermark: until } = self.bounds();
         if from >= until || from < log_start || self.log.is_cached(from) {
+            return true;
+        }
+        // A `read_committed` fetch could not use it.
+        if self.is_settled_transactional(from) {
             return true;
         }
         // Room is set aside for what there can be.

@@ -44,15 +44,16 @@ fn decoded(bytes: &[u8]) -> Result<Producers, String> {
 }
 
 fn encoded(producers: &Producers) -> Vec<u8> {
-    proto::Checkpoint { producers: producers.encode(), log_start: 0 }.encode_to_vec()
+    proto::Checkpoint { producers: producers.encode(), ..Default::default() }.encode_to_vec()
 }
 
 /// The bounds hold, and go on holding whatever comes.
 fn assert_sound(mut producers: Producers, batches: &[Header]) {
     let stored = producers.by_id.values().flat_map(|p| &p.batches);
-    let last = stored.map(|batch| batch.base_offset.0).max().unwrap_or(0);
+    let unsequenced = producers.by_id.values().filter_map(|p| p.unsequenced);
+    let last = stored.map(|batch| batch.base_offset).chain(unsequenced).max().unwrap_or_default().0;
     for (batch, at) in batches.iter().zip(1..) {
-        let _ = producers.check(batch);
+        let _ = producers.get(batch.producer_id).map(|producer| producer.check(batch));
         producers.record(batch, Offset(last.saturating_add(at)));
         let verdict = producers.check_duplicate(batch);
         // At the end of all offsets nothing can be told from what is applied again.
@@ -72,7 +73,7 @@ fn stored_producers_with_too_many_batches_keep_the_newest() {
         timestamp: 0,
     };
     let batches = (0..9).map(batch).collect();
-    let producer = proto::Producer { id: 1, epoch: 0, batches, last_timestamp: 0 };
+    let producer = proto::Producer { id: 1, epoch: 0, batches, ..Default::default() };
     let producers = Producers::decode(vec![producer]).unwrap();
     let kept: Vec<_> = producers.by_id[&1].batches.iter().map(|b| b.first_sequence).collect();
     assert_eq!(kept, [4, 5, 6, 7, 8]);

@@ -29,7 +29,7 @@ pub(super) struct Clients {
 }
 
 /// A replica that says it leads, mostly, else any; with what ends when its process does.
-fn target(world: &World) -> Option<(Arc<Replica>, CancellationToken)> {
+pub(super) fn target(world: &World) -> Option<(Arc<Replica>, CancellationToken)> {
     let running = world.running();
     let mut leading: Vec<_> =
         running.iter().filter(|(_, replica, _)| replica.leads()).cloned().collect();
@@ -40,7 +40,7 @@ fn target(world: &World) -> Option<(Arc<Replica>, CancellationToken)> {
 }
 
 /// An answer, unless it takes too long or the process ends before: then the call is dropped wherever it is.
-async fn answer<T>(
+pub(super) async fn answer<T>(
     dead: &CancellationToken,
     asked: impl Future<Output = Result<T, Error>>,
 ) -> Result<T, Error> {
@@ -57,7 +57,7 @@ impl Clients {
         self.ending.store(true, Ordering::Release);
     }
 
-    fn go_on(&self, world: &World) -> bool {
+    pub(super) fn go_on(&self, world: &World) -> bool {
         !self.ending.load(Ordering::Acquire) && world.violation().is_none()
     }
 
@@ -96,7 +96,7 @@ impl Clients {
                 let end = replica.bounds().high_watermark;
                 world.note(format_args!("{:#x} is read up to {end}", replica.replica().0));
                 world.judge(|oracle| oracle.read(replica.replica(), readable, end));
-                world.look_at_records(replica.replica(), end);
+                world.look_at_records(&replica);
             }
         }
     }
@@ -114,7 +114,7 @@ async fn append(
     replica.append_in(-1, batch, &header).await
 }
 
-async fn pause(world: &World) {
+pub(super) async fn pause(world: &World) {
     tokio::time::sleep(world.draw(|random| random.millis(world.plan.pause_ms.clone()))).await;
 }
 

@@ -4,13 +4,13 @@
 //! told then. A crash takes the last changes that are not durable, as many as chance will have it, and whatever the old
 //! process still asks for comes to nothing.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use jangbu_engine::{
-    CleanRules, CleanStep, Entry, EntryKind, Epoch, Error, Index, LogId, LogState, NewEntry,
-    Offset, PartitionId, PayloadPart, Result, Settled, Term, batch,
+    Aborted, CleanRules, CleanStep, Entry, EntryKind, Epoch, Error, Index, LogId, LogState,
+    NewEntry, Offset, PartitionId, PayloadPart, Result, Settled, Term, batch,
 };
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -205,7 +205,7 @@ fn staged(payload: Bytes) -> Entry {
 
 /// The log with everything below `rules.until` settled, and how many records go for it; `None` when nothing changes, as when more is
 /// settled already.
-/// A tombstone goes at the earliest when it is cleaned for the second time.
+/// Aborted records go at once, a tombstone or marker at the earliest when it is cleaned for the second time.
 fn clean(image: &Image, rules: &CleanRules) -> Option<(image::Settled, u64)> {
     let settled = image.settled.end();
     if settled > rules.until {
@@ -216,8 +216,9 @@ fn clean(image: &Image, rules: &CleanRules) -> Option<(image::Settled, u64)> {
     let upto =
         new.last().map(|last| (LogId { term: last.term, index: last.index }, last.next_offset()));
     let end = upto.map_or(settled, |(_, end)| end);
-    let mut newest = BTreeMap::new();
+    let (mut newest, mut committed) = (BTreeMap::new(), BTreeSet::new());
     for record in image.records(rules.until) {
+        committed.insert(record.offset);
         newest.insert(record.key, record.offset);
     }
     let mut cleaned =
@@ -227,12 +228,14 @@ fn clean(image: &Image, rules: &CleanRules) -> Option<(image::Settled, u64)> {
         let payload = retain(&batch.payload, |record| {
             let last = newest.get(&record.key).is_none_or(|newest| *newest <= record.offset);
             let expired = rules.delete_retention_ms == 0 && record.offset < settled;
-            last && !(record.is_tombstone && expired)
+            committed.contains(&record.offset) && last && !(record.is_tombstone && expired)
         });
         let left = records(&payload).len();
         removed += (records(&batch.payload).len() - left) as u64;
         let last = Offset(batch.next_offset().0 - 1);
-        if left > 0 || rules.kept.binary_search(&last).is_ok() {
+        let is_expired = rules.delete_retention_ms == 0 && last < settled;
+        let is_live_marker = batch::Marker::parse(&payload).is_some() && !is_expired;
+        if left > 0 || is_live_marker || rules.kept.binary_search(&last).is_ok() {
             let batch = Entry { payload, ..batch.clone() };
             cleaned.batches.insert(batch.base_offset.0, batch);
         }
@@ -275,7 +278,7 @@ impl Log for DiskLog {
             left = left.saturating_sub(entry.payload.len());
             let mut entry = entry.clone();
             if part == PayloadPart::Header && entry.kind == EntryKind::Batch {
-                entry.payload.truncate(batch::HEADER_BYTES);
+                entry.payload.truncate(batch::head_bytes(&entry.payload));
             }
             taken.push(entry);
         }
@@ -409,5 +412,13 @@ impl Log for DiskLog {
 
     fn staged(&self) -> Option<Offset> {
         self.disk.inner.lock().memory.staged_below
+    }
+
+    fn add_aborted(&self, aborted: Aborted) -> Result<()> {
+        self.submit(None, |_| Ok(Some(Change::Aborted(aborted))))
+    }
+
+    fn aborted_floor(&self) -> Offset {
+        self.disk.inner.lock().memory.aborted_floor()
     }
 }

@@ -5,9 +5,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use jangbu_engine::{Entry, EntryKind, Epoch, Index, LogId, LogState, Offset};
+use jangbu_engine::{Aborted, Entry, EntryKind, Epoch, Index, LogId, LogState, Offset};
 
-use super::records::{Record, records};
+use super::records::{Record, delivered};
 
 /// A change of a log; offsets are assigned.
 #[derive(Debug)]
@@ -25,6 +25,7 @@ pub(super) enum Change {
     Checkpoint(Bytes),
     LogStart(Offset),
     Settle(Settled),
+    Aborted(Aborted),
     /// Batches of another replica: whether they are the first, and whether they are all below an offset.
     Stage {
         begin: bool,
@@ -60,6 +61,8 @@ pub(super) struct Image {
     pub(super) committed: Option<Bytes>,
     pub(super) checkpoint: Option<Bytes>,
     pub(super) settled: Settled,
+    /// The aborted index, by marker.
+    aborted: BTreeMap<Offset, Aborted>,
     staged: BTreeMap<i64, Entry>,
     /// Up to where everything is staged.
     pub(super) staged_below: Option<Offset>,
@@ -116,6 +119,7 @@ impl Image {
                 self.settled.batches.retain(|_, batch| batch.next_offset() > *start);
             }
             Change::Settle(settled) => self.settled = settled.clone(),
+            Change::Aborted(aborted) => _ = self.aborted.insert(aborted.marker, *aborted),
             Change::Stage { begin, batches, complete } => self.stage(*begin, batches, *complete),
         }
     }
@@ -185,10 +189,28 @@ impl Image {
         all.filter(move |batch| batch.next_offset() > from && batch.next_offset() <= until)
     }
 
-    /// The records below `end` that readers are given.
+    /// Aborted transactions count only while their marker is not below this.
+    pub(super) fn aborted_floor(&self) -> Offset {
+        self.log_start.max(self.settled.end())
+    }
+
+    /// The aborted transactions that overlap `from..until`. Like the engine, it trusts `stable` to end the search.
+    pub(super) fn aborted(&self, from: Offset, until: Offset) -> Vec<Aborted> {
+        let mut found = Vec::new();
+        for (_, aborted) in self.aborted.range(from.max(self.aborted_floor())..) {
+            found.extend((aborted.first < until).then_some(*aborted));
+            if aborted.stable >= until {
+                break;
+            }
+        }
+        found
+    }
+
+    /// The records that `read_committed` readers are given below `end`, which is at most the last stable offset.
     pub(super) fn records(&self, end: Offset) -> Vec<Record> {
-        let batches = self.batches(self.log_start, end);
-        let found = batches.flat_map(|batch| records(&batch.payload));
-        found.filter(|record| record.offset >= self.log_start).collect()
+        let start = self.log_start;
+        let mut found = delivered(self.batches(start, end), self.aborted(start, end));
+        found.retain(|record| record.offset >= start);
+        found
     }
 }

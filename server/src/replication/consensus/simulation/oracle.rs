@@ -9,15 +9,16 @@
 //! - A confirmed read sees what was acknowledged, or confirmed, before it began.
 //! - Records that were acknowledged can be deleted, and whoever was told that they are does not read them again.
 //! - It finds the last record of each key, or nothing of a key whose last record is a tombstone, however often and
-//!   wherever logs were cleaned; and nothing that was not produced.
+//!   wherever logs were cleaned; and nothing that was not produced and committed (`ledger.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use jangbu_engine::batch::Header;
+use jangbu_engine::batch::{Header, Marker};
 use jangbu_engine::{Entry, EntryKind, Error as EngineError, Index, LogId, Offset, Term};
 
 use super::image::Image;
+use super::ledger::Ledger;
 use super::records::{Record, records};
 use crate::replication::consensus::types::{Membership, Vote};
 use crate::replication::consensus::{ReplicaId, codec};
@@ -61,7 +62,8 @@ pub(super) struct Oracle {
     /// The sequence that a producer's next batch begins with.
     next_sequences: BTreeMap<i64, i32>,
     producers: Producers,
-    /// Every committed record.
+    pub(super) ledger: Ledger,
+    /// Every committed record; of a transaction, once its commit marker is committed.
     records: BTreeMap<Offset, Record>,
     readable: Offset,
     pub(super) acknowledged: u64,
@@ -71,7 +73,7 @@ fn crc(entry: &Entry) -> u32 {
     crc32c::crc32c(&entry.payload)
 }
 
-fn must(holds: bool, otherwise: impl FnOnce() -> String) -> Verdict {
+pub(super) fn must(holds: bool, otherwise: impl FnOnce() -> String) -> Verdict {
     if holds { Ok(()) } else { Err(otherwise()) }
 }
 
@@ -195,6 +197,16 @@ impl Oracle {
 
     fn commit_batch(&mut self, entry: &Entry) -> Verdict {
         let batch = Header::parse(&entry.payload).map_err(|error| error.to_string())?;
+        if let Some(marker) = Marker::parse(&entry.payload) {
+            self.producers.record_marker(&marker, batch.max_timestamp, entry.base_offset);
+            let records = self.ledger.marker(&marker, batch.max_timestamp)?;
+            self.records.extend(records.into_iter().map(|record| (record.offset, record)));
+            return Ok(());
+        }
+        self.producers.record(&batch, entry.base_offset);
+        if batch.is_transactional() {
+            return self.ledger.batch(&batch, records(&entry.payload));
+        }
         let (id, sequence) = (batch.producer_id, batch.base_sequence);
         let next = self.next_sequences.entry(id).or_default();
         must(sequence == *next, || {
@@ -202,7 +214,6 @@ impl Oracle {
         })?;
         *next += batch.last_offset_delta + 1;
         self.batches.insert((id, sequence), entry.base_offset);
-        self.producers.record(&batch, entry.base_offset);
         let records = records(&entry.payload);
         self.records.extend(records.into_iter().map(|record| (record.offset, record)));
         Ok(())
@@ -279,6 +290,23 @@ impl Oracle {
             let gone = seen.is_none() && last.is_tombstone;
             must(gone || seen == Some(&last), || {
                 format!("{replica:#x} has {seen:?} for key {key}, whose last record is {last:?}")
+            })?;
+        }
+        Ok(())
+    }
+
+    /// A `read_committed` consumer was sent `batches` and delivered these records: they must be exactly the committed ones.
+    pub(super) fn delivered(
+        &self,
+        replica: ReplicaId,
+        batches: &[Entry],
+        delivered: &[Record],
+    ) -> Verdict {
+        for record in batches.iter().flat_map(|batch| records(&batch.payload)) {
+            let is_committed = self.records.contains_key(&record.offset);
+            must(is_committed == delivered.contains(&record), || {
+                let anomaly = if is_committed { "lost write" } else { "aborted read" };
+                format!("{anomaly}: {record:?} on {:#x}", replica.0)
             })?;
         }
         Ok(())

@@ -22,6 +22,8 @@ pub(super) struct Plan {
     /// Of a thousand requests, so many arrive once more.
     pub(super) twice: u64,
     pub(super) producers: i64,
+    /// Transactional producers beside those.
+    pub(super) transactors: usize,
     /// How long producers and readers pause, in ms.
     pub(super) pause_ms: Range<u64>,
     /// How many things happen to the nodes, and how long after one another, in ms.
@@ -50,6 +52,7 @@ impl Plan {
             late: if trouble { random.within(0..40) } else { 0 },
             twice: if trouble { random.within(0..40) } else { 0 },
             producers: 4,
+            transactors: if random.chance(650) { 3 } else { 0 },
             pause_ms: 5..random.within(20..150),
             incidents: 60,
             quiet_ms: 10..random.within(60..250),

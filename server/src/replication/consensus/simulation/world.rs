@@ -5,7 +5,7 @@ use std::fmt::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
-use jangbu_engine::{Entry, LogId, Offset, Term};
+use jangbu_engine::{Entry, LogId, Term};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::Instant;
@@ -156,17 +156,24 @@ impl World {
         }
     }
 
-    /// Looks at what a reader gets of a replica that knows everything below `end`.
-    pub(super) fn look_at_records(&self, replica: ReplicaId, end: Offset) {
-        let disks = self.disks();
-        let Some((_, disk)) = disks.iter().find(|(_, disk)| disk.replica == replica) else {
-            return;
-        };
+    /// The disk of a replica, unless it has been replaced.
+    pub(super) fn disk_of(&self, replica: ReplicaId) -> Option<Arc<Disk>> {
+        self.disks().into_iter().map(|(_, disk)| disk).find(|disk| disk.replica == replica)
+    }
+
+    /// Looks at what a reader gets of a replica that knows everything below its high watermark.
+    pub(super) fn look_at_records(&self, running: &Replica) {
+        let (replica, stable) = (running.replica(), running.last_stable());
+        let end = running.bounds().high_watermark;
+        let Some(disk) = self.disk_of(replica) else { return };
         let (start, last, found) = disk.memory(|image| {
             let last = image.batches(image.log_start, end).last().map(Entry::next_offset);
-            (image.log_start, last, image.records(end))
+            (image.log_start, last, image.records(stable))
         });
-        self.judge(|oracle| oracle.holds_last_of_each_key(replica, start..end, &found));
+        if stable < start || stable > end {
+            return self.fail(format!("{:#x}: LSO {stable} is outside {start}..={end}", replica.0));
+        }
+        self.judge(|oracle| oracle.holds_last_of_each_key(replica, start..stable, &found));
         if start < end && last != Some(end) {
             self.fail(format!("{:#x}: readers come to {last:?}, the end is {end}", replica.0));
         }
