@@ -66,7 +66,7 @@ impl Compressor {
     }
 
     /// The stored form of `batch` at a zstd `level`. `None` if the batch is to be stored as it is: it is already compressed, tiny,
-    /// larger than 64 MiB, or would shrink by less than an eighth.
+    /// a control batch, larger than 64 MiB, or would shrink by less than an eighth.
     #[must_use]
     pub fn compress(&self, batch: &[u8], level: i32) -> Option<Bytes> {
         if !is_eligible(batch) {
@@ -94,7 +94,7 @@ impl Compressor {
 
 fn is_eligible(batch: &[u8]) -> bool {
     (BATCH_BYTES_MIN..=BATCH_BYTES_MAX).contains(&batch.len())
-        && Header::parse(batch).is_ok_and(|header| header.codec() == 0)
+        && Header::parse(batch).is_ok_and(|header| header.codec() == 0 && !header.is_control())
 }
 
 fn is_saving(after: usize, before: usize) -> bool {

@@ -10,7 +10,10 @@
 //!
 //! Invariant: bytes from outside never panic here; what does not parse is an error.
 
+mod marker;
+
 use crate::Offset;
+pub use marker::Marker;
 
 /// Bytes of the fixed header.
 pub const HEADER_BYTES: usize = 61;
@@ -209,6 +212,16 @@ impl Header {
         self.attributes & CONTROL != 0
     }
 
+    /// Whether the batch belongs to a transaction and is not its marker.
+    pub(crate) fn is_transactional_data(&self) -> bool {
+        self.is_transactional() && !self.is_control()
+    }
+
+    /// The offset of the last record, even if compaction has removed it.
+    pub(crate) fn last_offset(&self) -> Offset {
+        Offset(self.base_offset.0.saturating_add(i64::from(self.last_offset_delta)))
+    }
+
     fn check_count(&self) -> Result<(), Invalid> {
         let agrees = self.record_count >= 1
             && i64::from(self.record_count) == i64::from(self.last_offset_delta) + 1;
@@ -232,6 +245,26 @@ pub fn verify(bytes: &[u8]) -> Result<Header, Invalid> {
     let header = Header::parse(bytes)?;
     header.verify_crc(bytes)?;
     Ok(header)
+}
+
+/// How many bytes of `batch` applying it needs: all of a control batch, whose type is in its record, and the header of any other.
+#[must_use]
+pub fn head_bytes(batch: &[u8]) -> usize {
+    if is_control(batch) { batch.len() } else { batch.len().min(HEADER_BYTES) }
+}
+
+/// Whether `batch`, in either stored form, is a control batch.
+pub(crate) fn is_control(batch: &[u8]) -> bool {
+    attributes(batch) & CONTROL != 0
+}
+
+/// Whether `batch`, in either stored form, is the data or the marker of a transaction.
+pub(crate) fn is_transactional(batch: &[u8]) -> bool {
+    attributes(batch) & (TRANSACTIONAL | CONTROL) != 0
+}
+
+fn attributes(batch: &[u8]) -> i16 {
+    batch.first_chunk().map_or(0, |fields| i16::from_be_bytes(field(fields, CRC_START)))
 }
 
 /// Writes base offset and leader epoch into a batch. The CRC does not cover them.

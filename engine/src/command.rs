@@ -11,7 +11,7 @@ use crate::record;
 use crate::rows::{AppendTimeRow, BucketState, PurgedRow, Segment, SparseRow, Truncated};
 use crate::savings::Savings;
 use crate::table::row::KeyRows;
-use crate::{Epoch, Index, Offset, Result, Term};
+use crate::{Epoch, Index, Offset, Result, Term, batch};
 
 /// Called once the command is durable, or with the reason why it never will be.
 pub(crate) type Done = Box<dyn FnOnce(Result<()>) + Send>;
@@ -98,6 +98,8 @@ pub(crate) enum Op {
         entered: Vec<KeyRows>,
         /// All that was truncated of a table, when that is more now.
         truncated: Option<Truncated>,
+        /// Deletes the aborted transactions whose markers go.
+        aborted: Option<RowChange>,
     },
     /// Removal of the entries up to a position; of `all` there are. Rows of the sparse index stay below `settled`.
     Purge { row: PurgedRow, epochs: Vec<Term>, all: bool, settled: Offset },
@@ -137,10 +139,13 @@ pub(crate) struct Command {
 }
 
 impl Command {
-    /// Whether it may be answered before its sync: it appends nothing but batches to a relaxed log.
+    /// Whether it may be answered before its sync: it appends nothing but batches outside transactions to a relaxed log.
     pub(crate) fn is_relaxed(&self) -> bool {
         let Op::Append { records, .. } = &self.op else { return false };
-        self.relaxed && records.iter().all(|stored| record::is_batch(&stored.value))
+        let is_plain = |stored: &StoredRecord| {
+            record::stored_batch(&stored.value).is_some_and(|bytes| !batch::is_transactional(bytes))
+        };
+        self.relaxed && records.iter().all(is_plain)
     }
 
     /// Whether its caller acts on a completion outside the log, for example by deleting files. Replay must not depend on those, so

@@ -199,6 +199,21 @@ impl Core {
         sent.map(|_| ())
     }
 
+    /// As [`Core::submit`] for a lazy command, but never waits for room: a log thread may call it.
+    pub(crate) fn submit_now(
+        &self,
+        partition: &Arc<Partition>,
+        bytes: usize,
+        change: impl FnOnce(&mut State) -> Result<Option<Change>>,
+    ) -> Result<()> {
+        self.room.take_now(bytes);
+        let sent = self.change_and_send(partition, bytes, None, change);
+        if !matches!(sent, Ok(true)) {
+            self.room.give_back(bytes);
+        }
+        sent.map(|_| ())
+    }
+
     fn change_and_send(
         &self,
         partition: &Arc<Partition>,

@@ -96,6 +96,6 @@ pub struct LogState {
 pub enum PayloadPart {
     /// All of it.
     Full,
-    /// The first [`crate::batch::HEADER_BYTES`] of a batch, all of any other kind.
+    /// The first [`crate::batch::HEADER_BYTES`] of a data batch; all of a control batch, and of any other kind.
     Header,
 }

@@ -7,12 +7,15 @@ use std::thread::{self, JoinHandle, ThreadId};
 
 use parking_lot::Mutex;
 
+use crate::aborted::{self, cache::Cache};
 use crate::append_times::AppendTimes;
+use crate::command::Op;
 use crate::core::Core;
 use crate::keys::{self, Tag};
 use crate::partition::Partition;
-use crate::state::State;
-use crate::{Error, PartitionId, Result, RetentionClass, recovery, rows};
+use crate::state::{Change, State};
+use crate::table::committed;
+use crate::{Error, Offset, PartitionId, Result, RetentionClass, recovery, rows};
 
 /// A log that exists.
 #[derive(Debug)]
@@ -52,11 +55,21 @@ impl Handle {
         let (append_times, has_time_row) = AppendTimes::recover(&*self.core.read()?, id)
             .inspect_err(|error| self.core.corrupt_reads.note_if_new(error))?;
         state.append_times = append_times;
+        state.aborted = aborted::recover(&*self.core.read()?, id)?;
+        // Only a store that has lost entries has rows beyond its end.
+        let lost = state.truncate_aborted(id, state.end);
         if state.table.keyed {
+            state.unindexed = committed::recover(&*self.core.read()?, state.area(id), state.end)?;
             self.core.starts.set(id, state.bounds());
         }
         let truncated = rows::truncated(&state.truncated);
         let partition = Arc::new(Partition::new(id, kind, state, segments));
+        if let Some(lost) = lost {
+            self.core.submit(&partition, 0, None, |state| {
+                let seq = state.next_seq();
+                Ok(Some(Change { op: Op::Rows(vec![lost]), seq, cached: 0, freed: 0 }))
+            })?;
+        }
         if !is_noted {
             let row = (keys::one(Tag::Truncated, id), truncated);
             self.core.submit_row(&partition, row, None, |_, _| ())?;
@@ -81,6 +94,7 @@ impl Handle {
         // It may have been a table, too: all rows of one go.
         let mut state = State::new();
         state.table.keyed = true;
+        state.aborted = Cache::with_rows_below(Offset(i64::MAX));
         Ok(Some(Arc::new(Partition::new(id, kind, state, segments))))
     }
 

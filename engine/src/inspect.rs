@@ -24,8 +24,8 @@ use crate::payload::{self, Payloads};
 use crate::record::{self, Body};
 use crate::rows::{self, BucketRow, BucketState};
 use crate::watermark::{self, Stated};
-use crate::{Entry, EntryKind, Error, Index, Offset, PartitionId, Result};
-use crate::{at_rest, format, recovery};
+use crate::{Aborted, Entry, EntryKind, Error, Index, Offset, PartitionId, Result};
+use crate::{aborted, at_rest, format, recovery};
 
 pub use repair::{Repair, repair};
 pub use verify::{Problem, Report};
@@ -243,6 +243,15 @@ impl Store {
     /// [`Error::Storage`], [`Error::Corrupt`].
     pub fn checkpoint(&self, id: PartitionId) -> Result<Option<Bytes>> {
         recovery::opaque(&self.db, id, Tag::Checkpoint)
+    }
+
+    /// The aborted transaction of a partition whose marker is at offset `marker`, if the index has one.
+    ///
+    /// # Errors
+    /// [`Error::Storage`], [`Error::Corrupt`].
+    pub fn aborted_at(&self, id: PartitionId, marker: Offset) -> Result<Option<Aborted>> {
+        let markers = marker..Offset(marker.0.saturating_add(1));
+        aborted::scan(&self.db, id, markers).next().transpose()
     }
 
     /// What the watermark says is missing, or that it cannot say.

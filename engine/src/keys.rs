@@ -42,6 +42,8 @@ pub(crate) enum Tag {
     Node = b'n',
     /// A partition that exists.
     Partition = b'p',
+    /// An aborted transaction of a partition.
+    Aborted = b'r',
     /// A partition's log start offset.
     LogStart = b's',
     /// What a partition is as a table.
@@ -69,6 +71,7 @@ impl Tag {
             Self::Checkpoint,
             Self::Node,
             Self::Partition,
+            Self::Aborted,
             Self::LogStart,
             Self::Table,
             Self::Truncated,
@@ -158,6 +161,11 @@ pub(crate) fn sparse(id: PartitionId, offset: Offset) -> Vec<u8> {
 /// The key of an append time row.
 pub(crate) fn append_time(id: PartitionId, first: Offset) -> Vec<u8> {
     many(Tag::AppendTime, id, u64::try_from(first.0).unwrap_or(0))
+}
+
+/// The key of the row of the transaction that was aborted at `marker`.
+pub(crate) fn aborted(id: PartitionId, marker: Offset) -> Vec<u8> {
+    many(Tag::Aborted, id, u64::try_from(marker.0).unwrap_or(0))
 }
 
 /// The keys between which all rows `tag` of `id` lie.
@@ -287,6 +295,7 @@ mod tests {
             Tag::Checkpoint,
             Tag::Node,
             Tag::Partition,
+            Tag::Aborted,
             Tag::LogStart,
             Tag::Table,
             Tag::Purged,

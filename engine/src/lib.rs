@@ -6,6 +6,7 @@
 //! Not here: what may be read (`server/src/replication/partition.rs`), consensus (`server/src/replication/consensus`),
 //! the network, the Kafka protocol beyond the fixed header of a record batch.
 
+mod aborted;
 mod append_times;
 pub mod at_rest;
 pub mod batch;
@@ -57,6 +58,7 @@ mod tail;
 mod watermark;
 mod writer;
 
+pub use aborted::Aborted;
 pub use descriptors::open_files_limit;
 pub use engine::Engine;
 pub use entry::{Entry, EntryKind, Epoch, LogId, LogState, NewEntry, PayloadPart};

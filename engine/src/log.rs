@@ -11,6 +11,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
+use crate::aborted::transactional_data;
 use crate::command::{Done, Op};
 use crate::handle::Handle;
 use crate::keys::{self, Tag};
@@ -110,8 +111,8 @@ impl PartitionLog {
     }
 
     /// Whether appends of batches are answered once they are written, and synced within 50 ms, instead of
-    /// once they are synced. Takes effect for what is appended after the call. Everything else always waits
-    /// for its sync, and completions keep the order of their calls.
+    /// once they are synced. Takes effect for what is appended after the call. Everything else, including
+    /// transactional batches and markers, always waits for its sync, and completions keep the order of their calls.
     pub fn set_relaxed(&self, relaxed: bool) {
         self.partition.answers.relaxed.store(relaxed, Ordering::Release);
     }
@@ -143,8 +144,8 @@ impl PartitionLog {
         let mut rows = if table.keyed { self.rows_of_entries(from, next)? } else { Vec::new() };
         self.change(last, |state, head| {
             let mut change = match last {
-                Some(_) => state.truncate_after(Some(head?)),
-                None => state.truncate_after(None),
+                Some(_) => state.truncate_after(self.id(), Some(head?)),
+                None => state.truncate_after(self.id(), None),
             }?;
             if let Op::Truncate { entered, log_start, .. } = &mut change.op {
                 *entered = std::mem::take(&mut rows);
@@ -554,10 +555,18 @@ impl PartitionLog {
         let (mut rows, mut at) = (Vec::new(), from);
         while at < next {
             let entries = self.entries(at, next, SCAN_BYTES, PayloadPart::Full)?;
-            let area = self.partition.live()?.area(self.id());
+            let state = self.partition.live()?;
+            let (area, unindexed) = (state.area(self.id()), state.unindexed.above(Offset(0)));
+            drop(state);
+            let has_rows = |entry: &&Entry| {
+                let is_waiting =
+                    unindexed.as_ref().is_some_and(|at| at.contains(&entry.base_offset));
+                entry.kind == EntryKind::Batch
+                    && !(is_waiting && transactional_data(&entry.payload).is_some())
+            };
             let Some(last) = entries.last() else { break };
             at = Index(last.index.0 + 1);
-            for entry in entries.iter().filter(|entry| entry.kind == EntryKind::Batch) {
+            for entry in entries.iter().filter(has_rows) {
                 let mut of = KeyRows::of(&entry.payload, entry.index);
                 of.place(area, entry.base_offset);
                 rows.push(of);

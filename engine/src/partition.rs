@@ -1,7 +1,7 @@
 //! One partition as the engine's threads share it.
 //!
 //! Invariants:
-//! - No lock here but `maintaining` is held across I/O or while waiting for room.
+//! - No lock here but `maintaining` and `indexing` is held across I/O or while waiting for room.
 //! - `segments` is changed by the log thread that writes, before RocksDB's state is published to readers.
 //! - Every entry in RocksDB that is not purged lies in the bucket its segment names; a bucket
 //!   without a segment holds no live entry of the partition and never gets a stale one back.
@@ -29,6 +29,8 @@ pub(crate) struct Partition {
     pub(crate) answers: Answers,
     /// Held by what changes the table step by step: cleaning, entering old records, trimming. Never by a reader or an append.
     pub(crate) maintaining: Mutex<()>,
+    /// Held while committed transactional batches are entered into the key index.
+    pub(crate) indexing: Mutex<()>,
 }
 
 /// When the partition's appends are answered.
@@ -70,8 +72,9 @@ impl Partition {
     ) -> Self {
         let (state, segments) = (Mutex::new(state), Mutex::new(segments));
         let answers = Answers::default();
-        let (class, maintaining) = (AtomicU8::new(class.0), Mutex::new(()));
-        Self { id, replica: replica.into(), class, state, segments, answers, maintaining }
+        let (class, maintaining, indexing) =
+            (AtomicU8::new(class.0), Mutex::new(()), Mutex::new(()));
+        Self { id, replica: replica.into(), class, state, segments, answers, maintaining, indexing }
     }
 
     /// The class whose buckets take its entries from now on.

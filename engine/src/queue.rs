@@ -1,7 +1,7 @@
 //! The queue of commands to the log threads, and the bound on its bytes.
 //!
 //! Invariants:
-//! - At most `bytes_max` and one command more are accepted and not yet durable.
+//! - At most `bytes_max` and one command more are accepted and not yet durable, plus one small row for each abort marker applied.
 //! - Room is taken before any lock of a partition, and pushing never blocks.
 //! - One thread at a time has taken items and not yet given its turn back.
 //! - After `close` nothing gets in; what is in still comes out.
@@ -143,7 +143,12 @@ impl Room {
         Ok(())
     }
 
-    /// Gives back what [`Room::take`] took.
+    /// Takes room for `bytes` even beyond the bound, which holds back the callers of [`Room::take`].
+    pub(crate) fn take_now(&self, bytes: usize) {
+        self.state.lock().0 += bytes;
+    }
+
+    /// Gives back what was taken.
     pub(crate) fn give_back(&self, bytes: usize) {
         let mut state = self.state.lock();
         state.0 = state.0.saturating_sub(bytes);

@@ -10,7 +10,6 @@
 use bytes::Bytes;
 use rocksdb::{DBRawIterator, ReadOptions};
 
-use crate::batch::HEADER_BYTES;
 use crate::core::Core;
 use crate::db::{Db, unreadable};
 use crate::keys::{self, BucketId};
@@ -18,7 +17,7 @@ use crate::partition::Partition;
 use crate::read_gate::Place;
 use crate::record::{self, Body, Head, Pointer};
 use crate::rows::Segment;
-use crate::{Entry, EntryKind, Error, Index, PayloadPart, Result, at_rest};
+use crate::{Entry, EntryKind, Error, Index, PayloadPart, Result, at_rest, batch};
 
 /// What to do with an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -310,7 +309,7 @@ fn collect_cached<'e>(
 pub(crate) fn kept<'p>(head: &Head, part: PayloadPart, stored: &'p [u8]) -> &'p [u8] {
     match part {
         PayloadPart::Header if head.kind == EntryKind::Batch => {
-            &stored[..HEADER_BYTES.min(stored.len())]
+            &stored[..batch::head_bytes(stored)]
         }
         PayloadPart::Header | PayloadPart::Full => stored,
     }

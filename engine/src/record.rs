@@ -206,6 +206,11 @@ pub(crate) fn is_batch(value: &[u8]) -> bool {
     value.get(1) == Some(&kind_byte(EntryKind::Batch))
 }
 
+/// The batch in a sealed value, in its stored form; `None` for any other kind of entry.
+pub(crate) fn stored_batch(value: &[u8]) -> Option<&[u8]> {
+    value.get(RECORD_HEADER_BYTES..).filter(|_| is_batch(value))
+}
+
 /// Whether a sealed value holds a batch that is compressed at rest.
 pub(crate) fn is_compressed(value: &[u8]) -> bool {
     value.first() == Some(&COMPRESSED)

@@ -4,7 +4,7 @@
 
 use crate::keys::BucketId;
 use crate::savings::Savings;
-use crate::{Epoch, Index, LogId, Offset, RetentionClass, Term};
+use crate::{Aborted, Epoch, Index, LogId, Offset, RetentionClass, Term};
 
 /// A partition's bytes between two rows of its sparse index.
 pub(crate) const SPARSE_BYTES: usize = 128 << 10;
@@ -372,6 +372,18 @@ pub(crate) fn decode_append_time(first: u64, value: &[u8]) -> Option<AppendTimeR
     Some(AppendTimeRow { first: Offset(first.cast_signed()), end: Offset(end), ms })
 }
 
+/// The row of an aborted transaction.
+pub(crate) fn aborted(row: &Aborted) -> Vec<u8> {
+    join([row.producer_id, row.first.0, row.stable.0].map(i64::cast_unsigned))
+}
+
+/// Decodes [`aborted`] of the marker at `marker`.
+pub(crate) fn decode_aborted(marker: u64, value: &[u8]) -> Option<Aborted> {
+    let [producer_id, first, stable] = words(value)?.map(u64::cast_signed);
+    let (first, marker) = (Offset(first), Offset(marker.cast_signed()));
+    (first <= marker).then_some(Aborted { producer_id, first, marker, stable: Offset(stable) })
+}
+
 /// A row that holds a time in ms.
 pub(crate) fn time(ms: i64) -> Vec<u8> {
     join([ms.cast_unsigned()])
@@ -479,6 +491,7 @@ mod tests {
             decode_bucket(value).is_some(),
             decode_table(value).is_some(),
             decode_truncated(value).is_some(),
+            decode_aborted(position, value).is_some(),
         ]
         .iter()
         .filter(|decoded| **decoded)

@@ -145,6 +145,7 @@ impl Engine {
         for log in self.open_logs()? {
             live(log.trim_settled())?;
             live(log.trim_append_times())?;
+            live(log.prune_aborted())?;
         }
         for id in self.finished_buckets()? {
             self.change_bucket(id, Some(BucketState::Closed))?;

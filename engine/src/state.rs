@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
 
+use crate::aborted::{self, cache::Cache};
 use crate::append_times::AppendTimes;
 use crate::command::{Home, Op, RowChange, SparseCut, StoredRecord};
 use crate::cursors::{Oldest, Sweep};
@@ -20,6 +21,7 @@ use crate::table::KeyIndex;
 use crate::table::readiness;
 use crate::table::row::KeyRows;
 use crate::table::starts::Bounds;
+use crate::table::unindexed::Unindexed;
 use crate::tail::Tail;
 use crate::{EntryKind, Epoch, Index, LogId, LogState, NewEntry, Offset, PartitionId, Term};
 use crate::{at_rest, clock};
@@ -38,6 +40,8 @@ pub(crate) struct Prepared {
     max_timestamp: i64,
     leader_epoch: i32,
     value: BytesMut,
+    /// Whether it holds records of a transaction, which enter the key index only once committed.
+    is_transactional: bool,
     /// What its records add to the key index, in a log that has one.
     rows: Option<KeyRows>,
 }
@@ -48,16 +52,17 @@ impl Prepared {
     pub(crate) fn new(new: NewEntry, keyed: bool) -> Result<Self, String> {
         let leader_epoch =
             i32::try_from(new.term.0).map_err(|_| "the term is out of range for a leader epoch")?;
-        let (record_count, max_timestamp) = match new.kind {
+        let (record_count, max_timestamp, is_transactional) = match new.kind {
             EntryKind::Batch => {
                 let header = at_rest::parse(&new.payload).map_err(|invalid| invalid.to_string())?;
-                (header.offset_count(), header.max_timestamp)
+                (header.offset_count(), header.max_timestamp, header.is_transactional_data())
             }
-            EntryKind::Blank | EntryKind::Membership | EntryKind::Command => (0, -1),
+            EntryKind::Blank | EntryKind::Membership | EntryKind::Command => (0, -1, false),
         };
         let value = record::buffer(&new.payload);
-        let rows = (keyed && new.kind == EntryKind::Batch).then(|| key_rows(&new)).transpose()?;
-        Ok(Self { new, record_count, max_timestamp, leader_epoch, value, rows })
+        let has_rows = keyed && new.kind == EntryKind::Batch && !is_transactional;
+        let rows = has_rows.then(|| key_rows(&new)).transpose()?;
+        Ok(Self { new, record_count, max_timestamp, leader_epoch, value, is_transactional, rows })
     }
 
     /// The bytes its record takes.
@@ -127,7 +132,7 @@ pub(crate) struct State {
     /// `None` while the entries of before a restart or truncation have not been looked at.
     totals: Option<Totals>,
     /// The truncation that came last.
-    truncated_seq: u64,
+    pub(crate) truncated_seq: u64,
     pub(crate) epochs: Vec<Epoch>,
     pub(crate) tail: Tail,
     pub(crate) vote: Option<Bytes>,
@@ -142,6 +147,8 @@ pub(crate) struct State {
     pub(crate) table: TableRow,
     /// What was truncated of the table. Its rows were deleted, and may still lie in RocksDB's tables.
     pub(crate) truncated: Truncated,
+    pub(crate) unindexed: Unindexed,
+    pub(crate) aborted: Cache,
     pub(crate) append_times: AppendTimes,
     pub(crate) savings: Savings,
     pub(crate) oldest: Option<Oldest>,
@@ -426,7 +433,8 @@ impl State {
         seq: u64,
         position: u64,
     ) -> (StoredRecord, usize) {
-        let Prepared { new, record_count, max_timestamp, leader_epoch, mut value, rows } = prepared;
+        let Prepared { new, record_count, max_timestamp, leader_epoch, mut value, rows, .. } =
+            prepared;
         let head = Head {
             index: new.index,
             term: new.term,
@@ -446,7 +454,10 @@ impl State {
         self.last = Some(LogId { term: new.term, index: new.index });
         self.end = head.next_offset();
         let base_offset = head.base_offset;
-        let rows = self.placed(id, rows, &head, &new);
+        let rows = match prepared.is_transactional {
+            true => self.deferred(id, &head),
+            false => self.placed(id, rows, &head, &new),
+        };
         (StoredRecord { index: new.index, base_offset, position, value, rows }, cached)
     }
 
@@ -466,13 +477,20 @@ impl State {
         rows
     }
 
+    /// What a transactional batch adds to the key index at append: at most the cursor.
+    fn deferred(&mut self, id: PartitionId, head: &Head) -> KeyRows {
+        let offsets = head.base_offset..head.next_offset();
+        let cursor = if self.table.keyed { self.unindexed.include(offsets) } else { None };
+        cursor.map_or_else(KeyRows::default, |cursor| KeyRows::cursor(self.area(id), cursor))
+    }
+
     /// What an entry at `index` is, if memory knows it.
     pub(crate) fn head(&self, index: Index) -> Option<Head> {
         self.tail.get(index).map(Head::of)
     }
 
     /// Removes every entry after `last`, which is kept, or all of them.
-    pub(crate) fn truncate_after(&mut self, last: Option<Head>) -> Option<Change> {
+    pub(crate) fn truncate_after(&mut self, id: PartitionId, last: Option<Head>) -> Option<Change> {
         let from = last.map_or(self.first, |head| Index(head.index.0 + 1));
         let next = self.next.filter(|next| *next > from)?;
         let (to_last, end) = (Index(next.0 - 1), self.end);
@@ -503,14 +521,30 @@ impl State {
         self.totals = if last.is_some() { None } else { Some(Totals::after(self.purged)) };
         self.generation += 1;
         self.append_times.rewind();
+        self.unindexed.truncate(self.end);
+        let aborted = self.truncate_aborted(id, self.end);
         let sparse = self.cut_sparse();
         let settled = self.row_behind_settled();
         let seq = self.next_seq();
         self.truncated_seq = seq;
         let entered = Vec::new();
-        let op =
-            Op::Truncate { from, to_last, epochs, sparse, settled, log_start, entered, truncated };
+        let op = Op::Truncate {
+            from,
+            to_last,
+            epochs,
+            sparse,
+            settled,
+            log_start,
+            entered,
+            truncated,
+            aborted,
+        };
         Some(Change { op, seq, cached: 0, freed })
+    }
+
+    /// Forgets the aborted transactions with markers from `end` on; the change that deletes their rows, if there may be any.
+    pub(crate) fn truncate_aborted(&mut self, id: PartitionId, end: Offset) -> Option<RowChange> {
+        self.aborted.truncate(end).map(|markers| aborted::delete(id, markers))
     }
 
     /// The row of the sparse index behind the settled part, when the log ends there: it goes with those of what was truncated, and
@@ -586,6 +620,7 @@ impl State {
         self.append_times.unknown_ms = if has_settled { clock::now_ms() } else { 0 };
         let (key, value) = self.append_times.unknown_row(id);
         table.push(RowChange::Put { home: Home::Meta, key, value: value.into() });
+        table.extend(self.truncate_aborted(id, Offset(0)));
         let position = self.table.position;
         let row = PurgedRow { purged: boundary, next_offset, position };
         let freed = self.tail.truncate_after(None);
@@ -615,6 +650,7 @@ impl State {
         self.table_epoch += 1;
         self.sweep = Sweep::default();
         self.oldest_dirty = None;
+        self.unindexed = Unindexed::default();
         if !self.has_table() {
             return Vec::new();
         }
@@ -658,6 +694,7 @@ impl State {
     /// Notes that RocksDB has everything up to command `seq`.
     pub(crate) fn written(&mut self, seq: u64) {
         self.written_seq = self.written_seq.max(seq);
+        self.aborted.written(self.written_seq);
         if self.checkpoint.as_ref().is_some_and(|(saved, _)| *saved <= seq) {
             self.checkpoint = None;
         }

@@ -16,8 +16,10 @@
 pub(crate) mod active_segment;
 mod build;
 pub(crate) mod clean;
+pub(crate) mod committed;
 pub(crate) mod lookup;
 mod maintain;
+pub(crate) mod markers;
 pub(crate) mod recent;
 pub(crate) mod row;
 mod serve;
@@ -25,6 +27,7 @@ pub(crate) mod settled;
 mod stage;
 pub(crate) mod starts;
 pub(crate) mod survey;
+pub(crate) mod unindexed;
 mod unpacked;
 mod view;
 
@@ -42,7 +45,8 @@ pub enum KeyIndex {
     Off,
     /// Records that were there before the index was turned on are still being entered.
     Building,
-    /// Every record from the log start to the end is entered.
+    /// Every record from the log start to the end is entered, except that those of transactions wait for
+    /// [`PartitionLog::index_committed`](crate::PartitionLog::index_committed).
     Ready,
 }
 
@@ -92,10 +96,11 @@ pub struct CleanRules {
     pub until: Offset,
     /// The time now, ms since the epoch.
     pub now_ms: i64,
-    /// How long a tombstone stays after it was first cleaned, ms.
+    /// How long a tombstone stays after it was first cleaned, and a transaction marker after the last batch of its transaction
+    /// has gone, ms.
     pub delete_retention_ms: i64,
     /// The last offsets of batches that must stay, if need be without records: the last one of each producer.
-    /// Ascending.
+    /// Ascending. A marker among them stays whole, and an aborted batch loses its records all the same.
     pub kept: Vec<Offset>,
     /// How many bytes of batches a step reads, about. It writes less: an eighth, or 512 KiB.
     pub bytes_max: u64,
@@ -127,7 +132,7 @@ pub struct Cleanliness {
     pub dirty_bytes: u64,
     /// Records of the settled part that are superseded and not yet taken away, or may go later.
     pub marked: u64,
-    /// When the first tombstone of the settled part may go, ms since the epoch; `i64::MAX` when there is none.
+    /// When the first tombstone or marker of the settled part may go, ms since the epoch; `i64::MAX` when there is none.
     pub next_horizon_ms: i64,
     /// Largest timestamp of the first batch behind the settled part, ms; -1 when there is none.
     pub oldest_dirty_ms: i64,

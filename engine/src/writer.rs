@@ -33,8 +33,9 @@ use crate::keys::{self, BucketId, Tag};
 use crate::partition::Partition;
 use crate::queue::Turn;
 use crate::record;
-use crate::rows::{self, AppendTimeRow, PurgedRow, Segment, SparseRow};
+use crate::rows::{self, AppendTimeRow, PurgedRow, Segment, SparseRow, Truncated};
 use crate::sync;
+use crate::table::row::KeyRows;
 use crate::{Epoch, Error, Index, Offset, PartitionId, Result, Term};
 
 const GROUP_BYTES_MAX: usize = 4 << 20;
@@ -350,16 +351,12 @@ impl<'db> Writer<'db> {
                     log_start,
                     entered,
                     truncated,
+                    aborted,
                 },
                 Some(partition),
             ) => {
-                if let Some(truncated) = truncated {
-                    let key = keys::one(Tag::Truncated, partition.id);
-                    batch.put_cf(&self.meta, key, rows::truncated(truncated));
-                }
-                for (key, _) in entered.iter().flat_map(|rows| rows.iter()) {
-                    batch.delete_cf(&self.keys, key);
-                }
+                self.truncate_keys(partition.id, entered, truncated.as_ref(), batch);
+                self.change_rows(aborted.as_slice(), batch);
                 if let Some(start) = log_start {
                     let key = keys::one(Tag::LogStart, partition.id);
                     batch.put_cf(&self.meta, key, rows::offset(*start));
@@ -403,6 +400,22 @@ impl<'db> Writer<'db> {
         }
         if let Some(row) = append_time {
             batch.put_cf(&self.meta, keys::append_time(id, row.first), rows::append_time(row));
+        }
+    }
+
+    /// Deletes the key index rows of truncated entries, and records where they were.
+    fn truncate_keys(
+        &self,
+        id: PartitionId,
+        entered: &[KeyRows],
+        truncated: Option<&Truncated>,
+        batch: &mut WriteBatch,
+    ) {
+        if let Some(truncated) = truncated {
+            batch.put_cf(&self.meta, keys::one(Tag::Truncated, id), rows::truncated(truncated));
+        }
+        for (key, _) in entered.iter().flat_map(|rows| rows.iter()) {
+            batch.delete_cf(&self.keys, key);
         }
     }
 
@@ -601,6 +614,8 @@ impl<'db> Writer<'db> {
             let (start, end) = keys::all(tag, partition.id);
             delete_range(batch, &self.meta, &start, &end);
         }
+        let aborted = partition.state.lock().truncate_aborted(partition.id, Offset(0));
+        self.change_rows(aborted.as_slice(), batch);
         if partition.state.lock().has_table() {
             let (start, end) = keys::all_areas(partition.id);
             delete_range(batch, &self.keys, &start, &end);

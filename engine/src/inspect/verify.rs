@@ -9,6 +9,7 @@
 //! Invariant: one damaged place is one problem; reading goes on behind it.
 
 mod table;
+mod transactions;
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -90,6 +91,19 @@ struct Rows {
     table: TableRow,
     /// Records that were found to have their row in the key index.
     entered: u64,
+    /// From where transactional batches have no rows in the key index.
+    cursor: Option<Offset>,
+    has_aborted: bool,
+    /// Abort markers that were found to have their row.
+    abort_markers: u64,
+}
+
+impl Rows {
+    /// The offset from which rows of the aborted-transaction index count.
+    fn floor(&self) -> Offset {
+        let purged = self.purged.map_or(Offset(0), |row| row.next_offset);
+        self.log_start.max(self.table.settled).max(purged)
+    }
 }
 
 struct Verify<'a, P> {
@@ -114,6 +128,7 @@ impl Store {
         }
         verify.node_rows();
         verify.meta_rows();
+        verify.cursors();
         verify.bucket_rows()?;
         verify.payload_files();
         let total = self.families.iter().map(|id| self.db.bucket_bytes(*id)).sum();
@@ -122,6 +137,7 @@ impl Store {
         for bucket in families {
             verify.bucket(bucket, total)?;
         }
+        verify.aborted_rows();
         verify.settled();
         verify.key_rows();
         verify.chains();
@@ -187,6 +203,10 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
                 Some(first) => drop(rows::decode_append_time(first, value)?),
                 None => drop(rows::decode_time(value)?),
             },
+            Tag::Aborted => {
+                rows::decode_aborted(keys::position(key)?, value)?;
+                rows.has_aborted = true;
+            }
             Tag::Node => return None,
             Tag::Partition => {
                 rows::decode_partition(value)?;
@@ -334,7 +354,9 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
         }
         if let Some(segment) = self.segment(id, bucket, index) {
             self.live((id, segment), head, &place());
-            self.keys_of_entry(id, &head, &payload.unwrap_or_default());
+            let payload = payload.unwrap_or_default();
+            self.abort_marker(id, &head, &payload);
+            self.keys_of_entry(id, &head, &payload);
         }
         Some((id, index))
     }

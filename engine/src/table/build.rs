@@ -4,16 +4,20 @@
 //! there marks it as superseded, and a tombstone is marked with the time at which it may go: marks went with the index when it
 //! was turned off, or were never made because the batches come from another replica.
 //!
-//! Invariant: records below `built_to` and from `index_from` on have their rows.
+//! Invariant: records below `built_to` and from `index_from` on have their rows, except in transactional batches that are not
+//! settled (`committed.rs`). Settled ones are committed, and are entered here with the rows of `markers.rs`.
 
 use std::collections::HashMap;
 
 use super::KeyIndex;
 use super::maintain::{Rows, Step};
+use super::markers::Added;
 use super::readiness;
 use super::row::{KeyRows, Mark};
 use super::starts::Bounds;
+use super::unindexed::Unindexed;
 use super::unpacked::Unpacked;
+use crate::aborted::transactional_data;
 use crate::command::{Home, Op, RowChange};
 use crate::cursors::Sweep;
 use crate::keys::Area;
@@ -43,6 +47,7 @@ impl PartitionLog {
                 let start = if keyed { state.log_start } else { Offset(0) };
                 state.table_epoch += 1;
                 state.generation += 1;
+                state.unindexed = Unindexed::default();
                 state.table = TableRow {
                     keyed,
                     index_from: if keyed { state.end } else { Offset(0) },
@@ -88,17 +93,27 @@ impl PartitionLog {
         }
         let bytes_max = usize::try_from(bytes_max).unwrap_or(usize::MAX);
         let batches = self.read(from, until, bytes_max)?;
-        let mut step = Step::default();
+        let is_deferred = |batch: &&Entry| {
+            batch.next_offset() > settled && transactional_data(&batch.payload).is_some()
+        };
+        let deferred = (batches.iter().find(is_deferred), batches.iter().rfind(is_deferred));
+        if let (Some(first), Some(last)) = deferred {
+            self.defer_to_commit(epoch, first.base_offset..last.next_offset())?;
+        }
+        let (mut step, mut added) = (Step::default(), Added::new(area, log_start));
         let db = self.handle.core.read()?;
         let mut marks =
             Marks { area, rows: Rows::new(&db, area), newest: HashMap::new(), count: 0 };
         table.built_to = batches.last().map_or(until, Entry::next_offset);
-        for batch in &batches {
+        for batch in batches.iter().filter(|batch| !is_deferred(batch)) {
             let mut rows = KeyRows::of(&batch.payload, batch.index);
             rows.place(area, batch.base_offset);
             step.rows.push(RowChange::Enter(rows));
             if batch.next_offset() <= settled {
                 marks.settled(batch, &mut step)?;
+                if let Some(marker) = added.add(self, &batch.payload, &mut step)? {
+                    marks.put(marker, Mark::UNDATED, &mut step);
+                }
             }
         }
         table.marked += marks.count;

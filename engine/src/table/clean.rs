@@ -18,7 +18,7 @@
 //!
 //! Invariants:
 //! - A record is only taken away when a newer one of its key lies below the bound, or it is a tombstone whose time is over and
-//!   nothing older of its key is left.
+//!   nothing older of its key is left, or it is aborted. No aborted or undecided record is ever settled. For markers see `markers.rs`.
 //! - Base offset, last offset, epoch, producer, codec and the records that stay are as they were.
 //! - Every settled record has its row, the newest of its key below the bound, or a mark.
 //!
@@ -95,7 +95,8 @@ impl PartitionLog {
 
     /// Cleans a little more, durable on return: the next part of what is not settled, and once all is, the settled records
     /// that are superseded. To be called again, with the same `until` and for no other log in between, until
-    /// [`CleanStep::is_finished`]. Reads the disk.
+    /// [`CleanStep::is_finished`]. Stops before any transactional batch that [`PartitionLog::index_committed`] has not passed. Reads
+    /// the disk.
     ///
     /// # Errors
     /// [`crate::Error::NotKeyed`] unless [`KeyIndex::Ready`]; as [`PartitionLog::read`].
@@ -130,6 +131,9 @@ impl PartitionLog {
             until: rules.until.min(state.end),
             last_record,
         };
+        if let Some(unindexed) = state.unindexed.above(state.floor()) {
+            view.until = view.until.min(unindexed.start);
+        }
         let unwritten = state.tail.first_offset_behind(state.written_seq);
         drop(state);
         if unwritten.is_some_and(|unwritten| unwritten < view.until) {

@@ -5,6 +5,8 @@
 //!        area (8) | 1 u8 | its first 1024 bytes, escaped | 0 2 | SHA-256 of all of it | !offset u64
 //! value  version u8 | flags u8 | Raft index u64 | timestamp i64 | small records: value length u16, value, headers
 //! mark   area (8) | 0 u8 | offset u64  →  version u8 | kind u8 | ms i64
+//! cursor area (8) | 2 u8  →  version u8 | offset i64                                  see `unindexed.rs`
+//! part   area (8) | 3 u8 | producer id i64 | last offset u64  →  version u8 | kind u8   see `markers.rs`
 //! ```
 //! A zero byte of a key is written as `0 255`, so that rows are in the order of the keys, and none is the beginning of
 //! another. The complement of the offset puts the newest first.
@@ -20,7 +22,7 @@ use super::KeyRecord;
 use crate::batch::{HEADER_BYTES, Header};
 use crate::keys::{AREA_BYTES, Area, behind};
 use crate::records::{self, codec};
-use crate::{Index, Offset};
+use crate::{Index, Offset, rows};
 
 /// Bytes of a key that its rows hold.
 const KEY_BYTES_MAX: usize = 1024;
@@ -32,6 +34,8 @@ const INLINE_ROWS_MAX: usize = 4 << 20;
 const VERSION: u8 = 1;
 const MARK: u8 = 0;
 const ROW: u8 = 1;
+const CURSOR: u8 = 2;
+const PART: u8 = 3;
 
 const ZERO: u8 = 0;
 const ESCAPED: u8 = 0xff;
@@ -242,6 +246,14 @@ impl KeyRows {
         rows
     }
 
+    /// Only the cursor row, which is all that a transactional batch adds at append. Must not be placed.
+    pub(crate) fn cursor(area: Area, cursor: Offset) -> Self {
+        let key = cursor_key(area);
+        let bytes = [key.as_slice(), &rows::offset(cursor)].concat();
+        let ends = vec![Ends { start: 0, key: key.len(), value: bytes.len(), delta: 0 }];
+        Self { bytes, ends }
+    }
+
     /// Puts them in the order in which they will lie: RocksDB's memtable takes a row at less cost near the one before it.
     fn sort(&mut self) {
         let bytes = self.bytes.as_slice();
@@ -324,7 +336,7 @@ pub(crate) fn timestamp(header: &Header, record: &records::Record<'_>) -> i64 {
 pub(crate) enum Mark {
     /// A later record has its key: it goes.
     Superseded,
-    /// A tombstone, which may go from this time on, ms.
+    /// A tombstone, or a marker whose transaction has no batch left, which may go from this time on, ms.
     Tombstone(i64),
     /// The last offset of a batch without records, kept for its producer.
     Empty,
@@ -379,9 +391,46 @@ pub(crate) fn marked_offset(key: &[u8]) -> Option<Offset> {
     (*kind == MARK).then(|| Offset(offset.cast_signed()))
 }
 
-/// The offset that a row or mark is of.
+/// The key of the cursor row.
+pub(crate) fn cursor_key(area: Area) -> Vec<u8> {
+    [area.prefix().as_slice(), &[CURSOR]].concat()
+}
+
+/// What a compacted batch is to its transaction.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Part {
+    Data = 1,
+    Marker = 2,
+}
+
+impl Part {
+    /// The value of its row.
+    pub(crate) fn encode(self) -> [u8; 2] {
+        [VERSION, self as u8]
+    }
+
+    /// Decodes [`Part::encode`].
+    pub(crate) fn decode(value: &[u8]) -> Option<Self> {
+        [Self::Data, Self::Marker].into_iter().find(|part| value == part.encode())
+    }
+}
+
+/// The key of the row of a producer's compacted transactional batch or marker that ends with `last`.
+pub(crate) fn part_key(area: Area, producer_id: i64, last: Offset) -> Vec<u8> {
+    [area.prefix().as_slice(), &[PART], &producer_id.to_be_bytes(), &last.0.to_be_bytes()].concat()
+}
+
+/// The offset in a key made by [`part_key`].
+pub(crate) fn part_offset(key: &[u8]) -> Option<Offset> {
+    let rest = key.get(AREA_BYTES..)?.strip_prefix(&[PART])?;
+    Some(Offset(i64::from_be_bytes(rest.get(8..)?.try_into().ok()?)))
+}
+
+/// The offset that a row or mark is of; `None` for the cursor.
 pub(crate) fn offset_of(key: &[u8]) -> Option<Offset> {
-    marked_offset(key).or_else(|| RowKey::decode(key).map(|row| row.offset))
+    marked_offset(key)
+        .or_else(|| RowKey::decode(key).map(|row| row.offset))
+        .or_else(|| part_offset(key))
 }
 
 #[cfg(test)]
@@ -417,6 +466,7 @@ mod tests {
             if let Some(value) = RowValue::decode(&bytes) {
                 let _ = value.record(b"key", Offset(1));
             }
+            let _ = (Part::decode(&bytes), part_offset(&bytes));
             let _ = (Mark::decode(&bytes), marked_offset(&bytes), KeyRows::of(&bytes, Index(1)));
         }
     }

@@ -8,6 +8,7 @@
 use bytes::BytesMut;
 
 use super::settled::is_empty;
+use crate::batch::is_control;
 use crate::log::PartitionLog;
 use crate::{Entry, Offset, Result};
 
@@ -52,10 +53,10 @@ impl PartitionLog {
 }
 
 /// Makes `batch` end where `end` does, as if cleaning had removed its last records. Not across leader epochs: a consumer would take
-/// an offset beyond the end of its epoch for log truncation.
+/// an offset beyond the end of its epoch for log truncation. A marker always takes one offset.
 fn extend(batch: &mut Entry, end: &Entry) {
     let Ok(delta) = i32::try_from(end.next_offset().0 - 1 - batch.base_offset.0) else { return };
-    if batch.term != end.term || batch.payload.len() < DELTA_AT + 4 {
+    if batch.term != end.term || is_control(&batch.payload) || batch.payload.len() < DELTA_AT + 4 {
         return;
     }
     let mut bytes = BytesMut::from(&batch.payload[..]);

@@ -11,8 +11,12 @@
 use bytes::{Bytes, BytesMut};
 use rocksdb::{DBRawIterator, ReadOptions};
 
+use super::maintain::Step;
+use super::markers::Removed;
+use super::row::Mark;
 use crate::batch::{HEADER_BYTES, Header};
 use crate::command::{Home, Op, RowChange};
+use crate::cursors::Sweep;
 use crate::db::Db;
 use crate::keys::{self, Area};
 use crate::log::{self, Budget, PartitionLog};
@@ -392,6 +396,7 @@ impl PartitionLog {
                 return Ok(());
             }
             let (mut bytes, mut end, mut all) = (0, None, true);
+            let mut removed = Removed::new(view.area, view.log_start);
             let db = self.handle.core.read()?;
             let mut batches = Batches::new(&db, view.area, Offset(0), READ_AT_ONCE_MAX);
             while let Some((head, payload)) = batches.current()? {
@@ -404,11 +409,15 @@ impl PartitionLog {
                 }
                 bytes += u64::try_from(payload.len()).unwrap_or(0);
                 end = Some(head.next_offset());
+                removed.trim(payload);
                 batches.next();
             }
             drop(batches);
             drop(db);
             let Some(end) = end else { return Ok(()) };
+            let mut step = Step::default();
+            let markers = removed.released_markers(self)?;
+            markers.iter().for_each(|marker| step.mark(view.area, *marker, Mark::UNDATED));
             log::wait(|done| {
                 self.handle.core.submit(&self.partition, 0, Some(done), |state| {
                     if state.table_epoch != view.epoch {
@@ -417,7 +426,12 @@ impl PartitionLog {
                     state.table.bytes = state.table.bytes.saturating_sub(bytes);
                     let (start, end) = (view.area.settled(Offset(0)), view.area.settled(end));
                     let range = RowChange::DeleteRange { home: Home::Compacted, start, end };
-                    let rows = vec![range, put_table(self.id(), &state.table)];
+                    if !markers.is_empty() {
+                        state.table.marked += markers.len() as u64;
+                        (state.table.horizon, state.sweep) = (0, Sweep::default());
+                    }
+                    let mut rows = step.rows;
+                    rows.extend([range, put_table(self.id(), &state.table)]);
                     let seq = state.next_seq();
                     Ok(Some(Change { op: Op::Rows(rows), seq, cached: 0, freed: 0 }))
                 })

@@ -20,7 +20,7 @@ use crate::payload::buffer::Buffer;
 use crate::payload::frame::Frame;
 use crate::record::{self, RECORD_HEADER_BYTES};
 use crate::rows::{self, GroupRow};
-use crate::{Result, RetentionClass, is_resource_shortage};
+use crate::{Result, RetentionClass, batch, is_resource_shortage};
 
 /// Smaller batches stay inline, where a flush sorts them by partition: each would cost a read of its own in a payload file.
 /// Full batches of the Java client, which are just under 16 KiB by default, count as large.
@@ -55,8 +55,10 @@ pub(super) enum Route {
     Frame,
 }
 
+/// A control batch never is: reads of headers return it whole, without the payload file.
 fn is_large(record: &StoredRecord) -> bool {
-    record.value.len() >= BATCH_BYTES_MIN && record::is_batch(&record.value)
+    record.value.len() >= BATCH_BYTES_MIN
+        && record::stored_batch(&record.value).is_some_and(|stored| !batch::is_control(stored))
 }
 
 fn records(command: &Command) -> &[StoredRecord] {

@@ -5,6 +5,8 @@
 mod fixture;
 #[path = "../support/keyed.rs"]
 mod keyed;
+#[path = "../support/replica.rs"]
+mod replica;
 
 mod at_rest;
 mod corruption;
@@ -19,3 +21,4 @@ mod retention;
 mod scrub;
 mod space;
 mod table;
+mod transactions;

@@ -6,8 +6,11 @@
 mod fixture;
 #[path = "../support/keyed.rs"]
 mod keyed;
+#[path = "../support/replica.rs"]
+mod replica;
 
 mod failures;
 mod frames;
 mod relaxed;
 mod table_failures;
+mod transactions;

@@ -12,6 +12,8 @@ use fail::FailScenario;
 use jangbu_engine::{Engine, NewEntry, Offset, PartitionLog};
 
 use crate::fixture::{append, batch_entry, blank_entry, log, open, small};
+use crate::keyed::entry;
+use crate::replica::{marker, transactional};
 
 /// How long nobody may be told what waits for a sync.
 const QUIET: Duration = Duration::from_millis(150);
@@ -90,16 +92,19 @@ fn a_relaxed_batch_is_answered_before_its_sync_and_synced_by_itself() {
 }
 
 #[test]
-fn votes_rows_and_other_entries_of_a_relaxed_log_wait_for_their_sync() {
+fn votes_rows_transactions_and_other_entries_of_a_relaxed_log_wait_for_their_sync() {
     let scenario = FailScenario::setup();
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path(), small());
     let relaxed = log(&engine, 1);
     relaxed.set_relaxed(true);
-    let cases: [&dyn Fn(&Told); 3] = [
+    let data = transactional(&batch(2).payload, 7);
+    let cases: [&dyn Fn(&Told); 5] = [
         &|told| relaxed.save_vote(Bytes::from_static(b"v"), told.done(1)).unwrap(),
         &|told| relaxed.save_checkpoint(Bytes::from_static(b"c"), Some(told.done(1))).unwrap(),
         &|told| told.append(&relaxed, blank_entry(1, 1)),
+        &|told| relaxed.append(vec![entry(2, 1, data.clone())], told.done(1)).unwrap(),
+        &|told| relaxed.append(vec![entry(3, 1, marker(7, true))], told.done(1)).unwrap(),
     ];
     for case in cases {
         let told = Told::new();

@@ -11,8 +11,8 @@ use super::{Rows, Verify, row_name};
 use crate::batch::Header;
 use crate::keys::{self, Area};
 use crate::record::{self, Head, RECORD_HEADER_BYTES};
-use crate::rows::TableRow;
-use crate::table::row::{self, KeyRows, Mark, RowKey, RowValue};
+use crate::rows::{TableRow, decode_offset};
+use crate::table::row::{self, KeyRows, Mark, Part, RowKey, RowValue};
 use crate::{EntryKind, Index, Offset, PartitionId};
 
 /// Bytes of a row's value that name a Raft entry, which a settled batch has no more.
@@ -60,7 +60,7 @@ impl Rows {
     }
 
     /// Whether the record at `offset` must have a row.
-    fn has_row(&self, offset: Offset) -> bool {
+    pub(super) fn has_row(&self, offset: Offset) -> bool {
         let entered = offset < self.table.built_to || offset >= self.table.index_from;
         self.table.keyed && entered && offset >= self.log_start
     }
@@ -71,7 +71,11 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
     pub(super) fn keys_of_entry(&mut self, id: PartitionId, head: &Head, payload: &[u8]) {
         let Some(rows) = self.rows.get(&id) else { return };
         let is_batch = head.kind == EntryKind::Batch;
-        if is_batch && rows.table.keyed && head.base_offset >= rows.table.settled {
+        if is_batch
+            && rows.table.keyed
+            && head.base_offset >= rows.table.settled
+            && !self.is_unindexed(id, head, payload)
+        {
             self.keys_of(id, head, payload, None);
         }
     }
@@ -207,6 +211,7 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
         seen.bytes += payload.len() as u64;
         let superseded = self.superseded(area, &head);
         self.keys_of(area.id, &head, payload, Some(&superseded));
+        self.transaction_row(area, payload);
         if overlaps { Err("overlaps the previous batch".to_owned()) } else { Ok(()) }
     }
 
@@ -254,6 +259,13 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
         }
         if row::marked_offset(key).is_some() {
             return Mark::decode(value).map(|_| None).ok_or("cannot be decoded");
+        }
+        if key == row::cursor_key(area) {
+            return decode_offset(value).map(|_| None).ok_or("cannot be decoded");
+        }
+        if let Some(offset) = row::part_offset(key) {
+            Part::decode(value).ok_or("cannot be decoded")?;
+            return Ok(rows.has_row(offset).then_some(area.id));
         }
         let (at, _) =
             RowKey::decode(key).zip(RowValue::decode(value)).ok_or("cannot be decoded")?;

@@ -6,7 +6,8 @@ use bytes::Bytes;
 
 use super::ahead::Ahead;
 use super::{ROWS_MAX, View};
-use crate::batch::Header;
+use crate::aborted::Outcomes;
+use crate::batch::{self, Header};
 use crate::command::{Home, RowChange};
 use crate::cursors::Sweep;
 use crate::entry::LogId;
@@ -16,6 +17,7 @@ use crate::records::Record;
 use crate::rows::SPARSE_BYTES;
 use crate::rows::{self, SparseRow, TableRow};
 use crate::table::maintain::{Rows, Step};
+use crate::table::markers::Added;
 use crate::table::row::Mark;
 use crate::table::survey::{Fate, Fates};
 use crate::table::unpacked::{Left, Unpacked};
@@ -78,6 +80,7 @@ struct Settling<'a> {
     rules: &'a CleanRules,
     table: TableRow,
     step: Step,
+    added: Added,
     done: CleanStep,
     written: usize,
     /// Records that were unpacked, their bytes, and how many of them were looked up.
@@ -101,6 +104,7 @@ impl<'a> Settling<'a> {
             rules,
             table: TableRow { pass_from, pass_until, position, ..view.table },
             step: Step::default(),
+            added: Added::new(view.area, view.log_start),
             done: CleanStep::default(),
             written: 0,
             records: 0,
@@ -142,10 +146,11 @@ impl<'a> Settling<'a> {
 
     /// Settles batches until enough is written.
     fn settle(&mut self, batches: &[Entry], known: &Fates) -> Result<()> {
-        let contents = self.unpack(batches);
+        let outcomes = self.log.outcomes(batches)?;
+        let contents = self.unpack(batches, &outcomes);
         let fates = self.judge(&contents, known)?;
         for ((batch, unpacked), fates) in batches.iter().zip(&contents).zip(&fates) {
-            self.batch(batch, unpacked.as_ref(), fates)?;
+            self.batch(batch, unpacked.as_ref(), fates, &outcomes)?;
             if self.is_full() {
                 break;
             }
@@ -153,14 +158,19 @@ impl<'a> Settling<'a> {
         Ok(())
     }
 
-    /// The records of the first batches, as many as fit into a step; `None` for a batch that stays as it is or is gone already.
-    fn unpack<'b>(&mut self, batches: &'b [Entry]) -> Vec<Option<Unpacked<'b>>> {
+    /// The records of the first batches, as many as fit into a step; `None` for a batch that stays as it is, is aborted or is
+    /// gone already.
+    fn unpack<'b>(
+        &mut self,
+        batches: &'b [Entry],
+        outcomes: &Outcomes,
+    ) -> Vec<Option<Unpacked<'b>>> {
         let mut contents = Vec::new();
         for batch in batches {
             if self.has_seen_enough() {
                 break;
             }
-            let is_live = batch.next_offset() > self.view.log_start;
+            let is_live = batch.next_offset() > self.view.log_start && !outcomes.is_aborted(batch);
             let unpacked = if is_live { Unpacked::of(&batch.payload) } else { None };
             self.records += unpacked.as_ref().map_or(0, Unpacked::count);
             self.unpacked += unpacked.as_ref().map_or(0, Unpacked::bytes);
@@ -231,6 +241,7 @@ impl<'a> Settling<'a> {
         batch: &Entry,
         unpacked: Option<&Unpacked<'_>>,
         fates: &[Fate],
+        outcomes: &Outcomes,
     ) -> Result<()> {
         let bytes = u64::try_from(batch.payload.len()).unwrap_or(0);
         self.done.read_bytes += bytes;
@@ -241,8 +252,10 @@ impl<'a> Settling<'a> {
             return Ok(());
         }
         let Some(unpacked) = unpacked else {
-            self.put(&batch.payload, batch.term, batch.index);
-            return Ok(());
+            return match outcomes.is_aborted(batch) {
+                true => self.discard(batch),
+                false => self.put(&batch.payload, batch.term, batch.index),
+            };
         };
         let last = unpacked.last();
         let mut fates = fates.iter().copied();
@@ -265,11 +278,22 @@ impl<'a> Settling<'a> {
                 if Header::parse_stored(&bytes).is_ok_and(|header| header.record_count == 0) {
                     self.mark(last, Mark::Empty);
                 }
-                self.put(&bytes, batch.term, batch.index);
+                self.put(&bytes, batch.term, batch.index)
             }
-            Left::Nothing => {}
+            Left::Nothing => Ok(()),
         }
-        Ok(())
+    }
+
+    /// Removes all records of an aborted batch, even the last record of the log. Its header stays if the batch is kept.
+    fn discard(&mut self, aborted: &Entry) -> Result<()> {
+        self.done.removed += u64::from(aborted.record_count);
+        let last = Offset(aborted.next_offset().0 - 1);
+        if !self.rules.keeps(last) {
+            return Ok(());
+        }
+        self.mark(last, Mark::Empty);
+        let empty = batch::with_records(&aborted.payload, 0, aborted.max_timestamp, &[]);
+        self.put(&empty, aborted.term, aborted.index)
     }
 
     /// Marks what goes for the sake of a record that becomes settled, or the record itself if it may go later.
@@ -278,10 +302,15 @@ impl<'a> Settling<'a> {
             self.mark(before, Mark::Superseded);
         }
         if record.value.is_none() {
-            let horizon = self.rules.horizon();
-            self.table.horizon = self.table.horizon.min(horizon);
-            self.mark(offset, Mark::Tombstone(horizon));
+            self.expire(offset);
         }
+    }
+
+    /// Lets a tombstone or marker go after the delete retention time.
+    fn expire(&mut self, offset: Offset) {
+        let horizon = self.rules.horizon();
+        self.table.horizon = self.table.horizon.min(horizon);
+        self.mark(offset, Mark::Tombstone(horizon));
     }
 
     fn mark(&mut self, offset: Offset, mark: Mark) {
@@ -289,8 +318,11 @@ impl<'a> Settling<'a> {
         self.step.mark(self.view.area, offset, mark);
     }
 
-    fn put(&mut self, payload: &[u8], term: Term, index: Index) {
-        let Ok(header) = Header::parse_stored(payload) else { return };
+    fn put(&mut self, payload: &[u8], term: Term, index: Index) -> Result<()> {
+        let Ok(header) = Header::parse_stored(payload) else { return Ok(()) };
+        if let Some(marker) = self.added.add(self.log, payload, &mut self.step)? {
+            self.expire(marker);
+        }
         if self.since_row >= SPARSE_BYTES {
             self.since_row = 0;
             let (offset, position) = (header.base_offset, 0);
@@ -303,10 +335,10 @@ impl<'a> Settling<'a> {
         self.table.bytes += bytes;
         self.done.written_bytes += bytes;
         self.table.max_timestamp = self.table.max_timestamp.max(header.max_timestamp);
-        let last = Offset(header.base_offset.0 + i64::from(header.last_offset_delta));
-        let key = self.view.area.settled(last);
+        let key = self.view.area.settled(header.last_offset());
         let value = settled::value(self.log.id(), &header, term, payload);
         self.step.rows.push(RowChange::Put { home: Home::Compacted, key, value });
+        Ok(())
     }
 
     fn sparse(&mut self, row: &SparseRow) {

@@ -5,7 +5,7 @@
 //! - A mark goes with what it marks.
 
 use super::{ROWS_MAX, View};
-use crate::batch::Header;
+use crate::batch::{self, Header};
 use crate::command::{Home, RowChange};
 use crate::cursors::Sweep;
 use crate::db::Db;
@@ -14,6 +14,7 @@ use crate::log::PartitionLog;
 use crate::rows::SPARSE_BYTES;
 use crate::rows::TableRow;
 use crate::table::maintain::{Rows, Step};
+use crate::table::markers::Removed;
 use crate::table::row::{self, Mark};
 use crate::table::settled::{self, Batches};
 use crate::table::unpacked::{Left, Unpacked};
@@ -41,15 +42,21 @@ impl PartitionLog {
             done: CleanStep::default(),
             written: 0,
             sweep,
+            removed: Removed::new(view.area, view.log_start),
+            held_ms: None,
         };
         let mut batches = Batches::new(&db, view.area, from, SPARSE_BYTES);
         let mut rows = Rows::new(&db, view.area);
         let mut rest = marks.as_slice();
         let mut next = None;
-        while let Some((first, _)) = rest.first() {
+        while let Some(((first, mark), others)) = rest.split_first() {
             if sweeping.is_full() {
                 next = Some(*first);
                 break;
+            }
+            if sweeping.skips(*mark) {
+                rest = others;
+                continue;
             }
             batches.seek(view.area, *first);
             let found = batches.current()?.filter(|(head, _)| head.base_offset <= *first);
@@ -58,6 +65,10 @@ impl PartitionLog {
             let before = sweeping.sweep;
             sweeping.sweep.left += here.len() as u64;
             let fits = match found {
+                Some((head, payload)) if batch::is_control(payload) => {
+                    sweeping.marker(Offset(head.next_offset().0 - 1), payload, here);
+                    true
+                }
                 Some((_, payload)) => sweeping.batch(payload, here, &mut rows)?,
                 None => {
                     here.iter().for_each(|(at, _)| sweeping.unmark(*at));
@@ -110,6 +121,9 @@ struct Sweeping<'a> {
     done: CleanStep,
     written: usize,
     sweep: Sweep,
+    removed: Removed,
+    /// The horizon of the log's last record, if that has expired.
+    held_ms: Option<i64>,
 }
 
 impl Sweeping<'_> {
@@ -122,6 +136,18 @@ impl Sweeping<'_> {
     fn unmark(&mut self, at: Offset) {
         self.sweep.left = self.sweep.left.saturating_sub(1);
         self.step.unmark(self.view.area, at);
+    }
+
+    /// Counts a mark whose time has not come, so that its batch need not be read; false for any other.
+    fn skips(&mut self, mark: Mark) -> bool {
+        match mark {
+            Mark::Tombstone(ms) if ms > self.rules.now_ms.max(-1) => {
+                self.sweep.left += 1;
+                self.sweep.horizon = self.sweep.horizon.min(ms);
+                true
+            }
+            _ => false,
+        }
     }
 
     /// Whether a marked record goes now.
@@ -141,14 +167,31 @@ impl Sweeping<'_> {
                 false
             }
             Mark::Tombstone(ms) if is_last => {
-                // Its horizon has passed and must not hide that of another tombstone, which would have been seen by now.
-                if self.sweep.horizon == i64::MAX {
-                    self.sweep.horizon = ms;
-                }
+                self.held_ms = Some(ms);
                 false
             }
             Mark::Tombstone(_) => true,
         }
+    }
+
+    /// Removes a transaction marker that is due, unless it is kept: some clients cannot read an empty control batch.
+    fn marker(&mut self, offset: Offset, payload: &[u8], marks: &[(Offset, Mark)]) {
+        let is_due = marks.iter().any(|(at, mark)| self.is_due(*at, *mark));
+        if !is_due || self.rules.keeps(offset) {
+            return;
+        }
+        self.done.removed += 1;
+        self.done.read_bytes += payload.len() as u64;
+        self.unmark(offset);
+        self.delete(offset, payload);
+    }
+
+    /// Removes the batch that ends with `last`.
+    fn delete(&mut self, last: Offset, payload: &[u8]) {
+        self.table.bytes = self.table.bytes.saturating_sub(payload.len() as u64);
+        let key = self.view.area.settled(last);
+        self.step.rows.push(RowChange::Delete { home: Home::Compacted, key });
+        self.removed.remove(payload, &mut self.step);
     }
 
     /// Takes the marked records that are due out of a batch; false when that is more than fits into the step, and the next one goes on
@@ -205,11 +248,10 @@ impl Sweeping<'_> {
                 self.step.rows.push(RowChange::Put { home: Home::Compacted, key, value });
             }
             Left::Nothing => {
-                self.table.bytes = self.table.bytes.saturating_sub(old);
                 if was_empty {
                     self.unmark(last);
                 }
-                self.step.rows.push(RowChange::Delete { home: Home::Compacted, key });
+                self.delete(last, payload);
             }
         }
         Ok(true)
@@ -260,9 +302,29 @@ impl Sweeping<'_> {
         Ok(())
     }
 
+    /// Starts the delete retention time of the markers whose transactions have lost their last batch. The sweep itself counts
+    /// those from `next` on.
+    fn release_markers(&mut self, next: Option<Offset>) -> Result<()> {
+        let horizon = self.rules.horizon();
+        for marker in self.removed.released_markers(self.log)? {
+            self.step.mark(self.view.area, marker, Mark::Tombstone(horizon));
+            self.table.horizon = self.table.horizon.min(horizon);
+            if next.is_none_or(|next| marker < next) {
+                self.sweep.left += 1;
+                self.sweep.horizon = self.sweep.horizon.min(horizon);
+            }
+        }
+        Ok(())
+    }
+
     /// Writes the step; `next` is where the sweep goes on, if it does.
     fn end(mut self, next: Option<Offset>) -> Result<CleanStep> {
         self.done.is_finished = next.is_none();
+        self.release_markers(next)?;
+        // The last record's horizon has passed, and must not hide another one.
+        if self.sweep.horizon == i64::MAX {
+            self.sweep.horizon = self.held_ms.unwrap_or(i64::MAX);
+        }
         let log = self.log;
         let mut sweep = Sweep::default();
         match next {
