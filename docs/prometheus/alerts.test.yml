@@ -219,6 +219,17 @@ tests:
       - expr: count by (group) (ALERTS{alertname="JangbuConsumerGroupFallingBehind", alertstate="firing"})
         eval_time: 30m
         exp_samples: [{ labels: '{group="bad"}', value: 1 }]
+  - name: JangbuLastStableOffsetStuck
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_partition_last_stable_offset{job="jangbu", instance="a", topic="ok", partition="0"}', values: '0+9x60' }
+      - { series: 'jangbu_partition_last_stable_offset{job="jangbu", instance="a", topic="young", partition="0"}', values: '_x15 7+0x45' }
+      - { series: 'jangbu_partition_last_stable_offset{job="jangbu", instance="a", topic="bad", partition="0"}', values: '7+0x20 stale' }
+      - { series: 'jangbu_partition_last_stable_offset{job="jangbu", instance="b", topic="bad", partition="0"}', values: '_x21 7+0x39' }
+    promql_expr_test:
+      - expr: count by (topic) (ALERTS{alertname="JangbuLastStableOffsetStuck", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{topic="bad"}', value: 1 }]
   - name: JangbuSeriesLimitReached
     interval: 1m
     input_series:

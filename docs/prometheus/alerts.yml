@@ -183,6 +183,16 @@ groups:
         annotations:
           summary: "Group {{ $labels.group }} is {{ $value }} records behind on {{ $labels.topic }}, and the lag is growing."
           description: "Add consumers or speed them up before retention deletes unread records."
+      - alert: JangbuLastStableOffsetStuck
+        expr: |
+          max by (job, topic, partition) (jangbu_partition_last_stable_offset)
+            == max by (job, topic, partition) (jangbu_partition_last_stable_offset offset 20m)
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "An open transaction has blocked {{ $labels.topic }}-{{ $labels.partition }} at offset {{ $value }} for 20 minutes."
+          description: "read_committed consumers, key lookups and compaction stop there. Find it with `jangbu txn list --topic {{ $labels.topic }}`, and end it with `jangbu txn abort`."
       - alert: JangbuSeriesLimitReached
         expr: jangbu_metrics_series_omitted > 0 and on (job, instance) jangbu_metrics_series_limit > 0
         for: 15m

@@ -4,6 +4,7 @@
 
 pub(crate) mod error_codes;
 pub(crate) mod fetch_sessions;
+pub(crate) mod isolation;
 pub(crate) mod lookup;
 mod new_configs;
 pub(crate) mod replicas;

@@ -85,3 +85,11 @@ mod schema_replication;
 mod scrub;
 #[path = "node/time.rs"]
 mod time;
+#[path = "node/transaction_client.rs"]
+mod transaction_client;
+#[path = "node/transaction_coordinator.rs"]
+mod transaction_coordinator;
+#[path = "node/transaction_data.rs"]
+mod transaction_data;
+#[path = "node/transaction_offsets.rs"]
+mod transaction_offsets;

@@ -3,6 +3,7 @@
 //! Invariants:
 //! - The leader answers with what was committed when the request came, once it has heard that it still leads. Only
 //!   who says so is answered by any replica.
+//! - Only records below the last stable offset count, and none of an aborted transaction.
 //! - An answer has a bound: so many records and bytes, and one record at least.
 //!
 //! Not here: the key index (the engine's `table.rs`), what a partition makes of it (`partition/keys.rs`), the wire
@@ -173,7 +174,8 @@ async fn look_up(broker: &Broker, request: GetRequest) -> Result<Found, Refusal>
         let confirmed = tokio::time::timeout(CONFIRM_MAX, partition.linearize()).await;
         confirmed.unwrap_or(Err(Error::Timeout))?;
     }
-    let high_watermark = partition.bounds().high_watermark.0;
+    // A reader that continues from this offset must not skip what an open transaction hides.
+    let high_watermark = partition.last_stable().0;
     let partition_count = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
     let found = Found { high_watermark, partition_count, ..Found::default() };
     match (asked, request.at_time_ms) {

@@ -8,11 +8,13 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use jangbu_server::{Config, Node};
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::list_offsets_response::ListOffsetsPartitionResponse;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::messages::{
-    ApiKey, CreateTopicsRequest, DeleteTopicsRequest, FetchRequest, FetchResponse, ProduceRequest,
-    ProduceResponse, RequestHeader, ResponseHeader, TopicName,
+    ApiKey, CreateTopicsRequest, DeleteTopicsRequest, FetchRequest, FetchResponse,
+    ListOffsetsRequest, ProduceRequest, ProduceResponse, RequestHeader, ResponseHeader, TopicName,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
 use kafka_protocol::records::{
@@ -190,6 +192,26 @@ impl Client {
     ) -> FetchResponse {
         let request = fetch_request(topic, offset, min_bytes, max_wait);
         self.ask(&request, FETCH_VERSION).await
+    }
+
+    /// ListOffsets for one partition, at an isolation level.
+    pub(crate) async fn list_offset(
+        &mut self,
+        topic: &str,
+        partition: i32,
+        timestamp: i64,
+        level: i8,
+    ) -> ListOffsetsPartitionResponse {
+        let asked = ListOffsetsPartition::default()
+            .with_partition_index(partition)
+            .with_timestamp(timestamp);
+        let topic =
+            ListOffsetsTopic::default().with_name(topic_name(topic)).with_partitions(vec![asked]);
+        let request = ListOffsetsRequest::default()
+            .with_replica_id((-1).into())
+            .with_isolation_level(level)
+            .with_topics(vec![topic]);
+        self.ask(&request, 7).await.topics.remove(0).partitions.remove(0)
     }
 }
 

@@ -10,6 +10,7 @@ mod health;
 mod page;
 mod process;
 mod topics;
+mod transactions;
 
 use std::sync::Arc;
 
@@ -24,6 +25,7 @@ use clients::Clients;
 use page::Page;
 use process::Process;
 use topics::Topics;
+use transactions::Transactions;
 
 /// Where the page's numbers come from.
 struct Sources<'a> {
@@ -34,10 +36,11 @@ struct Sources<'a> {
     store: Option<StoreStats>,
     space: EngineSpace,
     process: Process,
-    /// The limit on the series of each of `topics`, `lag` and `clients`.
+    /// The limit on the series of each of `topics`, `lag`, `transactions` and `clients`.
     series_max: usize,
     topics: Topics,
     lag: LagReport,
+    transactions: Transactions,
     clients: Clients,
 }
 
@@ -50,15 +53,21 @@ pub(crate) async fn scrape(
     coordinators: Option<Arc<Coordinators>>,
 ) -> Result<String, JoinError> {
     let series_max = broker.controller.image().own_configs().series_max();
+    let ongoing = coordinators.as_ref().map_or((0, None), |all| all.transactions.ongoing());
     let lag = match coordinators {
         Some(coordinators) => coordinators.groups.lag(&broker, series_max).await,
         None => LagReport::default(),
     };
-    tokio::task::spawn_blocking(move || render(&broker, series_max, lag)).await
+    tokio::task::spawn_blocking(move || render(&broker, series_max, lag, ongoing)).await
 }
 
 /// Queries RocksDB and the file system, so it may block.
-fn render(broker: &Broker, series_max: usize, lag: LagReport) -> String {
+fn render(
+    broker: &Broker,
+    series_max: usize,
+    lag: LagReport,
+    ongoing: (usize, Option<i64>),
+) -> String {
     let sources = Sources {
         broker,
         metrics: &broker.metrics,
@@ -69,6 +78,7 @@ fn render(broker: &Broker, series_max: usize, lag: LagReport) -> String {
         series_max,
         topics: Topics::read(broker, series_max),
         lag,
+        transactions: Transactions::read(broker, series_max, ongoing),
         clients: Clients::read(broker, series_max),
     };
     let mut page = Page::default();

@@ -133,8 +133,8 @@ impl ProduceOrder {
         self.state.lock().fenced = HashSet::new();
     }
 
-    /// The client has sent a request before an earlier Produce request was answered.
-    pub(super) fn set_pipelined(&self) {
+    /// The client has sent a request before an earlier Produce request was answered, or must be assumed to.
+    pub(crate) fn set_pipelined(&self) {
         self.pipelined.store(true, Ordering::Relaxed);
     }
 

@@ -27,6 +27,7 @@ const UNTOLD: i64 = -1;
 struct Entry {
     fetch: PartitionFetch,
     high_watermark: i64,
+    last_stable_offset: i64,
     log_start_offset: i64,
 }
 
@@ -34,8 +35,10 @@ impl Entry {
     /// Whether the client has to hear of `data`, after which it counts as told.
     fn tell(&mut self, data: &PartitionData) -> bool {
         let moved = self.high_watermark != data.high_watermark
+            || self.last_stable_offset != data.last_stable_offset
             || self.log_start_offset != data.log_start_offset;
         let alarming = data.error_code != 0 || data.diverging_epoch.epoch >= 0;
+        self.last_stable_offset = data.last_stable_offset;
         self.log_start_offset = data.log_start_offset;
         // An error is told until it is gone, and then its end has to be told as well.
         self.high_watermark = if alarming { UNTOLD } else { data.high_watermark };
@@ -192,7 +195,12 @@ impl Session {
             return;
         }
         self.index.entry(fetch.topic.clone()).or_default().insert(fetch.partition, self.end);
-        let entry = Entry { fetch, high_watermark: UNTOLD, log_start_offset: UNTOLD };
+        let entry = Entry {
+            fetch,
+            high_watermark: UNTOLD,
+            last_stable_offset: UNTOLD,
+            log_start_offset: UNTOLD,
+        };
         self.order.insert(self.end, entry);
         self.end += 1;
     }

@@ -99,6 +99,15 @@ fn go_on(
 }
 
 #[test]
+fn a_new_last_stable_offset_is_reported_once() {
+    let sessions = FetchSessions::new(Limits::default());
+    let id = open(&sessions, 2, 0);
+    let data = || vec![quiet(0), quiet(1).with_last_stable_offset(7)];
+    assert_eq!(go_on(&sessions, (id, 1), data()).1, [1]);
+    assert!(go_on(&sessions, (id, 2), data()).1.is_empty());
+}
+
+#[test]
 fn a_full_fetch_opens_a_session_and_is_answered_in_full() {
     let sessions = FetchSessions::new(Limits::default());
     let plan = sessions.begin(&request(0, 0, &[(1, 5), (0, 6)]), BY_NAME, 0).unwrap();

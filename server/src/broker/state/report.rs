@@ -105,6 +105,11 @@ impl Report {
         self.cleaned.lock().insert(id, now_ms);
     }
 
+    /// A partition that is indexed but not compacted has no work left.
+    pub(in crate::broker) fn indexed(&self, id: PartitionId) {
+        self.failing.lock().remove(&id);
+    }
+
     /// When a partition was cleaned last.
     pub(in crate::broker) fn last_ms(&self, id: PartitionId) -> Option<i64> {
         self.cleaned.lock().get(&id).copied()

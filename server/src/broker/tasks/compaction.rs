@@ -8,7 +8,7 @@
 //! ```
 //!
 //! Invariants:
-//! - Only committed records before the active segment are cleaned (`uncleaned.rs`), and none younger than the topic says.
+//! - Only records before the active segment (`uncleaned.rs`) and the last stable offset are cleaned, and none younger than the topic says.
 //! - The last record below the high watermark stays, even if it is a tombstone.
 //! - The last batch of each producer stays, if need be without records.
 //! - With `compact` alone nothing but `DeleteRecords` moves a log start; with `compact,delete` retention does as well.
@@ -40,6 +40,8 @@ const STEP_BYTES: u64 = 16 << 20;
 const SMALL_STEP_BYTES: u64 = 4 << 20;
 /// Where a key index is built, a step reads one part in so many of that: a row is written for each record.
 const BUILD_PARTS: u64 = 4;
+/// Steps in which one partition's committed transactions are indexed before the next partition has its turn.
+const INDEX_STEPS_MAX: usize = 64;
 /// How often is looked whether there is a reason for a round, and how dirty all partitions are while one goes on.
 const LOOK: Duration = Duration::from_millis(500);
 /// The shortest pause between rounds, whatever `log.cleaner.backoff.ms` says.
@@ -72,7 +74,7 @@ type Tracking = HashMap<PartitionId, Tracked>;
 /// Runs until the node drains.
 async fn run(broker: Arc<Broker>) {
     let mut last = None;
-    let (mut appended, mut looked) = (0, 0);
+    let (mut appended, mut looked, mut was_busy) = (0, 0, false);
     let mut tracking = Tracking::new();
     loop {
         let backoff =
@@ -83,6 +85,13 @@ async fn run(broker: Arc<Broker>) {
         }
         let now = broker.engine.stats().appended_bytes;
         let early = now == looked && now.saturating_sub(appended) >= IDLE_BYTES;
+        // Between rounds too, so that little is left for a lookup to index. A marker is applied some time after its append.
+        if std::mem::replace(&mut was_busy, now != looked) || was_busy {
+            tokio::select! {
+                () = broker.draining.cancelled() => return,
+                () = index_committed(&broker) => {}
+            }
+        }
         looked = now;
         if !early && last.is_some_and(|last: Instant| last.elapsed() < backoff) {
             continue;
@@ -101,6 +110,7 @@ async fn round(broker: &Broker, tracking: &mut Tracking) {
     let mut done = HashSet::new();
     loop {
         build(broker).await;
+        index_committed(broker).await;
         let dirt = look(broker, tracking).await;
         broker.compaction.saw(&dirt);
         let due = due(dirt, |id| done.contains(&id) || broker.compaction.waits(id));
@@ -190,6 +200,31 @@ async fn build(broker: &Broker) {
     broker.compaction.building(candidates.iter().filter(building).count());
 }
 
+/// Enters the records of committed transactions in the key indexes.
+async fn index_committed(broker: &Broker) {
+    for one in candidates(broker) {
+        let id = one.partition.id();
+        if one.partition.key_index() != KeyIndex::Ready || broker.compaction.waits(id) {
+            continue;
+        }
+        for _ in 0..INDEX_STEPS_MAX {
+            match one.partition.index_committed(SMALL_STEP_BYTES / BUILD_PARTS).await {
+                Ok(true) => {
+                    if !one.settings.compact {
+                        broker.compaction.indexed(id);
+                    }
+                    break;
+                }
+                Ok(false) => pace::wait_for_appends(&broker.engine).await,
+                Err(error) => {
+                    failed(broker, &one.name, id, &error);
+                    break;
+                }
+            }
+        }
+    }
+}
+
 /// How dirty the compacted replicas are.
 async fn look(broker: &Broker, tracking: &mut Tracking) -> Vec<Dirt> {
     let mut compacted = candidates(broker);
@@ -220,6 +255,7 @@ async fn dirt(one: &Candidate, tracked: &mut Tracked, last_ms: Option<i64>) -> R
     let seen = Pass { high_watermark: partition.bounds().high_watermark, now_ms: now_ms() };
     let Pass { high_watermark, now_ms } = seen;
     let end = tracked.uncleaned.start(&partition, one.roll, high_watermark, now_ms).await?;
+    // Bounded by the last stable offset, and by how far committed transactions are indexed.
     let (until, cleanliness) = partition.dirt(end, settings.min_compaction_lag_ms, now_ms).await?;
     let cleanliness = choice::without_held_tombstone(cleanliness, tracked.pass, high_watermark);
     Ok(Dirt { name: one.name.clone(), partition, settings, until, cleanliness, seen, last_ms })

@@ -31,6 +31,17 @@ const COORDINATOR: &[ResponseError] = &[
     InvalidGroupId,
     GroupIdNotFound,
 ];
+/// Errors of requests for a transaction's coordinator.
+const TRANSACTION: &[ResponseError] = &[
+    UnknownServerError,
+    CoordinatorLoadInProgress,
+    CoordinatorNotAvailable,
+    NotCoordinator,
+    InvalidRequest,
+    InvalidProducerEpoch,
+    ProducerFenced,
+    ConcurrentTransactions,
+];
 /// Errors of requests by a group's member.
 const MEMBER: &[ResponseError] =
     &[IllegalGeneration, UnknownMemberId, RebalanceInProgress, FencedInstanceId];
@@ -57,6 +68,10 @@ const PRODUCE: &[ResponseError] = &[
     OutOfOrderSequenceNumber,
     InvalidProducerEpoch,
     InvalidTxnState,
+    InvalidProducerIdMapping,
+    ConcurrentTransactions,
+    TransactionalIdAuthorizationFailed,
+    TransactionAbortable,
     UnsupportedCompressionType,
     InvalidRecord,
     UnknownTopicId,
@@ -130,7 +145,10 @@ fn expected(key: Key) -> &'static [&'static [ResponseError]] {
         ],
         ApiKey::DescribeTopicPartitions => &[TOPIC, &[LeaderNotAvailable]],
         ApiKey::OffsetCommit => &[COORDINATOR, MEMBER, COMMIT],
-        ApiKey::OffsetFetch => &[COORDINATOR, &[UnknownMemberId, UnknownTopicId, StaleMemberEpoch]],
+        ApiKey::OffsetFetch => &[
+            COORDINATOR,
+            &[UnknownMemberId, UnknownTopicId, StaleMemberEpoch, UnstableOffsetCommit],
+        ],
         ApiKey::OffsetDelete => {
             &[COORDINATOR, &[UnknownTopicOrPartition, NonEmptyGroup, GroupSubscribedToTopic]]
         }
@@ -153,9 +171,6 @@ fn expected(key: Key) -> &'static [&'static [ResponseError]] {
             &[CONTROLLER, TOPIC, PLACEMENT, &[ReassignmentInProgress, NoReassignmentInProgress]]
         }
         ApiKey::ElectLeaders => &[CONTROLLER, ELECTION],
-        ApiKey::InitProducerId => {
-            &[CONTROLLER, &[UnknownServerError, CoordinatorLoadInProgress, CoordinatorNotAvailable]]
-        }
         ApiKey::DescribeConfigs => &[TOPIC, &[InvalidRequest]],
         ApiKey::AlterConfigs | ApiKey::IncrementalAlterConfigs => {
             &[CONTROLLER, TOPIC, &[UnsupportedVersion, InvalidConfig, PolicyViolation]]
@@ -174,6 +189,41 @@ fn expected(key: Key) -> &'static [&'static [ResponseError]] {
         ApiKey::DescribeUserScramCredentials => &[&[ResourceNotFound, DuplicateResource]],
         ApiKey::GetTelemetrySubscriptions => &[&[ThrottlingQuotaExceeded]],
         ApiKey::PushTelemetry => &[PUSH],
+        _ => expected_of_transactions(key),
+    }
+}
+
+fn expected_of_transactions(key: ApiKey) -> &'static [&'static [ResponseError]] {
+    match key {
+        ApiKey::InitProducerId => &[CONTROLLER, TRANSACTION, &[InvalidTransactionTimeout]],
+        ApiKey::AddPartitionsToTxn => &[
+            TRANSACTION,
+            &[
+                InvalidProducerIdMapping,
+                UnknownTopicOrPartition,
+                OperationNotAttempted,
+                PolicyViolation,
+            ],
+        ],
+        ApiKey::AddOffsetsToTxn => &[TRANSACTION, &[InvalidProducerIdMapping, PolicyViolation]],
+        ApiKey::EndTxn => &[TRANSACTION, &[InvalidProducerIdMapping, InvalidTxnState]],
+        ApiKey::TxnOffsetCommit => &[
+            COORDINATOR,
+            MEMBER,
+            &[
+                InvalidProducerEpoch,
+                InvalidProducerIdMapping,
+                InvalidTxnState,
+                TransactionAbortable,
+            ],
+        ],
+        ApiKey::WriteTxnMarkers => {
+            &[PARTITION, &[InvalidProducerEpoch, TransactionCoordinatorFenced]]
+        }
+        ApiKey::DescribeTransactions => {
+            &[&[NotCoordinator, CoordinatorNotAvailable, TransactionalIdNotFound]]
+        }
+        ApiKey::ListTransactions => &[&[CoordinatorLoadInProgress, InvalidRegularExpression]],
         _ => &[],
     }
 }

@@ -4,7 +4,7 @@
 //! nothing else. To add a metric: a line here, and what the test then asks for in the page.
 
 use super::page::{Kind, Page, plain, seconds};
-use super::{Sources, clients, errors, groups, health, topics};
+use super::{Sources, clients, errors, groups, health, topics, transactions};
 use crate::api::kafka::dispatch::APIS;
 use crate::broker::{Broker, now_ms};
 use crate::controller::TopicPartition;
@@ -21,7 +21,14 @@ pub(super) struct Family {
 
 /// Every metric, in the order of the page.
 pub(super) fn all() -> impl Iterator<Item = &'static Family> {
-    let lists = [FAMILIES, health::FAMILIES, topics::FAMILIES, groups::FAMILIES, clients::FAMILIES];
+    let lists = [
+        FAMILIES,
+        health::FAMILIES,
+        topics::FAMILIES,
+        groups::FAMILIES,
+        transactions::FAMILIES,
+        clients::FAMILIES,
+    ];
     lists.into_iter().flatten()
 }
 

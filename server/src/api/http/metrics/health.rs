@@ -66,15 +66,16 @@ pub(super) static FAMILIES: &[Family] = &[
     ),
     gauge(
         "jangbu_metrics_series_limit",
-        "Limit on the series of each kind (topic, group, client): jangbu.metrics.max.series.",
+        "Limit on the series of each kind (topic, group, partition, client): jangbu.metrics.max.series.",
         |from, page| page.value(from.series_max as u64),
     ),
     gauge(
         "jangbu_metrics_series_omitted",
-        "Series left out of this scrape because of a limit, by kind: topic, group or client.",
+        "Series left out of this scrape because of a limit, by kind: topic, group, partition or client.",
         |from, page| {
             page.labelled(&[("kind", "topic")], from.topics.omitted);
             page.labelled(&[("kind", "group")], from.lag.omitted);
+            page.labelled(&[("kind", "partition")], from.transactions.omitted);
             page.labelled(&[("kind", "client")], from.clients.omitted);
         },
     ),

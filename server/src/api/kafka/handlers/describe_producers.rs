@@ -1,6 +1,4 @@
-//! DescribeProducers (61), version 0: the idempotent producers of partitions that this node leads (KIP-664).
-//!
-//! There are no transactions: no coordinator epoch, no open one.
+//! DescribeProducers (61), version 0: the producers of partitions that this node leads, and their open transactions (KIP-664).
 
 use std::collections::BTreeSet;
 
@@ -65,6 +63,6 @@ fn entry(producer: Described) -> ProducerState {
         .with_producer_epoch(i32::from(producer.epoch))
         .with_last_sequence(producer.last_sequence)
         .with_last_timestamp(producer.last_timestamp)
-        .with_coordinator_epoch(-1)
-        .with_current_txn_start_offset(-1)
+        .with_coordinator_epoch(producer.coordinator_epoch)
+        .with_current_txn_start_offset(producer.transaction_start.map_or(-1, |start| start.0))
 }

@@ -4,9 +4,11 @@
 //! non-empty partition gives at least one batch, whatever the limits; an error answers at once.
 //!
 //! Not here: what a session makes of the request (`fetch_sessions.rs`), the bytes (`encode.rs`), what is read before it is asked
-//! for (`ahead.rs`), where a partition is read (`source.rs`), how many at the same time (`window.rs`).
+//! for (`ahead.rs`), where a partition is read (`source.rs`), how many at the same time (`window.rs`), aborted transactions
+//! (`committed.rs`).
 
 mod ahead;
+mod committed;
 mod encode;
 mod source;
 mod window;
@@ -32,6 +34,7 @@ use super::metadata::rack;
 use crate::api::kafka::call::{Answer, Call, Refused};
 use crate::broker::error_codes::partition_code;
 use crate::broker::fetch_sessions::{PartitionFetch, Topic};
+use crate::broker::isolation::Isolation;
 use crate::broker::{Broker, now_ms};
 use crate::controller;
 use crate::replication::partition::{Error, Partition};
@@ -48,7 +51,6 @@ const FULL_PART: usize = 16;
 /// It is also full when a batch as large as the largest so far would not fit, but not as long as more than this part
 /// of it is left: other partitions may have smaller ones.
 const LARGE_PART: usize = 4;
-const READ_COMMITTED: i8 = 1;
 /// Clients of older versions do not know KAFKA_STORAGE_ERROR, and would not try again.
 const VERSION_STORAGE_ERROR: i16 = 6;
 
@@ -68,13 +70,12 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
         Ok(plan) => plan,
         Err(error) => return refuse(&call, error.code()),
     };
-    let rack = request.rack_id.as_str();
-    let mut sources = find_sources(&broker, plan.partitions(), rack);
+    let mut sources = find_sources(&broker, plan.partitions(), &request);
     let pressed = broker.admission.wanted_of(call.bytes);
     let mut read = read_or_wait(&broker, &request, plan.partitions(), &sources, pressed).await;
     if read.failed && read.waited {
         // A partition was deleted or has moved meanwhile.
-        sources = find_sources(&broker, plan.partitions(), rack);
+        sources = find_sources(&broker, plan.partitions(), &request);
         drop(read);
         read = read_all(&broker, &request, plan.partitions(), &sources).await;
     }
@@ -83,7 +84,9 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
         Ok(session) => session,
         Err(error) => return refuse(&call, error.code()),
     };
-    broker.metrics.fetched(read.records.iter().map(Vec::len).sum(), read.bytes);
+    broker
+        .metrics
+        .fetched(read.records.iter().map(Vec::len).sum(), read.bytes - read.aborted_bytes);
     count_by_topic(&broker, &read);
     let pause = quotas.map_or(Duration::ZERO, |table| {
         broker.quotas.charge(&table, Kind::Fetch, call.client(), as_number(read.bytes))
@@ -126,8 +129,9 @@ fn count_by_topic(broker: &Broker, read: &Read) {
     }
 }
 
-fn find_sources(broker: &Broker, wanted: &[PartitionFetch], rack: &str) -> Vec<Source> {
-    wanted.iter().map(|wanted| Source::find(broker, wanted, rack)).collect()
+fn find_sources(broker: &Broker, wanted: &[PartitionFetch], request: &FetchRequest) -> Vec<Source> {
+    let (rack, isolation) = (request.rack_id.as_str(), Isolation::of(request.isolation_level));
+    wanted.iter().map(|wanted| Source::find(broker, wanted, rack, isolation)).collect()
 }
 
 /// Names the leaders of partitions that are led elsewhere, and where those are.
@@ -169,8 +173,11 @@ struct Read {
     topics: Vec<FetchableTopicResponse>,
     /// The batches of the partitions that have any, in the order of `topics`.
     records: Vec<Vec<Bytes>>,
+    /// Of the batches and the lists of aborted transactions.
     bytes: usize,
-    /// The same, and of partitions that have more than their limit allowed, that limit.
+    /// Of those lists alone.
+    aborted_bytes: usize,
+    /// The bytes of the batches, and of partitions that have more than their limit allowed, that limit.
     worth: usize,
     /// What the response could hold beyond its first batch.
     bytes_max: usize,
@@ -210,7 +217,7 @@ async fn read_or_wait(
     let _waiting: Vec<_> = sources
         .iter()
         .filter_map(|source| match source {
-            Source::Here(partition, _) => Some(partition.watch(&notify)),
+            Source::Here(partition, ..) => Some(partition.watch(&notify)),
             Source::Error(_) => None,
         })
         .collect();
@@ -331,22 +338,28 @@ impl Read {
         self.failed |= data.error_code != 0
             || data.diverging_epoch.epoch >= 0
             || data.preferred_read_replica.0 >= 0;
-        if request.isolation_level == READ_COMMITTED {
-            data = data.with_aborted_transactions(Some(Vec::new()));
-        }
-        let bytes: usize = batches.iter().map(Bytes::len).sum();
+        let batch_bytes: usize = batches.iter().map(Bytes::len).sum();
+        let aborted_count = data.aborted_transactions.as_ref().map_or(0, Vec::len);
+        let bytes = batch_bytes + aborted_count * committed::ABORTED_BYTES;
         let largest = batches.iter().map(Bytes::len).max().unwrap_or(0);
         self.largest_batch = self.largest_batch.max(largest);
         // Beyond the first batch of the whole response the limits are strict.
         let fits = self.bytes == 0 || (bytes <= left && partition_bytes_max(fetch) > 0);
         self.full |= !fits && bytes > 0;
         self.progress.push(fetch, end.filter(|_| fits));
+        let mut readable_end = data.high_watermark;
+        if Isolation::of(request.isolation_level) == Isolation::ReadCommitted {
+            readable_end = data.last_stable_offset;
+            let aborted = data.aborted_transactions.take().filter(|_| fits);
+            data.aborted_transactions = Some(aborted.unwrap_or_default());
+        }
         if let Some(first) = batches.first().filter(|_| fits) {
             // The session sees that there are records; what is written are the batches kept beside.
             data = data.with_records(Some(first.clone()));
             self.bytes += bytes;
-            let has_more = end.is_some_and(|end| end.0 < data.high_watermark);
-            self.worth += if has_more { bytes.max(partition_bytes_max(fetch)) } else { bytes };
+            self.aborted_bytes += bytes - batch_bytes;
+            let has_more = end.is_some_and(|end| end.0 < readable_end);
+            self.worth += batch_bytes.max(if has_more { partition_bytes_max(fetch) } else { 0 });
             self.records.push(batches);
         }
         push(&mut self.topics, &fetch.topic, data);

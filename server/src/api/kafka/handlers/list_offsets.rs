@@ -3,6 +3,8 @@
 //! Timestamps below zero stand for positions: -1 latest, -2 earliest, -3 the record with the largest
 //! timestamp (KIP-734), -4 earliest local (KIP-405), -5 latest tiered, -6 earliest not yet uploaded
 //! (KIP-1023). Latest is linearizable: a deposed leader does not answer it.
+//!
+//! With `read_committed`, latest is the last stable offset, and a record found at or beyond it counts as not found.
 
 use std::sync::Arc;
 
@@ -21,6 +23,7 @@ use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use super::topics::named_twice;
 use crate::api::kafka::call::{Answer, Call, Refused};
 use crate::broker::error_codes::partition_code;
+use crate::broker::isolation::Isolation;
 use crate::broker::{Broker, Lookup, now_ms};
 use crate::controller::Topic;
 use crate::protocol::legacy::list_offsets::{self as legacy, PartitionV0, Segment, TopicV0};
@@ -69,6 +72,7 @@ async fn answer(broker: &Broker, version: i16, request: ListOffsetsRequest) -> L
     let twice = named_twice(request.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|partition| (topic.name.clone(), partition.partition_index))
     }));
+    let isolation = Isolation::of(request.isolation_level);
     let mut topics = Vec::with_capacity(request.topics.len());
     for asked in request.topics {
         let topic = broker.topic(&asked.name);
@@ -78,7 +82,7 @@ async fn answer(broker: &Broker, version: i16, request: ListOffsetsRequest) -> L
             if twice.contains(&(name.clone(), index)) {
                 nothing_at(index).with_error_code(ResponseError::InvalidRequest.code())
             } else {
-                answer_partition(broker, version, found, partition).await
+                answer_partition(broker, version, isolation, found, partition).await
             }
         });
         let partitions = stream::iter(answers).buffered(TOGETHER_MAX).collect().await;
@@ -125,6 +129,7 @@ fn nothing_at(index: i32) -> ListOffsetsPartitionResponse {
 async fn answer_partition(
     broker: &Broker,
     version: i16,
+    isolation: Isolation,
     topic: Option<&Topic>,
     asked: ListOffsetsPartition,
 ) -> ListOffsetsPartitionResponse {
@@ -137,7 +142,7 @@ async fn answer_partition(
     let found = match (checked, smallest_version(asked.timestamp)) {
         (Err(error), _) => Err(partition_code(&error)),
         (Ok(()), Some(smallest)) if version >= smallest => {
-            look_up(&partition, asked.timestamp).await.map_err(|e| partition_code(&e))
+            look_up(&partition, asked.timestamp, isolation).await.map_err(|e| partition_code(&e))
         }
         (Ok(()), _) => Err(ResponseError::UnsupportedVersion),
     };
@@ -162,12 +167,18 @@ fn smallest_version(timestamp: i64) -> Option<i16> {
     }
 }
 
-async fn look_up(partition: &Partition, timestamp: i64) -> Result<Found, Error> {
+async fn look_up(
+    partition: &Partition,
+    timestamp: i64,
+    isolation: Isolation,
+) -> Result<Found, Error> {
+    let visible =
+        |found: Found| if found.offset < isolation.end(partition).0 { found } else { NOTHING };
     let position = |offset, epoch| Found { offset, timestamp: -1, epoch };
     match timestamp {
         LATEST => {
             partition.linearize().await?;
-            Ok(position(partition.bounds().high_watermark.0, partition.epoch()))
+            Ok(position(isolation.end(partition).0, partition.epoch()))
         }
         EARLIEST | EARLIEST_LOCAL => {
             let start = partition.bounds().log_start;
@@ -178,15 +189,15 @@ async fn look_up(partition: &Partition, timestamp: i64) -> Result<Found, Error> 
         MAX_TIMESTAMP => Ok(match partition.find_max_timestamp().await? {
             Some(entry) => {
                 let first = first_at(&entry.payload, entry.max_timestamp, Offset(0));
-                found(&entry, first)
+                visible(found(&entry, first))
             }
             None => NOTHING,
         }),
-        timestamp => match first_record(partition, timestamp).await? {
+        timestamp => match visible(first_record(partition, timestamp).await?) {
             Found { offset: ..0, .. } => {
                 // Others may have acknowledged some, if this broker leads no more.
                 partition.linearize().await?;
-                first_record(partition, timestamp).await
+                first_record(partition, timestamp).await.map(visible)
             }
             found => Ok(found),
         },

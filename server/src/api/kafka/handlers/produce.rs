@@ -4,7 +4,7 @@
 //! the answer comes once all of them are durable on a majority. acks=1 waits as long as acks=all: nothing
 //! is acknowledged that a power cut could take back. As in Kafka, `timeout_ms` is for acks=all only.
 //!
-//! Order, backpressure and timeouts are in `produce/append.rs`.
+//! Order, backpressure and timeouts are in `produce/append.rs`, transactions in `produce/verify.rs`.
 //!
 //! ApiVersions says 0 as the smallest version, though requests below 3 are refused: librdkafka before
 //! 2.11.1 turns compression off when it sees 3 (KAFKA-18659).
@@ -16,6 +16,7 @@ mod check;
 mod compression;
 mod schemas;
 mod validate;
+mod verify;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,13 +38,13 @@ use crate::broker::topics::Refusal;
 use admit::Admitted;
 use append::{Batch, Context, Proposal};
 use check::{Rejection, Rules};
+use verify::{Producer, Verdicts};
 
 use crate::api::kafka::call::{Answer, Call, Refused, Response};
 use crate::api::kafka::order::Target;
 use crate::broker::topics::is_internal;
 use crate::broker::{Broker, Lookup, now_ms};
 use crate::controller::{self, Topic};
-use crate::coordinator::schemas::Registry;
 use crate::resources::quotas::{Kind, as_number};
 
 /// A topic is named by id from this version on (KIP-516).
@@ -90,11 +91,17 @@ pub(crate) async fn begin(broker: Arc<Broker>, mut call: Call) -> Result<Answer,
     let deadline = tokio::time::Instant::now() + timeout;
     let order = call.order.take().unwrap_or_default();
     let context = Context { broker: &broker, order: &order, acks, deadline };
-    let whole = check_request(&request);
+    let verdicts = match check_request(&request) {
+        // Boxed, so that plain requests do not pay for the size of this future.
+        Ok(Some(producer)) => {
+            Ok(Box::pin(verify::verify(context, &call, &request, producer)).await)
+        }
+        checked => checked.map(|_| Verdicts::default()),
+    };
     let quotas = broker.quotas_set();
     let bytes = as_number(call.body.len());
     let topics = request.topic_data.into_iter();
-    let begun = topics.map(|data| begin_topic(context, &call, data, whole.as_ref()));
+    let begun = topics.map(|data| begin_topic(context, &call, data, verdicts.as_ref()));
     let topics: Vec<BegunTopic> = stream::iter(begun).buffered(TOGETHER_MAX).collect().await;
     Ok(Answer::Later(Box::pin(async move {
         // Batches that had to wait before they were proposed still get time to commit.
@@ -118,44 +125,47 @@ pub(crate) async fn begin(broker: Arc<Broker>, mut call: Call) -> Result<Answer,
     })))
 }
 
-/// What is wrong with the request as a whole; every partition is then answered with it.
-fn check_request(request: &ProduceRequest) -> Option<Refusal> {
+/// The request's transactional producer, if any. An error applies to every partition.
+fn check_request(request: &ProduceRequest) -> Result<Option<Producer>, Refusal> {
     if !matches!(request.acks, -1..=1) {
-        return Some(Refusal::new(ResponseError::InvalidRequiredAcks, "acks must be 0, 1 or -1"));
+        return Err(Refusal::new(ResponseError::InvalidRequiredAcks, "acks must be 0, 1 or -1"));
     }
-    if request.transactional_id.as_ref().is_some_and(|id| !id.is_empty()) {
-        let text = "transactions are not supported";
-        return Some(Refusal::new(ResponseError::InvalidTxnState, text));
+    verify::producer_of(request)
+}
+
+fn find_topic(
+    broker: &Broker,
+    data: &TopicProduceData,
+    version: i16,
+) -> Result<Arc<Topic>, ResponseError> {
+    if version >= VERSION_TOPIC_IDS {
+        broker.topic_by_id(data.topic_id).ok_or(ResponseError::UnknownTopicId)
+    } else {
+        broker.topic(&data.name).ok_or(ResponseError::UnknownTopicOrPartition)
     }
-    None
 }
 
 async fn begin_topic(
     context: Context<'_>,
     call: &Call,
     data: TopicProduceData,
-    whole: Option<&Refusal>,
+    verdicts: Result<&Verdicts, &Refusal>,
 ) -> BegunTopic {
-    let (broker, version, registry) = (context.broker, call.version, call.schemas());
-    let (topic, missing) = if version >= VERSION_TOPIC_IDS {
-        (broker.topic_by_id(data.topic_id), ResponseError::UnknownTopicId)
-    } else {
-        (broker.topic(&data.name), ResponseError::UnknownTopicOrPartition)
-    };
+    let topic = find_topic(context.broker, &data, call.version);
     let (found, name, id) = (topic.as_ref(), data.name.as_str(), data.topic_id);
     let begun = data.partition_data.into_iter().map(|part| async move {
         let target = Target::new(name, id, part.index);
-        let outcome = match (whole, found) {
-            (Some(refusal), _) => Err(refusal.clone().into()),
-            (None, None) => Err(Rejection::new(missing, "")),
-            (None, Some(topic)) if is_internal(&topic.name) => {
+        let outcome = match (verdicts, found) {
+            (Err(refusal), _) => Err(refusal.clone().into()),
+            (Ok(_), Err(missing)) => Err(Rejection::new(*missing, "")),
+            (Ok(_), Ok(topic)) if is_internal(&topic.name) => {
                 let text = format!("Cannot append to internal topic {}", topic.name);
                 Err(Rejection::new(ResponseError::InvalidTopicException, text))
             }
-            (None, Some(topic)) => {
+            (Ok(verdicts), Ok(topic)) => {
                 let records = part.records.unwrap_or_default();
                 let to = (topic, part.index, target);
-                begin_partition(context, registry, to, records, version).await
+                begin_partition(context, call, to, records, verdicts).await
             }
         };
         let outcome = outcome.inspect_err(|rejection| context.rejected(target, rejection));
@@ -164,15 +174,15 @@ async fn begin_topic(
     let partitions = stream::iter(begun).buffered(TOGETHER_MAX).collect().await;
     let response =
         TopicProduceResponse::default().with_name(data.name).with_topic_id(data.topic_id);
-    BegunTopic { topic, response, partitions }
+    BegunTopic { topic: topic.ok(), response, partitions }
 }
 
 async fn begin_partition(
     context: Context<'_>,
-    registry: &Arc<Registry>,
+    call: &Call,
     (topic, index, target): (&Arc<Topic>, i32, Target),
     records: Bytes,
-    version: i16,
+    verdicts: &Verdicts,
 ) -> Result<Proposed, Rejection> {
     let broker = context.broker;
     let partition = match broker.partition(topic, index) {
@@ -181,10 +191,11 @@ async fn begin_partition(
         Lookup::Elsewhere => return Err(Rejection::new(ResponseError::NotLeaderOrFollower, "")),
         Lookup::Unknown => return Err(Rejection::new(ResponseError::UnknownTopicOrPartition, "")),
     };
-    let rules = Rules::new(version, topic, index, now_ms());
+    let guard = verdicts.of(&partition)?;
+    let rules = Rules::new(call.version, topic, index, now_ms());
     let admitted = if topic.extra.key_schema.is_on() || topic.extra.value_schema.is_on() {
         // Boxed, so that other topics do not pay for the size of this future.
-        Box::pin(schemas::admit(broker, registry, topic, records, rules)).await?
+        Box::pin(schemas::admit(broker, call.schemas(), topic, records, rules)).await?
     } else {
         admit::admit(records, rules, &broker.recoding).await?
     };
@@ -192,7 +203,7 @@ async fn begin_partition(
     let batch = at_rest::stored_form(broker, topic, &partition, batch).await;
     let full = |text| Rejection::new(ResponseError::KafkaStorageError, text);
     broker.disk.admit(batch.len()).map_err(full)?;
-    let batch = Batch { partition, target, bytes: batch, header };
+    let batch = Batch { partition, target, bytes: batch, header, guard };
     let proposal = context.propose(&batch, topic, index).await?;
     Ok(Proposed { batch, proposal, append_time })
 }

@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 
 use jangbu_engine::{ActiveSegment, Error as EngineError, Offset};
 
-use crate::broker::topics::OFFSETS_TOPIC;
+use crate::broker::topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::controller::Topic;
 use crate::replication::partition::{Error, Partition};
 
@@ -18,7 +18,7 @@ use crate::replication::partition::{Error, Partition};
 const SAMPLES: i64 = 8;
 /// ... and at most this many samples are kept.
 const SAMPLES_MAX: usize = 16;
-/// Every replica reads `__consumer_offsets` when it starts, so its uncleaned end is limited to this time ...
+/// Every replica reads `__consumer_offsets` and `__transaction_state` when it starts, so their uncleaned end is limited to this time ...
 const OFFSETS_MS: i64 = 60_000;
 /// ... and this size.
 const OFFSETS_BYTES: u64 = 1 << 20;
@@ -31,11 +31,12 @@ pub(super) struct Roll {
 }
 
 impl Roll {
-    /// As Kafka's `LogConfig.maxSegmentMs` and `segmentSize`. `__consumer_offsets` has tighter limits unless `segment.ms` is set on it.
+    /// As Kafka's `LogConfig.maxSegmentMs` and `segmentSize`. The coordinators' topics have tighter limits unless `segment.ms` is set on them.
     pub(super) fn of(topic: &Topic) -> Self {
         let ms = topic.extra.segment_ms.min(topic.settings.max_compaction_lag_ms);
         let bytes = u64::try_from(topic.extra.segment_bytes).unwrap_or(0);
-        if topic.name == OFFSETS_TOPIC && !topic.configs.contains_key("segment.ms") {
+        let is_replayed = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC].contains(&topic.name.as_str());
+        if is_replayed && !topic.configs.contains_key("segment.ms") {
             return Self { ms: ms.min(OFFSETS_MS), bytes: bytes.min(OFFSETS_BYTES) };
         }
         Self { ms, bytes }
@@ -118,6 +119,7 @@ mod tests {
         assert_eq!(roll("t", &[("segment.ms", "9"), ("max.compaction.lag.ms", "5")]).0, 5);
         let created = ("segment.bytes", "104857600");
         assert_eq!(roll(OFFSETS_TOPIC, &[created]), (60_000, 1 << 20));
+        assert_eq!(roll(TRANSACTIONS_TOPIC, &[created]), (60_000, 1 << 20));
         let overridden = roll(OFFSETS_TOPIC, &[created, ("segment.ms", "90000")]);
         assert_eq!(overridden, (90_000, 104_857_600));
     }

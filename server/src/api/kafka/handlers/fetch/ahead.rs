@@ -53,8 +53,11 @@ pub(super) fn read_ahead(
         next.sort_by_key(|(_, next)| next.is_some());
     }
     for ((fetch, source), next) in next {
-        let Source::Here(partition, _) = source else { continue };
+        let Source::Here(partition, _, isolation) = source else { continue };
         let from = next.unwrap_or(Offset(fetch.fetch_offset));
+        if !isolation.has_after(partition, from) {
+            continue;
+        }
         // One batch at least is read, and room must be set aside for it.
         let bytes_max = partition_bytes_max(fetch).max(few).min(PIECE_BYTES_MAX);
         let bytes_max = bytes_max.max(read.largest_batch);

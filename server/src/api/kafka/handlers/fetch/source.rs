@@ -11,18 +11,19 @@ use jangbu_engine::{Entry, Error as LogError, Offset};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_response::{EpochEndOffset, PartitionData};
 
-use super::{Found, Plan, failed, failed_here, partition_bytes_max};
+use super::{Found, Plan, committed, failed, failed_here, partition_bytes_max};
 use crate::broker::fetch_sessions::{PartitionFetch, Topic};
+use crate::broker::isolation::Isolation;
 use crate::broker::{Broker, Lookup};
 use crate::replication::consensus::ReplicaId;
-use crate::replication::partition::{Error, Partition};
+use crate::replication::partition::{Bounds, Error, Partition};
 
 /// A replica that lacks more entries than this is not read from: its reader would wait for it.
 const LAG_MAX: u64 = 1000;
 
 /// Where one partition of the fetch is read from.
 pub(super) enum Source {
-    Here(Arc<Partition>, Role),
+    Here(Arc<Partition>, Role, Isolation),
     Error(ResponseError),
 }
 
@@ -37,7 +38,12 @@ pub(super) enum Role {
 }
 
 impl Source {
-    pub(super) fn find(broker: &Broker, wanted: &PartitionFetch, rack: &str) -> Self {
+    pub(super) fn find(
+        broker: &Broker,
+        wanted: &PartitionFetch,
+        rack: &str,
+        isolation: Isolation,
+    ) -> Self {
         let (topic, missing) = match &wanted.topic {
             Topic::Name(name) => (broker.topic(name), ResponseError::UnknownTopicOrPartition),
             Topic::Id(id) => (broker.topic_by_id(*id), ResponseError::UnknownTopicId),
@@ -49,7 +55,7 @@ impl Source {
             }
             Lookup::Here(partition) => {
                 let role = role(broker, &partition, wanted, rack);
-                Self::Here(partition, role)
+                Self::Here(partition, role, isolation)
             }
             Lookup::Fenced => Self::Error(ResponseError::KafkaStorageError),
             Lookup::Elsewhere => Self::Error(ResponseError::NotLeaderOrFollower),
@@ -60,10 +66,12 @@ impl Source {
     pub(super) async fn read(&self, fetch: &PartitionFetch, plan: Plan) -> Found {
         match self {
             Self::Error(code) => failed(fetch, *code).into(),
-            Self::Here(partition, role) => match read(partition, *role, fetch, plan).await {
-                Ok(found) => found,
-                Err(error) => failed_here(fetch, partition, &error).into(),
-            },
+            Self::Here(partition, role, isolation) => {
+                match read(partition, *role, *isolation, fetch, plan).await {
+                    Ok(found) => found,
+                    Err(error) => failed_here(fetch, partition, &error).into(),
+                }
+            }
         }
     }
 }
@@ -114,6 +122,7 @@ fn nearer(
 async fn read(
     partition: &Partition,
     role: Role,
+    isolation: Isolation,
     fetch: &PartitionFetch,
     plan: Plan,
 ) -> Result<Found, Error> {
@@ -121,11 +130,11 @@ async fn read(
         Role::Leader | Role::Guide(_) => partition.check_leader(fetch.current_leader_epoch)?,
         Role::Follower => partition.check_follower(fetch.current_leader_epoch)?,
     }
-    let bounds = partition.bounds();
+    let (bounds, stable) = offsets(partition);
     let data = PartitionData::default()
         .with_partition_index(fetch.partition)
         .with_high_watermark(bounds.high_watermark.0)
-        .with_last_stable_offset(bounds.high_watermark.0)
+        .with_last_stable_offset(stable.0)
         .with_log_start_offset(bounds.log_start.0)
         .with_aborted_transactions(None)
         .with_records(Some(Bytes::new()));
@@ -147,12 +156,29 @@ async fn read(
         return Err(LogError::OffsetOutOfRange { partition, requested: from, start, end }.into());
     }
     let bytes_max = partition_bytes_max(fetch).min(plan.left);
-    if from >= bounds.high_watermark || (bytes_max == 0 && plan.begun) {
+    let is_committed = isolation == Isolation::ReadCommitted;
+    let until = if is_committed { stable } else { bounds.high_watermark };
+    if from >= until || (bytes_max == 0 && plan.begun) {
         return Ok(data.into());
     }
-    let entries = partition.read(from, bytes_max).await?;
+    let (entries, data) = if is_committed {
+        let (entries, aborted) = committed::read(partition, from, bytes_max).await?;
+        // The batches may reach beyond the offsets from before the read.
+        let (bounds, stable) = offsets(partition);
+        let data = data.with_high_watermark(bounds.high_watermark.0);
+        (entries, data.with_last_stable_offset(stable.0).with_aborted_transactions(Some(aborted)))
+    } else {
+        (partition.read(from, bytes_max).await?, data)
+    };
     let end = entries.last().map(Entry::next_offset);
     Ok(Found { data, batches: entries.into_iter().map(|entry| entry.payload).collect(), end })
+}
+
+/// The bounds and a last stable offset within them. It is read second, so that it never trails the high watermark unless a
+/// transaction is open.
+fn offsets(partition: &Partition) -> (Bounds, Offset) {
+    let bounds = partition.bounds();
+    (bounds, partition.last_stable().min(bounds.high_watermark))
 }
 
 /// Whether what the client read last was replaced by another leader's records (KIP-320): then where its

@@ -16,7 +16,9 @@ const FIRST_WINDOW_MAX: usize = 8;
 /// The bytes that reading a partition may give, if no batch is larger than `batch`.
 fn expected(wanted: &PartitionFetch, source: &Source, batch: usize) -> usize {
     match source {
-        Source::Here(partition, _) if partition.has_after(Offset(wanted.fetch_offset)) => {
+        Source::Here(partition, _, isolation)
+            if isolation.has_after(partition, Offset(wanted.fetch_offset)) =>
+        {
             partition_bytes_max(wanted).max(batch)
         }
         _ => 0,

@@ -24,7 +24,8 @@ use crate::broker::Broker;
 use crate::broker::error_codes::partition_code;
 use crate::broker::tasks::health::{may_be_deposed, may_regain_majority};
 use crate::controller::Topic;
-use crate::replication::partition::{Appended, Appending, Error, Partition};
+use crate::replication::partition::{Appended, Appending, Error, Guard, Partition};
+use crate::replication::producers::Refused;
 
 /// Between two attempts to propose a batch.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
@@ -49,6 +50,8 @@ pub(super) struct Batch {
     pub(super) target: Target,
     pub(super) bytes: Bytes,
     pub(super) header: Header,
+    /// Lets a transactional batch open its transaction in the partition.
+    pub(super) guard: Option<Guard>,
 }
 
 /// A batch on its way into the log.
@@ -63,7 +66,8 @@ impl Context<'_> {
     pub(super) fn rejected(self, target: Target, rejection: &Rejection) {
         let code = rejection.refusal.code;
         // Kafka lists CORRUPT_MESSAGE as retriable, but the same bytes fail again.
-        if code.is_retriable() && code != ResponseError::CorruptMessage {
+        let is_retried = code.is_retriable() && code != ResponseError::CorruptMessage;
+        if is_retried || code == ResponseError::ConcurrentTransactions {
             self.order.fence(target);
         }
     }
@@ -98,14 +102,15 @@ impl Context<'_> {
         epoch: i32,
         previous: Option<&InFlight>,
     ) -> Result<Appending, Rejection> {
-        let Batch { partition, bytes, header, .. } = batch;
+        let Batch { partition, bytes, header, guard, .. } = batch;
         loop {
             let after = match previous.map(InFlight::stage) {
                 None | Some(Stage::Stored) => None,
                 Some(Stage::Proposed(round)) => Some(round),
                 Some(Stage::Failed) => return Err(rejection(&Error::Interrupted)),
             };
-            let appending = partition.append_after(epoch, after, bytes.clone(), header).await;
+            let appending =
+                partition.append_guarded(epoch, after, *guard, bytes.clone(), header).await;
             match (appending, previous.zip(after)) {
                 (Ok(appending), _) => return Ok(appending),
                 (Err(Error::Interrupted), Some((previous, round))) => {
@@ -115,6 +120,12 @@ impl Context<'_> {
                     sleep(RETRY_PAUSE).await;
                 }
                 (Err(Error::FencedEpoch { .. }), _) => return Err(rejection(&Error::NotLeader)),
+                (Err(Error::Refused(Refused::Unverified { .. })), _) => {
+                    // A repeated marker of an earlier transaction also voids a guard. Only the coordinator knows whether
+                    // the transaction has ended, and the client's retry asks it.
+                    let text = "the transaction must be verified again; retry";
+                    return Err(Rejection::new(ResponseError::NotEnoughReplicas, text));
+                }
                 (Err(error), _) => return Err(rejection(&error)),
             }
         }
@@ -236,6 +247,6 @@ impl Batch {
     }
 }
 
-fn rejection(error: &Error) -> Rejection {
+pub(super) fn rejection(error: &Error) -> Rejection {
     Rejection::new(partition_code(error), error.to_string())
 }

@@ -140,9 +140,9 @@ fn check_attributes(
         let text = "clients may not write control batches";
         return Err(Rejection::new(ResponseError::InvalidRecord, text));
     }
-    if header.is_transactional() {
-        let text = "transactions are not supported";
-        return Err(Rejection::new(ResponseError::InvalidTxnState, text));
+    if header.is_transactional() && header.producer_id < 0 {
+        let text = "a transactional batch requires a producer id";
+        return Err(Rejection::new(ResponseError::InvalidRecord, text));
     }
     if header.producer_id >= 0 && (header.base_sequence < 0 || header.producer_epoch < 0) {
         let text = "an idempotent batch requires a producer epoch and a sequence number";
