@@ -1,12 +1,15 @@
 //! The brokers of a cluster, and moving partitions between them.
 //!
 //! Not here: which moves are good ones (`jangbu cluster` plans them); configs (`admin/configs.rs`), groups
-//! (`admin/groups.rs`), what they have committed (`admin/offsets.rs`), and a topic's partitions (`admin/partitions.rs`).
+//! (`admin/groups.rs`), what they have committed (`admin/offsets.rs`), a topic's partitions (`admin/partitions.rs`), and
+//! transactions (`admin/transactions.rs`, `admin/producers.rs`).
 
 pub(crate) mod configs;
 pub(crate) mod groups;
 pub(crate) mod offsets;
 mod partitions;
+pub(crate) mod producers;
+pub(crate) mod transactions;
 
 use kafka_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,

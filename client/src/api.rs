@@ -1,21 +1,24 @@
 //! The requests this client sends, each with the newest version it was written for and its response's layout.
 //!
 //! Produce stops at 12 and Fetch at 12, because later ones name topics by id instead of by name. FindCoordinator stops at 3
-//! and OffsetFetch at 7, because later ones ask about several groups at a time.
+//! and OffsetFetch at 7, because later ones ask about several groups at a time. AddPartitionsToTxn stops at 3, because later
+//! ones are for brokers.
 
 use kafka_protocol::messages::{
-    AlterPartitionReassignmentsRequest, ConsumerGroupDescribeRequest,
-    ConsumerGroupHeartbeatRequest, CreatePartitionsRequest, CreateTopicsRequest,
-    DeleteGroupsRequest, DeleteRecordsRequest, DeleteTopicsRequest, DescribeClusterRequest,
-    DescribeConfigsRequest, DescribeGroupsRequest, DescribeLogDirsRequest, DescribeQuorumRequest,
-    ElectLeadersRequest, FetchRequest, FindCoordinatorRequest, HeartbeatRequest,
+    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, AlterPartitionReassignmentsRequest,
+    ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, CreatePartitionsRequest,
+    CreateTopicsRequest, DeleteGroupsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
+    DescribeClusterRequest, DescribeConfigsRequest, DescribeGroupsRequest, DescribeLogDirsRequest,
+    DescribeProducersRequest, DescribeQuorumRequest, DescribeTransactionsRequest,
+    ElectLeadersRequest, EndTxnRequest, FetchRequest, FindCoordinatorRequest, HeartbeatRequest,
     IncrementalAlterConfigsRequest, InitProducerIdRequest, JoinGroupRequest, LeaveGroupRequest,
-    ListGroupsRequest, ListOffsetsRequest, ListPartitionReassignmentsRequest, MetadataRequest,
-    OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, ProduceRequest, SyncGroupRequest,
-    UnregisterBrokerRequest,
+    ListGroupsRequest, ListOffsetsRequest, ListPartitionReassignmentsRequest,
+    ListTransactionsRequest, MetadataRequest, OffsetCommitRequest, OffsetDeleteRequest,
+    OffsetFetchRequest, ProduceRequest, SyncGroupRequest, TxnOffsetCommitRequest,
+    UnregisterBrokerRequest, WriteTxnMarkersRequest,
 };
 
-use crate::claims::layouts::{self, Response, groups, members};
+use crate::claims::layouts::{self, Response, groups, members, transactions};
 use crate::connection::Api;
 
 macro_rules! apis {
@@ -60,4 +63,12 @@ apis! {
     HeartbeatRequest, "Heartbeat", 4, members::HEARTBEAT;
     LeaveGroupRequest, "LeaveGroup", 5, members::LEAVE_GROUP;
     ConsumerGroupHeartbeatRequest, "ConsumerGroupHeartbeat", 1, members::CONSUMER_GROUP_HEARTBEAT;
+    AddPartitionsToTxnRequest, "AddPartitionsToTxn", 3, transactions::ADD_PARTITIONS_TO_TXN;
+    AddOffsetsToTxnRequest, "AddOffsetsToTxn", 4, transactions::ADD_OFFSETS_TO_TXN;
+    TxnOffsetCommitRequest, "TxnOffsetCommit", 5, transactions::TXN_OFFSET_COMMIT;
+    EndTxnRequest, "EndTxn", 5, transactions::END_TXN;
+    WriteTxnMarkersRequest, "WriteTxnMarkers", 1, transactions::WRITE_TXN_MARKERS;
+    ListTransactionsRequest, "ListTransactions", 1, transactions::LIST_TRANSACTIONS;
+    DescribeTransactionsRequest, "DescribeTransactions", 0, transactions::DESCRIBE_TRANSACTIONS;
+    DescribeProducersRequest, "DescribeProducers", 0, transactions::DESCRIBE_PRODUCERS;
 }

@@ -190,7 +190,17 @@ impl Client {
         self.offset_for(&TopicPartition::new(topic, partition), at, Isolation::Uncommitted).await
     }
 
-    /// The same for a reader of that isolation, for whom the end is where the first open transaction begins.
+    /// The last stable offset of a partition: where its oldest open transaction begins, or else its end. Consumers with
+    /// [`Isolation::Committed`] read up to there.
+    ///
+    /// # Errors
+    /// As [`Client::offset`].
+    pub async fn stable_offset(&self, topic: &str, partition: i32) -> Result<i64> {
+        let place = TopicPartition::new(topic, partition);
+        self.offset_for(&place, Position::Latest, Isolation::Committed).await
+    }
+
+    /// The offset at a position for a reader of that isolation, for whom the end is where the first open transaction begins.
     pub(crate) async fn offset_for(
         &self,
         place: &TopicPartition,

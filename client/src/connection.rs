@@ -52,6 +52,7 @@ pub(crate) trait Api: Request {
 pub(crate) struct Connection {
     shared: Arc<Shared>,
     versions: HashMap<i16, (i16, i16)>,
+    transaction_version: i16,
     request_timeout: Duration,
     tasks: [tokio::task::AbortHandle; 2],
 }
@@ -160,7 +161,13 @@ impl Connection {
         let reading = read_answers(reader, Arc::clone(&shared), config.frame_bytes_max);
         let writing = write_requests(writer, requests, Arc::clone(&shared));
         let tasks = [tokio::spawn(reading).abort_handle(), tokio::spawn(writing).abort_handle()];
-        Self { shared, versions: HashMap::new(), request_timeout: config.request_timeout, tasks }
+        Self {
+            shared,
+            versions: HashMap::new(),
+            transaction_version: 0,
+            request_timeout: config.request_timeout,
+            tasks,
+        }
     }
 
     /// Asks with the newest version; a broker that does not know it answers in version 0 (KIP-511).
@@ -180,7 +187,15 @@ impl Connection {
         let ranges =
             answer.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version)));
         self.versions = ranges.collect();
+        let mut features = answer.finalized_features.iter();
+        let found = features.find(|feature| feature.name.as_str() == "transaction.version");
+        self.transaction_version = found.map_or(0, |feature| feature.max_version_level);
         Ok(())
+    }
+
+    /// The cluster's finalized `transaction.version` when the connection was opened (KIP-890).
+    pub(crate) fn transaction_version(&self) -> i16 {
+        self.transaction_version
     }
 
     /// The newest version of a request that both sides know.
@@ -209,13 +224,18 @@ impl Connection {
         self.submit_version(request, self.version::<R>()?, self.request_timeout + extra)
     }
 
-    /// The same for a request whose body is encoded already, in the version that [`Connection::version`] tells.
+    /// The same in `version_max` or an older version.
+    pub(crate) fn submit_up_to<R: Api>(&self, request: &R, version_max: i16) -> Result<Pending<R>> {
+        self.submit_version(request, self.version::<R>()?.min(version_max), self.request_timeout)
+    }
+
+    /// The same for a request whose body is already encoded in `version`.
     pub(crate) fn submit_pieces<R: Api>(
         &self,
         body: Vec<Bytes>,
+        version: i16,
         extra: Duration,
     ) -> Result<Pending<R>> {
-        let version = self.version::<R>()?;
         let client_id = &self.shared.client_id;
         let answer = self.enqueue(|id| encode_pieces::<R>(version, id, client_id, body))?;
         Ok(self.pending(answer, version, self.request_timeout + extra))

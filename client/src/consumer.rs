@@ -36,7 +36,8 @@ use crate::{Client, Error, Position, Received, Result};
 pub use batch::{RecordBatch, TopicPartition};
 use fetch::Fetched;
 pub use group::{
-    Assignor, Committer, GroupConfig, GroupProtocol, ListenerFuture, RebalanceListener,
+    Assignor, Committer, GroupConfig, GroupMetadata, GroupProtocol, ListenerFuture,
+    RebalanceListener,
 };
 use group::{Joined, Membership};
 pub(crate) use group::{decode_assignment, flat};
@@ -130,6 +131,8 @@ enum Start {
 struct Assigned {
     /// The next offset to hand out, but for what [`Consumer::position_of`] says.
     position: i64,
+    /// The first position that was known.
+    first: Option<i64>,
     /// The next offset to fetch.
     next: i64,
     /// The leader epoch of the last record fetched, by which a broker sees that the log has been cut behind it (KIP-320); -1 after a
@@ -153,6 +156,7 @@ impl Assigned {
     fn new(offset: i64, start: Start) -> Self {
         Self {
             position: offset,
+            first: (start == Start::At).then_some(offset),
             next: offset,
             last_epoch: NO_EPOCH,
             start,
@@ -168,6 +172,7 @@ impl Assigned {
 
     fn seek(&mut self, offset: i64) {
         self.start = Start::At;
+        self.first.get_or_insert(offset);
         (self.position, self.next, self.last_epoch) = (offset, offset, NO_EPOCH);
         self.not_before = None;
     }

@@ -47,7 +47,9 @@
 //!
 //! A group's members share the partitions as one of them decides, or as the broker does ([`GroupProtocol`]).
 //!
-//! What is deliberately not here: writing transactions, TLS and SASL.
+//! [`TransactionalProducer`] writes records and consumed offsets atomically.
+//!
+//! What is deliberately not here: TLS and SASL.
 
 /// The examples of the pages are compiled.
 #[cfg(doctest)]
@@ -79,18 +81,21 @@ mod record;
 pub mod schema;
 mod setters;
 mod sizes;
+mod transaction;
 
 pub use admin::configs::{ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
 pub use admin::groups::{GroupDescription, GroupListing, GroupMember};
 pub use admin::offsets::Committed;
+pub use admin::producers::{OpenTransaction, ProducerState};
+pub use admin::transactions::{TransactionDescription, TransactionListing};
 pub use admin::{Broker, ClusterDescription, Move, Moving};
 pub use client::{Client, NewTopic, Position};
 pub use cluster::{BrokerId, Partition, Topic};
 pub use compression::Compression;
 pub use config::Config;
 pub use consumer::{
-    Assignor, Committer, Consumer, ConsumerConfig, GroupConfig, GroupProtocol, Isolation,
-    ListenerFuture, OffsetReset, RebalanceListener, RecordBatch, TopicPartition,
+    Assignor, Committer, Consumer, ConsumerConfig, GroupConfig, GroupMetadata, GroupProtocol,
+    Isolation, ListenerFuture, OffsetReset, RebalanceListener, RecordBatch, TopicPartition,
 };
 pub use error::{About, Error, ErrorCode, Result};
 pub use health::{ClusterHealth, HealthCheck, HealthFinding, HealthStatus};
@@ -102,3 +107,7 @@ pub use producer::{
 };
 pub use record::{Header, Received, Record};
 pub use sizes::{LogDirectory, ReplicaSize, TopicSize, TopicStorage};
+pub use transaction::{
+    TransactionConfig, TransactionError, TransactionProtocol, TransactionResult,
+    TransactionalProducer,
+};

@@ -14,6 +14,7 @@
 
 mod acks;
 mod delivery;
+mod gate;
 mod outgoing;
 mod queue;
 mod queues;
@@ -36,6 +37,7 @@ use crate::{Compression, Error, Record, Result};
 pub use acks::Acks;
 use delivery::Promise;
 pub use delivery::{BatchDelivery, Delivered, Delivery, Written};
+use gate::Gate;
 use queues::Queues;
 use sender::Sender;
 
@@ -178,16 +180,22 @@ impl Shared {
 }
 
 impl Producer {
-    pub(crate) fn start(cluster: Arc<Cluster>, mut config: ProducerConfig) -> Self {
+    pub(crate) fn start(cluster: Arc<Cluster>, config: ProducerConfig) -> Self {
+        Self::start_with(cluster, config, None)
+    }
+
+    fn start_with(cluster: Arc<Cluster>, mut config: ProducerConfig, gate: Option<Gate>) -> Self {
         config.idempotent &= config.acks == Acks::All;
         config.in_flight_max = config.in_flight_max.clamp(1, 5);
         config.buffer_bytes = config.buffer_bytes.min(u32::MAX as usize);
         config.linger = config.linger.min(LONGEST);
         config.delivery_timeout = config.delivery_timeout.min(LONGEST);
         let budget = Semaphore::new(config.buffer_bytes);
+        let mut queues = Queues::new(config.clone());
+        queues.gate = gate;
         let shared = Arc::new(Shared {
             cluster,
-            queues: Mutex::new(Queues::new(config.clone())),
+            queues: Mutex::new(queues),
             wake: Notify::new(),
             settled: Notify::new(),
             budget,

@@ -16,7 +16,7 @@ use super::groups::group_id;
 use crate::client::topic_name;
 use crate::cluster::{BrokerId, Scope};
 use crate::error::About;
-use crate::{Client, Error, ErrorCode, Position, Result, TopicPartition};
+use crate::{Client, Error, ErrorCode, Isolation, Position, Result, TopicPartition};
 
 /// What a group has committed of a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -152,7 +152,10 @@ impl Client {
         at: Position,
     ) -> Result<BTreeMap<TopicPartition, i64>> {
         let about = || About::all("list offsets for", of.iter());
-        let ask = async |at| self.retry(about, async || self.offsets_once(of, at).await).await;
+        let ask = async |at| {
+            self.retry(about, async || self.offsets_once(of, at, Isolation::Uncommitted).await)
+                .await
+        };
         if !matches!(at, Position::Timestamp(_)) {
             return ask(at).await;
         }
@@ -165,10 +168,23 @@ impl Client {
         Ok(found)
     }
 
+    /// The last stable offsets of many partitions; see [`Client::stable_offset`] and [`Client::offsets`].
+    ///
+    /// # Errors
+    /// As [`Client::offsets`].
+    pub async fn stable_offsets(
+        &self,
+        of: &[TopicPartition],
+    ) -> Result<BTreeMap<TopicPartition, i64>> {
+        let about = || About::all("list offsets for", of.iter());
+        self.retry(about, || self.offsets_once(of, Position::Latest, Isolation::Committed)).await
+    }
+
     async fn offsets_once(
         &self,
         of: &[TopicPartition],
         at: Position,
+        isolation: Isolation,
     ) -> Result<BTreeMap<TopicPartition, i64>> {
         self.cluster().refresh(Scope::All).await?;
         let mut by_leader: BTreeMap<BrokerId, Vec<&TopicPartition>> = BTreeMap::new();
@@ -180,7 +196,8 @@ impl Client {
         let mut found = BTreeMap::new();
         for (leader, wanted) in by_leader {
             let connection = self.cluster().connection(leader).await?;
-            let answer = connection.call(&list_request(&wanted, at)).await?;
+            let request = list_request(&wanted, at).with_isolation_level(isolation.code());
+            let answer = connection.call(&request).await?;
             for topic in &answer.topics {
                 for partition in &topic.partitions {
                     let at = TopicPartition::new(topic.name.to_string(), partition.partition_index);

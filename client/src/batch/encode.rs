@@ -2,7 +2,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::{CRC_START, HEADER_BYTES, MAGIC, PREFIX_BYTES};
+use super::{CRC_START, HEADER_BYTES, MAGIC, PREFIX_BYTES, TRANSACTIONAL};
 use crate::{Compression, Record, Result};
 
 /// Who a batch comes from, so that the broker can recognise one it already has (KIP-98).
@@ -166,6 +166,11 @@ impl Stamped {
     /// Its size on the wire.
     pub(crate) fn len(&self) -> usize {
         HEADER_BYTES + self.records.len()
+    }
+
+    /// Marks it as part of a transaction.
+    pub(crate) fn set_transactional(&mut self) {
+        self.header[CRC_START + 1] |= TRANSACTIONAL.to_be_bytes()[1];
     }
 
     /// Header and records as they go on the wire.

@@ -2,10 +2,12 @@
 //!
 //! Source: Kafka's message definitions, and what kafka-protocol's decoders read.
 //!
-//! Not here: those about groups (`layouts/groups.rs`) and of what their members ask (`layouts/members.rs`).
+//! Not here: those about groups (`layouts/groups.rs`), of what their members ask (`layouts/members.rs`), and about
+//! transactions (`layouts/transactions.rs`).
 
 pub(crate) mod groups;
 pub(crate) mod members;
+pub(crate) mod transactions;
 
 /// What stands in a field.
 #[derive(Debug)]

@@ -7,15 +7,18 @@ use std::ops::RangeInclusive;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{
-    AlterPartitionReassignmentsRequest, ApiVersionsResponse, ConsumerGroupDescribeRequest,
-    ConsumerGroupHeartbeatRequest, CreatePartitionsRequest, CreateTopicsRequest,
-    DeleteGroupsRequest, DeleteRecordsRequest, DeleteTopicsRequest, DescribeClusterRequest,
-    DescribeConfigsRequest, DescribeGroupsRequest, DescribeLogDirsRequest, DescribeQuorumRequest,
-    ElectLeadersRequest, FetchRequest, FindCoordinatorRequest, HeartbeatRequest,
-    IncrementalAlterConfigsRequest, InitProducerIdRequest, JoinGroupRequest, LeaveGroupRequest,
-    ListGroupsRequest, ListOffsetsRequest, ListPartitionReassignmentsRequest, MetadataRequest,
-    OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, ProduceRequest, ResponseHeader,
-    SyncGroupRequest, UnregisterBrokerRequest,
+    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, AlterPartitionReassignmentsRequest,
+    ApiVersionsResponse, ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest,
+    CreatePartitionsRequest, CreateTopicsRequest, DeleteGroupsRequest, DeleteRecordsRequest,
+    DeleteTopicsRequest, DescribeClusterRequest, DescribeConfigsRequest, DescribeGroupsRequest,
+    DescribeLogDirsRequest, DescribeProducersRequest, DescribeQuorumRequest,
+    DescribeTransactionsRequest, ElectLeadersRequest, EndTxnRequest, FetchRequest,
+    FindCoordinatorRequest, HeartbeatRequest, IncrementalAlterConfigsRequest,
+    InitProducerIdRequest, JoinGroupRequest, LeaveGroupRequest, ListGroupsRequest,
+    ListOffsetsRequest, ListPartitionReassignmentsRequest, ListTransactionsRequest,
+    MetadataRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, ProduceRequest,
+    ResponseHeader, SyncGroupRequest, TxnOffsetCommitRequest, UnregisterBrokerRequest,
+    WriteTxnMarkersRequest,
 };
 use kafka_protocol::protocol::{Decodable, HeaderVersion};
 use proptest::{collection::vec, prelude::any, proptest, sample::Index};
@@ -59,7 +62,7 @@ fn api_versions() -> Case {
 }
 
 fn every() -> Vec<(Case, i16)> {
-    let all: [fn() -> Case; 32] = [
+    let all: [fn() -> Case; 40] = [
         api_versions,
         case::<MetadataRequest>,
         case::<ProduceRequest>,
@@ -92,6 +95,14 @@ fn every() -> Vec<(Case, i16)> {
         case::<HeartbeatRequest>,
         case::<LeaveGroupRequest>,
         case::<ConsumerGroupHeartbeatRequest>,
+        case::<AddOffsetsToTxnRequest>,
+        case::<AddPartitionsToTxnRequest>,
+        case::<DescribeProducersRequest>,
+        case::<DescribeTransactionsRequest>,
+        case::<EndTxnRequest>,
+        case::<ListTransactionsRequest>,
+        case::<TxnOffsetCommitRequest>,
+        case::<WriteTxnMarkersRequest>,
     ];
     let each = |make: fn() -> Case| make().versions.map(move |version| (make(), version));
     all.into_iter().flat_map(each).collect()
@@ -260,6 +271,13 @@ fn a_layout_begins_to_be_flexible_when_its_header_does() {
         flexible::<HeartbeatRequest>,
         flexible::<LeaveGroupRequest>,
         flexible::<ConsumerGroupHeartbeatRequest>,
+        flexible::<AddOffsetsToTxnRequest>,
+        flexible::<AddPartitionsToTxnRequest>,
+        flexible::<DescribeProducersRequest>,
+        flexible::<DescribeTransactionsRequest>,
+        flexible::<EndTxnRequest>,
+        flexible::<ListTransactionsRequest>,
+        flexible::<TxnOffsetCommitRequest>,
     ];
     for version in 0..=12 {
         assert!(all.iter().map(|api| api(version)).all(|(ours, theirs)| ours == theirs));

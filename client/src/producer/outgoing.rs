@@ -65,6 +65,8 @@ pub(super) struct Outcome {
     pub(super) took: Vec<std::time::Duration>,
     /// What the records of those batches lay in, if nobody else holds it.
     pub(super) memory: Vec<BytesMut>,
+    /// Why the first of the failed records failed.
+    pub(super) error: Option<Error>,
 }
 
 /// A batch to be sent.
@@ -214,6 +216,9 @@ impl Batch {
             self.written += count;
             self.sequence = self.sequence.map(|sequence| sequence_after(sequence, count));
         }
+        if let Err(error) = &base {
+            outcome.error.get_or_insert_with(|| error.clone());
+        }
         self.parts.push(Part { first: self.answered, base: base.map_err(Arc::new) });
         self.answered += count;
         (self.in_doubt, self.refused, self.attempts) = (false, None, 0);
@@ -264,6 +269,7 @@ impl Batch {
             return;
         }
         self.is_abandoned = true;
+        outcome.error.get_or_insert_with(|| error.clone());
         let written = usize::try_from(self.written).unwrap_or(0);
         outcome.delivered += written;
         outcome.failed += self.records().saturating_sub(written);

@@ -163,6 +163,23 @@ impl Queue {
         true
     }
 
+    /// Fails every batch that is not in flight.
+    pub(super) fn discard(&mut self, error: &Error, outcome: &mut Outcome) {
+        self.seal();
+        let (failed, ready) = (std::mem::take(&mut self.failed), std::mem::take(&mut self.ready));
+        for batch in failed.into_iter().chain(ready) {
+            self.give_up(batch, error, outcome);
+        }
+    }
+
+    /// Gives up the identity. Only abandoned batches may be left; their answers are ignored.
+    pub(super) fn restart(&mut self, outcome: &mut Outcome) {
+        for batch in self.in_flight.drain(..) {
+            batch.fail(&Error::Closed, outcome);
+        }
+        (self.identity, self.gap, self.retry_at, self.failures) = (None, None, None, 0);
+    }
+
     /// Closes the open batch.
     pub(super) fn seal(&mut self) {
         self.ready.extend(self.open.take());
@@ -289,7 +306,7 @@ impl Queue {
     }
 
     /// Whether an earlier batch has yet to be accepted, so that `batch` could not be.
-    fn misses_one_before(&self, batch: &Batch) -> bool {
+    pub(super) fn misses_one_before(&self, batch: &Batch) -> bool {
         let mut open = self.in_flight.iter().chain(&self.failed);
         self.gap.is_some() || open.any(|other| other.id < batch.id)
     }

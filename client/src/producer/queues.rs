@@ -10,6 +10,7 @@ use bytes::BytesMut;
 
 use super::ProducerConfig;
 use super::delivery::Promise;
+use super::gate::Gate;
 use super::outgoing::{Batch, Outcome, Taken, now_ms};
 use super::queue::{Answer, Due, Lease, Limits, Queue};
 use crate::batch::{Builder, Sealed, encoded_bytes_max};
@@ -29,6 +30,8 @@ const SPARE_MAX: usize = 16;
 pub(super) struct Queues {
     config: ProducerConfig,
     pub(super) all: Vec<Queue>,
+    /// The current transaction, if the producer is transactional.
+    pub(super) gate: Option<Gate>,
     topics: HashMap<Arc<str>, TopicQueues>,
     next_id: u64,
     outstanding: BTreeSet<u64>,
@@ -84,6 +87,7 @@ impl Queues {
         Self {
             config,
             all: Vec::new(),
+            gate: None,
             topics: HashMap::new(),
             next_id: 0,
             outstanding: BTreeSet::new(),
@@ -261,9 +265,10 @@ impl Queues {
         self.next_id
     }
 
-    /// Whether every batch older than `target` has been answered.
+    /// Whether every batch older than `target` has been answered, and so has AddPartitionsToTxn.
     pub(super) fn settled(&self, target: u64) -> bool {
-        self.closed || self.outstanding.first().is_none_or(|oldest| *oldest >= target)
+        let is_answered = self.outstanding.first().is_none_or(|oldest| *oldest >= target);
+        self.closed || (is_answered && !self.gate.as_ref().is_some_and(Gate::is_adding))
     }
 
     /// Takes no more records, and sends those that are here at once. Returns as [`Queues::flush`].
@@ -290,6 +295,9 @@ impl Queues {
     /// Drops everything; whoever waits is told that the producer is closed.
     pub(super) fn close(&mut self) {
         self.closed = true;
+        if let Some(gate) = &mut self.gate {
+            gate.fail(Error::Closed);
+        }
         self.all.clear();
         self.topics.clear();
         self.outstanding.clear();
@@ -384,6 +392,15 @@ impl Queues {
             return;
         };
         let batch = queue.in_flight.remove(position);
+        let answer = match answer {
+            // A transaction cannot continue under a new identity.
+            Answer::OutOfOrder(error)
+                if self.gate.is_some() && !queue.misses_one_before(&batch) =>
+            {
+                Answer::Refused(error)
+            }
+            answer => answer,
+        };
         queue.file(batch, answer, limits, outcome);
         self.finish(index, outcome);
     }
@@ -405,13 +422,18 @@ impl Queues {
 
     /// Ends what the queue at `index` has given up because of a gap, and removes the ended from the
     /// outstanding ones.
-    fn finish(&mut self, index: usize, outcome: &mut Outcome) {
+    pub(super) fn finish(&mut self, index: usize, outcome: &mut Outcome) {
         let queue = &mut self.all[index];
         if queue.in_flight.is_empty() {
             queue.close_gap(self.config.delivery_timeout, outcome);
         }
         for id in queue.ended.drain(..) {
             self.outstanding.remove(&id);
+        }
+        if let Some(error) = outcome.error.take()
+            && let Some(gate) = &mut self.gate
+        {
+            gate.fail(error);
         }
         for memory in outcome.memory.drain(..) {
             self.keep(memory);

@@ -9,6 +9,7 @@ use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
 
 use super::Acks;
+use super::gate::Session;
 use super::outgoing::Taken;
 use super::queue::Answer;
 use crate::batch::Stamped;
@@ -44,17 +45,20 @@ impl Load {
         acks: Acks,
         timeout_ms: i32,
         extra: Duration,
+        session: Option<&Session>,
     ) -> (Result<End>, Vec<Sent>) {
         let connection = self.connection;
-        let end = connection
-            .version::<ProduceRequest>()
-            .map(|version| body(version, acks, timeout_ms, self.topics.into_iter().collect()))
-            .and_then(|body| match acks {
-                Acks::None => {
-                    connection.submit_unanswered::<ProduceRequest>(body).map(End::Written)
-                }
-                _ => connection.submit_pieces::<ProduceRequest>(body, extra).map(End::Answered),
-            });
+        let version_max =
+            session.map_or(i16::MAX, |session| session.protocol.produce_version_max());
+        let id = session.map(|session| session.coordinator.key.as_str());
+        let end = connection.version::<ProduceRequest>().and_then(|version| {
+            let version = version.min(version_max);
+            let body = body(version, id, acks, timeout_ms, self.topics.into_iter().collect());
+            match acks {
+                Acks::None => connection.submit_unanswered(body).map(End::Written),
+                _ => connection.submit_pieces(body, version, extra).map(End::Answered),
+            }
+        });
         (end, self.batches)
     }
 }
@@ -80,26 +84,30 @@ impl End {
 type Topic = (Arc<str>, Vec<(i32, Stamped)>);
 
 /// The body of a Produce request in pieces, so that records are not copied. Same bytes as kafka-protocol's.
-fn body(version: i16, acks: Acks, timeout_ms: i32, topics: Vec<Topic>) -> Vec<Bytes> {
+fn body(
+    version: i16,
+    transactional_id: Option<&str>,
+    acks: Acks,
+    timeout_ms: i32,
+    topics: Vec<Topic>,
+) -> Vec<Bytes> {
     let mut body =
         Body { flexible: version >= FLEXIBLE, head: BytesMut::new(), pieces: Vec::new() };
-    if body.flexible {
-        body.head.put_u8(0);
-    } else {
-        body.head.put_i16(-1);
+    match transactional_id {
+        Some(id) => body.text(id),
+        None if body.flexible => body.head.put_u8(0),
+        None => body.head.put_i16(-1),
     }
     body.head.put_i16(acks.code());
     body.head.put_i32(timeout_ms);
     body.count(topics.len());
     for (topic, partitions) in topics {
-        if body.flexible {
-            body.varint(topic.len() + 1);
-        } else {
-            body.head.put_i16(i16::try_from(topic.len()).unwrap_or(i16::MAX));
-        }
-        body.head.put_slice(topic.as_bytes());
+        body.text(&topic);
         body.count(partitions.len());
-        for (partition, batch) in partitions {
+        for (partition, mut batch) in partitions {
+            if transactional_id.is_some() {
+                batch.set_transactional();
+            }
             body.head.put_i32(partition);
             body.count(batch.len());
             let (header, records) = batch.finish();
@@ -134,6 +142,15 @@ impl Body {
             rest >>= 7;
         }
         self.head.put_u8(rest.to_le_bytes()[0]);
+    }
+
+    fn text(&mut self, text: &str) {
+        if self.flexible {
+            self.varint(text.len() + 1);
+        } else {
+            self.head.put_i16(i16::try_from(text.len()).unwrap_or(i16::MAX));
+        }
+        self.head.put_slice(text.as_bytes());
     }
 
     /// The length of an array or of bytes.
@@ -202,6 +219,7 @@ fn judge(answer: &PartitionProduceResponse, topic: &str) -> Answer {
         | ErrorCode::KafkaStorageError => Answer::TryAgain { error, in_doubt: true },
         ErrorCode::UnknownServerError => Answer::TryAgain { error, in_doubt: true },
         ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => Answer::TooLarge(error),
+        ErrorCode::ConcurrentTransactions => Answer::TryAgain { error, in_doubt: false },
         code if code.is_retriable() => Answer::TryAgain { error, in_doubt: false },
         _ => Answer::Refused(error),
     }
@@ -268,8 +286,14 @@ mod tests {
     fn the_pieces_are_what_kafka_protocol_writes_in_every_version() {
         let topics = |version, acks| {
             let two = vec![(0, batch("a")), (300, batch("bcd"))];
-            body(version, acks, 1234, vec![(Arc::from("one"), two), (Arc::from("two"), vec![])])
-                .concat()
+            body(
+                version,
+                None,
+                acks,
+                1234,
+                vec![(Arc::from("one"), two), (Arc::from("two"), vec![])],
+            )
+            .concat()
         };
         let data = |index, value: &str| {
             let records = Some(batch(value).into_bytes());

@@ -12,6 +12,7 @@ use bytes::BytesMut;
 use kafka_protocol::messages::{InitProducerIdRequest, ProduceResponse};
 use tokio::sync::mpsc;
 
+use super::gate::{Addition, Session};
 use super::outgoing::Outcome;
 use super::queue::{Answer, Due, Lease, Limits};
 use super::request::{Load, Sent, failed, read_answer};
@@ -31,6 +32,8 @@ pub(super) struct Sender {
     notify: mpsc::UnboundedSender<Event>,
     brokers: HashMap<BrokerId, Broker>,
     lease: Option<Lease>,
+    /// Set if the producer is transactional; its identity then comes from the gate and not from `lease`.
+    session: Option<Session>,
     generation: u64,
     identifying: Attempts,
     refreshing: Attempts,
@@ -72,6 +75,7 @@ enum Event {
         result: Result<()>,
     },
     Identified(Result<Identity>),
+    Added(Result<()>),
     Refreshed(Result<()>),
 }
 
@@ -105,7 +109,9 @@ impl Sender {
     pub(super) fn new(shared: Arc<Shared>) -> Self {
         let (notify, events) = mpsc::unbounded_channel();
         let lease = Lease { identity: Identity::NONE, generation: u64::MAX };
+        let session = shared.queues().gate.as_ref().map(|gate| gate.session.clone());
         Self {
+            session,
             lease: (!shared.config.idempotent).then_some(lease),
             shared,
             events,
@@ -162,9 +168,28 @@ impl Sender {
                 break;
             }
         }
+        self.drive_transaction(now, &mut wake, &mut outcome);
         self.refresh_stale(now, &mut wake);
         self.settle(&outcome);
         wake
+    }
+
+    /// Drops the batches of a failed transaction, and adds the partitions that a V1 transaction lacks.
+    fn drive_transaction(&self, now: Instant, wake: &mut Option<Instant>, outcome: &mut Outcome) {
+        let Some(session) = &self.session else { return };
+        let mut queues = self.shared.queues();
+        queues.discard(outcome);
+        match queues.next_addition(now) {
+            Addition::None => {}
+            Addition::At(at) => sooner(wake, at),
+            Addition::Now(identity, places) => {
+                let (coordinator, notify) = (Arc::clone(&session.coordinator), self.notify.clone());
+                tokio::spawn(async move {
+                    let result = coordinator.add_partitions(identity, &places).await;
+                    let _ = notify.send(Event::Added(result));
+                });
+            }
+        }
     }
 
     /// Has closed batches compressed, each on a thread for such work, while others are sent.
@@ -214,7 +239,11 @@ impl Sender {
                 }
                 Due::Now { bytes, generation } => (bytes, generation),
             };
-            let Some(lease) = self.lease_from(generation, now, wake) else { continue };
+            let lease = match &mut queues.gate {
+                Some(gate) => gate.admit(index),
+                None => self.lease_from(generation, now, wake),
+            };
+            let Some(lease) = lease else { continue };
             let queue = &queues.all[index];
             let (topic, partition) = (Arc::clone(&queue.topic), queue.partition);
             let Some(broker) = shared.cluster.leader(&topic, partition) else {
@@ -288,7 +317,8 @@ impl Sender {
 
     fn send(&mut self, broker: BrokerId, load: Load) {
         let timeout_ms = millis(self.shared.cluster.config.request_timeout);
-        let (pending, batches) = load.submit(self.shared.config.acks, timeout_ms, GRACE);
+        let (pending, batches) =
+            load.submit(self.shared.config.acks, timeout_ms, GRACE, self.session.as_ref());
         self.brokers.entry(broker).or_default().in_flight += 1;
         let notify = self.notify.clone();
         tokio::spawn(async move {
@@ -362,6 +392,12 @@ impl Sender {
                     self.generation += 1;
                     self.lease = Some(Lease { identity, generation: self.generation });
                 }
+            }
+            Event::Added(result) => {
+                if let Some(gate) = &mut self.shared.queues().gate {
+                    gate.added(result, Instant::now());
+                }
+                self.shared.settled.notify_waiters();
             }
             Event::Refreshed(result) => {
                 // An election takes a while, in which brokers need not be asked over and over.

@@ -1,0 +1,77 @@
+//! What a transactional producer needs from a consumer to commit its offsets, and to repeat an aborted transaction (KIP-447).
+
+use std::collections::BTreeMap;
+
+use super::{Phase, no_group};
+use crate::consumer::{Consumer, Start};
+use crate::{Result, TopicPartition};
+
+/// A consumer's group membership at one moment. The coordinator rejects a transaction's offsets if it is out of date, because
+/// another member may have the partitions by then.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct GroupMetadata {
+    pub(crate) group: String,
+    pub(crate) member: String,
+    pub(crate) generation: i32,
+    pub(crate) instance: Option<String>,
+    /// The consumer is subscribed, but is not a member now.
+    pub(crate) is_lost: bool,
+}
+
+impl GroupMetadata {
+    /// For offsets that are committed to `group` without being a member. Only the transactional id fences those.
+    pub fn new(group: impl Into<String>) -> Self {
+        let group = group.into();
+        Self { group, member: String::new(), generation: -1, instance: None, is_lost: false }
+    }
+}
+
+impl Consumer {
+    /// The current membership, for [`crate::TransactionalProducer::send_offsets`]. End each transaction before the next poll: a
+    /// poll can give up partitions, whose offsets would then be missing from the transaction.
+    ///
+    /// # Errors
+    /// [`crate::Error::Invalid`] without a group, or if it has `auto_commit`, which would commit outside the transaction.
+    pub fn group_metadata(&self) -> Result<GroupMetadata> {
+        let group = self.group.as_ref().ok_or_else(no_group)?;
+        let config = &group.link.config;
+        if config.auto_commit.is_some() {
+            let reason = "offsets in transactions require a group with `auto_commit: None`";
+            return Err(crate::Error::Invalid(reason.into()));
+        }
+        if matches!(group.phase, Phase::Out) {
+            return Ok(GroupMetadata::new(&config.id));
+        }
+        let identity = group.link.committer.identity();
+        Ok(GroupMetadata {
+            group: config.id.clone(),
+            member: identity.member,
+            generation: identity.generation,
+            instance: identity.instance,
+            is_lost: identity.generation < 0,
+        })
+    }
+
+    /// The next offset to hand out, for every assigned partition where it is known.
+    pub fn positions(&self) -> BTreeMap<TopicPartition, i64> {
+        let known = self.assigned.iter().filter(|(_, assigned)| assigned.start == Start::At);
+        known.map(|(place, assigned)| (place.clone(), self.position_of(place, assigned))).collect()
+    }
+
+    /// Moves every assigned partition back to the group's committed offset, as is needed after an abort. A partition without one
+    /// restarts where this consumer began to read it.
+    ///
+    /// # Errors
+    /// [`crate::Error::Invalid`] without a group, and those of [`crate::Committer::committed`]. No position has moved then.
+    pub async fn rewind(&mut self) -> Result<()> {
+        let (committer, places) = (self.committer()?, self.assignment());
+        let committed = committer.committed(&places).await?;
+        for place in places {
+            let first = self.assigned.get(&place).and_then(|assigned| assigned.first);
+            if let Some(offset) = committed.get(&place).copied().or(first) {
+                self.seek(&place.topic, place.partition, offset);
+            }
+        }
+        Ok(())
+    }
+}
