@@ -24,6 +24,7 @@ mod usage;
 use jangbu_client::{Client, Config};
 
 use crate::cli::{BenchCommand, LoadArgs};
+use crate::explain::BadUsage;
 use crate::{clusters, output};
 
 use load::{Kind, Load};
@@ -59,6 +60,11 @@ pub(crate) async fn run(command: &BenchCommand, json: bool) -> anyhow::Result<()
         BenchCommand::Engine(args) => return engine::run(args, json).await,
     };
     let load = Load::of(kind, args);
+    if load.commit.is_some() && kind != Kind::Produce {
+        anyhow::bail!(BadUsage(
+            "--commit-interval and --commit-records apply only to `bench produce`"
+        ));
+    }
     let sides = sides(args).await?;
     let mut runs: Vec<Vec<Run>> = sides.iter().map(|_| Vec::new()).collect();
     for round in 0..args.rounds {

@@ -15,6 +15,7 @@ pub(crate) mod schema;
 mod serve;
 pub(crate) mod top;
 mod topic;
+pub(crate) mod txn;
 
 use std::path::PathBuf;
 
@@ -22,7 +23,7 @@ use clap::{Args, Parser, Subcommand};
 
 pub(crate) use bench::{BenchCommand, EngineArgs, LoadArgs};
 pub(crate) use cluster::{BrokerArgs, ClusterCommand, DrainArgs};
-pub(crate) use consume::{ConsumeArgs, MemberProtocol, OutputFormat};
+pub(crate) use consume::{ConsumeArgs, IsolationLevel, MemberProtocol, OutputFormat};
 pub(crate) use get::GetArgs;
 pub(crate) use inspect::{DumpArgs, InspectCommand};
 pub(crate) use produce::{InputFormat, ProduceArgs};
@@ -37,8 +38,8 @@ Exit codes:
   2  invalid command line
   3  no broker is reachable, or no schema registry
   4  invalid row or schema in the input
-  5  topic, partition, group, key, schema, broker or cluster not found
-  6  timed out waiting for a response or acknowledgement
+  5  topic, partition, group, transaction, key, schema, broker or cluster not found
+  6  timed out waiting for a response or acknowledgement, or a transaction timed out
 
 Named clusters are defined in ~/.config/jangbu/clusters.toml (or the file named by JANGBU_CLUSTERS):
   default = \"local\"
@@ -90,6 +91,9 @@ pub(crate) enum Command {
     /// List, describe and delete consumer groups, and reset their offsets.
     #[command(subcommand)]
     Group(group::GroupCommand),
+    /// List, describe and abort transactions.
+    #[command(subcommand)]
+    Txn(txn::TxnCommand),
     /// List, register, check, delete, export and import schemas.
     #[command(subcommand)]
     Schema(schema::SchemaCommand),
@@ -156,6 +160,13 @@ fn key_value(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
         _ => Err("expected KEY=VALUE, for example retention.ms=60000".into()),
+    }
+}
+
+fn positive_duration_ms(text: &str) -> Result<u64, String> {
+    match jangbu_server::config::parse_duration_ms(text)? {
+        0 => Err("must be longer than 0".into()),
+        ms => Ok(ms),
     }
 }
 

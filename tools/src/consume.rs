@@ -18,7 +18,7 @@ use export::Export;
 pub(crate) use export::TABLE_COLUMNS;
 use print::Printer;
 
-use crate::cli::ConsumeArgs;
+use crate::cli::{ConsumeArgs, IsolationLevel};
 use crate::output;
 use crate::progress::{Progress, Unit};
 use crate::stop;
@@ -26,6 +26,8 @@ use crate::topic::connect;
 
 /// How long one look for new records takes; the loop goes on anyway.
 const POLL: Duration = Duration::from_secs(1);
+/// The same before the end offsets, which the position can reach over markers and aborted records without a record to return.
+const POLL_TO_END: Duration = Duration::from_millis(100);
 /// How often a follower looks whether the topic has got more partitions.
 const GROWTH: Duration = Duration::from_secs(5);
 
@@ -119,7 +121,7 @@ pub(crate) async fn run(args: &ConsumeArgs, json: bool) -> anyhow::Result<()> {
         });
         return Ok(());
     }
-    let mut consumer = client.consumer(ConsumerConfig::default());
+    let mut consumer = client.consumer(ConsumerConfig::default().with_isolation(args.isolation));
     for (partition, span) in &spans {
         if args.follow || !span.is_empty() {
             consumer.assign(&args.topic, *partition, span.start);
@@ -151,15 +153,22 @@ pub(crate) async fn run(args: &ConsumeArgs, json: bool) -> anyhow::Result<()> {
     done.and(run.decoder.finish())
 }
 
-/// Each partition asked for, from where the flags say to where it ends now.
+/// Each partition asked for, from where the flags say to where it ends now for this isolation level.
 async fn spans(client: &Client, args: &ConsumeArgs, topic: &Topic) -> anyhow::Result<Spans> {
     let all = topic.partitions.iter().map(|partition| partition.number);
     let partitions: Vec<i32> =
         if args.partitions.is_empty() { all.collect() } else { args.partitions.clone() };
-    let mut spans = Spans::new();
+    let (mut spans, mut held) = (Spans::new(), Vec::new());
     for partition in partitions {
         let find = |at| client.offset(&args.topic, partition, at);
-        let end = find(Position::Latest).await?;
+        let mut end = find(Position::Latest).await?;
+        if args.isolation == IsolationLevel::ReadCommitted {
+            let stable = client.stable_offset(&args.topic, partition).await?;
+            if stable < end {
+                held.push(format!("{stable} in partition {partition}"));
+            }
+            end = stable;
+        }
         let start = match (args.offset, args.timestamp) {
             (Some(offset), _) => offset,
             (_, Some(time)) => find(Position::Timestamp(time.0)).await?,
@@ -169,14 +178,25 @@ async fn spans(client: &Client, args: &ConsumeArgs, topic: &Topic) -> anyhow::Re
         };
         spans.insert(partition, start..end);
     }
+    if let Some(first) = held.first().filter(|_| !args.follow) {
+        let others = match held.len() - 1 {
+            0 => String::new(),
+            count => format!(" and {count} more"),
+        };
+        output::note(&format!(
+            "stopping before open transactions, at offset {first}{others}; see `jangbu txn list --topic {}`",
+            args.topic
+        ));
+    }
     Ok(spans)
 }
 
 impl Run<'_> {
     async fn read(&mut self) -> anyhow::Result<()> {
         let (mut last_flush, mut last_look) = (Instant::now(), Instant::now());
+        let poll = if self.args.follow { POLL } else { POLL_TO_END };
         loop {
-            let records = match self.consumer.poll(POLL).await {
+            let records = match self.consumer.poll(poll).await {
                 Ok(records) => records,
                 Err(error) => {
                     self.pass_deleted(error).await?;
@@ -263,11 +283,14 @@ impl Run<'_> {
 
     /// Forgets partitions that have reached their end.
     fn leave_finished(&mut self) {
-        let (consumer, topic) = (&mut self.consumer, &self.args.topic);
+        let (consumer, topic, out) = (&mut self.consumer, &self.args.topic, &mut self.out);
         self.ends.retain(|partition, end| {
             let is_done = consumer.position(topic, *partition).is_none_or(|at| at >= *end);
             if is_done {
                 consumer.unassign(topic, *partition);
+                if let Out::File(export) = out {
+                    export.advance(*partition, *end);
+                }
             }
             !is_done
         });

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use jangbu_client::schema::{self, code};
-use jangbu_client::{Error, ErrorCode};
+use jangbu_client::{Error, ErrorCode, TransactionError};
 
 use crate::get::Missing;
 use crate::output;
@@ -32,6 +32,11 @@ pub(crate) struct BadUsage(pub &'static str);
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct NotFound(pub String);
+
+/// A time limit of the command has passed; the text says which, and what to do.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct Late(pub String);
 
 /// Prints the error and returns the exit code. A closed standard output is no error: whoever read
 /// it, `head` for instance, has had enough.
@@ -63,7 +68,9 @@ fn is_closed_output(error: &anyhow::Error) -> bool {
 }
 
 fn client_error(error: &anyhow::Error) -> Option<&Error> {
-    error.chain().find_map(|cause| cause.downcast_ref())
+    error.chain().find_map(|cause| {
+        cause.downcast_ref().or_else(|| cause.downcast_ref().map(TransactionError::cause))
+    })
 }
 
 fn registry_error(error: &anyhow::Error) -> Option<&schema::Error> {
@@ -115,6 +122,9 @@ fn code(error: &anyhow::Error) -> u8 {
     if error.is::<BadUsage>() {
         return BAD_USAGE;
     }
+    if error.is::<Late>() {
+        return LATE;
+    }
     // A context is found by asking the error itself, a cause in its chain.
     if error.is::<NotFound>()
         || error.chain().any(|cause| cause.is::<NotFound>() || cause.is::<Missing>())
@@ -131,6 +141,7 @@ fn code(error: &anyhow::Error) -> u8 {
         Some(Error::Broker { code, .. }) => match code {
             ErrorCode::UnknownTopicOrPartition
             | ErrorCode::UnknownTopicId
+            | ErrorCode::TransactionalIdNotFound
             | ErrorCode::GroupIdNotFound => NOT_FOUND,
             ErrorCode::RequestTimedOut => LATE,
             _ => FAILED,
@@ -179,6 +190,12 @@ fn hint(error: &anyhow::Error) -> Option<&'static str> {
         Error::Broker { code: ErrorCode::TopicAlreadyExists, .. } => {
             Some("choose another name, or delete the topic first with `jangbu topic delete NAME`")
         }
+        Error::Broker { code: ErrorCode::TransactionalIdNotFound, .. } => {
+            Some("list transactional ids with `jangbu txn list`")
+        }
+        Error::Broker { code: ErrorCode::InvalidTransactionTimeout, .. } => Some(
+            "the timeout exceeds the brokers' limit; lower it, or run `jangbu config set broker every transaction.max.timeout.ms=MS`",
+        ),
         _ => None,
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::bail;
-use jangbu_engine::batch::Header;
+use jangbu_engine::batch::{Header, Marker};
 use jangbu_engine::inspect::{self, Repair, Report, Store};
 use jangbu_engine::{Entry, EntryKind, Offset, PartitionId};
 use serde_json::{Value, json};
@@ -136,6 +136,8 @@ fn partitions(store: &Store, json: bool) -> anyhow::Result<()> {
                 "first_index": info.indexes.map(|(first, _)| first.0),
                 "last_index": info.indexes.map(|(_, last)| last.0),
                 "buckets": info.buckets,
+                // Null if it is unreadable.
+                "checkpoint_bytes": store.checkpoint(info.id).ok().map(|found| found.map_or(0, |bytes| bytes.len())),
                 "damage": info.damage,
             }))?;
             continue;
@@ -229,6 +231,15 @@ fn dump(store: &Store, args: &DumpArgs, json: bool) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// What a batch is to its transaction, if it has one.
+fn transaction_part(entry: &Entry, header: &Header) -> Option<&'static str> {
+    match Marker::parse(&entry.payload) {
+        Some(marker) if marker.is_commit => Some("commit"),
+        Some(_) => Some("abort"),
+        None => header.is_transactional().then_some("data"),
+    }
+}
+
 fn entry_line(entry: &Entry, header: Option<&Header>, json: bool) -> String {
     let kind = match entry.kind {
         EntryKind::Batch => "batch",
@@ -248,6 +259,7 @@ fn entry_line(entry: &Entry, header: Option<&Header>, json: bool) -> String {
                 "producer_id": h.producer_id,
                 "producer_epoch": h.producer_epoch,
                 "base_sequence": h.base_sequence,
+                "transaction": transaction_part(entry, h),
                 "crc_matches": h.verify_crc(&entry.payload).is_ok(),
             })
         });
@@ -266,9 +278,11 @@ fn entry_line(entry: &Entry, header: Option<&Header>, json: bool) -> String {
             h.producer_id, h.producer_epoch, h.base_sequence
         )
     };
+    let part =
+        transaction_part(entry, h).map(|part| format!(" transaction {part}")).unwrap_or_default();
     let last = entry.next_offset().0.saturating_sub(1);
     format!(
-        "{start} offsets {}..{last} {} records {bytes} bytes {codec} time {}..{}{producer}{crc}",
+        "{start} offsets {}..{last} {} records {bytes} bytes {codec} time {}..{}{producer}{part}{crc}",
         entry.base_offset, h.record_count, h.base_timestamp, h.max_timestamp
     )
 }

@@ -25,6 +25,7 @@ mod stop;
 mod timestamp;
 mod top;
 mod topic;
+mod txn;
 
 use std::process::ExitCode;
 
@@ -61,6 +62,7 @@ async fn run(cli: &Cli) -> anyhow::Result<()> {
         Command::Config(command) => config::run(command, cli.json).await,
         Command::Cluster(command) => cluster::run(command, cli.json).await,
         Command::Group(command) => group::run(command, cli.json).await,
+        Command::Txn(command) => txn::run(command, cli.json).await,
         Command::Schema(command) => schema::run(command, cli.json).await,
         Command::Top(args) => top::run(args, cli.json).await,
         Command::Produce(args) => produce::run(args, cli.json).await,

@@ -15,7 +15,10 @@ mod json;
 mod pace;
 mod parquet;
 mod records;
+mod summary;
+mod transaction;
 mod typed_parquet;
+mod writer;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -23,10 +26,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use bytes::Bytes;
-use jangbu_client::{
-    BatchDelivery, Client, ConfigResource, Error, Producer, ProducerConfig, Record, Stats,
-};
-use serde_json::json;
+use jangbu_client::{BatchDelivery, Client, ConfigResource, Error, ProducerConfig, Record};
+use tokio::sync::mpsc::Receiver;
 
 use batches::Batch;
 use encode::Encoder;
@@ -35,14 +36,19 @@ pub(crate) use input::BadRow;
 use input::{Counter, Row, Rows, fits};
 use pace::Pace;
 pub(crate) use records::from_base64;
+use summary::Summary;
+use transaction::Transaction;
+use writer::Writer;
 
 use crate::cli::ProduceArgs;
-use crate::output;
-use crate::progress::{Progress, Unit, per_second};
+use crate::progress::{Progress, Unit};
 use crate::topic::connect;
 
 /// Answers that are kept until they are looked at; the producer's buffer bounds the records behind.
 const DELIVERIES_MAX: usize = 1 << 12;
+
+/// Ctrl-C also ends the process that feeds a pipe. A transaction waits this long for the signal before it trusts the end of input.
+const SIGNAL_WAIT: Duration = Duration::from_millis(100);
 
 /// Where a record goes, and where it is from.
 struct Place {
@@ -53,14 +59,14 @@ struct Place {
 /// A run of `produce` so far.
 struct Run<'a> {
     args: &'a ProduceArgs,
-    producer: Producer,
+    producer: Writer,
     deliveries: VecDeque<BatchDelivery>,
     progress: Option<Progress>,
     /// None when records go out as fast as they come.
     pace: Option<Pace>,
 }
 
-/// Writes all rows. A bad row ends the run, after everything before it is written.
+/// Writes all rows. A bad row ends the run, after everything before it is written, or with the transaction aborted.
 pub(crate) async fn run(args: &ProduceArgs, json: bool) -> anyhow::Result<()> {
     let encoder = Encoder::load(args).await?.map(Arc::new);
     let inputs = match encoder.as_deref().filter(|encoder| encoder.has_value_schema()) {
@@ -81,34 +87,41 @@ pub(crate) async fn run(args: &ProduceArgs, json: bool) -> anyhow::Result<()> {
         config.record_bytes_max = config.record_bytes_max.max(largest);
         config.batch_bytes_max = config.batch_bytes_max.min(largest);
     }
+    let writer = if args.transactional {
+        let transaction = Transaction::begin(&client, args, &inputs, config, json).await?;
+        Writer::Transactional(Box::new(transaction))
+    } else {
+        Writer::Plain(client.producer(config))
+    };
     let started = Instant::now();
     let mut run = Run {
         args,
-        producer: client.producer(config),
+        producer: writer,
         deliveries: VecDeque::new(),
         progress: total.map(|total| Progress::new(total, Unit::Bytes)),
         pace: args.rate.map(|rate| Pace::new(rate, started)),
     };
     let read = Counter::default();
-    let mut batches = batches::read(inputs, args, encoder, &read);
-    let mut outcome = Ok(());
-    while let Some(batch) = batches.recv().await {
-        outcome = match batch {
-            Ok(batch) => run.send(batch, &read).await,
-            Err(error) => Err(error),
-        };
-        if outcome.is_err() {
-            break;
-        }
-    }
-    run.producer.flush().await;
-    let settled = run.settle(0).await;
+    let loaded = run.load(batches::read(inputs, args, encoder, &read), &read).await;
     if let Some(progress) = &run.progress {
         progress.finish();
     }
-    let told = summary(&args.topic, run.producer.stats(), read.get(), started.elapsed(), json);
+    let (ended, done) = match &mut run.producer {
+        Writer::Plain(_) => (None, loaded),
+        Writer::Transactional(transaction) => {
+            let (outcome, done) = transaction.end(loaded).await;
+            (Some((transaction.id.clone(), outcome)), done)
+        }
+    };
+    let summary = Summary {
+        topic: &args.topic,
+        stats: run.producer.stats(),
+        input_bytes: read.get(),
+        elapsed: started.elapsed(),
+        transaction: ended.as_ref().map(|(id, outcome)| (id.as_str(), *outcome)),
+    };
     // Nobody may be left to read the summary. What went wrong before is told all the same.
-    outcome.and(settled).and(told)
+    done.and(summary.print(json))
 }
 
 /// The largest batch that the topic takes, if it is there and says so.
@@ -119,6 +132,49 @@ async fn batch_bytes_max(client: &Client, topic: &str) -> Option<usize> {
 }
 
 impl Run<'_> {
+    /// Sends all rows and waits until they are acknowledged. A transaction stops at the first reason not to commit.
+    async fn load(
+        &mut self,
+        batches: Receiver<anyhow::Result<Batch>>,
+        read: &Counter,
+    ) -> anyhow::Result<()> {
+        let Writer::Transactional(transaction) = &self.producer else {
+            let sent = self.send_all(batches, read).await;
+            return sent.and(self.flush().await);
+        };
+        let interruption = transaction.interruption();
+        // Only input of known size shows progress.
+        let is_pipe = self.progress.is_none();
+        let loading = async {
+            self.send_all(batches, read).await?;
+            if is_pipe {
+                tokio::time::sleep(SIGNAL_WAIT).await;
+            }
+            self.flush().await
+        };
+        tokio::select! {
+            biased;
+            reason = interruption => Err(reason),
+            loaded = loading => loaded,
+        }
+    }
+
+    async fn send_all(
+        &mut self,
+        mut batches: Receiver<anyhow::Result<Batch>>,
+        read: &Counter,
+    ) -> anyhow::Result<()> {
+        while let Some(batch) = batches.recv().await {
+            self.send(batch?, read).await?;
+        }
+        Ok(())
+    }
+
+    async fn flush(&mut self) -> anyhow::Result<()> {
+        self.producer.flush().await?;
+        self.settle(0).await
+    }
+
     async fn send(&mut self, batch: Batch, read: &Counter) -> anyhow::Result<()> {
         self.keep_rate(batch.rows.len()).await;
         let (records, places) = self.as_asked(batch.rows);
@@ -194,44 +250,4 @@ impl Run<'_> {
             tokio::time::sleep(wait).await;
         }
     }
-}
-
-fn summary(
-    topic: &str,
-    stats: Stats,
-    input_bytes: u64,
-    elapsed: Duration,
-    as_json: bool,
-) -> anyhow::Result<()> {
-    let rate = per_second(stats.records, elapsed);
-    let seconds = elapsed.as_secs_f64();
-    if as_json {
-        output::json_line(&json!({
-            "topic": topic,
-            "records": stats.records,
-            "failed": stats.failed,
-            "input_bytes": input_bytes,
-            "wire_bytes": stats.bytes,
-            "batches": stats.batches,
-            "retries": stats.retries,
-            "seconds": (seconds * 1000.0).round() / 1000.0,
-            "records_per_second": rate,
-        }))?;
-        return Ok(());
-    }
-    output::note(&format!(
-        "{} records written to {topic} in {seconds:.1} s ({} records/s, {} read, {} sent, {} batches, {} retries{})",
-        output::grouped(stats.records),
-        output::grouped(rate),
-        output::human_bytes(input_bytes),
-        output::human_bytes(stats.bytes),
-        output::grouped(stats.batches),
-        stats.retries,
-        if stats.failed > 0 {
-            format!(", {} FAILED", output::grouped(stats.failed))
-        } else {
-            String::new()
-        },
-    ));
-    Ok(())
 }

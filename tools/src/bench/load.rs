@@ -40,6 +40,13 @@ impl Kind {
     }
 }
 
+/// When a transactional producer commits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Commit {
+    Interval(Duration),
+    Records(u64),
+}
+
 /// The load of one run.
 #[derive(Debug, Clone)]
 pub(crate) struct Load {
@@ -59,6 +66,8 @@ pub(crate) struct Load {
     pub measured: Duration,
     pub warm_up: Duration,
     pub producer: ProducerConfig,
+    /// Set if records are written in transactions.
+    pub commit: Option<Commit>,
 }
 
 impl Load {
@@ -67,8 +76,10 @@ impl Load {
         let latency = kind == Kind::Latency;
         let linger = args.linger.unwrap_or(if latency { 0 } else { 5 });
         let defaults = ProducerConfig::default();
+        let interval = args.commit_interval.map(|ms| Commit::Interval(Duration::from_millis(ms)));
         Self {
             kind,
+            commit: interval.or(args.commit_records.map(Commit::Records)),
             partitions: args.partitions,
             replication_factor: args.replication_factor,
             configs: args.configs.clone(),
@@ -103,6 +114,11 @@ impl Load {
 
     /// For scripts and for the head of the report.
     pub(crate) fn to_json(&self) -> Value {
+        let (interval_ms, records) = match self.commit {
+            Some(Commit::Interval(interval)) => (Some(interval.as_millis()), None),
+            Some(Commit::Records(records)) => (None, Some(records)),
+            None => (None, None),
+        };
         json!({
             "what": self.kind.name(),
             "partitions": self.partitions,
@@ -120,6 +136,8 @@ impl Load {
             "compression": self.producer.compression.to_string(),
             "acks": self.producer.acks.to_string(),
             "idempotent": self.producer.idempotent,
+            "commit_interval_ms": interval_ms,
+            "commit_records": records,
         })
     }
 }

@@ -2,6 +2,7 @@
 
 mod consume;
 mod produce;
+mod transactions;
 
 use std::time::{Duration, Instant};
 
@@ -26,7 +27,9 @@ const CLOSE_MAX: Duration = Duration::from_secs(10);
 pub(crate) struct Run {
     /// Records that were acknowledged, or read, while it was measured.
     pub records: u64,
-    /// Bytes of their values.
+    /// Transactions that were committed, if there were any.
+    pub transactions: Option<u64>,
+    /// Bytes of the records' values.
     pub bytes: u64,
     /// How long it was measured.
     pub seconds: f64,
@@ -53,6 +56,11 @@ impl Run {
         to_f64(self.records) / self.seconds
     }
 
+    /// Commits a second.
+    pub(crate) fn transactions_per_second(&self) -> Option<f64> {
+        self.transactions.map(|count| to_f64(count) / self.seconds)
+    }
+
     /// CPU seconds of the broker per 10^9 bytes of values.
     pub(crate) fn broker_cpu_per_gb(&self) -> Option<f64> {
         self.broker.map(|used| used.cpu_s / to_f64(self.bytes) * 1e9)
@@ -67,6 +75,9 @@ impl Run {
     pub(crate) fn in_a_line(&self) -> String {
         let mut line =
             format!("{:.1} MB/s, {:.0} records/s", self.mb_per_second(), self.records_per_second());
+        if let Some(rate) = self.transactions_per_second() {
+            line += &format!(", {rate:.1} transactions/s");
+        }
         for (latencies, what) in
             [(&self.acknowledged, "ack latency"), (&self.end_to_end, "end-to-end latency")]
         {
@@ -86,6 +97,8 @@ impl Run {
             "seconds": self.seconds,
             "mb_per_s": self.mb_per_second(),
             "records_per_s": self.records_per_second(),
+            "transactions": self.transactions,
+            "transactions_per_s": self.transactions_per_second(),
             "acknowledged": self.acknowledged.as_ref().map(Latencies::to_json),
             "end_to_end": self.end_to_end.as_ref().map(Latencies::to_json),
             "broker_cpu_s_per_gb": self.broker_cpu_per_gb(),
@@ -148,6 +161,7 @@ impl<'a> Meter<'a> {
         };
         Ok(Run {
             records,
+            transactions: None,
             bytes: records * self.record_bytes,
             seconds,
             points: self.points,
@@ -162,6 +176,12 @@ impl<'a> Meter<'a> {
 /// Does the load once.
 pub(crate) async fn measure(load: &Load, side: &Side) -> anyhow::Result<Run> {
     let topic = load.topic();
+    if let Some(commit) = load.commit {
+        side.client.create_topic(&topic).await?;
+        let done = transactions::measure(load, side, &topic.name, commit).await;
+        let deleted = side.client.delete_topic(&topic.name).await;
+        return done.and_then(|run| Ok(deleted.map(|()| run)?));
+    }
     let mut producers = Vec::new();
     for _ in 0..load.producers {
         producers.push(Side::connect(&side.brokers).await?.producer(load.producer.clone()));

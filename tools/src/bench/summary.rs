@@ -45,6 +45,7 @@ impl Summary {
         let mut figures = vec![
             figure("MB/s", runs, |run| Some(run.mb_per_second())),
             figure("records/s", runs, |run| Some(run.records_per_second())),
+            figure("transactions/s", runs, Run::transactions_per_second),
         ];
         let acknowledged: fn(&Run) -> Option<&Latencies> = |run| run.acknowledged.as_ref();
         let end_to_end: fn(&Run) -> Option<&Latencies> = |run| run.end_to_end.as_ref();

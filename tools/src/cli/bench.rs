@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use jangbu_client::{Acks, Compression};
 
-use super::{Brokers, key_value};
+use super::{Brokers, key_value, positive_duration_ms};
 
 const EXAMPLES: &str = "\
 Each run creates a temporary topic and deletes it afterwards, even on Ctrl-C; a second Ctrl-C exits immediately.
@@ -28,6 +28,8 @@ pub(crate) enum BenchCommand {
     #[command(after_help = "\
 Examples:
   jangbu bench produce --size 100 --seconds 30
+  jangbu bench produce --commit-interval 100ms
+  jangbu bench produce --commit-records 2 --partitions 2 --producers 32 --size 100
   jangbu bench produce --partitions 100 --against 127.0.0.1:9192 --rounds 5")]
     Produce(LoadArgs),
     /// Fill a topic, then measure how fast it is consumed.
@@ -107,6 +109,13 @@ pub(crate) struct LoadArgs {
     /// Disable idempotence, so a retried batch may be written twice
     #[arg(long)]
     pub not_idempotent: bool,
+    /// Produce in transactions and commit each this long after it began (`produce` only)
+    #[arg(long, value_name = "DURATION", value_parser = positive_duration_ms, conflicts_with_all = ["rate", "acks", "not_idempotent"])]
+    pub commit_interval: Option<u64>,
+    /// Produce in transactions of this many records, which go to consecutive partitions (`produce` only)
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..),
+        conflicts_with_all = ["commit_interval", "rate", "acks", "not_idempotent"])]
+    pub commit_records: Option<u64>,
     /// Time a producer waits to fill a batch [default: 5ms; 0 for `latency`]
     #[arg(long, value_name = "DURATION", value_parser = jangbu_server::config::parse_duration_ms)]
     pub linger: Option<u64>,

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
+use jangbu_client::Isolation;
 
 use super::Brokers;
 use crate::consume::template::Template;
@@ -10,7 +11,8 @@ use crate::registry::RegistryArgs;
 use crate::timestamp::Timestamp;
 
 const CONSUME_EXAMPLES: &str = "\
-Without --follow, the command stops at the end offsets the topic had when it started.
+Without --follow, the command stops at the end offsets the topic had when it started. With --isolation
+read-committed it skips aborted records, and stops where the oldest open transaction of each partition begins.
 
 Formats:
   value      value, newline
@@ -36,6 +38,7 @@ Template placeholders (as in kcat -f):
 
 Examples:
   jangbu consume flights --from-beginning --count 10
+  jangbu consume flights --from-beginning --isolation read-committed
   jangbu consume flights --follow --format key-value
   jangbu consume flights --from-beginning --template '%p@%o %k: %s\\n'
   jangbu consume flights --timestamp 2026-01-31T12:00:00Z --format json > flights.jsonl
@@ -71,6 +74,9 @@ pub(crate) struct ConsumeArgs {
     /// Group protocol: client-side assignment (classic) or broker-side assignment (consumer, KIP-848)
     #[arg(long, value_enum, value_name = "PROTOCOL", default_value_t, requires = "group")]
     pub group_protocol: MemberProtocol,
+    /// Which transactional records to read
+    #[arg(long, value_enum, value_name = "LEVEL", default_value_t)]
+    pub isolation: IsolationLevel,
     /// Keep waiting for new records
     #[arg(long)]
     pub follow: bool,
@@ -104,6 +110,27 @@ pub(crate) struct ConsumeArgs {
     pub registry: RegistryArgs,
     #[command(flatten)]
     pub brokers: Brokers,
+}
+
+/// Kafka's `isolation.level`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
+pub(crate) enum IsolationLevel {
+    /// All records, including those of open and aborted transactions.
+    #[default]
+    #[value(alias = "read_uncommitted")]
+    ReadUncommitted,
+    /// Records outside transactions and those of committed ones.
+    #[value(alias = "read_committed")]
+    ReadCommitted,
+}
+
+impl From<IsolationLevel> for Isolation {
+    fn from(level: IsolationLevel) -> Self {
+        match level {
+            IsolationLevel::ReadUncommitted => Self::Uncommitted,
+            IsolationLevel::ReadCommitted => Self::Committed,
+        }
+    }
 }
 
 /// The protocol of a group.

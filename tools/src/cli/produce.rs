@@ -1,9 +1,10 @@
 //! The arguments of `jangbu produce`.
 
+use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum};
 use jangbu_client::{Compression, Header};
 
-use super::Brokers;
+use super::{Brokers, positive_duration_ms};
 use crate::registry::RegistryArgs;
 
 const PRODUCE_EXAMPLES: &str = "\
@@ -26,11 +27,16 @@ For a directory, all files are read in name order, and each file's extension sel
 
 Records with the same key go to the same partition, in order and exactly once, even if brokers restart.
 
+With --transactional, consumers that use read-committed isolation see all of the input or none of it: a bad row, an error,
+Ctrl-C or the timeout aborts the transaction. If the process is killed, they wait until the timeout, until the same files
+are loaded again, or until `jangbu txn abort`.
+
 Examples:
   echo hello | jangbu produce greetings
   jangbu produce flights flights.csv --key tailnum --compression lz4
   jangbu produce events events.jsonl --key user --rate 1000
   jangbu produce trips trips.parquet --key id
+  jangbu produce trips trips.parquet --transactional --transaction-timeout 10m
   jangbu produce flights flights.csv --schema flights-value --key tailnum --null NA
   echo '{\"id\":7,\"total\":\"12.50\"}' | jangbu produce orders --schema orders-value --schema-version 2
   jangbu produce orders orders.parquet --schema orders-value --message shop.Order --key id --key-schema orders-key
@@ -81,6 +87,15 @@ pub(crate) struct ProduceArgs {
     /// Maximum records per second
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub rate: Option<u32>,
+    /// Write all of the input in one transaction, or none of it
+    #[arg(long)]
+    pub transactional: bool,
+    /// Transactional id; an open transaction with this id is aborted [default: derived from the topic, host and files]
+    #[arg(long, value_name = "ID", requires = "transactional", value_parser = NonEmptyStringValueParser::new())]
+    pub transactional_id: Option<String>,
+    /// Time allowed from the first record to the commit; at most the broker's transaction.max.timeout.ms
+    #[arg(long, value_name = "DURATION", default_value = "60s", requires = "transactional", value_parser = positive_duration_ms)]
+    pub transaction_timeout: u64,
     #[command(flatten)]
     pub schema: SchemaArgs,
     /// Cell text that stands for null, such as NA (csv, with --schema)

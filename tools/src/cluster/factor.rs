@@ -16,8 +16,12 @@ use super::{LOOK, MOVES_AT_A_TIME, carry_out, plan};
 use crate::cli::AlterArgs;
 use crate::topic::{connect, warning};
 
-const INTERNAL_TOPICS: [&str; 2] = ["__consumer_offsets", "__jangbu_schemas"];
-const OFFSETS_FACTOR: &str = "offsets.topic.replication.factor";
+/// The internal topics, each with the broker config whose replication factor the controller maintains for it.
+const INTERNAL_TOPICS: [(&str, &str); 3] = [
+    ("__consumer_offsets", "offsets.topic.replication.factor"),
+    ("__jangbu_schemas", "offsets.topic.replication.factor"),
+    ("__transaction_state", "transaction.state.log.replication.factor"),
+];
 /// How long the metadata of a broker may lag behind a completed reassignment.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -71,15 +75,14 @@ async fn check_lowering(
              `jangbu config set topic {name} min.insync.replicas={factor}`"
         );
     }
-    if INTERNAL_TOPICS.contains(&name)
+    if let Some((_, config)) = INTERNAL_TOPICS.iter().find(|(topic, _)| *topic == name)
         && let Some(controller) = view.cluster.controller
-        && let Some(minimum) =
-            number(client, &ConfigResource::Broker(controller), OFFSETS_FACTOR).await?
+        && let Some(minimum) = number(client, &ConfigResource::Broker(controller), config).await?
         && factor < minimum
     {
         bail!(
             "the controller keeps {name} at {minimum} replicas; lower that first with \
-             `jangbu config set broker every {OFFSETS_FACTOR}={factor}`"
+             `jangbu config set broker every {config}={factor}`"
         );
     }
     Ok(())

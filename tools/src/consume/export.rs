@@ -28,7 +28,7 @@ use self::table::{Field, Sink, Table};
 use self::text::{Style, Text};
 use super::Spans;
 use super::decode::{Decoded, Decoder};
-use crate::cli::ConsumeArgs;
+use crate::cli::{ConsumeArgs, IsolationLevel};
 use crate::explain::BadUsage;
 
 /// Time between two ends that are kept, while records come.
@@ -51,6 +51,9 @@ struct Kept {
     /// Whether the records are decoded.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     decoded: bool,
+    /// Whether open and aborted transactions are left out.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    read_committed: bool,
     /// The columns from schemas, once a table of decoded records has rows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     columns: Option<Vec<Field>>,
@@ -123,6 +126,12 @@ impl Kept {
                 "{to} was exported {how} --decode; resume it {how} that flag, or export to another file"
             );
         }
+        if self.read_committed != (args.isolation == IsolationLevel::ReadCommitted) {
+            let level = if self.read_committed { "read-committed" } else { "read-uncommitted" };
+            bail!(
+                "{to} was exported with --isolation {level}; resume it with that level, or export to another file"
+            );
+        }
         Ok(())
     }
 }
@@ -171,6 +180,7 @@ impl Export {
                 end: 0,
                 next: BTreeMap::new(),
                 decoded: args.decode,
+                read_committed: args.isolation == IsolationLevel::ReadCommitted,
                 columns: None,
             },
         };
@@ -213,6 +223,14 @@ impl Export {
         self.kept.next.insert(received.partition, received.offset + 1);
         self.is_dirty = true;
         Ok(())
+    }
+
+    /// Notes that every record of a partition below `end` is written, so that a resumed export skips trailing markers.
+    pub(super) fn advance(&mut self, partition: i32, end: i64) {
+        if let Some(next) = self.kept.next.get_mut(&partition).filter(|next| **next < end) {
+            *next = end;
+            self.is_dirty = true;
+        }
     }
 
     /// Keeps where the file ends, when it is time.

@@ -41,6 +41,7 @@ pub(super) async fn run(
     let mut consumer = client.consumer(ConsumerConfig {
         group: Some(GroupConfig { protocol, auto_commit: None, ..GroupConfig::new(group) }),
         offset_reset: reset,
+        isolation: args.isolation.into(),
         ..ConsumerConfig::default()
     });
     consumer.subscribe(&[&args.topic])?;
@@ -79,6 +80,12 @@ async fn read(
     let mut without = 0;
     while args.count.is_none_or(|count| printed < count) {
         match tokio::time::timeout(QUIET, consumer.next_record()).await {
+            // The partition ended in a marker or an aborted record, and this one came later.
+            Ok(Ok(late)) if !args.follow && late.offset >= end(ahead, late.partition) => {
+                consumer.seek(&args.topic, late.partition, late.offset);
+                consumer.pause(&args.topic, late.partition);
+                continue;
+            }
             Ok(received) => {
                 let received = received?;
                 *pending = Some((received.partition, received.offset));

@@ -17,11 +17,13 @@ struct Row<'a> {
     committed: Option<i64>,
     /// None for a partition that is gone or has no leader.
     end: Option<i64>,
+    /// The last stable offset.
+    stable: Option<i64>,
     member: Option<&'a GroupMember>,
 }
 
 impl Row<'_> {
-    /// Records that are not read yet; negative when there are fewer than are committed.
+    /// Offsets that are not read yet, transaction markers included; negative when there are fewer than are committed.
     fn lag(&self) -> Option<i64> {
         Some(self.end? - self.committed?)
     }
@@ -81,7 +83,10 @@ async fn rows<'a>(client: &Client, group: &'a GroupDescription) -> anyhow::Resul
     let all: BTreeSet<&TopicPartition> = committed.keys().chain(readers.keys().copied()).collect();
     let all: Vec<TopicPartition> = all.into_iter().cloned().collect();
     let ends = client.offsets(&all, Position::Latest).await?;
+    // Second, so that it is below the end only because of an open transaction.
+    let stables = client.stable_offsets(&all).await?;
     let row = |at: TopicPartition| Row {
+        stable: stables.get(&at).zip(ends.get(&at)).map(|(stable, end)| *stable.min(end)),
         committed: committed.get(&at).map(|committed| committed.offset),
         end: ends.get(&at).copied(),
         member: readers.get(&at).copied(),
@@ -112,6 +117,7 @@ fn show_json(group: &GroupDescription, rows: &[Row<'_>], lag: i64) -> anyhow::Re
                 "partition": row.at.partition,
                 "committed": row.committed,
                 "end": row.end,
+                "last_stable": row.stable,
                 "lag": row.lag(),
                 "member": row.member.map(|member| &member.id),
             })
@@ -163,6 +169,14 @@ fn show_text(group: &GroupDescription, rows: &[Row<'_>], lag: i64) -> anyhow::Re
     if !table.is_empty() {
         let header = ["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER", "HOST"];
         output::table(&header, &table)?;
+    }
+    for row in rows {
+        if let Some(stable) = row.stable.filter(|stable| Some(*stable) < row.end) {
+            let place = output::visible(&row.at.to_string());
+            output::line(&format!(
+                "{place}: an open transaction holds read-committed consumers at offset {stable}"
+            ))?;
+        }
     }
     for member in group.members.iter().filter(|member| member.assigned.is_empty()) {
         let member_id = output::visible(&member.id);

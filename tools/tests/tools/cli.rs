@@ -43,7 +43,7 @@ fn the_help_states_the_exit_codes() {
 
 #[test]
 fn a_wrong_command_line_is_refused_with_2_and_names_what_is_wrong() {
-    let cases: [(&[&str], &str); 20] = [
+    let cases: [(&[&str], &str); 26] = [
         (&["prodce", "t"], "produce"),
         (&["topic", "create"], "<NAME>"),
         (&["topic", "create", "t", "--partitions", "0"], "--partitions"),
@@ -57,6 +57,12 @@ fn a_wrong_command_line_is_refused_with_2_and_names_what_is_wrong() {
         (&["consume", "t", "--offset", "1", "--from-beginning"], "--from-beginning"),
         (&["consume", "t", "--timestamp", "yesterday"], "2026-01-31T12:00:00Z"),
         (&["serve", "--listen", "nowhere"], "--listen"),
+        (&["produce", "t", "--transaction-timeout", "5m"], "--transactional"),
+        (&["consume", "t", "--isolation", "serializable"], "read-committed"),
+        (&["bench", "consume", "--commit-interval", "1s"], "bench produce"),
+        (&["txn", "abort"], "ID"),
+        (&["txn", "abort", "--topic", "t"], "--start-offset"),
+        (&["txn", "abort", "id", "--force"], "--force"),
         (&["get", "t"], "<KEY>"),
         (&["get", "t", "k", "--prefix", "--history"], "--prefix"),
         (&["get", "t", "k", "--count", "3"], "--prefix"),

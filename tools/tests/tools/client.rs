@@ -11,6 +11,7 @@ mod examples;
 mod groups;
 mod produce;
 mod telemetry;
+mod transactional_producer;
 mod transactions;
 
 use std::time::Duration;

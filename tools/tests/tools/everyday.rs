@@ -13,6 +13,7 @@ mod groups;
 mod records;
 mod settings;
 mod topics;
+mod transactions;
 
 use std::process::Output;
 

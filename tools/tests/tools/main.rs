@@ -20,3 +20,4 @@ mod replication_factor;
 mod schema;
 mod schema_records;
 mod top;
+mod transactions;

@@ -4,6 +4,8 @@
 mod admin;
 #[path = "../../../../client/examples/consume.rs"]
 mod consume;
+#[path = "../../../../client/examples/exactly_once.rs"]
+mod exactly_once;
 #[path = "../../../../client/examples/group.rs"]
 mod group;
 #[path = "../../../../client/examples/produce.rs"]
@@ -27,6 +29,24 @@ async fn the_examples_write_read_share_and_transform_a_topic() {
     let written = transform::run(&broker.address, &topic, &loud, &group, 1001).await.unwrap();
     assert_eq!(written, 1001);
     assert_eq!(consume::run(&broker.address, &loud).await.unwrap(), 1001);
+}
+
+#[tokio::test]
+async fn the_exactly_once_example_continues_where_its_last_run_committed() {
+    let broker = Broker::get();
+    let (client, topic) = broker.with_topic(3).await;
+    let loud = format!("{topic}-loud");
+    let name = jangbu_client::NewTopic { name: loud.clone(), ..Default::default() };
+    client.create_topic(&name).await.unwrap();
+    for _ in 0..2 {
+        produce::run(&broker.address, &topic).await.unwrap();
+        let written = exactly_once::run(&broker.address, (&topic, &loud), &topic, &topic, 1001);
+        assert_eq!(written.await.unwrap(), 1001);
+    }
+    // Returns when the last markers are written.
+    client.abort_transaction(&topic).await.unwrap();
+    let read = broker.ok(&["consume", &loud, "--from-beginning", "--isolation", "read-committed"]);
+    assert_eq!(read.lines().count(), 2002);
 }
 
 #[tokio::test]

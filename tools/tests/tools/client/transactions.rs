@@ -1,4 +1,4 @@
-//! What a consumer sees of transactions. librdkafka writes them, where the broker has any: `TRANSACTIONS` is set then.
+//! What a consumer sees of transactions. librdkafka writes them.
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
@@ -37,10 +37,6 @@ async fn records_without_a_transaction_are_read_by_all() {
 
 #[tokio::test]
 async fn a_reader_of_committed_records_sees_none_that_were_aborted_and_waits_for_open_ones() {
-    if std::env::var("TRANSACTIONS").is_err() {
-        // Nothing to read: jangbu refuses transactions.
-        return;
-    }
     let broker = Broker::get();
     let (client, topic) = broker.with_topic(1).await;
     let mut writer = Command::new("bash")

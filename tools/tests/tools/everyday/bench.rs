@@ -15,6 +15,22 @@ fn number(value: &Value, path: &str) -> f64 {
 }
 
 #[test]
+fn transactional_loads_count_committed_records() {
+    let broker = Broker::get();
+    let small = ["produce", "--commit-records", "2", "--partitions", "2", "--producers", "2"];
+    let told = bench(&broker, &[&small[..], &["--rounds", "1"]].concat());
+    let run = &told["sides"][0]["runs"][0];
+    let (records, transactions) = (number(run, "/records"), number(run, "/transactions"));
+    // The last transaction of each producer may be cut short.
+    assert!((0.0..=2.0).contains(&(2.0 * transactions - records)), "{run:#}");
+
+    let told = bench(&broker, &["produce", "--commit-interval", "100ms", "--rounds", "1"]);
+    assert_eq!(told["load"]["commit_interval_ms"], 100);
+    assert!((1.0..=11.0).contains(&number(&told, "/sides/0/runs/0/transactions")), "{told:#}");
+    assert!(!broker.ok(&["txn", "list", "--json"]).is_empty());
+}
+
+#[test]
 fn each_load_is_measured_and_leaves_no_topic() {
     let broker = Broker::get();
     let produced = bench(&broker, &["produce", "--partitions", "3", "--rounds", "2"]);
