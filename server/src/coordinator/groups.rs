@@ -15,6 +15,7 @@
 //! - The files of the machine do no I/O and read no clock.
 
 mod catalogs;
+mod commit;
 pub(crate) mod consumer;
 mod coordinator;
 mod driver;
@@ -28,6 +29,7 @@ mod lag;
 mod machine;
 mod member;
 mod offsets;
+mod pending;
 mod rebalance;
 mod records;
 mod settings;
@@ -37,12 +39,13 @@ mod table;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use commit::Commit;
 pub(crate) use coordinator::Coordinator;
 pub(crate) use driver::find_or_create;
 pub(crate) use join::Join;
 pub(crate) use kept::Kept;
 pub(crate) use lag::{LagReport, TopicLag};
-pub(crate) use machine::{Commit, Machine};
+pub(crate) use machine::Machine;
 pub(crate) use member::{Member, Protocol};
 pub(crate) use offsets::Committed;
 pub(crate) use shard::Shard;

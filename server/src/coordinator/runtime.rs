@@ -12,12 +12,15 @@
 //! Invariants:
 //! - Only committed records change a table, in log order.
 //! - A state machine lives for one leader epoch, and its writes reach the log only in that epoch.
+//! - Transactional records are pending until their marker, which the transaction coordinator appends directly.
 //!
 //! Not here: what the records mean, and which Kafka error code an [`Error`] becomes.
 
+mod append;
 mod batch;
 mod error;
 mod machine;
+mod open;
 mod queue;
 mod shard;
 mod shards;
@@ -27,7 +30,7 @@ pub(crate) mod wire;
 
 pub(crate) use batch::Pair;
 pub(crate) use error::Error;
-pub(crate) use machine::{Effects, EffectsOf, Now, StateMachine, Token, Write};
+pub(crate) use machine::{Effects, EffectsOf, Now, StateMachine, Token, Transactional, Write};
 pub(crate) use shard::{Request, Shard};
 pub(crate) use shards::Shards;
 pub(crate) use topic::{InternalTopic, partition_of};

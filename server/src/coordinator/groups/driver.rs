@@ -14,7 +14,7 @@ use crate::broker::Broker;
 use crate::broker::topics::OFFSETS_TOPIC;
 use crate::config::kafka::{BrokerConfigs, OFFSETS_PARTITIONS_MAX};
 use crate::controller::Topic;
-use crate::coordinator::runtime::{Error, InternalTopic, Pair, StateMachine};
+use crate::coordinator::runtime::{Error, InternalTopic, Pair, StateMachine, Transactional};
 
 /// What the group shards of a node share.
 #[derive(Debug)]
@@ -117,6 +117,42 @@ impl StateMachine for Machine {
 
     fn chain(then: &Then) -> Option<&str> {
         then.chain()
+    }
+
+    fn transaction(then: &Then) -> Option<Transactional> {
+        then.transaction()
+    }
+
+    fn refused(&mut self, then: Then, code: ResponseError, table: &Table, fx: &mut Effects) {
+        if let Then::Committed { group, token, .. } = then {
+            self.finish_commit(&group, token, Err(code), table, fx);
+        }
+    }
+
+    fn apply_pending(
+        leader: Option<&mut Self>,
+        producer_id: i64,
+        record: Record,
+        table: &mut Table,
+    ) {
+        match leader {
+            Some(machine) => machine.apply_pending(producer_id, record, table),
+            None => table.apply_pending(producer_id, record),
+        }
+    }
+
+    fn end_transaction(
+        leader: Option<&mut Self>,
+        producer_id: i64,
+        is_commit: bool,
+        table: &mut Table,
+    ) {
+        match leader {
+            Some(machine) => machine.end_transaction(producer_id, is_commit, table),
+            None => {
+                table.end_transaction(producer_id, is_commit);
+            }
+        }
     }
 }
 

@@ -12,7 +12,7 @@ use super::consumer::{Heard, Refusal};
 use super::group::Group;
 use super::member::Member;
 use super::records::Record;
-use crate::coordinator::runtime;
+use crate::coordinator::runtime::{self, Transactional};
 
 /// A member of a group, as its leader is told.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -98,8 +98,8 @@ pub(crate) enum Then {
     Answer(Token),
     /// A request is answered, if one asked for it; the group is there again when it could not be deleted.
     Deleted { group: String, token: Option<Token> },
-    /// A commit to this group is answered.
-    Committed { group: String, token: Token },
+    /// A commit to this group is answered. With a transaction, its offsets are pending until the marker.
+    Committed { group: String, token: Token, transaction: Option<Transactional> },
     /// Somebody is answered by a consumer group, unless something before it was not stored.
     Told { group: String, failures: u64, token: Token, reply: Box<Reply> },
     /// A consumer group knows that it is stored.
@@ -116,6 +116,14 @@ impl Then {
         match self {
             Self::Told { group, .. } | Self::Kept { group } => Some(group),
             Self::Turned { classic } => Some(&classic.id),
+            _ => None,
+        }
+    }
+
+    /// The transaction that the write belongs to.
+    pub(super) fn transaction(&self) -> Option<Transactional> {
+        match self {
+            Self::Committed { transaction, .. } => *transaction,
             _ => None,
         }
     }

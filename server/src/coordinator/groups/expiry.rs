@@ -31,22 +31,21 @@ impl Machine {
         self.expire_consumer_offsets(table, now, limits, fx);
         for id in ids {
             let (Some(group), stored) = (self.groups.get(&id), table.get(&id)) else { continue };
-            let expired = |topic: &str, _: i32, offset: &Committed| {
-                let has_expired = || group.has_expired(topic, offset, now, limits);
+            let expired = |topic: &str, partition: i32, offset: &Committed| {
+                let has_expired = || {
+                    !is_pending(stored, topic, partition)
+                        && group.has_expired(topic, offset, now, limits)
+                };
                 may_go(&topics, topic, offset, group.committing > 0, has_expired)
             };
-            let count = |stored: &Stored| stored.offsets.iter().count();
-            let kept = |stored: &Stored| {
-                stored.offsets.iter().filter(|(t, p, value)| !expired(t, *p, value)).count()
-            };
-            let (total, kept) = stored.map_or((0, 0), |stored| (count(stored), kept(stored)));
-            if kept == 0 && group.is_nothing() && stored.is_some() {
+            let mut records = tombstones(&id, stored, expired);
+            records.retain(|record| matches!(record, Record::Offset { .. }));
+            let is_last = |stored: &Stored| stored.partitions().count() == records.len();
+            if group.is_nothing() && stored.is_some_and(is_last) {
                 let records = tombstones(&id, stored, |_, _, _| true);
                 self.forget(&id);
                 write_all(records, Then::Deleted { group: id, token: None }, fx);
-            } else if kept < total {
-                let mut records = tombstones(&id, stored, expired);
-                records.retain(|record| matches!(record, Record::Offset { .. }));
+            } else if !records.is_empty() {
                 write_all(records, Then::Nothing, fx);
             } else if stored.is_none() {
                 self.settle(&id, table);
@@ -74,6 +73,12 @@ impl Group {
             None => now.wall_ms.saturating_sub(base) >= limits.retention_ms,
         }
     }
+}
+
+/// Whether an open transaction has an offset for the partition. Its committed offset does not expire meanwhile, because the
+/// tombstone would delete both.
+pub(super) fn is_pending(stored: Option<&Stored>, topic: &str, partition: i32) -> bool {
+    stored.is_some_and(|stored| stored.pending.contains(topic, partition))
 }
 
 /// Whether an offset may go: its topic is no more, or its time is over. While the group commits, only offsets of names that no
@@ -104,16 +109,18 @@ pub(super) fn write_all(mut records: Vec<Record>, then: Then, fx: &mut Effects) 
     fx.write(records, then);
 }
 
-/// The tombstones of a group's chosen offsets, and of the group, whichever protocol it followed.
+/// The tombstones of a group's chosen offsets, and of the group, whichever protocol it followed. A tombstone deletes the
+/// committed and the pending offsets of a partition, so all of them must be chosen.
 pub(super) fn tombstones(
     id: &str,
     stored: Option<&Stored>,
     chosen: impl Fn(&str, i32, &Committed) -> bool,
 ) -> Vec<Record> {
     let Some(stored) = stored else { return Vec::new() };
-    let gone =
-        stored.offsets.iter().filter(|(topic, partition, value)| chosen(topic, *partition, value));
-    let offset = |(topic, partition, _): (&str, i32, &Committed)| Record::Offset {
+    let gone = stored.partitions().filter(|&(topic, partition)| {
+        stored.values(topic, partition).all(|value| chosen(topic, partition, value))
+    });
+    let offset = |(topic, partition): (&str, i32)| Record::Offset {
         group: id.to_owned(),
         topic: topic.to_owned(),
         partition,

@@ -8,7 +8,7 @@
 //! - A group that consists of nothing, and for which nothing is stored, is forgotten.
 //!
 //! Not here: one group's rules (`group.rs` and those it names, `consumer.rs`), requests to consumer groups (`consumer/machine.rs`,
-//! `consumer/hosting.rs`), what is forgotten (`expiry.rs`), reading and writing the log (`shard.rs`).
+//! `consumer/hosting.rs`), offset commits (`commit.rs`), what is forgotten (`expiry.rs`), reading and writing the log (`shard.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,23 +20,12 @@ use super::consumer::group::{Context, Group as ConsumerGroup};
 use super::effects::{Effects, Joined, Synced, Then};
 use super::expiry::{clear_remains, tombstones, write_all};
 use super::group::{CONSUMER, Group, State};
-use super::offsets::Committed;
 use super::records::Record;
 use super::table::{Stored, Table};
 use super::{Caller, Join, Limits, Now, Sync, Token};
 
 /// Groups of one partition. A million clients with a group each would need 50 partitions of this size half full.
 const GROUPS_MAX: usize = 40_000;
-
-/// Offsets to be committed together.
-#[derive(Debug, Clone)]
-pub(crate) struct Commit {
-    pub(crate) caller: Caller,
-    /// The caller's generation may be a member epoch (version 9).
-    pub(crate) tells_epoch: bool,
-    /// Topic, partition, offset: those that passed the checks of each partition.
-    pub(crate) offsets: Vec<(String, i32, Committed)>,
-}
 
 /// The groups of one partition.
 #[derive(Debug, Default)]
@@ -98,10 +87,15 @@ impl Machine {
         }
     }
 
-    fn know(&mut self, id: &str, record: &Record) {
+    /// Creates an empty classic group unless a group of either protocol has this id.
+    pub(super) fn ensure_group(&mut self, id: &str) {
         if !self.groups.contains_key(id) && !self.consumers.contains_key(id) {
             self.groups.insert(id.to_owned(), Group::new(id.to_owned()));
         }
+    }
+
+    fn know(&mut self, id: &str, record: &Record) {
+        self.ensure_group(id);
         // It goes on where it was.
         if let Record::Group { value: Some(value), .. } = record
             && let Some(group) = self.groups.get_mut(id).filter(|group| group.is_nothing())
@@ -307,53 +301,6 @@ impl Machine {
         Ok(answers)
     }
 
-    /// Takes offsets to be committed; they are answered to `token` when they are stored.
-    ///
-    /// # Errors
-    /// As [`Group::may_commit`]; `ILLEGAL_GENERATION` for a generation of a group that does not exist.
-    pub(crate) fn commit(
-        &mut self,
-        id: &str,
-        commit: Commit,
-        token: Token,
-        now: Now,
-        fx: &mut Effects,
-    ) -> Result<(), ResponseError> {
-        let is_full = self.is_full();
-        if let Some(group) = self.consumers.get(id) {
-            group.may_commit(&commit)?;
-        }
-        match self.groups.get_mut(id) {
-            _ if self.consumers.contains_key(id) => {}
-            Some(group) => group.may_commit(&commit.caller, now)?,
-            None if commit.caller.generation >= 0 && commit.tells_epoch => {
-                return Err(ResponseError::GroupIdNotFound);
-            }
-            None if commit.caller.generation >= 0 => return Err(ResponseError::IllegalGeneration),
-            None if is_full => {
-                return Err(ResponseError::CoordinatorNotAvailable);
-            }
-            None if commit.offsets.is_empty() => {}
-            None => {
-                self.groups.insert(id.to_owned(), Group::new(id.to_owned()));
-            }
-        }
-        let record = |(topic, partition, value): (String, i32, Committed)| Record::Offset {
-            group: id.to_owned(),
-            topic,
-            partition,
-            value: Some(value),
-        };
-        let records: Vec<Record> = commit.offsets.into_iter().map(record).collect();
-        if records.is_empty() {
-            fx.stored(token, Ok(()));
-        } else {
-            self.count_commit(id, |committing| committing + 1);
-            fx.write(records, Then::Committed { group: id.to_owned(), token });
-        }
-        Ok(())
-    }
-
     /// Deletes a group that has no members, with all that is stored of it.
     ///
     /// # Errors
@@ -449,10 +396,8 @@ impl Machine {
                     fx.stored(token, result);
                 }
             }
-            Then::Committed { group: id, token } => {
-                self.count_commit(&id, |committing| committing.saturating_sub(1));
-                self.settle(&id, table);
-                fx.stored(token, result);
+            Then::Committed { group: id, token, .. } => {
+                self.finish_commit(&id, token, result, table, fx);
             }
             Then::Assign { group: id, generation, assignments } => {
                 if let Some(group) = self.groups.get_mut(&id) {

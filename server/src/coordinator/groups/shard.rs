@@ -8,7 +8,9 @@ use tokio::sync::oneshot;
 use super::driver::code;
 use super::effects::{Effects, Reply};
 use super::{Limits, Machine, Now, Table, Token};
+use crate::broker::error_codes::partition_code;
 use crate::coordinator::runtime::{self, Request};
+use crate::replication::partition::{self, Guard};
 
 /// One partition's groups.
 #[derive(Debug, Clone)]
@@ -43,6 +45,21 @@ impl Shard {
     /// `NOT_COORDINATOR`, `COORDINATOR_LOAD_IN_PROGRESS`.
     pub(crate) fn act<R>(&self, work: impl FnOnce(Ask<'_>) -> R) -> Result<R, ResponseError> {
         self.0.act(|request| run(request, work)).map_err(code)
+    }
+
+    /// See [`runtime::Shard::verification`].
+    ///
+    /// # Errors
+    /// `INVALID_PRODUCER_EPOCH`, `NOT_COORDINATOR`.
+    pub(crate) fn verification(
+        &self,
+        producer_id: i64,
+        epoch: i16,
+    ) -> Result<Option<Guard>, ResponseError> {
+        self.0.verification(producer_id, epoch).map_err(|error| match error {
+            partition::Error::Refused(_) => partition_code(&error),
+            _ => ResponseError::NotCoordinator,
+        })
     }
 
     /// See [`runtime::Shard::is_busy`].

@@ -139,7 +139,7 @@ impl Group {
     ///
     /// # Errors
     /// `UNKNOWN_MEMBER_ID`, `FENCED_INSTANCE_ID`, `ILLEGAL_GENERATION`.
-    fn check_caller(&self, caller: &Caller) -> Result<(), ResponseError> {
+    pub(super) fn check_caller(&self, caller: &Caller) -> Result<(), ResponseError> {
         self.check_member(&caller.member_id, caller.instance.as_deref())?;
         if caller.generation == self.generation {
             Ok(())

@@ -8,6 +8,8 @@ mod migration;
 mod migration_model;
 mod mixed;
 mod model;
+mod transactions;
+mod transactions_model;
 mod world;
 
 use kafka_protocol::ResponseError;

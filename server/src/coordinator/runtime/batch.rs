@@ -11,12 +11,16 @@ use super::wire::put_varint;
 /// Where a batch's checksum stands, and from where on it covers the batch.
 const CRC_AT: usize = 17;
 const CRC_FROM: usize = 21;
+/// The attribute bit of a transactional batch.
+const TRANSACTIONAL: i16 = 0x10;
 
 /// A key, and a value unless it is a tombstone.
 pub(crate) type Pair = (Bytes, Option<Bytes>);
 
-/// One batch of these records, none of which has more than 2^31 bytes.
-pub(crate) fn encode(pairs: &[Pair], now_ms: i64) -> Bytes {
+/// One batch of these records, none of which has more than 2^31 bytes. With a producer id and epoch, the batch is
+/// transactional. It has no sequence number, because the runtime never appends a batch twice.
+pub(crate) fn encode(pairs: &[&Pair], producer: Option<(i64, i16)>, now_ms: i64) -> Bytes {
+    let (producer_id, producer_epoch) = producer.unwrap_or((-1, -1));
     let count = i32::try_from(pairs.len()).unwrap_or(i32::MAX);
     let mut to = BytesMut::with_capacity(HEADER_BYTES + 128 * pairs.len());
     to.put_i64(0);
@@ -24,12 +28,12 @@ pub(crate) fn encode(pairs: &[Pair], now_ms: i64) -> Bytes {
     to.put_i32(-1);
     to.put_i8(MAGIC);
     to.put_u32(0);
-    to.put_i16(0);
+    to.put_i16(if producer.is_some() { TRANSACTIONAL } else { 0 });
     to.put_i32(count - 1);
     to.put_i64(now_ms);
     to.put_i64(now_ms);
-    to.put_i64(-1);
-    to.put_i16(-1);
+    to.put_i64(producer_id);
+    to.put_i16(producer_epoch);
     to.put_i32(-1);
     to.put_i32(count);
     for (index, (key, value)) in pairs.iter().enumerate() {
@@ -129,7 +133,7 @@ mod tests {
                 (key, (i % 3 > 0).then(|| Bytes::from(vec![7; usize::from(i)])))
             })
             .collect();
-        let batch = encode(&pairs, 1_700_000_000_000);
+        let batch = encode(&pairs.iter().collect::<Vec<_>>(), None, 1_700_000_000_000);
         let header = jangbu_engine::batch::verify(&batch).unwrap();
         assert_eq!((header.record_count, header.last_offset_delta), (300, 299));
         let mut read = Vec::new();
@@ -141,9 +145,17 @@ mod tests {
     }
 
     #[test]
+    fn a_transactional_batch_names_its_producer() {
+        let batch = encode(&[&(Bytes::from_static(b"k"), None)], Some((7, 3)), 1);
+        let header = jangbu_engine::batch::verify(&batch).unwrap();
+        assert!(header.is_transactional());
+        assert_eq!((header.producer_id, header.producer_epoch, header.base_sequence), (7, 3, -1));
+    }
+
+    #[test]
     fn what_cleaning_has_left_of_a_batch_is_read() {
         let pairs = [(Bytes::from_static(b"k"), None), (Bytes::from_static(b"l"), None)];
-        let mut batch = encode(&pairs, 1).to_vec();
+        let mut batch = encode(&pairs.each_ref(), None, 1).to_vec();
         // Its last offset delta: four more records were there.
         batch[23..27].copy_from_slice(&5_i32.to_be_bytes());
         let mut read = 0;
@@ -154,7 +166,7 @@ mod tests {
     proptest! {
         #[test]
         fn what_is_torn_is_refused(cut in 0_usize..100, at in 0_usize..100, with in any::<u8>()) {
-            let whole = encode(&[(Bytes::from_static(b"k"), Some(Bytes::from_static(b"v")))], 1);
+            let whole = encode(&[&(Bytes::from_static(b"k"), Some(Bytes::from_static(b"v")))], None, 1);
             let mut bytes = whole[..cut.min(whole.len())].to_vec();
             if let Some(byte) = bytes.get_mut(at) {
                 *byte = with;

@@ -2,7 +2,10 @@
 
 use std::fmt::Debug;
 
+use kafka_protocol::ResponseError;
+
 use super::{Error, InternalTopic, Pair};
+use crate::replication::partition::Guard;
 
 /// A request that waits for its answer.
 pub(crate) type Token = u64;
@@ -14,6 +17,15 @@ pub(crate) struct Now {
     pub(crate) ms: u64,
     /// Milliseconds since the epoch, for what is stored.
     pub(crate) wall_ms: i64,
+}
+
+/// The transaction that a write belongs to.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Transactional {
+    pub(crate) producer_id: i64,
+    pub(crate) producer_epoch: i16,
+    /// From [`Shard::verification`](super::Shard::verification). Required if the write opens the transaction.
+    pub(crate) guard: Option<Guard>,
 }
 
 /// The logic of one coordinator for one partition.
@@ -80,6 +92,42 @@ pub(crate) trait StateMachine: Debug + Send + Sized + 'static {
     /// Names a sequence of dependent writes. When one fails, those queued behind it fail too.
     fn chain(_then: &Self::Then) -> Option<&str> {
         None
+    }
+
+    /// The transaction of a write, if it has one. Such a write must not be part of a [`Self::chain`].
+    ///
+    /// A machine that overrides this also overrides the three methods below.
+    fn transaction(_then: &Self::Then) -> Option<Transactional> {
+        None
+    }
+
+    /// Replaces [`Self::stored`] for a transactional write that the partition refused, because the producer is fenced or
+    /// its transaction has ended. Nothing was stored.
+    fn refused(
+        &mut self,
+        _then: Self::Then,
+        _code: ResponseError,
+        _table: &Self::Table,
+        _fx: &mut EffectsOf<Self>,
+    ) {
+    }
+
+    /// Replaces [`Self::apply`] for a record of an open transaction. Plain and pending records arrive in offset order.
+    fn apply_pending(
+        _leader: Option<&mut Self>,
+        _producer_id: i64,
+        _record: Self::Record,
+        _table: &mut Self::Table,
+    ) {
+    }
+
+    /// Commits or discards the pending records of a producer.
+    fn end_transaction(
+        _leader: Option<&mut Self>,
+        _producer_id: i64,
+        _is_commit: bool,
+        _table: &mut Self::Table,
+    ) {
     }
 }
 

@@ -1,21 +1,19 @@
-//! From what a state machine wants stored to the partition's log: as many writes as wait become one batch, one batch at a time.
+//! The writes that a state machine has requested and that wait for the log. Those that wait are appended together.
 //!
 //! Invariants:
 //! - Writes reach the log in the order in which they were asked for, and only in the term in which they were.
 //! - A write that fails takes those behind it of the same chain along: they count on it.
 //! - What waits is bounded.
+//!
+//! Not here: forming and appending batches (`append.rs`).
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::time::Duration;
 
-use jangbu_engine::Offset;
-use jangbu_engine::batch::Header;
-
-use super::batch::{self, Pair};
+use super::append::{self, Failure};
+use super::batch::Pair;
 use super::shard::Shard;
-use super::{Effects, Error, StateMachine, Write, tail};
-use crate::replication::partition::{self, Appended};
+use super::{Effects, Error, StateMachine, Transactional, Write};
 
 /// A batch of writes is closed at this size.
 const BATCH_BYTES: usize = 256 << 10;
@@ -23,12 +21,12 @@ const BATCH_BYTES: usize = 256 << 10;
 const WRITE_BYTES_MAX: usize = 1 << 20;
 /// What waits of one partition.
 const QUEUE_BYTES_MAX: usize = 16 << 20;
-/// `offsets.commit.timeout.ms`: how long a write may take.
-const TIMEOUT: Duration = Duration::from_secs(5);
 
+/// One encoded write.
 #[derive(Debug)]
-struct Queued<M: StateMachine> {
-    pairs: Vec<Pair>,
+pub(super) struct Queued<M: StateMachine> {
+    pub(super) pairs: Vec<Pair>,
+    pub(super) transaction: Option<Transactional>,
     bytes: usize,
     then: M::Then,
 }
@@ -53,7 +51,8 @@ impl<M: StateMachine> Queue<M> {
             let size = |(key, value): &Pair| key.len() + value.as_ref().map_or(0, |v| v.len()) + 16;
             let bytes = pairs.iter().map(size).sum();
             self.bytes += bytes;
-            self.waiting.push_back(Queued { pairs, bytes, then });
+            let transaction = M::transaction(&then);
+            self.waiting.push_back(Queued { pairs, transaction, bytes, then });
         }
     }
 
@@ -85,7 +84,7 @@ impl<M: StateMachine> Queue<M> {
         taken
     }
 
-    /// The next writes that become one batch; none when nothing waits.
+    /// The next writes to append together; none when nothing waits.
     fn take(&mut self) -> Vec<Queued<M>> {
         let (mut taken, mut bytes) = (Vec::new(), 0);
         while let Some(next) = self.waiting.front() {
@@ -115,12 +114,13 @@ pub(super) async fn write<M: StateMachine>(shard: Arc<Shard<M>>) {
             }
         };
         let (fitting, large) = split(taken);
-        tell(&shard, epoch, large, Err(Error::TooLarge));
+        let results = vec![Err(Failure::Runtime(Error::TooLarge)); large.len()];
+        tell(&shard, epoch, large, results);
         if fitting.is_empty() {
             continue;
         }
-        let result = store(&shard, epoch, &fitting).await;
-        tell(&shard, epoch, fitting, result);
+        let results = append::store(&shard, epoch, &fitting).await;
+        tell(&shard, epoch, fitting, results);
     }
 }
 
@@ -137,56 +137,12 @@ fn split<M: StateMachine>(taken: Vec<Queued<M>>) -> (Vec<Queued<M>>, Vec<Queued<
     })
 }
 
-/// Has the log store the writes as one batch, and waits until the table has it.
-async fn store<M: StateMachine>(
-    shard: &Shard<M>,
-    epoch: i32,
-    writes: &[Queued<M>],
-) -> Result<(), Error> {
-    let pairs: Vec<Pair> = writes.iter().flat_map(|queued| queued.pairs.iter().cloned()).collect();
-    let Ok(count) = i64::try_from(pairs.len()) else {
-        return Err(Error::Unencodable);
-    };
-    if count == 0 {
-        return Ok(());
-    }
-    let batch = batch::encode(&pairs, shard.now().wall_ms);
-    let header = Header::parse(&batch).map_err(|_| Error::Unencodable)?;
-    if let Err(reason) = shard.broker.disk.admit(batch.len()) {
-        tracing::warn!(reason, topic = M::TOPIC.name, "coordinator write rejected");
-        return Err(Error::DiskFull);
-    }
-    let storing = async {
-        let appending = shard.partition.append_in(epoch, batch, &header).await;
-        let appended = appending.map_err(|error| failure(&error))?.appended().await;
-        let Appended { offset, .. } = appended.map_err(|error| failure(&error))?;
-        let written = writes.iter().flat_map(|queued| queued.pairs.iter());
-        if tail::take_written(shard, offset, written) {
-            return Ok(());
-        }
-        shard.wait_for(Offset(offset.0 + count)).await
-    };
-    tokio::select! {
-        stored = tokio::time::timeout(TIMEOUT, storing) => {
-            stored.unwrap_or(Err(Error::Timeout))
-        }
-        () = shard.ended.cancelled() => Err(Error::NotLeader),
-    }
-}
-
-fn failure(error: &partition::Error) -> Error {
-    match error {
-        partition::Error::Timeout => Error::Timeout,
-        _ => Error::NotLeader,
-    }
-}
-
 /// Tells the state machine what has become of its writes.
 fn tell<M: StateMachine>(
     shard: &Shard<M>,
     epoch: i32,
     writes: Vec<Queued<M>>,
-    result: Result<(), Error>,
+    results: Vec<Result<(), Failure>>,
 ) {
     if writes.is_empty() {
         return;
@@ -198,11 +154,20 @@ fn tell<M: StateMachine>(
         return;
     };
     let mut fx = Effects::default();
-    let failed = writes.iter().filter(|_| result.is_err());
-    let failed = failed.filter_map(|queued| M::chain(&queued.then)).map(str::to_owned).collect();
-    let behind = state.queue.take_chained(&failed);
-    let behind = behind.into_iter().map(|queued| (queued, Err(Error::ChainBroken)));
-    for (queued, result) in writes.into_iter().map(|queued| (queued, result)).chain(behind) {
+    let failed = writes.iter().zip(&results).filter(|(_, result)| result.is_err());
+    let failed = failed.filter_map(|(queued, _)| M::chain(&queued.then));
+    let behind = state.queue.take_chained(&failed.map(str::to_owned).collect());
+    let behind =
+        behind.into_iter().map(|queued| (queued, Err(Failure::Runtime(Error::ChainBroken))));
+    for (queued, result) in writes.into_iter().zip(results).chain(behind) {
+        let result = match result {
+            Ok(()) => Ok(()),
+            Err(Failure::Runtime(error)) => Err(error),
+            Err(Failure::Refused(code)) => {
+                machine.refused(queued.then, code, &state.table, &mut fx);
+                continue;
+            }
+        };
         machine.stored(queued.then, result, &state.table, &shard.context, now, &mut fx);
     }
     shard.carry_out(state, fx);

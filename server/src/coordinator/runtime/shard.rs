@@ -19,15 +19,18 @@ use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::open::OpenTransactions;
 use super::queue::Queue;
 use super::{Effects, EffectsOf, Error, Now, StateMachine, Token};
 use crate::broker::{Broker, now_ms};
-use crate::replication::partition::{self, Partition};
+use crate::replication::partition::{self, Guard, Partition};
 
 /// What a shard knows.
 #[derive(Debug)]
 pub(super) struct State<M: StateMachine> {
     pub(super) table: M::Table,
+    /// The transactions that have pending records in the table.
+    pub(super) open: OpenTransactions,
     /// How often the partition had begun anew when the table was begun.
     pub(super) restored: u64,
     /// The state machine, and the leader epoch in which it runs here.
@@ -75,6 +78,7 @@ impl<M: StateMachine> Shard<M> {
     ) -> Self {
         let state = State {
             table: M::Table::default(),
+            open: OpenTransactions::default(),
             restored: 0,
             leading: None,
             waiting: HashMap::new(),
@@ -198,9 +202,23 @@ impl<M: StateMachine> Shard<M> {
         self.state.lock().queue.is_long()
     }
 
-    /// Whether the state machine runs here, as far as is known.
-    pub(super) fn coordinates(&self) -> bool {
-        self.state.lock().leading.is_some()
+    /// The guard for a write that opens a transaction here, or `None` if the transaction is open already. Take it before
+    /// asking the transaction coordinator, so that the append fails if a marker arrives in between.
+    ///
+    /// # Errors
+    /// As [`Partition::verification`].
+    pub(crate) fn verification(
+        &self,
+        producer_id: i64,
+        epoch: i16,
+    ) -> Result<Option<Guard>, partition::Error> {
+        self.partition.verification(producer_id, epoch)
+    }
+
+    /// Whether the table depends on appends that do not come from the queue: those of another leader, or markers.
+    pub(super) fn follows_log(&self) -> bool {
+        let state = self.state.lock();
+        state.leading.is_none() || !state.open.is_empty()
     }
 
     /// Ends what runs for it.

@@ -94,7 +94,9 @@ fn check_all(
         let topic = find(broker, call.version, asked);
         for (p, partition) in asked.partitions.iter().enumerate() {
             let topic = topic.as_ref().map_err(|unknown| *unknown);
-            let checked = topic.and_then(|topic| check(call, topic, partition));
+            let checked = topic.and_then(|topic| {
+                check(call, topic, partition.partition_index, metadata(partition))
+            });
             refused.push(checked.err());
             if let Ok(topic) = checked {
                 let told = timestamps.get(t).and_then(|times| times.get(p)).copied();
@@ -144,17 +146,19 @@ fn metadata(partition: &OffsetCommitRequestPartition) -> &str {
     partition.committed_metadata.as_deref().unwrap_or_default()
 }
 
-fn check<'a>(
+/// Checks that the partition exists and that the metadata is within its limit.
+pub(super) fn check<'a>(
     call: &Call,
     topic: &'a Topic,
-    partition: &OffsetCommitRequestPartition,
+    partition: i32,
+    metadata: &str,
 ) -> Result<&'a Topic, ResponseError> {
-    let index = usize::try_from(partition.partition_index).unwrap_or(usize::MAX);
+    let index = usize::try_from(partition).unwrap_or(usize::MAX);
     if index >= topic.partitions.len() {
         return Err(ResponseError::UnknownTopicOrPartition);
     }
     // Kafka counts as Java does.
-    if metadata(partition).encode_utf16().count() > call.groups().limits().metadata_bytes_max {
+    if metadata.encode_utf16().count() > call.groups().limits().metadata_bytes_max {
         return Err(ResponseError::OffsetMetadataTooLarge);
     }
     Ok(topic)

@@ -5,6 +5,7 @@
 //! Invariants:
 //! - What is answered covers every commit that any node has acknowledged before the request.
 //! - What was committed for a topic is no answer for a later one of the same name.
+//! - With `require_stable`, a partition with a pending transactional offset gets `UNSTABLE_OFFSET_COMMIT` (KIP-447).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -38,8 +39,19 @@ const VERSION_TOPIC_IDS: i16 = 10;
 
 /// Topics and their partitions; nothing stands for all that are committed.
 type Asked = Option<Vec<(TopicName, Vec<i32>)>>;
+/// The committed offset of a partition, if any, or the partition's error.
+type Fetched = Result<Option<Committed>, ResponseError>;
 /// What was committed for each partition, by topic.
-type Found = Vec<(TopicName, Vec<(i32, Option<Committed>)>)>;
+type Found = Vec<(TopicName, Vec<(i32, Fetched)>)>;
+
+/// Who asks, and how.
+#[derive(Clone, Copy)]
+struct Reader<'a> {
+    /// A member of a consumer group may give its id and epoch.
+    member: Option<&'a str>,
+    epoch: i32,
+    require_stable: bool,
+}
 
 /// Decodes, looks up and answers.
 ///
@@ -50,7 +62,9 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
         let request = call.decode_by(decode_fetch_v10)?;
         let (mut groups, mut told) = (Vec::with_capacity(request.groups.len()), Told::new());
         for ((_, asked), _) in each_once((0..).zip(request.groups), all_once) {
-            groups.push(of_group_by_ids(&broker, &call, asked, &mut told).await);
+            groups.push(
+                of_group_by_ids(&broker, &call, asked, request.require_stable, &mut told).await,
+            );
         }
         let response = OffsetFetchResponse::default().with_groups(groups);
         let mut body = BytesMut::new();
@@ -66,7 +80,7 @@ async fn answer(broker: &Broker, call: &Call, request: OffsetFetchRequest) -> Of
     if call.version >= VERSION_GROUPS {
         let (mut groups, mut told) = (Vec::with_capacity(request.groups.len()), Told::new());
         for ((_, asked), _) in each_once((0..).zip(request.groups), all_once) {
-            groups.push(of_group(broker, call, asked, &mut told).await);
+            groups.push(of_group(broker, call, asked, request.require_stable, &mut told).await);
         }
         return OffsetFetchResponse::default().with_groups(groups);
     }
@@ -76,12 +90,12 @@ async fn answer(broker: &Broker, call: &Call, request: OffsetFetchRequest) -> Of
     // Before version 2 there is no way to ask for all.
     let asked =
         if call.version < VERSION_TOP_ERROR { Some(asked.unwrap_or_default()) } else { asked };
-    let nobody = (None, -1);
+    let nobody = Reader { member: None, epoch: -1, require_stable: request.require_stable };
     let group = request.group_id.as_str();
     let asked = asked.map(|topics| once(group, topics, &mut Told::new()));
     match fetch(broker, call, group, nobody, asked.clone()).await {
         Ok(found) => {
-            let topics = found.into_iter().map(|(name, partitions)| topic(name, partitions, 0));
+            let topics = found.into_iter().map(|(name, partitions)| topic(name, partitions));
             OffsetFetchResponse::default().with_topics(topics.collect())
         }
         Err(refused) if call.version >= VERSION_TOP_ERROR => {
@@ -89,9 +103,9 @@ async fn answer(broker: &Broker, call: &Call, request: OffsetFetchRequest) -> Of
         }
         Err(refused) => {
             let nothing =
-                |partitions: Vec<i32>| partitions.into_iter().map(|p| (p, None)).collect();
+                |partitions: Vec<i32>| partitions.into_iter().map(|p| (p, Err(refused))).collect();
             let topics = asked.unwrap_or_default().into_iter();
-            let topics = topics.map(|(name, p)| topic(name, nothing(p), refused.code()));
+            let topics = topics.map(|(name, p)| topic(name, nothing(p)));
             OffsetFetchResponse::default().with_topics(topics.collect())
         }
     }
@@ -101,16 +115,18 @@ async fn of_group(
     broker: &Broker,
     call: &Call,
     asked: OffsetFetchRequestGroup,
+    require_stable: bool,
     told: &mut Told,
 ) -> OffsetFetchResponseGroup {
     let topics: Asked = asked
         .topics
         .map(|topics| topics.into_iter().map(|t| (t.name, t.partition_indexes)).collect());
     let response = OffsetFetchResponseGroup::default();
-    let caller = (asked.member_id.as_deref(), asked.member_epoch);
+    let reader =
+        Reader { member: asked.member_id.as_deref(), epoch: asked.member_epoch, require_stable };
     let group = asked.group_id.as_str();
     let topics = topics.map(|topics| once(group, topics, told));
-    let response = match fetch(broker, call, group, caller, topics).await {
+    let response = match fetch(broker, call, group, reader, topics).await {
         Ok(found) => {
             let topic = |(name, partitions): (TopicName, Vec<_>)| {
                 let partitions =
@@ -132,6 +148,7 @@ async fn of_group_by_ids(
     broker: &Broker,
     call: &Call,
     mut asked: OffsetFetchRequestGroup,
+    require_stable: bool,
     told: &mut Told,
 ) -> OffsetFetchResponseGroup {
     let mut unknown = Vec::new();
@@ -147,7 +164,7 @@ async fn of_group_by_ids(
     }
     let ids: Option<Vec<Uuid>> =
         asked.topics.as_ref().map(|topics| topics.iter().map(|topic| topic.topic_id).collect());
-    let mut response = of_group(broker, call, asked, told).await;
+    let mut response = of_group(broker, call, asked, require_stable, told).await;
     if response.error_code != 0 {
         return response;
     }
@@ -166,28 +183,27 @@ async fn of_group_by_ids(
 }
 
 fn unknown_topic(asked: OffsetFetchRequestTopics) -> OffsetFetchResponseTopics {
-    let code = ResponseError::UnknownTopicId.code();
-    let partition = |p| partitions_entry(p, None).with_error_code(code);
+    let partition = |p| partitions_entry(p, Err(ResponseError::UnknownTopicId));
     OffsetFetchResponseTopics::default()
         .with_topic_id(asked.topic_id)
         .with_partitions(asked.partition_indexes.into_iter().map(partition).collect())
 }
 
-/// What a group has committed for what is asked. A member of a consumer group may say who it is, and in which epoch.
+/// What a group has committed for what is asked.
 async fn fetch(
     broker: &Broker,
     call: &Call,
     group: &str,
-    caller: (Option<&str>, i32),
+    reader: Reader<'_>,
     asked: Asked,
 ) -> Result<Found, ResponseError> {
     let wants_all = asked.is_none();
-    let mut found = look_up(call, group, caller, asked).await?;
+    let mut found = look_up(call, group, reader, asked).await?;
     let is_earlier = |topic: &TopicName, committed: &Committed| {
         broker.topic(topic.as_str()).is_some_and(|topic| !committed.is_of(topic.id))
     };
-    let is_doubtful = |(topic, partitions): &(TopicName, Vec<(i32, Option<Committed>)>)| {
-        partitions.iter().filter_map(|(_, value)| value.as_ref()).any(|v| is_earlier(topic, v))
+    let is_doubtful = |(topic, partitions): &(TopicName, Vec<(i32, Fetched)>)| {
+        partitions.iter().any(|(_, value)| matches!(value, Ok(Some(v)) if is_earlier(topic, v)))
     };
     if found.iter().any(is_doubtful) {
         // Or the topic of the commit is the later one, and this node has not heard of it.
@@ -222,9 +238,11 @@ fn all_once((at, asked): &(usize, OffsetFetchRequestGroup)) -> (GroupId, Option<
 fn leave_out(found: &mut Found, wants_all: bool, is_void: impl Fn(&TopicName, &Committed) -> bool) {
     for (topic, partitions) in &mut *found {
         for (_, value) in &mut *partitions {
-            *value = value.take().filter(|value| !is_void(topic, value));
+            if let Ok(value) = value {
+                value.take_if(|value| is_void(topic, value));
+            }
         }
-        partitions.retain(|(_, value)| value.is_some() || !wants_all);
+        partitions.retain(|(_, value)| *value != Ok(None) || !wants_all);
     }
     found.retain(|(_, partitions)| !partitions.is_empty() || !wants_all);
 }
@@ -232,7 +250,7 @@ fn leave_out(found: &mut Found, wants_all: bool, is_void: impl Fn(&TopicName, &C
 async fn look_up(
     call: &Call,
     group: &str,
-    (member, epoch): (Option<&str>, i32),
+    Reader { member, epoch, require_stable }: Reader<'_>,
     asked: Asked,
 ) -> Result<Found, ResponseError> {
     let shard = call.groups().shard(group)?;
@@ -241,8 +259,14 @@ async fn look_up(
         if let Some(group) = ask.machine.consumer(group) {
             group.may_fetch(member, epoch)?;
         }
-        let offsets = ask.table.get(group).map(|stored| &stored.offsets);
-        let find = |topic: &str, p: i32| offsets.and_then(|offsets| offsets.get(topic, p)).cloned();
+        let stored = ask.table.get(group);
+        let find = |topic: &str, p: i32| -> Fetched {
+            let Some(stored) = stored else { return Ok(None) };
+            if require_stable && stored.pending.contains(topic, p) {
+                return Err(ResponseError::UnstableOffsetCommit);
+            }
+            Ok(stored.offsets.get(topic, p).cloned())
+        };
         Ok(match asked {
             Some(topics) => topics
                 .into_iter()
@@ -254,14 +278,14 @@ async fn look_up(
                 .collect(),
             None => {
                 let mut found: Found = Vec::new();
-                for (topic, partition, committed) in
-                    offsets.iter().flat_map(|offsets| offsets.iter())
+                // As in Kafka, a partition that has only pending offsets is not listed.
+                for (topic, partition, _) in stored.iter().flat_map(|stored| stored.offsets.iter())
                 {
                     if found.last().is_none_or(|(name, _)| name.as_str() != topic) {
                         found.push((TopicName(text(topic)), Vec::new()));
                     }
                     if let Some((_, partitions)) = found.last_mut() {
-                        partitions.push((partition, Some(committed.clone())));
+                        partitions.push((partition, find(topic, partition)));
                     }
                 }
                 found
@@ -270,22 +294,19 @@ async fn look_up(
     })?
 }
 
-fn partitions_entry(partition: i32, found: Option<Committed>) -> OffsetFetchResponsePartitions {
-    let (offset, epoch, metadata) = parts(found);
+fn partitions_entry(partition: i32, found: Fetched) -> OffsetFetchResponsePartitions {
+    let (offset, epoch, metadata, code) = parts(found);
     OffsetFetchResponsePartitions::default()
         .with_partition_index(partition)
         .with_committed_offset(offset)
         .with_committed_leader_epoch(epoch)
         .with_metadata(Some(metadata))
+        .with_error_code(code)
 }
 
-fn topic(
-    name: TopicName,
-    partitions: Vec<(i32, Option<Committed>)>,
-    code: i16,
-) -> OffsetFetchResponseTopic {
-    let entry = |(partition, found): (i32, Option<Committed>)| {
-        let (offset, epoch, metadata) = parts(found);
+fn topic(name: TopicName, partitions: Vec<(i32, Fetched)>) -> OffsetFetchResponseTopic {
+    let entry = |(partition, found): (i32, Fetched)| {
+        let (offset, epoch, metadata, code) = parts(found);
         OffsetFetchResponsePartition::default()
             .with_partition_index(partition)
             .with_committed_offset(offset)
@@ -297,11 +318,12 @@ fn topic(
     OffsetFetchResponseTopic::default().with_name(name).with_partitions(partitions)
 }
 
-/// Offset, leader epoch and metadata; -1 says that nothing is committed.
-fn parts(found: Option<Committed>) -> (i64, i32, StrBytes) {
+/// Offset, leader epoch, metadata and error code; -1 says that nothing is committed.
+fn parts(found: Fetched) -> (i64, i32, StrBytes, i16) {
     match found {
-        Some(found) => (found.offset, found.leader_epoch, text(found.metadata)),
-        None => (-1, -1, StrBytes::default()),
+        Ok(Some(found)) => (found.offset, found.leader_epoch, text(found.metadata), 0),
+        Ok(None) => (-1, -1, StrBytes::default(), 0),
+        Err(error) => (-1, -1, StrBytes::default(), error.code()),
     }
 }
 
@@ -328,17 +350,17 @@ mod tests {
             let (offset, leader_epoch, committed_ms) = (7, -1, 0);
             Committed { offset, leader_epoch, metadata, committed_ms, expires_ms, topic_id }
         };
-        let partitions = [earlier, now, Uuid::nil()].map(|id| Some(committed(id)));
+        let partitions = [earlier, now, Uuid::nil()].map(|id| Ok(Some(committed(id))));
         let found: Found = vec![
             (TopicName(text("t")), (0..).zip(partitions).collect()),
-            (TopicName(text("u")), vec![(0, Some(committed(earlier)))]),
+            (TopicName(text("u")), vec![(0, Ok(Some(committed(earlier))))]),
         ];
         let named = vec![("t", 0, false), ("t", 1, true), ("t", 2, true), ("u", 0, false)];
         for (wants_all, told) in [(false, named), (true, vec![("t", 1, true), ("t", 2, true)])] {
             let mut found = found.clone();
             leave_out(&mut found, wants_all, |_, committed| !committed.is_of(now));
             let rows = found.iter().flat_map(|(topic, partitions)| {
-                partitions.iter().map(|(p, value)| (topic.as_str(), *p, value.is_some()))
+                partitions.iter().map(|(p, value)| (topic.as_str(), *p, *value != Ok(None)))
             });
             assert_eq!(rows.collect::<Vec<_>>(), told);
         }

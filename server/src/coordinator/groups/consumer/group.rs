@@ -18,8 +18,8 @@ use super::member::{AWAY, Current, Member, Subscription};
 use super::records::{EpochValue, Piece, RegexValue, TargetValue};
 use super::stored::Stored;
 use super::{Assignment, Catalog, ConsumerLimits};
+use crate::coordinator::groups::commit::Commit;
 use crate::coordinator::groups::effects::{Effects, Reply, Then};
-use crate::coordinator::groups::machine::Commit;
 use crate::coordinator::groups::records::Record;
 use crate::coordinator::groups::{Limits, Now, Token};
 

@@ -12,7 +12,7 @@ use kafka_protocol::ResponseError;
 use super::group::{Context, Group};
 use super::{Beat, Heard, Refusal};
 use crate::coordinator::groups::effects::{Effects, Reply, Then};
-use crate::coordinator::groups::expiry::{may_go, tombstones, write_all};
+use crate::coordinator::groups::expiry::{is_pending, may_go, tombstones, write_all};
 use crate::coordinator::groups::group::State;
 use crate::coordinator::groups::machine::Machine;
 use crate::coordinator::groups::offsets::Committed;
@@ -187,12 +187,14 @@ impl Machine {
                 };
                 is_over && !names.contains(topic)
             };
-            let goes = |topic: &str, offset: &Committed| {
-                may_go(&topics, topic, offset, is_committing, || is_old(topic, offset))
+            let goes = |topic: &str, partition: i32, offset: &Committed| {
+                let has_expired =
+                    || is_old(topic, offset) && !is_pending(table.get(&id), topic, partition);
+                may_go(&topics, topic, offset, is_committing, has_expired)
             };
-            let mut records = tombstones(&id, table.get(&id), |topic, _, value| goes(topic, value));
+            let mut records = tombstones(&id, table.get(&id), goes);
             records.retain(|record| matches!(record, Record::Offset { .. }));
-            let count = |stored: &Stored| stored.offsets.iter().count();
+            let count = |stored: &Stored| stored.partitions().count();
             let is_last = table.get(&id).map_or(0, count) == records.len();
             let is_used = is_committing || !group.members.is_empty();
             if is_last && !is_used && group.is_level() {

@@ -83,7 +83,7 @@ impl World {
         }
     }
 
-    fn token(&mut self) -> Token {
+    pub(super) fn token(&mut self) -> Token {
         self.next += 1;
         self.next
     }
@@ -97,7 +97,7 @@ impl World {
         self.replies.contains_key(&token)
     }
 
-    fn take(&mut self, fx: Effects) {
+    pub(super) fn take(&mut self, fx: Effects) {
         self.writes.extend(fx.writes);
         for (token, reply) in fx.replies {
             assert!(self.replies.insert(token, reply).is_none(), "{token} was answered before");
@@ -260,7 +260,7 @@ impl World {
         taken.map(|()| token)
     }
 
-    fn topic_of_commit(&self, group: &str) -> (uuid::Uuid, bool) {
+    pub(super) fn topic_of_commit(&self, group: &str) -> (uuid::Uuid, bool) {
         let id = self.topics.get("t").map(|facts| facts.id).unwrap_or_default();
         (id, self.machine.consumer(group).is_some())
     }
@@ -372,10 +372,15 @@ impl World {
         let Some(write) = self.writes.pop_front() else { return false };
         let chain = write.then.chain().filter(|_| result.is_err()).map(str::to_owned);
         if result.is_ok() {
+            let transaction = write.then.transaction();
             for record in write.records {
                 let (key, value) = record.encode();
                 let read = super::super::records::Record::decode(&key, value.as_deref());
-                self.machine.apply(read.unwrap(), &mut self.table);
+                let (machine, table) = (&mut self.machine, &mut self.table);
+                match transaction {
+                    Some(open) => machine.apply_pending(open.producer_id, read.unwrap(), table),
+                    None => machine.apply(read.unwrap(), table),
+                }
             }
         }
         let mut fx = Effects::default();
