@@ -6,6 +6,7 @@
 pub(crate) mod groups;
 pub(crate) mod runtime;
 pub(crate) mod schemas;
+pub(crate) mod transactions;
 
 use std::sync::Arc;
 
@@ -17,6 +18,7 @@ use crate::config::memory::Sizes;
 pub(crate) struct Coordinators {
     pub(crate) groups: groups::Coordinator,
     pub(crate) schemas: Arc<schemas::Registry>,
+    pub(crate) transactions: Arc<transactions::Coordinator>,
 }
 
 impl Coordinators {
@@ -24,11 +26,12 @@ impl Coordinators {
         Self {
             groups: groups::Coordinator::new(Arc::clone(broker), sizes.members),
             schemas: Arc::new(schemas::Registry::new(Arc::clone(broker))),
+            transactions: Arc::new(transactions::Coordinator::new(Arc::clone(broker))),
         }
     }
 
     /// Runs until the node drains.
     pub(crate) async fn run(&self) {
-        tokio::join!(self.groups.run(), self.schemas.run());
+        tokio::join!(self.groups.run(), self.schemas.run(), self.transactions.run());
     }
 }

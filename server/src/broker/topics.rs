@@ -15,6 +15,8 @@ use crate::controller::{self, Candidate, NewTopic, TopicPartition, candidates, p
 pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// Where the schema registry is stored.
 pub(crate) const SCHEMAS_TOPIC: &str = "__jangbu_schemas";
+/// Where the transaction coordinator stores its state, as in Kafka.
+pub(crate) const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 /// As in Kafka: the name is part of file and metric names there.
 const NAME_BYTES_MAX: usize = 249;
 /// What Kafka keeps its metadata in.
@@ -50,10 +52,10 @@ pub(crate) async fn catch_up(broker: &Broker) {
 
 /// Topics of the broker's own, to which clients do not write.
 pub(crate) fn is_internal(topic: &str) -> bool {
-    matches!(topic, OFFSETS_TOPIC | SCHEMAS_TOPIC | "__transaction_state")
+    matches!(topic, OFFSETS_TOPIC | SCHEMAS_TOPIC | TRANSACTIONS_TOPIC)
 }
 
-/// Refuses new `configs` with which the schema registry's topic could lose records.
+/// Refuses new `configs` with which the schema registry or the transaction coordinator could lose records.
 ///
 /// # Errors
 /// POLICY_VIOLATION.
@@ -63,8 +65,8 @@ pub(crate) fn check_protected(
 ) -> Result<(), Refusal> {
     let is_changed = |name: &&str| configs.get(*name) != topic.configs.get(*name);
     match ["cleanup.policy", "jangbu.durability"].into_iter().find(is_changed) {
-        Some(name) if topic.name == SCHEMAS_TOPIC => {
-            let text = format!("{name} of {SCHEMAS_TOPIC} cannot be changed");
+        Some(name) if matches!(topic.name.as_str(), SCHEMAS_TOPIC | TRANSACTIONS_TOPIC) => {
+            let text = format!("{name} of {} cannot be changed", topic.name);
             Err(Refusal::new(ResponseError::PolicyViolation, text))
         }
         _ => Ok(()),

@@ -36,8 +36,9 @@ use crate::broker::lookup;
 use crate::broker::tasks::{health, scrub};
 use crate::config::{Config, Role};
 use crate::controller::Controller;
+use crate::coordinator::transactions::serve_markers;
 use crate::node::error::Error;
-use crate::protocol::proto::peer::{Get, Got, Leading, Led, Prefer, Preferred};
+use crate::protocol::proto::peer::{Get, Got, Leading, Led, Prefer, Preferred, VerifyTransaction};
 use crate::protocol::version;
 use crate::replication::consensus::Network;
 use crate::replication::peer::{Identity, Incoming, Peers, Request, Response, Service};
@@ -48,6 +49,8 @@ const REQUESTS_MAX: usize = 1024;
 const LOOKUPS_MAX: usize = 64;
 /// Those that are admitted, running or waiting for their turn. Each other node sends at most 32 at a time.
 const LOOKUPS_ADMITTED_MAX: usize = 1024;
+/// Transaction verifications that are carried out for other nodes at the same time.
+const VERIFICATIONS_MAX: usize = 4096;
 
 /// Where this node can be reached.
 #[derive(Debug, Clone)]
@@ -85,6 +88,8 @@ pub(crate) struct Cluster {
     lookup_turns: Semaphore,
     /// Separate from `requests`, so that clients of the registry cannot crowd out the cluster's own.
     schemas: Arc<Semaphore>,
+    /// Separate from `requests` too. A verification may wait for markers, so those do not count here.
+    verifications: Arc<Semaphore>,
 }
 
 impl Cluster {
@@ -132,6 +137,7 @@ impl Cluster {
             lookups: Arc::new(Semaphore::new(LOOKUPS_ADMITTED_MAX)),
             lookup_turns: Semaphore::new(LOOKUPS_MAX),
             schemas: Arc::new(Semaphore::new(REQUESTS_MAX)),
+            verifications: Arc::new(Semaphore::new(VERIFICATIONS_MAX)),
         };
         Ok((cluster, standing))
     }
@@ -234,6 +240,13 @@ impl Cluster {
         names(&missing)
     }
 
+    fn verify_transaction(self: &Arc<Self>, incoming: Incoming, request: VerifyTransaction) {
+        self.spawn_within(&self.verifications, incoming, async move |cluster| {
+            let coordinators = cluster.status.coordinators().ok_or("the node is starting")?;
+            Ok(Response::ErrorCodes(coordinators.transactions.serve_verify(request).await))
+        });
+    }
+
     /// Answers a request by a task of its own.
     fn spawn<F>(self: &Arc<Self>, incoming: Incoming, answer: impl FnOnce(Arc<Self>) -> F)
     where
@@ -317,6 +330,10 @@ impl Service for Answers {
                     Ok(Response::Schemas(Arc::clone(&coordinators.schemas).serve(request).await))
                 });
             }
+            Request::VerifyTransaction(request) => cluster.verify_transaction(incoming, request),
+            Request::WriteMarkers(request) => cluster.spawn(incoming, async move |cluster| {
+                Ok(Response::ErrorCodes(serve_markers(&*cluster.broker()?, request).await))
+            }),
             Request::Quorum(_) => {
                 let controller = cluster.controller.get().ok_or("the node is starting".to_owned());
                 let state = controller.map(|controller| controller.quorum_here());

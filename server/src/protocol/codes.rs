@@ -3,19 +3,21 @@
 //! A new API needs a line here: its response, and the lists in it whose items have an `error_code`.
 
 use kafka_protocol::messages::{
-    AlterClientQuotasResponse, AlterConfigsResponse, AlterPartitionReassignmentsResponse,
-    AlterReplicaLogDirsResponse, ApiVersionsResponse, ConsumerGroupDescribeResponse,
-    ConsumerGroupHeartbeatResponse, CreatePartitionsResponse, CreateTopicsResponse,
-    DeleteGroupsResponse, DeleteRecordsResponse, DeleteTopicsResponse,
-    DescribeClientQuotasResponse, DescribeClusterResponse, DescribeConfigsResponse,
-    DescribeGroupsResponse, DescribeLogDirsResponse, DescribeProducersResponse,
-    DescribeQuorumResponse, DescribeTopicPartitionsResponse, DescribeUserScramCredentialsResponse,
-    ElectLeadersResponse, FetchResponse, FindCoordinatorResponse, HeartbeatResponse,
+    AddOffsetsToTxnResponse, AddPartitionsToTxnResponse, AlterClientQuotasResponse,
+    AlterConfigsResponse, AlterPartitionReassignmentsResponse, AlterReplicaLogDirsResponse,
+    ApiVersionsResponse, ConsumerGroupDescribeResponse, ConsumerGroupHeartbeatResponse,
+    CreatePartitionsResponse, CreateTopicsResponse, DeleteGroupsResponse, DeleteRecordsResponse,
+    DeleteTopicsResponse, DescribeClientQuotasResponse, DescribeClusterResponse,
+    DescribeConfigsResponse, DescribeGroupsResponse, DescribeLogDirsResponse,
+    DescribeProducersResponse, DescribeQuorumResponse, DescribeTopicPartitionsResponse,
+    DescribeTransactionsResponse, DescribeUserScramCredentialsResponse, ElectLeadersResponse,
+    EndTxnResponse, FetchResponse, FindCoordinatorResponse, HeartbeatResponse,
     IncrementalAlterConfigsResponse, InitProducerIdResponse, JoinGroupResponse, LeaveGroupResponse,
     ListConfigResourcesResponse, ListGroupsResponse, ListOffsetsResponse,
-    ListPartitionReassignmentsResponse, MetadataResponse, OffsetCommitResponse,
-    OffsetDeleteResponse, OffsetFetchResponse, OffsetForLeaderEpochResponse, ProduceResponse,
-    SyncGroupResponse, UnregisterBrokerResponse, UpdateFeaturesResponse,
+    ListPartitionReassignmentsResponse, ListTransactionsResponse, MetadataResponse,
+    OffsetCommitResponse, OffsetDeleteResponse, OffsetFetchResponse, OffsetForLeaderEpochResponse,
+    ProduceResponse, SyncGroupResponse, TxnOffsetCommitResponse, UnregisterBrokerResponse,
+    UpdateFeaturesResponse, WriteTxnMarkersResponse,
 };
 
 use crate::protocol::legacy::list_offsets::TopicV0;
@@ -90,6 +92,22 @@ codes!(ListConfigResourcesResponse: []);
 codes!(kafka_protocol::messages::GetTelemetrySubscriptionsResponse: []);
 codes!(kafka_protocol::messages::PushTelemetryResponse: []);
 codes!(UpdateFeaturesResponse: [] [results]);
+codes!(AddOffsetsToTxnResponse: []);
+codes!(DescribeTransactionsResponse: [transaction_states]);
+codes!(EndTxnResponse: []);
+codes!(ListTransactionsResponse: []);
+codes!(TxnOffsetCommitResponse: [topics.partitions]);
+codes!(WriteTxnMarkersResponse: [markers.topics.partitions]);
+
+impl ErrorCodes for AddPartitionsToTxnResponse {
+    fn codes(&self, tell: &mut dyn FnMut(i16)) {
+        tell(self.error_code);
+        let batched = self.results_by_transaction.iter().flat_map(|result| &result.topic_results);
+        for topic in batched.chain(&self.results_by_topic_v3_and_below) {
+            topic.results_by_partition.iter().for_each(|p| tell(p.partition_error_code));
+        }
+    }
+}
 
 impl ErrorCodes for Vec<TopicV0> {
     fn codes(&self, tell: &mut dyn FnMut(i16)) {

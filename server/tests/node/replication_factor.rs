@@ -13,6 +13,7 @@ use super::groups::{commit, committed, coordinator};
 use super::harness::{Client, config, topic_name};
 use super::ports::free_addresses;
 use super::replication::{create, described, produce, topic, until};
+use super::transaction_client::{Producer, Protocol};
 
 const OFFSETS: &str = "__consumer_offsets";
 
@@ -77,16 +78,18 @@ async fn the_first_topic_of_a_cluster_has_three_replicas_and_only_two_draw_a_war
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn committed_offsets_outlive_the_broker_that_the_cluster_grew_from() {
+async fn committed_offsets_and_transactional_ids_outlive_the_broker_that_the_cluster_grew_from() {
     let [address] = free_addresses();
     let dirs = [(); 3].map(|()| tempdir().unwrap());
     let small = |at: usize| Config { memory: Some(64 << 20), ..config(dirs[at].path()) };
     let first = started(start(Config { peer_listen: Some(address), ..small(0) })).await;
     let mut client = Client::connect(&first).await;
     set(&mut client, BROKER, "", "offsets.topic.num.partitions", "10").await;
+    set(&mut client, BROKER, "", "transaction.state.log.num.partitions", "2").await;
     client.create_topic("t", 1).await;
     coordinator(&first, "group").await;
     assert_eq!(commit(&first, "group", "", -1, 42).await, 0);
+    let producer = Producer::init(std::slice::from_ref(&first), "id", Protocol::V1).await;
     assert_eq!(described(&first, OFFSETS).await[0].replica_nodes.len(), 1);
 
     let mut others = Vec::new();
@@ -95,6 +98,7 @@ async fn committed_offsets_outlive_the_broker_that_the_cluster_grew_from() {
         others.push(started(start(Config { join, peer_listen, ..small(at) })).await);
     }
     wait_for_three_replicas(&others[0], OFFSETS, 10, 3).await;
+    wait_for_three_replicas(&others[0], "__transaction_state", 2, 3).await;
     assert_eq!(described(&first, "t").await[0].replica_nodes.len(), 1, "user topics stay");
 
     first.shutdown().await;
@@ -104,5 +108,7 @@ async fn committed_offsets_outlive_the_broker_that_the_cluster_grew_from() {
     })
     .await;
     assert_eq!(committed(next, "group").await.0, 42);
+    let next = Producer::init(&others, "id", Protocol::V1).await;
+    assert_eq!(next.id, producer.id);
     stop_all(others).await;
 }

@@ -13,7 +13,7 @@ use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 
 use super::order::ProduceOrder;
 use super::origin::Origin;
-use crate::coordinator::{Coordinators, groups, schemas};
+use crate::coordinator::{Coordinators, groups, schemas, transactions};
 use crate::protocol::codes::ErrorCodes;
 use crate::protocol::{Key, layouts};
 use crate::resources::answers::Reserved;
@@ -207,6 +207,11 @@ impl Call {
     /// The schema registry of this node.
     pub(crate) fn schemas(&self) -> &Arc<schemas::Registry> {
         &self.coordinators.schemas
+    }
+
+    /// The transaction coordinator of this node.
+    pub(crate) fn transactions(&self) -> &Arc<transactions::Coordinator> {
+        &self.coordinators.transactions
     }
 
     /// Whether its answer waits for other members of a group, who may need the room of this request for theirs. What of it is kept then has

@@ -9,14 +9,14 @@ use std::collections::BTreeMap;
 use super::value::Invalid;
 use crate::protocol::STRING_BYTES_MAX;
 
-/// The most partitions that `__consumer_offsets` is created with.
+/// The most partitions that `__consumer_offsets` or `__transaction_state` is created with.
 pub(crate) const OFFSETS_PARTITIONS_MAX: usize = 10_000;
 
 const MIN_LAG: &str = "log.cleaner.min.compaction.lag.ms";
 const MAX_LAG: &str = "log.cleaner.max.compaction.lag.ms";
 
 /// Configs with the smallest value that takes effect, and the largest if there is one.
-const BOUNDS: [(&str, u8, Option<usize>); 6] = [
+const BOUNDS: [(&str, u8, Option<usize>); 7] = [
     ("group.initial.rebalance.delay.ms", 0, None),
     ("log.cleaner.io.max.bytes.per.second", 1, None),
     ("log.flush.interval.ms", 0, None),
@@ -24,6 +24,7 @@ const BOUNDS: [(&str, u8, Option<usize>); 6] = [
     // The offset commit record stores the metadata with a 16-bit length.
     ("offset.metadata.max.bytes", 0, Some(STRING_BYTES_MAX)),
     ("offsets.topic.num.partitions", 1, Some(OFFSETS_PARTITIONS_MAX)),
+    ("transaction.state.log.num.partitions", 1, Some(OFFSETS_PARTITIONS_MAX)),
 ];
 
 /// Checks the values of `after` that differ from `before`. Their types have been checked already.
@@ -77,6 +78,7 @@ mod tests {
             ("offset.metadata.max.bytes", "32767", "32768", "between 0 and 32767"),
             ("offset.metadata.max.bytes", "0", "-1", "between 0 and 32767"),
             ("offsets.topic.num.partitions", "10000", "10001", "between 1 and 10000"),
+            ("transaction.state.log.num.partitions", "1", "10001", "between 1 and 10000"),
         ] {
             assert_eq!(set(&[], name, taken), Ok(()), "{name}={taken}");
             let message = set(&[], name, refused).unwrap_err();

@@ -15,7 +15,7 @@ use crate::broker::Broker;
 use crate::controller::{Data, HealingPlan, healing_plan, restoration, top_up_plan};
 use crate::coordinator::groups::Machine;
 use crate::coordinator::runtime::{InternalTopic, StateMachine};
-use crate::coordinator::schemas;
+use crate::coordinator::{schemas, transactions};
 
 /// How often it is looked what is to be healed.
 const LOOK: Duration = Duration::from_millis(500);
@@ -97,6 +97,7 @@ impl Healing {
         }
         top_up(broker, &Machine::TOPIC, &spared).await;
         top_up(broker, &schemas::Machine::TOPIC, &spared).await;
+        top_up(broker, &transactions::Driver::TOPIC, &spared).await;
     }
 
     fn say(&mut self, lost: BTreeSet<i32>, plan: &HealingPlan) {

@@ -8,6 +8,7 @@
 mod admin;
 mod quotas;
 mod telemetry;
+mod transactions;
 
 use kafka_protocol::messages::ApiKey;
 
@@ -22,7 +23,9 @@ pub(super) fn find(key: ApiKey, version: i16) -> Option<&'static Request> {
 
 /// Every request, the most frequent first.
 pub(super) fn all() -> impl Iterator<Item = &'static Request> {
-    REQUESTS.iter().chain(admin::REQUESTS).chain(quotas::REQUESTS).chain(telemetry::REQUESTS)
+    [REQUESTS, transactions::REQUESTS, admin::REQUESTS, quotas::REQUESTS, telemetry::REQUESTS]
+        .into_iter()
+        .flatten()
 }
 
 /// All but those of the files under this one.

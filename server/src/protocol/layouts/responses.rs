@@ -31,7 +31,7 @@ pub(crate) fn throttle_time_at(key: Key, version: i16, body: &[u8]) -> Option<us
 /// The first version with the field.
 fn first_version(key: ApiKey) -> Option<i16> {
     Some(match key {
-        ApiKey::DescribeQuorum => return None,
+        ApiKey::DescribeQuorum | ApiKey::WriteTxnMarkers => return None,
         ApiKey::Metadata | ApiKey::OffsetCommit | ApiKey::OffsetFetch => 3,
         ApiKey::ListOffsets | ApiKey::JoinGroup | ApiKey::CreateTopics => 2,
         ApiKey::ApiVersions
@@ -134,6 +134,26 @@ pub(super) mod tests {
         vec![topic.clone().with_partition_responses(vec![stored, refused]), topic]
     }
 
+    /// [`sample`] for the responses that do not begin with the field.
+    fn irregular(api: ApiKey, version: i16) -> (Bytes, Option<usize>) {
+        match api {
+            ApiKey::Produce => written(version, |ms| {
+                ProduceResponse::default()
+                    .with_responses(produced())
+                    .with_throttle_time_ms(ms)
+                    .with_node_endpoints(vec![NodeEndpoint::default()])
+            }),
+            ApiKey::ApiVersions => written(version, |ms| {
+                ApiVersionsResponse::default()
+                    .with_api_keys(vec![ApiVersion::default().with_api_key(3); 50])
+                    .with_throttle_time_ms(ms)
+            }),
+            // They do not have the field.
+            ApiKey::DescribeQuorum | ApiKey::WriteTxnMarkers => (vec![0; 9].into(), None),
+            _ => panic!("no sample of {api:?}"),
+        }
+    }
+
     /// The response of an API in a version, and where the field stands in it.
     pub(crate) fn sample(api: ApiKey, version: i16) -> (Bytes, Option<usize>) {
         macro_rules! each {
@@ -142,24 +162,13 @@ pub(super) mod tests {
                     $(ApiKey::$key => written(version, |ms| {
                         messages::$response::default().with_throttle_time_ms(ms)
                     }),)*
-                    ApiKey::Produce => written(version, |ms| {
-                        ProduceResponse::default()
-                            .with_responses(produced())
-                            .with_throttle_time_ms(ms)
-                            .with_node_endpoints(vec![NodeEndpoint::default()])
-                    }),
-                    ApiKey::ApiVersions => written(version, |ms| {
-                        ApiVersionsResponse::default()
-                            .with_api_keys(vec![ApiVersion::default().with_api_key(3); 50])
-                            .with_throttle_time_ms(ms)
-                    }),
-                    // It does not have the field.
-                    ApiKey::DescribeQuorum => (Bytes::from_static(&[0; 9]), None),
-                    _ => panic!("no sample of {api:?}"),
+                    _ => irregular(api, version),
                 }
             };
         }
         each! {
+            AddOffsetsToTxn AddOffsetsToTxnResponse,
+            AddPartitionsToTxn AddPartitionsToTxnResponse,
             AlterClientQuotas AlterClientQuotasResponse,
             AlterConfigs AlterConfigsResponse,
             AlterPartitionReassignments AlterPartitionReassignmentsResponse,
@@ -178,8 +187,10 @@ pub(super) mod tests {
             DescribeLogDirs DescribeLogDirsResponse,
             DescribeProducers DescribeProducersResponse,
             DescribeTopicPartitions DescribeTopicPartitionsResponse,
+            DescribeTransactions DescribeTransactionsResponse,
             DescribeUserScramCredentials DescribeUserScramCredentialsResponse,
             ElectLeaders ElectLeadersResponse,
+            EndTxn EndTxnResponse,
             Fetch FetchResponse,
             FindCoordinator FindCoordinatorResponse,
             GetTelemetrySubscriptions GetTelemetrySubscriptionsResponse,
@@ -192,6 +203,7 @@ pub(super) mod tests {
             ListGroups ListGroupsResponse,
             ListOffsets ListOffsetsResponse,
             ListPartitionReassignments ListPartitionReassignmentsResponse,
+            ListTransactions ListTransactionsResponse,
             Metadata MetadataResponse,
             OffsetCommit OffsetCommitResponse,
             OffsetDelete OffsetDeleteResponse,
@@ -199,6 +211,7 @@ pub(super) mod tests {
             OffsetForLeaderEpoch OffsetForLeaderEpochResponse,
             PushTelemetry PushTelemetryResponse,
             SyncGroup SyncGroupResponse,
+            TxnOffsetCommit TxnOffsetCommitResponse,
             UnregisterBroker UnregisterBrokerResponse,
             UpdateFeatures UpdateFeaturesResponse,
         }

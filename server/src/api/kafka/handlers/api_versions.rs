@@ -59,9 +59,11 @@ fn with_features(
             .with_min_version_level(feature.finalized)
             .with_max_version_level(feature.finalized)
     };
+    // Kafka does not list a feature at level 0 as finalized.
+    let enabled = features.iter().filter(|feature| feature.finalized > 0);
     response
         .with_supported_features(features.iter().map(supported).collect())
-        .with_finalized_features(features.iter().map(finalized).collect())
+        .with_finalized_features(enabled.map(finalized).collect())
         .with_finalized_features_epoch(epoch)
 }
 

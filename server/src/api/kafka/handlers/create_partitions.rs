@@ -11,7 +11,7 @@ use super::topics::each_once;
 use crate::api::kafka::call::Call;
 use crate::broker::Broker;
 use crate::broker::topics::{self, Refusal};
-use crate::broker::topics::{OFFSETS_TOPIC, SCHEMAS_TOPIC};
+use crate::broker::topics::{OFFSETS_TOPIC, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::config::PARTITIONS_MAX;
 use crate::controller::Topic;
 
@@ -74,6 +74,10 @@ fn new_partitions(
     if topic.name == OFFSETS_TOPIC {
         // Groups are found by the hash of their name: most would be looked for where they are not.
         let text = "The number of partitions for the offsets topic cannot be changed.";
+        return Err(invalid(text.to_owned()));
+    }
+    if topic.name == TRANSACTIONS_TOPIC {
+        let text = "The number of partitions for the transaction state topic cannot be changed.";
         return Err(invalid(text.to_owned()));
     }
     if topic.name == SCHEMAS_TOPIC {

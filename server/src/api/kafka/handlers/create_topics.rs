@@ -106,6 +106,10 @@ async fn create(
         let text = format!("{} is created by the schema registry", topics::SCHEMAS_TOPIC);
         return Err(Refusal::new(ResponseError::InvalidTopicException, text));
     }
+    if topic.name.replace('.', "_") == topics::TRANSACTIONS_TOPIC {
+        let text = format!("{} is created by the broker", topics::TRANSACTIONS_TOPIC);
+        return Err(Refusal::new(ResponseError::InvalidTopicException, text));
+    }
     let pairs = topic.configs.iter().map(|c| (c.name.as_str(), c.value.as_deref()));
     configs::validate_topic_configs(pairs)
         .map_err(|e| Refusal::new(ResponseError::InvalidConfig, e.to_string()))?;

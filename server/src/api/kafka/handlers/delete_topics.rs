@@ -13,7 +13,7 @@ use super::topics::each_once;
 use crate::api::kafka::call::{Answer, Call, Refused};
 use crate::broker::Broker;
 use crate::broker::error_codes::controller_code;
-use crate::broker::topics::{SCHEMAS_TOPIC, catch_up};
+use crate::broker::topics::{SCHEMAS_TOPIC, TRANSACTIONS_TOPIC, catch_up};
 use crate::protocol::legacy::topics::{
     decode_delete_request_v0 as decode_legacy, encode_delete_response_v0 as encode_legacy,
 };
@@ -89,8 +89,12 @@ async fn delete(broker: &Broker, asked: &DeleteTopicState) -> DeletableTopicResu
     let result = result
         .with_topic_id(topic.id)
         .with_name(Some(TopicName(StrBytes::from_string(topic.name.clone()))));
-    if topic.name == SCHEMAS_TOPIC {
-        let text = "this topic stores the schema registry and cannot be deleted";
+    let protected = match topic.name.as_str() {
+        SCHEMAS_TOPIC => Some("this topic stores the schema registry and cannot be deleted"),
+        TRANSACTIONS_TOPIC => Some("this topic stores transaction state and cannot be deleted"),
+        _ => None,
+    };
+    if let Some(text) = protected {
         let refused = result.with_error_code(ResponseError::PolicyViolation.code());
         return refused.with_error_message(Some(StrBytes::from_static_str(text)));
     }

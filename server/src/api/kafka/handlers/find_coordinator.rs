@@ -1,7 +1,7 @@
-//! FindCoordinator (10), versions 0 to 6: which node coordinates a group, several groups at a time from version 4 on.
+//! FindCoordinator (10), versions 0 to 6: which node coordinates a group or a transactional id, several at a time from
+//! version 4 on.
 //!
-//! The first to ask has the topic for groups created. Transactions and share groups are not served yet: clients are told so
-//! with an error that they do not retry.
+//! The first request creates the coordinator's topic. Share groups are refused with an error that clients do not retry.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
@@ -12,13 +12,15 @@ use super::groups::text;
 use crate::api::kafka::call::Call;
 use crate::broker::Broker;
 use crate::controller;
-use crate::coordinator::groups::find_or_create;
 use crate::coordinator::runtime::partition_of;
+use crate::coordinator::{groups, transactions};
 
 /// Several keys at a time.
 const VERSION_KEYS: i16 = 4;
 /// The type of key that names a group.
 const GROUP: i8 = 0;
+/// The type of key that is a transactional id.
+const TRANSACTION: i8 = 1;
 
 pub(crate) async fn handle(
     broker: &Broker,
@@ -63,15 +65,23 @@ async fn find(
     key: &str,
 ) -> Result<controller::Broker, (ResponseError, &'static str)> {
     let not_available = ResponseError::CoordinatorNotAvailable;
-    if key_type != GROUP {
-        let why = "transactions and share groups are not supported";
-        return Err((ResponseError::InvalidRequest, why));
-    }
-    let topic = find_or_create(broker).await;
-    let topic = topic.map_err(|code| (code, "the offsets topic cannot be created yet; retry"))?;
+    let topic = match key_type {
+        GROUP => {
+            let why = "the offsets topic cannot be created yet; retry";
+            groups::find_or_create(broker).await.map_err(|code| (code, why))?
+        }
+        TRANSACTION => {
+            let why = "transactions need metadata version 5, but a broker is down or runs an older release; \
+                       upgrade every broker first";
+            transactions::check_enabled(broker).map_err(|code| (code, why))?;
+            let why = "the transaction state topic cannot be created yet; retry";
+            transactions::find_or_create(broker).await.map_err(|code| (code, why))?
+        }
+        _ => return Err((ResponseError::InvalidRequest, "share groups are not supported")),
+    };
     let leader = topic.partitions.get(partition_of(key, topic.partitions.len()));
     let leader = leader.and_then(|placed| broker.leader_of(placed.group));
     let found =
         leader.and_then(|leader| broker.controller.image().brokers.get(&leader.broker).cloned());
-    found.ok_or((not_available, "the group's offsets topic partition has no leader; retry"))
+    found.ok_or((not_available, "the coordinator's partition has no leader; retry"))
 }

@@ -1,49 +1,50 @@
-//! InitProducerId (22), versions 0 to 5: ids for idempotent producers (KIP-98, KIP-360).
+//! InitProducerId (22), versions 0 to 5: ids and epochs for idempotent and transactional producers (KIP-98, KIP-360).
 //!
-//! Every call gets an id that the metadata group has never given out, as Kafka does without a
-//! transactional id. Transactional ids are refused until there are transactions.
+//! Without a transactional id, every call gets an id that the metadata group has never given out, as in Kafka.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 
+use super::transactions::granted;
 use crate::api::kafka::call::Call;
 use crate::broker::Broker;
 use crate::broker::error_codes::controller_code;
+use crate::coordinator::transactions::{Operation, Outcome, Producer};
+
+/// The first version with `PRODUCER_FENCED` (KIP-588).
+const VERSION_FENCED: i16 = 4;
 
 pub(crate) async fn handle(
     broker: &Broker,
-    _call: &Call,
+    call: &Call,
     request: InitProducerIdRequest,
 ) -> InitProducerIdResponse {
-    if let Some(id) = &request.transactional_id {
-        let code = if id.is_empty() {
-            ResponseError::InvalidRequest
-        } else {
-            // Retriable: the client waits for a coordinator, as FindCoordinator told it to.
-            ResponseError::CoordinatorNotAvailable
-        };
-        return refuse(code);
-    }
-    if (request.producer_id.0 == -1) != (request.producer_epoch == -1) {
-        return refuse(ResponseError::InvalidRequest);
-    }
+    let given = Producer { id: request.producer_id.0, epoch: request.producer_epoch };
+    let outcome = if (given.id == -1) != (given.epoch == -1) {
+        Err(ResponseError::InvalidRequest)
+    } else if let Some(id) = &request.transactional_id {
+        let expected = (given != Producer::NONE).then_some(given);
+        let operation = Operation::Init { timeout_ms: request.transaction_timeout_ms, expected };
+        call.transactions().call(id, operation).await
+    } else {
+        idempotent(broker).await
+    };
+    let (code, producer) = granted(outcome, call.version >= VERSION_FENCED);
+    InitProducerIdResponse::default()
+        .with_error_code(code)
+        .with_producer_id(producer.id.into())
+        .with_producer_epoch(producer.epoch)
+}
+
+async fn idempotent(broker: &Broker) -> Result<Outcome, ResponseError> {
     match broker.controller.next_producer_id().await {
-        Ok(id) => {
-            InitProducerIdResponse::default().with_producer_id(id.into()).with_producer_epoch(0)
-        }
-        Err(error) => refuse(match controller_code(&error) {
-            // Older clients take what else says that nobody leads the metadata for final. Kafka answers so, too.
+        Ok(id) => Ok(Outcome::Granted(Producer { id, epoch: 0 })),
+        Err(error) => Err(match controller_code(&error) {
+            // Older clients treat the other codes for a missing controller as fatal. Kafka responds with this one, too.
             ResponseError::NotController | ResponseError::RequestTimedOut => {
                 ResponseError::CoordinatorLoadInProgress
             }
             code => code,
         }),
     }
-}
-
-fn refuse(code: ResponseError) -> InitProducerIdResponse {
-    InitProducerIdResponse::default()
-        .with_error_code(code.code())
-        .with_producer_id((-1).into())
-        .with_producer_epoch(-1)
 }

@@ -45,13 +45,8 @@ pub(crate) async fn handle(
 }
 
 /// Features of Kafka that are off here.
-const OFF: [&str; 5] = [
-    "eligible.leader.replicas.version",
-    "kraft.version",
-    "share.version",
-    "streams.version",
-    "transaction.version",
-];
+const OFF: [&str; 4] =
+    ["eligible.leader.replicas.version", "kraft.version", "share.version", "streams.version"];
 
 fn refused(code: ResponseError, message: String) -> UpdateFeaturesResponse {
     UpdateFeaturesResponse::default()

@@ -103,8 +103,8 @@ pub(super) static ROWS: &[ConfigDef] = rows! {
     "transactional.id.expiration.ms" Int "604800000" (min 1) ro "Time after which an unused transactional ID expires, in ms.";
 };
 
-/// Broker configs about groups that a running node takes.
-pub(in crate::config::kafka) const DYNAMIC: [&str; 19] = [
+/// Broker configs about groups and transactions that a running node takes.
+pub(in crate::config::kafka) const DYNAMIC: [&str; 24] = [
     "group.consumer.assignment.interval.ms",
     "group.consumer.heartbeat.interval.ms",
     "group.consumer.max.assignment.interval.ms",
@@ -124,4 +124,9 @@ pub(in crate::config::kafka) const DYNAMIC: [&str; 19] = [
     "offsets.retention.minutes",
     "offsets.topic.num.partitions",
     "offsets.topic.replication.factor",
+    "transaction.max.timeout.ms",
+    "transaction.remove.expired.transaction.cleanup.interval.ms",
+    "transaction.state.log.num.partitions",
+    "transaction.state.log.replication.factor",
+    "transactional.id.expiration.ms",
 ];

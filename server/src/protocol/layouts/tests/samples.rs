@@ -4,6 +4,7 @@ mod admin;
 mod groups;
 mod quotas;
 mod telemetry;
+mod transactions;
 
 use std::collections::BTreeMap;
 
@@ -100,7 +101,7 @@ pub(super) fn bodies(key: ApiKey, version: i16) -> Vec<Bytes> {
         ApiKey::ListGroups => sample.list_groups(),
         ApiKey::DeleteGroups => sample.delete_groups(),
         ApiKey::OffsetDelete => sample.offset_delete(),
-        _ => panic!("no sample of {key:?}"),
+        _ => sample.transactions(key),
     }
 }
 
@@ -180,7 +181,7 @@ pub(super) fn decode(key: ApiKey, version: i16, body: &Bytes) -> Result<usize, S
         ApiKey::ListGroups => decode_as::<ListGroupsRequest>(version, body),
         ApiKey::DeleteGroups => decode_as::<DeleteGroupsRequest>(version, body),
         ApiKey::OffsetDelete => decode_as::<OffsetDeleteRequest>(version, body),
-        _ => panic!("no decoder of {key:?}"),
+        _ => transactions::decode(key, version, body),
     }
 }
 

@@ -1,0 +1,108 @@
+//! AddPartitionsToTxn (24), versions 0 to 5: adds partitions to a transaction, all of them or none.
+//!
+//! Producers send versions 0 to 3. Versions 4 and 5 are those of Kafka's brokers: they carry several transactions and
+//! may only verify (KIP-890). The brokers here use a peer request instead.
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::add_partitions_to_txn_request::{
+    AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
+};
+use kafka_protocol::messages::add_partitions_to_txn_response::{
+    AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,
+};
+use kafka_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
+
+use super::groups::code;
+use super::transactions::{VERSION_FENCED, downgrade};
+use crate::api::kafka::call::Call;
+use crate::broker::Broker;
+use crate::broker::topics::{OFFSETS_TOPIC, catch_up, is_internal};
+use crate::coordinator::transactions::{Operation, Outcome, Partitions, Producer};
+
+/// The first version with several transactions.
+const VERSION_BATCHED: i16 = 4;
+
+pub(crate) async fn handle(
+    broker: &Broker,
+    call: &Call,
+    request: AddPartitionsToTxnRequest,
+) -> AddPartitionsToTxnResponse {
+    let response = AddPartitionsToTxnResponse::default();
+    if call.version < VERSION_BATCHED {
+        let transaction = AddPartitionsToTxnTransaction::default()
+            .with_transactional_id(request.v3_and_below_transactional_id)
+            .with_producer_id(request.v3_and_below_producer_id)
+            .with_producer_epoch(request.v3_and_below_producer_epoch)
+            .with_topics(request.v3_and_below_topics);
+        return response.with_results_by_topic_v3_and_below(add(broker, call, &transaction).await);
+    }
+    let mut results = Vec::with_capacity(request.transactions.len());
+    for transaction in request.transactions {
+        let topics = add(broker, call, &transaction).await;
+        let result = AddPartitionsToTxnResult::default().with_topic_results(topics);
+        results.push(result.with_transactional_id(transaction.transactional_id));
+    }
+    response.with_results_by_transaction(results)
+}
+
+async fn add(
+    broker: &Broker,
+    call: &Call,
+    transaction: &AddPartitionsToTxnTransaction,
+) -> Vec<AddPartitionsToTxnTopicResult> {
+    let topics = &transaction.topics;
+    let mut partitions = Partitions::default();
+    for topic in topics {
+        partitions.extend(topic.partitions.iter().map(|index| (topic.name.as_str(), *index)));
+    }
+    let check = |topic: &str, index| check_partition(broker, call.version, topic, index);
+    let are_valid = || partitions.iter().all(|(topic, index)| check(topic, index).is_ok());
+    if !are_valid() {
+        // The partition may have been created through another broker a moment ago.
+        catch_up(broker).await;
+        if !are_valid() {
+            let skipped = Err(ResponseError::OperationNotAttempted);
+            return results(topics, |topic, index| check(topic, index).and(skipped));
+        }
+    }
+    let producer = Producer { id: transaction.producer_id.0, epoch: transaction.producer_epoch };
+    let operation = if transaction.verify_only {
+        Operation::Verify { producer, partitions }
+    } else {
+        Operation::Add { producer, partitions, is_v2: call.version >= VERSION_BATCHED }
+    };
+    let outcome = call.transactions().call(&transaction.transactional_id, operation).await;
+    let outcome = outcome.map_err(|error| downgrade(error, call.version >= VERSION_FENCED));
+    results(topics, |topic, index| Outcome::of_partition(&outcome, topic, index))
+}
+
+fn check_partition(
+    broker: &Broker,
+    version: i16,
+    topic: &str,
+    index: i32,
+) -> Result<(), ResponseError> {
+    if is_internal(topic) && (version < VERSION_BATCHED || topic != OFFSETS_TOPIC) {
+        return Err(ResponseError::TopicAuthorizationFailed);
+    }
+    let count = broker.topic(topic).map_or(0, |topic| topic.partitions.len());
+    let exists = usize::try_from(index).is_ok_and(|index| index < count);
+    if exists { Ok(()) } else { Err(ResponseError::UnknownTopicOrPartition) }
+}
+
+fn results(
+    topics: &[AddPartitionsToTxnTopic],
+    result: impl Fn(&str, i32) -> Result<(), ResponseError>,
+) -> Vec<AddPartitionsToTxnTopicResult> {
+    let of_topic = |topic: &AddPartitionsToTxnTopic| {
+        let of_partition = |index: &i32| {
+            AddPartitionsToTxnPartitionResult::default()
+                .with_partition_index(*index)
+                .with_partition_error_code(code(result(&topic.name, *index)))
+        };
+        AddPartitionsToTxnTopicResult::default()
+            .with_name(topic.name.clone())
+            .with_results_by_partition(topic.partitions.iter().map(of_partition).collect())
+    };
+    topics.iter().map(of_topic).collect()
+}
