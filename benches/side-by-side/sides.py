@@ -92,7 +92,7 @@ class Kafka(Side):
     # By default, a deleted topic's files are removed a minute later, during another broker's measurement.
     PROMPT_DELETION = ("log.segment.delete.delay.ms=1000", "log.initial.task.delay.ms=1000")
 
-    def __init__(self, name, directory, *settings):
+    def __init__(self, name: str, directory: str, *settings: str) -> None:
         super().__init__(name, directory)
         self.settings, self.started = (*self.PROMPT_DELETION, *settings), False
 
@@ -101,7 +101,7 @@ class Kafka(Side):
         command = [script, verb, self.directory, *more]
         return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
 
-    def start(self):
+    def start(self) -> None:
         self.address = self.control("restart") if self.started else self.control("start", *self.settings)
         self.started = True
         with open(os.path.join(self.directory, "pid")) as f:
@@ -110,7 +110,7 @@ class Kafka(Side):
     def ended(self) -> bool:
         return not os.path.exists(f"/proc/{self.pid}")
 
-    def is_deleting(self):
+    def is_deleting(self) -> bool:
         return bool(glob.glob("*-delete", root_dir=os.path.join(self.directory, "data")))
 
     def kill(self):

@@ -35,7 +35,7 @@ SLOW = {
         "large_records::",
         "replication::",
     ],
-    "tools/tools": ["bench::", "client::", "cluster::", "full_disk::", "healing::", "top::"],
+    "tools/tools": ["bench::", "client::", "cluster::", "full_disk::", "healing::", "top::", "transactions::"],
 }
 QUICK_REPETITIONS = {"PROPTEST_CASES": "8", "JANGBU_SIM_SEEDS": "20"}
 
@@ -97,6 +97,8 @@ def client_suites() -> list[Step]:
         script("Kafka's tools against a cluster", "cluster-tools.sh"),
         script("replica killed during a snapshot transfer", "cluster.sh", "transfer"),
         script("slow disks and relaxed power cuts in a cluster", "cluster.sh", "disk_faults"),
+        replace(script("bank transfers under faults", "cluster.sh", "bank"), resource="bank"),
+        replace(script("Kafka Streams, exactly once", "cluster.sh", "streams"), resource="streams"),
         script("power cuts", "powercut.sh"),
         script("power cuts during compaction", "powercut.sh", "--compacted", "--cuts", "6"),
         script("coordinator failover, classic protocol", "coordinator.sh"),
@@ -117,6 +119,8 @@ def delivery_suites() -> list[Step]:
         demo("cluster demo", "cluster_demo"),
         process("benchmark smoke test", "benches/side-by-side/smoke", JANGBU),
         process("schema benchmark smoke test", "benches/side-by-side/schema_bench.py", JANGBU, "--smoke"),
+        process("transaction benchmark smoke test", "benches/side-by-side/transaction_bench.py", JANGBU, "--smoke"),
+        process("aborted transactions smoke test", "benches/side-by-side/transaction_aborts.py", JANGBU, "--smoke"),
         process("Debian package", "scripts/test-deb", JANGBU),
         process("commands in the docs", "scripts/test-docs", JANGBU),
     ]
@@ -163,6 +167,7 @@ def everything() -> list[Step]:
         *docs(),
         unittest("tests of the benchmark report", "benches/side-by-side"),
         unittest("tests of the soak test's checker", f"{CLIENTS}/cluster", "-t", CLIENTS),
+        unittest("tests of the bank workload's checker", f"{CLIENTS}/bank", "-t", CLIENTS),
         Step("alert rules and dashboard", ["scripts/check-alerts"], has_tests=True),
         Step("dependency licences and duplicates", ["scripts/check-deps"]),
         cargo("public API of the client crate", ["scripts/check-api"]),

@@ -98,6 +98,9 @@ install_jars() {
     -DoutputDirectory="$home/jars" </dev/null >&2 && cp "$HERE/$1/pom.xml" "$home/"
 }
 
+# java_class NAME CLASS: NAME/src/CLASS.java, compiled against `jars NAME` into $CLIENTS_DIR/NAME/classes.
+java_class() { jars "$1" && javac -proc:none -cp "$CLIENTS_DIR/$1/jars/*" -d "$CLIENTS_DIR/$1/classes" "$HERE/$1/src/$2.java"; }
+
 # java_programs: the Java suite and the Java reader, compiled into $CLIENTS_DIR/java.
 java_programs() { locked install_java_programs; }
 install_java_programs() {

@@ -13,6 +13,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition  # noqa: E402
 from aiokafka.admin import AIOKafkaAdminClient, NewPartitions, NewTopic  # noqa: E402
 from aiokafka.coordinator.assignors.range import RangePartitionAssignor  # noqa: E402
+from aiokafka.errors import ProducerFenced  # noqa: E402
 from suite import BOOTSTRAP, equal, main, odd_records, test, topic_name  # noqa: E402
 
 BASE = {"bootstrap_servers": BOOTSTRAP}
@@ -193,6 +194,32 @@ async def administration():
 
     await until(gone, "the topic is gone")
     await admin.close()
+
+
+@asynchronous("transactions")
+async def transactions():
+    topic = await new_topic("txn")
+    partition = TopicPartition(topic, 0)
+    async with AIOKafkaProducer(**BASE, transactional_id=topic) as zombie:
+        for value, offset, end in [(b"first", 1, zombie.commit_transaction), (b"aborted", 2, zombie.abort_transaction)]:
+            await zombie.begin_transaction()
+            await zombie.send_and_wait(topic, value)
+            await zombie.send_offsets_to_transaction({partition: offset}, topic)
+            await end()
+        await zombie.begin_transaction()
+        await zombie.send_and_wait(topic, b"zombie")
+        async with AIOKafkaProducer(**BASE, transactional_id=topic) as successor, successor.transaction():
+            await successor.send_and_wait(topic, b"last")
+            try:
+                await zombie.commit_transaction()
+                raise AssertionError("the fenced producer committed")
+            except ProducerFenced:
+                pass
+    async with AIOKafkaConsumer(**BASE, group_id=topic, enable_auto_commit=False, isolation_level="read_committed") as consumer:
+        consumer.assign([partition])
+        consumer.seek(partition, 0)
+        equal([(await consumer.getone()).value for _ in range(2)], [b"first", b"last"], "committed")
+        equal(await consumer.committed(partition), 1, "the group's offset")
 
 
 if __name__ == "__main__":

@@ -36,6 +36,9 @@ NUMBER = re.compile(r"(?<!\w)-?\d+(?:\.\d+)?(?:E\d+)?")
 API = re.compile(r"\t(\w+)\((\d+)\): (\d+)(?: to (\d+))?")
 DOCUMENTED = re.compile(r"^\| (\d+) \| (\w+) \| [^|]* \| (\d+)-(\d+) \|", re.M)
 
+# WriteTxnMarkers 2 is only sent between Kafka's brokers.
+OLDER_THAN_KAFKA = {27: 1}
+
 WRONG_FEATURE = ("Could not upgrade nonsense to N. The update failed for all features since the following feature had an error: Invalid update "
                  "version N for feature nonsense. ")
 # What jangbu rightly prints instead. Its features go with its version, and it does not take SCRAM credentials (yet).
@@ -240,11 +243,12 @@ class AdminSteps:
             self.compare("broker-api-newest", code, [f"{key} {high}" for key, (_, high) in sorted(nodes[0].items())])
             return
         self.printed["broker-api-newest"] = []
+        kafkas |= OLDER_THAN_KAFKA
         older = [f"{key}: {high} instead of {kafkas[key]}" for key, (_, high) in nodes[0].items() if key in kafkas and high != kafkas[key]]
         self.bad |= report("broker-api-newest", "; ".join(older))
 
     def features(self):
-        """jangbu has two of Kafka's features; the number of changes and the oldest metadata version differ."""
+        """jangbu has three of Kafka's features; the number of changes and the oldest metadata version differ."""
         code, lines = self.tools.run(FEATURES, "describe")
         self.compare("features-describe-group-version", code, [re.sub(r"Epoch: \d+", "", line) for line in lines if "group.version" in line])
         self.compare("features-describe-metadata-version", code,

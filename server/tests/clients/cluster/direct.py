@@ -8,10 +8,13 @@ import struct
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from cluster.wire import FETCH, METADATA, Connection, one, text
+from cluster.wire import FETCH, LATEST, LIST_OFFSETS, METADATA, Connection, one, text
 
 CREATE_TOPICS, DESCRIBE_CONFIGS, ELECT_LEADERS, ALTER_REASSIGNMENTS = 19, 32, 43, 45
+FIND_COORDINATOR, DELETE_RECORDS, INCREMENTAL_ALTER_CONFIGS = 10, 21, 44
 TOPIC_ALREADY_EXISTS = 36
+# The resource types of configs.
+TOPIC, BROKER = 2, 4
 
 Partition = tuple[str, int]
 
@@ -137,3 +140,43 @@ def batches(address: str, partition: Partition) -> Iterator[bytes]:
             return
         if offset <= start:
             raise ConnectionError(f"Fetch of {partition} from {address} returned nothing at offset {offset} of {end}")
+
+
+def coordinator(address: str, key: str, is_transaction: bool) -> int:
+    """FindCoordinator 1: the node that coordinates a transactional id or a group, or -1."""
+    response = request(address, FIND_COORDINATOR, 1, text(key) + bytes([is_transaction]))
+    _throttle, code, _message = response.integer(), response.integer(2), response.string()
+    return -1 if code else response.integer()
+
+
+def set_configs(address: str, kind: int, name: str, configs: Mapping[str, str]) -> str | None:
+    """IncrementalAlterConfigs 0 for a `TOPIC` or `BROKER`. Returns the error, if any."""
+    changes = array([text(key) + b"\0" + text(value) for key, value in configs.items()])
+    response = request(address, INCREMENTAL_ALTER_CONFIGS, 0, array([bytes([kind]) + text(name) + changes]) + b"\0")
+    _throttle, _count, code, message = response.integer(), response.integer(), response.integer(2), response.string()
+    return f"error {code}: {message}" if code else None
+
+
+def delete_records(address: str, partition: Partition) -> int:
+    """DeleteRecords 1, up to the high watermark. Returns the log start offset, or raises `ConnectionError`."""
+    response = request(address, DELETE_RECORDS, 1, one(*partition) + struct.pack(">qi", -1, 5000))
+    response.take(4 + 4 + len(text(partition[0])) + 4 + 4)
+    start, code = response.integer(8), response.integer(2)
+    if code:
+        raise ConnectionError(f"DeleteRecords of {partition} on {address} returned error {code}")
+    return start
+
+
+def ends(address: str, partition: Partition) -> tuple[int, int]:
+    """ListOffsets 2: the last stable offset and the high watermark. An error code is raised as `ConnectionError`."""
+
+    def latest(isolation: int) -> int:
+        body = struct.pack(">ib", -1, isolation) + one(*partition) + struct.pack(">q", LATEST)
+        response = request(address, LIST_OFFSETS, 2, body)
+        response.take(4 + 4 + len(text(partition[0])) + 4 + 4)
+        code, _timestamp, offset = response.integer(2), response.integer(8), response.integer(8)
+        if code:
+            raise ConnectionError(f"ListOffsets of {partition} on {address} returned error {code}")
+        return offset
+
+    return latest(1), latest(0)

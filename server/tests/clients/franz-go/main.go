@@ -136,6 +136,7 @@ func main() {
 	storedTests()
 	sessionTests()
 	atOnce(groupTests)
+	atOnce(transactionTests)
 	spaceTests()
 	if failed > 0 {
 		os.Exit(1)

@@ -419,10 +419,11 @@ func findCoordinatorVersion(v int16) {
 		return
 	}
 	req.CoordinatorType = 1
-	resp = ask[*kmsg.FindCoordinatorResponse](req, v)
-	if v < 4 {
-		equal(resp.ErrorCode, 42, "no transactions yet")
-		return
-	}
-	equal(resp.Coordinators[0].ErrorCode, 42, "no transactions yet")
+	eventually("a transaction coordinator", func() bool {
+		resp = ask[*kmsg.FindCoordinatorResponse](req, v)
+		if v < 4 {
+			return resp.ErrorCode == 0 && resp.Port > 0
+		}
+		return resp.Coordinators[0].ErrorCode == 0 && resp.Coordinators[0].Port > 0
+	})
 }

@@ -191,6 +191,36 @@ check group-delete "Deletion of requested consumer groups .* was successful" gro
 check group-delete-again "GroupIdNotFound|does not exist|could not be found" groups --describe --group "$GROUP"
 check producer-perf-test "^20000 records sent" perf
 check producers-describe "^[0-9]+\s+0\s+-1\s+[0-9]+\s+[0-9]+\s+None" sub org.apache.kafka.tools.TransactionsCommand describe-producers --topic "$TOPIC" --partition 0
+TXN="$TOPIC-txn"
+transactions() { sub org.apache.kafka.tools.TransactionsCommand "$@"; }
+leave_open() { # one record in a transaction that only the tool can end
+  java_programs && printf '%s\n' "init 0 $TXN 600000" "begin 0" "send 0 $TXN:0:key:$1" "flush 0" |
+    java -XX:TieredStopAtLevel=1 -cp "$CLIENTS_DIR/java/classes:$CLIENTS_DIR/java/jars/*" Teller "$BROKER" "$TXN" 2>/dev/null | tr -d '\n'
+}
+txn_producers() { transactions describe-producers --topic "$TXN" --partition 0; }
+abort_open() { transactions abort --topic "$TXN" --partition 0 --start-offset 0 && txn_producers; }
+terminate() { transactions forceTerminateTransaction --transactionalId "$TXN" && txn_producers; }
+find_hanging() { transactions find-hanging --broker-id 1 --topic "$TXN" --max-transaction-timeout 0 | tr -d '\n'; }
+transactional_perf() { tool org.apache.kafka.tools.ProducerPerformance --topic "$TXN" --num-records 500 --record-size 1 --throughput -1 \
+  --transactional-id "$TXN" --transaction-duration-ms 20; }
+first_committed() { tool org.apache.kafka.tools.consumer.ConsoleConsumer --topic "$TXN" --partition 0 --offset earliest --max-messages 1 \
+  --timeout-ms 20000 --isolation-level read_committed; }
+stored_transactions() { tool org.apache.kafka.tools.consumer.ConsoleConsumer --topic __transaction_state --partition "$(partition_of "$TXN")" \
+  --offset earliest --timeout-ms 3000 --formatter org.apache.kafka.tools.consumer.TransactionLogMessageFormatter; }
+check transactions-topic "Created topic" topics --create --topic "$TXN" --partitions 1
+check transactions-open "^ok ok ok ok 0$" leave_open aborted
+check transactions-list "^$TXN\s+1\s+[0-9]+\s+Ongoing" transactions list
+check transactions-list-pattern "^$TXN\s" transactions list --transactional-id-pattern "$TOPIC-t.*"
+check transactions-describe "^1\s+$TXN\s+[0-9]+\s+0\s+Ongoing\s+600000\s+[0-9]+\s+[0-9]+\s+$TXN-0" transactions describe --transactional-id "$TXN"
+check transactions-describe-unknown "could not be found" refused transactions describe --transactional-id "$TXN-unknown"
+check transactions-describe-producers "^[0-9]+\s+0\s+-1\s+0\s+[0-9]+\s+0\s*$" txn_producers
+check transactions-none-hanging "^Topic\s.*Duration\(min\)\s*$" find_hanging
+check transactions-abort "^[0-9]+\s+0\s.*None" abort_open
+check transactions-open-again "^ok ok ok ok [0-9]+$" leave_open terminated
+check transactions-force-terminate "^[0-9]+\s+[1-9]\s.*None" terminate
+check transactions-perf-test "^500 records sent" transactional_perf
+check transactions-read-committed "^[A-Z]$" first_committed
+check transactions-stored "\"transactionalId\":\"$TXN\".*\"transactionTimeoutMs\":600000,\"transactionStatus\":1," stored_transactions
 consumer_perf() { tool org.apache.kafka.tools.ConsumerPerformance --topic "$TOPIC" --num-records 10000; }
 check consumer-perf-test "^[0-9]{4}-.*, [0-9.]+, [0-9.]+, [0-9]+, " consumer_perf
 check topics-alter "^\$|." topics --alter --topic "$TOPIC" --partitions 3
@@ -203,6 +233,7 @@ check metadata-quorum-lag "^MaxFollowerLag: +0$" quorum --status
 check metadata-quorum-replication "^1\s+\S{22}\s+[0-9]+\s+0\s+[0-9]+\s+[0-9]+\s+Leader" quorum --replication
 features() { sub org.apache.kafka.tools.FeatureCommand "$@"; }
 check features-describe "^Feature: metadata.version .*SupportedMaxVersion: 4.3-IV0\s+FinalizedVersionLevel: 4.3-IV0" features describe
+check features-transaction-version "^Feature: transaction.version .*SupportedMaxVersion: 2\s+FinalizedVersionLevel: 2" features describe
 check features-upgrade-to-the-current-level "metadata.version was upgraded to 30" features upgrade --feature metadata.version=30
 check features-upgrade-too-far "only supports versions [0-9]+-30" refused features upgrade --feature metadata.version=99
 check features-upgrade-refused "Invalid update version 3 for feature nonsense" refused features upgrade --feature nonsense=3

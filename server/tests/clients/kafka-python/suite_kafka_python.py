@@ -18,6 +18,7 @@ from kafka.admin import (  # noqa: E402
     NewTopic,
 )
 import groups  # noqa: E402
+import transactions  # noqa: E402
 from suite import BOOTSTRAP, equal, main, odd_records, test, topic_name, wait_until  # noqa: E402
 
 
@@ -249,6 +250,7 @@ def create_list_delete():
 
 
 groups.define(new_topic, produce)
+transactions.define(new_topic)
 
 if __name__ == "__main__":
     main()

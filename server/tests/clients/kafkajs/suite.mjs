@@ -179,11 +179,41 @@ async function administration() {
   await admin.deleteTopics({ topics: [topic] });
 }
 
+async function transactions() {
+  const topic = await newTopic("txn", 1);
+  const [zombie, successor] = [0, 1].map(() => kafka.producer({ transactionalId: topic, idempotent: true, maxInFlightRequests: 1 }));
+  const begin = async (producer, value, offset) => {
+    const transaction = await producer.transaction();
+    await transaction.send({ topic, messages: [{ value }] });
+    if (offset) await transaction.sendOffsets({ consumerGroupId: topic, topics: [{ topic, partitions: [{ partition: 0, offset }] }] });
+    return transaction;
+  };
+  await zombie.connect();
+  await (await begin(zombie, "first", "1")).commit();
+  await (await begin(zombie, "aborted", "2")).abort();
+  const fenced = await begin(zombie, "zombie");
+  await successor.connect();
+  const last = await begin(successor, "last");
+  await assert.rejects(fenced.commit(), { type: "INVALID_PRODUCER_EPOCH" });
+  await last.commit();
+  const values = [];
+  const consumer = kafka.consumer({ groupId: named("reader"), readUncommitted: false, maxWaitTimeInMs: 200 });
+  await consumer.connect();
+  await consumer.subscribe({ topic, fromBeginning: true });
+  await consumer.run({ eachMessage: async ({ message }) => void values.push(message.value.toString()) });
+  await until("the last record", () => values.includes("last"));
+  assert.deepEqual(values, ["first", "last"], "committed");
+  const [{ partitions }] = await admin.fetchOffsets({ groupId: topic, topics: [topic] });
+  assert.equal(partitions[0].offset, "1", "the group's offset");
+  await Promise.all([zombie, successor, consumer].map((client) => client.disconnect()));
+}
+
 await admin.connect();
 await Promise.all([
   ...["None", "GZIP", "Snappy", "ZSTD"].map((codec) => test(`codec-${codec.toLowerCase()}`, () => roundTrip(CompressionTypes[codec]))),
   test("idempotence", () => roundTrip(CompressionTypes.None, { idempotent: true, maxInFlightRequests: 1 })),
   test("group", group),
+  test("transactions", transactions),
   test("administration", administration),
 ]);
 await admin.disconnect();

@@ -40,6 +40,13 @@ headers_and_nulls() {
   diff "$WORK/want" "$WORK/out"
 }
 
+transaction() { # kcat commits at the end of its input
+  local topic="$RUN-transaction"
+  lines 100 >"$WORK/in"
+  k -P -t "$topic" -p 0 -K: -X transactional.id="$topic" <"$WORK/in" || return 1
+  k -C -t "$topic" -p 0 -o beginning -c 100 -K: -X isolation.level=read_committed >"$WORK/out" && same "$WORK/in" "$WORK/out"
+}
+
 middle() {
   local topic="$RUN-middle" from
   lines 2000 >"$WORK/in"
@@ -152,6 +159,7 @@ for a in 0 1 all; do check "acks-$a" acks "$a"; done
 check headers-and-nulls headers_and_nulls
 check middle-of-batch middle
 check idempotent idempotent
+check transaction transaction
 check metadata metadata
 check unknown-topic unknown_topic
 check by-timestamp by_time

@@ -285,6 +285,7 @@ func main() {
 		var groups []string
 		for _, version := range versions {
 			Test("produce-and-fetch-as-of-"+version.String(), func() { roundTrip(version, func(*sarama.Config) {}) })
+			Test("transactions-as-of-"+version.String(), func() { transactions(version) })
 			groups = append(groups, "group-as-of-"+version.String())
 		}
 		Together(groups, func(i int) { group(versions[i]) })

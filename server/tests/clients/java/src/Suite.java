@@ -63,6 +63,7 @@ public final class Suite extends Checks {
         describeTests();
         Groups.tests();
         ConsumerGroups.tests();
+        Transactions.tests();
         admin.close(Duration.ofSeconds(5));
         System.exit(failed == 0 ? 0 : 1);
     }

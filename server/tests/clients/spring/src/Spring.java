@@ -12,6 +12,7 @@ import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.TimeUnit;
 import java.util.stream.IntStream;
 import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 import org.springframework.context.annotation.AnnotationConfigApplicationContext;
@@ -149,6 +150,7 @@ public final class Spring extends Checks {
             test("listeners-of-records-and-of-batches", () -> listeners(template, application.getBean(KafkaListenerEndpointRegistry.class)));
             test("retry-topics-and-a-dead-letter", () -> retries(template));
             test("question-and-answer", () -> questions(application.getBean(ReplyingKafkaTemplate.class)));
+            test("template-commits-and-rolls-back", () -> transactions(application.getBean(KafkaAdmin.class)));
         }
         System.exit(failed == 0 ? 0 : 1);
     }
@@ -192,6 +194,34 @@ public final class Spring extends Checks {
         await("it is given up", () -> !GIVEN_UP.isEmpty());
         equal(List.copyOf(GIVEN_UP), List.of("bad"), "given up");
         equal(List.copyOf(TRIED), List.of("good in orders", "bad in orders", "bad in orders-retry-100", "bad in orders-retry-200"), "tried");
+    }
+
+    static void transactions(KafkaAdmin admin) throws Exception {
+        String topic = RUN + "-transactions";
+        admin.createOrModifyTopics(TopicBuilder.name(topic).partitions(1).build());
+        var producers = new DefaultKafkaProducerFactory<>(Map.of("bootstrap.servers", bootstrap), new StringSerializer(), new StringSerializer());
+        producers.setTransactionIdPrefix(topic);
+        var template = new KafkaTemplate<>(producers);
+        try {
+            template.executeInTransaction(operations -> {
+                operations.send(topic, "rolled back").join();
+                throw new ArithmeticException();
+            });
+        } catch (ArithmeticException expected) {
+            template.executeInTransaction(operations -> operations.send(topic, "committed"));
+        }
+        var consumers = new DefaultKafkaConsumerFactory<>(Map.of("bootstrap.servers", bootstrap, "isolation.level", "read_committed",
+            "auto.offset.reset", "earliest"), new StringDeserializer(), new StringDeserializer());
+        List<String> values = new ArrayList<>();
+        try (var consumer = consumers.createConsumer()) {
+            consumer.assign(List.of(new TopicPartition(topic, 0)));
+            await("a committed record", () -> {
+                consumer.poll(Duration.ofMillis(100)).forEach(each -> values.add(each.value()));
+                return !values.isEmpty();
+            });
+        }
+        equal(values, List.of("committed"), "visible records");
+        producers.destroy();
     }
 
     static void questions(ReplyingKafkaTemplate<String, String, String> client) throws Exception {
