@@ -397,40 +397,15 @@ impl<L: Log> Partition<L> {
         if self.is_broken() { Error::Broken } else { Error::NotLeader }
     }
 
-    /// Hands a batch to the log, if this replica leads in `epoch`; -1 is any. `header` is its parsed header; the caller has
+    /// Hands a data batch to the log, if this replica leads in `epoch`; -1 is any. `header` is its parsed header; the caller has
     /// checked the CRC. The batch may be compressed at rest.
+    ///
+    /// With `after`, it is stored only if one that was proposed in that round is. A batch that opens a transaction needs the
+    /// `guard` that [`Partition::verification`] gave before the coordinator confirmed the transaction.
     ///
     /// # Errors
     /// [`Error::NotLeader`], [`Error::NoQuorum`], [`Error::Timeout`], [`Error::Refused`], [`Error::Stopped`],
-    /// [`Error::FencedEpoch`], [`Error::UnknownEpoch`].
-    pub(crate) async fn append_in(
-        self: &Arc<Self>,
-        epoch: i32,
-        batch: Bytes,
-        header: &Header,
-    ) -> Result<Appending<L>, Error> {
-        self.append_after(epoch, None, batch, header).await
-    }
-
-    /// The same for a batch that must be stored only if one that was proposed in the round `after` is.
-    ///
-    /// # Errors
-    /// As [`Partition::append_in`]; [`Error::Interrupted`] when that round is over.
-    pub(crate) async fn append_after(
-        self: &Arc<Self>,
-        epoch: i32,
-        after: Option<Round>,
-        batch: Bytes,
-        header: &Header,
-    ) -> Result<Appending<L>, Error> {
-        self.append_guarded(epoch, after, None, batch, header).await
-    }
-
-    /// The same for any data batch. One that opens a transaction needs the `guard` that [`Partition::verification`] gave
-    /// before the coordinator confirmed the transaction.
-    ///
-    /// # Errors
-    /// As [`Partition::append_after`].
+    /// [`Error::FencedEpoch`], [`Error::UnknownEpoch`]; [`Error::Interrupted`] when the round `after` is over.
     pub(crate) async fn append_guarded(
         self: &Arc<Self>,
         epoch: i32,

@@ -65,7 +65,7 @@ impl<L: Log> Partition<L> {
     /// Appends a marker and waits until it is applied. A repeated one is appended again, as in Kafka.
     ///
     /// # Errors
-    /// [`Error::Refused`] for a stale producer or coordinator epoch; otherwise as [`Partition::append_in`] and
+    /// [`Error::Refused`] for a stale producer or coordinator epoch; otherwise as [`Partition::append_guarded`] and
     /// [`Appending::appended`].
     pub(crate) async fn append_marker(
         self: &Arc<Self>,

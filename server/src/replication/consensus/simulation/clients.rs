@@ -111,7 +111,7 @@ async fn append(
     batch: Bytes,
     header: Header,
 ) -> Result<Appending<DiskLog>, Error> {
-    replica.append_in(-1, batch, &header).await
+    replica.append_guarded(-1, None, None, batch, &header).await
 }
 
 pub(super) async fn pause(world: &World) {
