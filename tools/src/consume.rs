@@ -147,6 +147,10 @@ pub(crate) async fn run(args: &ConsumeArgs, json: bool) -> anyhow::Result<()> {
     };
     run.out.finish()?;
     if let Some(progress) = &mut run.progress {
+        if !args.follow && run.ends.is_empty() {
+            // The total counted offsets, which include markers and aborted or compacted records.
+            progress.set_total(run.printed);
+        }
         progress.show(run.printed, run.printed);
         progress.finish();
     }

@@ -46,6 +46,11 @@ impl Progress {
         Self { bar, total, unit, started: now, last: now }
     }
 
+    /// Replaces a total that was an estimate.
+    pub(crate) fn set_total(&mut self, total: u64) {
+        self.total = total;
+    }
+
     /// Whether it is time to call [`Progress::show`]; cheap enough for every record in a thousand.
     pub(crate) fn is_due(&self) -> bool {
         self.last.elapsed() >= if self.bar.is_some() { TICK } else { INTERVAL }

@@ -1,7 +1,8 @@
-//! The transactional producer on three nodes, while its coordinator and the partitions' leaders are killed.
+//! The transactional producer while its coordinator and the partitions' leaders are killed or paused.
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use jangbu_client::{
     Client, Config, Record, TransactionConfig, TransactionError, TransactionProtocol,
     TransactionResult, TransactionalProducer,
@@ -61,4 +62,48 @@ async fn an_open_transaction_commits_once_after_its_coordinator_is_killed() {
         cluster.run(&["topic", "alter", "__transaction_state", "--replication-factor", "1"]);
     let error = String::from_utf8_lossy(&lowered.stderr);
     assert!(error.contains("transaction.state.log.replication.factor=1"), "{error}");
+}
+
+#[tokio::test]
+async fn a_commit_without_a_response_can_only_be_repeated_and_is_in_doubt_once_fenced() {
+    let cluster = Cluster::start(1, &[]);
+    cluster.ok(&["topic", "create", "t", "--partitions", "3"]);
+    let config = Config::for_brokers(&cluster.brokers());
+    let client =
+        Client::connect(config.with_request_timeout(Duration::from_secs(10))).await.unwrap();
+    let mut producers = Vec::new();
+    for (id, protocol) in [
+        ("fenced", TransactionProtocol::V2),
+        ("v1", TransactionProtocol::V1),
+        ("v2", TransactionProtocol::V2),
+    ] {
+        let config = TransactionConfig::new(id)
+            .with_protocol_max(protocol)
+            .with_timeout(Duration::from_secs(600));
+        let mut producer = client.transactional_producer(config).await.unwrap();
+        write(&mut producer, id).await.unwrap();
+        producers.push(producer);
+    }
+    cluster.signal(0, "-STOP");
+    let outcomes = join_all(producers.iter_mut().map(TransactionalProducer::commit)).await;
+    cluster.signal(0, "-CONT");
+    for (producer, outcome) in producers.iter_mut().zip(outcomes) {
+        assert!(matches!(outcome, Err(TransactionError::Retriable(_))), "{outcome:?}");
+        assert!(matches!(producer.abort().await, Err(TransactionError::Rejected(_))));
+    }
+
+    client.abort_transaction("fenced").await.unwrap();
+    let outcome = producers[0].commit().await;
+    assert!(matches!(outcome, Err(TransactionError::InDoubt(_))), "{outcome:?}");
+    for (producer, id) in producers[1..].iter_mut().zip(["v1", "v2"]) {
+        commit(producer).await;
+        let epoch = client.describe_transaction(id).await.unwrap().producer_epoch;
+        assert_eq!(epoch, 1, "{id}: the unanswered request must not end the next transaction");
+        write(producer, "next").await.unwrap();
+        commit(producer).await;
+        client.abort_transaction(id).await.unwrap();
+    }
+    let args = ["consume", "t", "--from-beginning", "--isolation", "read-committed"];
+    let read = cluster.ok(&[&args[..], &["--partition", "0"]].concat());
+    assert_eq!(read.trim_start_matches("fenced\n"), "v1\nv2\nnext\nnext\n");
 }
