@@ -12,13 +12,14 @@ mod replicas;
 
 use bytes::Bytes;
 use jangbu_server::Node;
-use kafka_protocol::messages::ProduceRequest;
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::produce_request::PartitionProduceData;
+use kafka_protocol::messages::{MetadataRequest, ProduceRequest};
 use tempfile::{TempDir, tempdir};
 
 use crate::configs::{TOPIC, set};
 use crate::forming::stop_all;
-use crate::harness::{Client, NO_SEQUENCE, Sequence, batch, produce_request, start};
+use crate::harness::{Client, NO_SEQUENCE, Sequence, batch, produce_request, start, topic_name};
 use crate::schema_enforcement::{IDS, INVALID_RECORD};
 use crate::schema_registry::{Api, ints};
 use crate::transaction_client::{Producer, Protocol, committed, settled, stable_end};
@@ -39,6 +40,12 @@ async fn single(partitions: i32) -> (TempDir, Vec<Node>, Client) {
     let mut client = Client::connect(&node).await;
     client.create_topic("t", partitions).await;
     (dir, vec![node], client)
+}
+
+async fn topic_id(client: &mut Client) -> uuid::Uuid {
+    let named = MetadataRequestTopic::default().with_name(Some(topic_name("t")));
+    client.ask(&MetadataRequest::default().with_topics(Some(vec![named])), 12).await.topics[0]
+        .topic_id
 }
 
 /// The error code of each partition.
@@ -82,15 +89,19 @@ async fn before_version_12_only_added_partitions_accept_a_batch() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn version_12_adds_all_partitions_of_a_request() {
-    let (_dir, nodes, mut client) = single(2).await;
+async fn versions_12_and_13_add_all_partitions_of_a_request() {
+    let (_dir, nodes, mut client) = single(3).await;
     let mut producer = Producer::init(&nodes, "p", Protocol::V2).await;
     let request = producer.request("t", 0, &[("k", Some("a"))]);
     let request = with_batch(request, 1, producer.batch("t", 1, &[("k", Some("b"))]));
     assert_eq!(codes(&mut client, &request, 12).await, [0, 0]);
+    let mut by_id = producer.request("t", 2, &[("k", Some("c"))]);
+    by_id.topic_data[0].topic_id = topic_id(&mut client).await;
+    assert_eq!(codes(&mut client, &by_id, 13).await, [0]);
     producer.commit(&nodes).await;
     assert_eq!(committed(&nodes, "t", 0).await, ["a"]);
     assert_eq!(committed(&nodes, "t", 1).await, ["b"]);
+    assert_eq!(committed(&nodes, "t", 2).await, ["c"]);
     stop_all(nodes).await;
 }
 
@@ -147,8 +158,9 @@ async fn in_v2_a_producer_without_state_must_start_at_sequence_0() {
     let mut producer = Producer::init(&nodes, "p", Protocol::V2).await;
     let mut ahead = producer.clone();
     ahead.advance("t", 0, 1);
-    let overtaking = ahead.try_produce(&nodes, "t", 0, &[("k", Some("b"))]).await;
-    assert_eq!(overtaking, Err(OUT_OF_ORDER_SEQUENCE));
+    let overtaking =
+        async || ahead.try_produce(&nodes, "t", 0, &[("k", Some("b"))]).await.unwrap_err();
+    assert_eq!(settled("a refusal", overtaking).await, OUT_OF_ORDER_SEQUENCE);
     assert_eq!(producer.send(&nodes, "t", 0, "a").await, 0);
     assert_eq!(ahead.send(&nodes, "t", 0, "b").await, 1);
     stop_all(nodes).await;

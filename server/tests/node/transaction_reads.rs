@@ -3,10 +3,9 @@
 use jangbu_server::Node;
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::messages::fetch_response::PartitionData;
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::{DescribeProducersRequest, FetchRequest, MetadataRequest};
+use kafka_protocol::messages::{DescribeProducersRequest, FetchRequest};
 
-use super::single;
+use super::{single, topic_id};
 use crate::configs::{BROKER, set};
 use crate::forming::{PATIENCE, stop_all};
 use crate::harness::{Client, FETCH_VERSION, NO_SEQUENCE, batch, topic_name};
@@ -69,9 +68,7 @@ async fn receive(client: &mut Client) -> PartitionData {
 async fn every_fetch_version_applies_the_isolation_level() {
     let (_dir, nodes, mut client) = single(1).await;
     interleave(&nodes, &mut client, Protocol::V1).await;
-    let named = MetadataRequestTopic::default().with_name(Some(topic_name("t")));
-    let metadata = MetadataRequest::default().with_topics(Some(vec![named]));
-    let topic_id = client.ask(&metadata, 12).await.topics[0].topic_id;
+    let topic_id = topic_id(&mut client).await;
     let levels = [
         (READ_COMMITTED, Some(vec![0]), &["kept", "plain"][..]),
         (READ_UNCOMMITTED, None, &["aborted", "kept", "plain", "open", "behind"]),

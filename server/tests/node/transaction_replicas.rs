@@ -3,24 +3,32 @@
 
 use jangbu_server::{Config, Node};
 use kafka_protocol::messages::BrokerId;
-use kafka_protocol::messages::create_topics_request::CreatableReplicaAssignment;
+use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::protocol::StrBytes;
 
 use super::keys::value;
 use super::reads::{aborted, interleave};
-use super::single;
+use super::{codes, single};
 use crate::compaction::look_often;
 use crate::configs::{BROKER, TOPIC, set};
 use crate::forming::{Plan, start_together, stop_all, tells};
 use crate::harness::{Client, FETCH_VERSION, noise, start};
 use crate::metrics::samples;
-use crate::replication::{create, leader, moving, reassign, topic, until};
-use crate::retention::delete_records;
+use crate::replication::{create, leader, moving, produce, reassign, topic, until};
+use crate::retention::{delete_records, earliest};
 use crate::transaction_client::{
-    Producer, Protocol, READ_COMMITTED, committed, fetch_at, isolated_fetch, leader_node,
-    stable_end, visible_values,
+    Producer, Protocol, READ_COMMITTED, committed, coordinator, fetch_at, isolated_fetch,
+    leader_node, stable_end, visible_values,
 };
+
+const NOT_ENOUGH_REPLICAS: i16 = 19;
+
+fn placed(name: &str, replicas: &[i32]) -> CreatableTopic {
+    let ids = replicas.iter().copied().map(BrokerId).collect();
+    let assigned = vec![CreatableReplicaAssignment::default().with_broker_ids(ids)];
+    topic(name, -1, -1).with_assignments(assigned)
+}
 
 /// Three nodes in racks of their own that reclaim space promptly, and the topic `t` on `replicas`, led by the first.
 async fn cluster(replicas: &[i32]) -> (Plan, Vec<Node>, Client) {
@@ -33,11 +41,8 @@ async fn cluster(replicas: &[i32]) -> (Plan, Vec<Node>, Client) {
     };
     let nodes = start_together([1, 2, 3].map(config)).await;
     tells(&nodes[0], &[1, 2, 3]).await;
-    let ids = replicas.iter().copied().map(BrokerId).collect();
-    let assigned = vec![CreatableReplicaAssignment::default().with_broker_ids(ids)];
-    assert_eq!(create(&nodes[0], topic("t", -1, -1).with_assignments(assigned)).await.0, 0);
+    assert_eq!(create(&nodes[0], placed("t", replicas)).await.0, 0);
     let mut client = Client::connect(leader_node(&nodes, "t", 0).await).await;
-    set(&mut client, TOPIC, "t", "retention.ms", "-1").await;
     set(&mut client, BROKER, "", "transaction.state.log.num.partitions", "3").await;
     (plan, nodes, client)
 }
@@ -58,6 +63,28 @@ async fn send_bulk(nodes: &[Node], producer: &mut Producer) -> i64 {
         end = producer.send_records(nodes, "t", 0, &records).await + 10;
     }
     end
+}
+
+/// A producer whose records do not expire under the default retention.
+async fn current_producer(nodes: &[Node], name: &str, protocol: Protocol) -> Producer {
+    let mut producer = Producer::init(nodes, name, protocol).await;
+    producer.timestamp = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis().try_into().unwrap();
+    producer
+}
+
+/// Sets a config that moves later batches of `t` to another bucket, so that the earlier ones can be purged. Housekeeping
+/// on the first node applies it; two expired records in a row prove a whole pass.
+async fn change_bucket(nodes: &[Node], client: &mut Client, config: &str, value: &str) {
+    set(client, TOPIC, "t", config, value).await;
+    assert_eq!(create(&nodes[0], placed("clock", &[1])).await.0, 0);
+    set(client, TOPIC, "clock", "retention.ms", "1").await;
+    for _ in 0..2 {
+        let end = produce(nodes, "clock", "tick").await + 1;
+        until("the record expires", async || {
+            (earliest(client, "clock").await == end).then_some(())
+        })
+        .await;
+    }
 }
 
 async fn wait_for_purge(node: &Node) {
@@ -101,6 +128,7 @@ async fn open_and_aborted_transactions_survive_restarts() {
 async fn a_new_leader_continues_the_open_transaction() {
     for protocol in Protocol::BOTH {
         let (_plan, mut nodes, mut client) = cluster(&[1, 2, 3]).await;
+        set(&mut client, TOPIC, "t", "retention.ms", "-1").await;
         let mut open = interleave(&nodes, &mut client, protocol).await;
         let led = leader(&nodes[0], "t", 0, &[1, 2, 3]).await;
         nodes.remove(usize::try_from(led - 1).unwrap()).shutdown().await;
@@ -116,8 +144,33 @@ async fn a_new_leader_continues_the_open_transaction() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn without_its_coordinator_a_transaction_continues_but_none_begins() {
+    let (_plan, mut nodes, mut client) = cluster(&[1]).await;
+    set(&mut client, BROKER, "", "transaction.state.log.replication.factor", "1").await;
+    let mut names = Vec::new();
+    for name in (0..100).map(|number| format!("p{number}")) {
+        if names.len() < 2 && coordinator(&nodes, &name).await.id() == 3 {
+            names.push(name);
+        }
+    }
+    let mut open = current_producer(&nodes, &names[0], Protocol::V2).await;
+    let new = current_producer(&nodes, &names[1], Protocol::V1).await;
+    open.send(&nodes, "t", 0, "first").await;
+    new.add(&nodes, "t", 0).await;
+    nodes.pop().unwrap().shutdown().await;
+    assert_eq!(open.send(&nodes, "t", 0, "second").await, 1);
+    let request = new.request("t", 0, &[("k", Some("unverified"))]);
+    for version in [9, 12] {
+        assert_eq!(codes(&mut client, &request, version).await, [NOT_ENOUGH_REPLICAS]);
+    }
+    assert_eq!(fetch_at(&nodes, "t", 0, 0, READ_COMMITTED).await.high_watermark, 2);
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_follower_serves_read_committed_and_wakes_when_the_transaction_ends() {
     let (_plan, nodes, mut client) = cluster(&[1, 2, 3]).await;
+    set(&mut client, TOPIC, "t", "retention.ms", "-1").await;
     let mut open = interleave(&nodes, &mut client, Protocol::V2).await;
     let led = leader(&nodes[0], "t", 0, &[1, 2, 3]).await;
     let follower = nodes.iter().find(|node| node.id() != led).unwrap();
@@ -140,10 +193,11 @@ async fn a_follower_serves_read_committed_and_wakes_when_the_transaction_ends() 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_added_after_retention_knows_transactions_that_began_before_its_log() {
     let (_plan, nodes, mut client) = cluster(&[1]).await;
-    let mut aborting = Producer::init(&nodes, "aborting", Protocol::V1).await;
-    let mut open = Producer::init(&nodes, "open", Protocol::V2).await;
+    let mut aborting = current_producer(&nodes, "aborting", Protocol::V1).await;
+    let mut open = current_producer(&nodes, "open", Protocol::V2).await;
     open.send(&nodes, "t", 0, "deleted").await;
     let start = send_bulk(&nodes, &mut aborting).await;
+    change_bucket(&nodes, &mut client, "retention.ms", "-1").await;
     aborting.send(&nodes, "t", 0, "aborted").await;
     aborting.abort(&nodes).await;
     aborting.send(&nodes, "t", 0, "kept").await;
@@ -166,21 +220,17 @@ async fn a_replica_added_after_retention_knows_transactions_that_began_before_it
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_added_after_compaction_has_committed_values_and_hides_the_others() {
     let (_plan, nodes, mut client) = cluster(&[1]).await;
-    let configs = [
-        ("cleanup.policy", "compact"),
-        ("min.cleanable.dirty.ratio", "0.001"),
-        ("segment.ms", "1"),
-    ];
-    for (name, value) in configs {
-        set(&mut client, TOPIC, "t", name, value).await;
-    }
-    let mut producer = Producer::init(&nodes, "producer", Protocol::V2).await;
-    let mut open = Producer::init(&nodes, "open", Protocol::V1).await;
+    set(&mut client, TOPIC, "t", "jangbu.key.index", "true").await;
+    set(&mut client, TOPIC, "t", "min.cleanable.dirty.ratio", "0.001").await;
+    set(&mut client, TOPIC, "t", "segment.ms", "1").await;
+    let mut producer = current_producer(&nodes, "producer", Protocol::V2).await;
+    let mut open = current_producer(&nodes, "open", Protocol::V1).await;
     producer.send_records(&nodes, "t", 0, &[("k", Some("committed"))]).await;
     producer.commit(&nodes).await;
     // This transaction spans the end of what can be compacted.
     producer.send_records(&nodes, "t", 0, &[("k", Some("aborted early"))]).await;
     send_bulk(&nodes, &mut producer).await;
+    change_bucket(&nodes, &mut client, "cleanup.policy", "compact").await;
     let stable = open.send_records(&nodes, "t", 0, &[("o", Some("open"))]).await;
     producer.send_records(&nodes, "t", 0, &[("k", Some("aborted late"))]).await;
     producer.abort(&nodes).await;
