@@ -83,7 +83,8 @@ fn refusal(name: &str, value: &str) -> String {
 #[test]
 fn topic_configs_are_kafkas_with_its_kinds_defaults_and_synonyms() {
     let kafka: Vec<_> = fixture(KAFKA_TOPIC).collect();
-    let own = topic_configs().iter().filter(|def| !def.name.starts_with("jangbu."));
+    let is_added = |name: &str| name.starts_with("jangbu.") || name.starts_with("confluent.");
+    let own = topic_configs().iter().filter(|def| !is_added(def.name));
     let ours: Vec<_> = own
         .map(|def| {
             (def.name, kind_text(def), default_text(def), def.broker_synonym.unwrap_or_default())
