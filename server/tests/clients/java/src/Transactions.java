@@ -142,6 +142,8 @@ final class Transactions extends Checks {
         try (var member = Suite.consumer("group.id", topic, "group.protocol", protocol); var producer = producer(topic, 60000)) {
             member.subscribe(List.of(topic));
             Groups.poll(List.of(member), "an assignment", read -> !member.assignment().isEmpty());
+            // Completes the consumer's own OffsetFetch, whose result committed() would otherwise reuse.
+            equal(member.position(partition), 0L, "the position");
             var membership = member.groupMetadata();
             for (long offset : new long[] {5, 9}) {
                 producer.beginTransaction();
