@@ -209,8 +209,10 @@ class AdminSteps:
         self.step("get-offsets-after-all-are-deleted", OFFSETS, "--topic", TOPIC, "--time", "earliest")
 
     def measurements(self):
+        # The default partitioner picks partitions at random and can leave one empty, which log_dirs would report.
+        round_robin = "partitioner.class=org.apache.kafka.clients.producer.RoundRobinPartitioner"
         self.step("producer-perf-test", PRODUCER_PERF, "--topic", PERF, "--num-records", "3000", "--record-size", "100",
-                  "--throughput", "-1", "--command-property", "acks=all", numbers=False)
+                  "--throughput", "-1", "--command-property", "acks=all", round_robin, numbers=False)
         self.step("get-offsets-sum-after-producer-perf-test", OFFSETS, "--topic", PERF, numbers=False)
         for protocol in ("classic", "consumer"):
             self.step(f"consumer-perf-test-{protocol}", CONSUMER_PERF, "--topic", PERF, "--num-records", "3000", "--group", f"perf-{protocol}",
