@@ -128,9 +128,10 @@ def ratio(row: Mapping[str, Any], target: float | None) -> str:
 
 def report(results: Mapping[str, Any]) -> Iterator[str]:
     plain, transactional = results["stream"]["idempotent"], results["stream"]["transactional"]
-    yield f"| Idempotent | Commit every {COMMIT_MS} ms | Ratio | Target |"
-    yield "|--:|--:|--:|---|"
-    yield f"| {plain['mb_per_s']:.0f} MB/s | {transactional['mb_per_s']:.0f} MB/s | {ratio(plain, STREAM_TARGET)} |"
+    yield f"| Idempotent | Commit every {COMMIT_MS} ms | Commits/s | Ratio | Target |"
+    yield "|--:|--:|--:|--:|---|"
+    figures = "{mb_per_s:.0f} MB/s | {commits_per_s:.1f}".format(**transactional)
+    yield f"| {plain['mb_per_s']:.0f} MB/s | {figures} | {ratio(plain, STREAM_TARGET)} |"
     yield "\n| Producers | Broker | Transactions/s | p50 | p99 | jangbu / broker | Target |"
     yield "|--:|---|--:|--:|--:|--:|---|"
     for count, rows in results["small"].items():

@@ -118,10 +118,10 @@ func stream(partitions int, duration, commitEvery time.Duration) result {
 	if commits = 0; commitEvery > 0 {
 		length = commitEvery
 	}
-	for time.Since(start) < duration {
-		end := time.Now().Add(length)
+	// Commits start on a fixed schedule, so the time that one takes counts toward the next interval.
+	for end := start.Add(length); time.Since(start) < duration; end = end.Add(length) {
 		period(func() {
-			for ; records%64 != 0 || time.Now().Before(end); records++ {
+			for first := records; records == first || records%64 != 0 || time.Now().Before(end); records++ {
 				value := pool[records%4096*streamRecordBytes:][:streamRecordBytes]
 				client.Produce(ctx, &kgo.Record{Partition: int32(records % partitions), Value: value}, func(_ *kgo.Record, err error) { check(err) })
 			}
