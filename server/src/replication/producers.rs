@@ -8,6 +8,7 @@
 //! - Recording a batch or marker again changes nothing, whatever was recorded since.
 //! - Sequences count from 0 to `i32::MAX` and then start at 0 again. They continue across a marker and restart with a new epoch.
 
+mod marker_time;
 mod open;
 
 use std::collections::{HashMap, VecDeque};
@@ -16,6 +17,7 @@ use jangbu_engine::Offset;
 use jangbu_engine::batch::{Header, Marker};
 
 use crate::protocol::proto::partition as proto;
+pub(crate) use marker_time::MarkerTime;
 pub(crate) use open::{OpenTransaction, OpenTransactions};
 
 /// Batches remembered per producer, which is also what clients may have in flight.
@@ -104,7 +106,7 @@ pub(crate) struct Producer {
     unsequenced: Option<Offset>,
     /// Of its newest marker.
     coordinator_epoch: Option<i32>,
-    /// Of its newest marker, if that is of the current epoch.
+    /// Of its newest marker from a coordinator, if that is of the current epoch.
     marker_timestamp: Option<i64>,
 }
 
@@ -194,11 +196,12 @@ impl Producer {
         }
     }
 
-    /// Whether its newest marker has the epochs of `marker` and is not older than `timestamp`.
-    pub(crate) fn has_marker(&self, marker: &Marker, timestamp: i64) -> bool {
+    /// Whether `marker` repeats a coordinator's decision that is recorded, or precedes one. An operator's marker never does.
+    pub(crate) fn has_marker(&self, marker: &Marker, time: MarkerTime) -> bool {
+        let MarkerTime::Decided(decided_ms) = time else { return false };
         self.epoch == marker.producer_epoch
             && self.coordinator_epoch == Some(marker.coordinator_epoch)
-            && self.marker_timestamp >= Some(timestamp)
+            && self.marker_timestamp >= Some(decided_ms)
     }
 
     /// The base offset of its newest batch that has a sequence.
@@ -220,12 +223,14 @@ impl Producer {
     }
 
     /// Remembers an appended marker.
-    pub(crate) fn record_marker(&mut self, marker: &Marker, timestamp: i64, offset: Offset) {
+    pub(crate) fn record_marker(&mut self, marker: &Marker, time: MarkerTime, offset: Offset) {
         self.enter_epoch(marker.producer_epoch);
         self.unsequenced = Some(offset);
         self.coordinator_epoch = Some(marker.coordinator_epoch);
-        self.marker_timestamp = Some(timestamp);
-        self.last_timestamp = timestamp;
+        if let MarkerTime::Decided(decided_ms) = time {
+            self.marker_timestamp = Some(decided_ms);
+        }
+        self.last_timestamp = time.ms();
     }
 
     /// Remembers an appended batch.
@@ -353,9 +358,9 @@ impl Producers {
     }
 
     /// The same for a committed marker.
-    pub(crate) fn record_marker(&mut self, marker: &Marker, timestamp: i64, offset: Offset) {
+    pub(crate) fn record_marker(&mut self, marker: &Marker, time: MarkerTime, offset: Offset) {
         if let Some(producer) = self.before(marker.producer_id, marker.producer_epoch, offset) {
-            producer.record_marker(marker, timestamp, offset);
+            producer.record_marker(marker, time, offset);
         }
     }
 

@@ -25,7 +25,7 @@ use crate::protocol::proto::partition as proto;
 use crate::replication::consensus::{Committed, Log, StateMachine};
 use crate::replication::mutation::{self, Mutation};
 use crate::replication::producers::{
-    Described, OpenTransactions, Producers, Refused, Seen, Verdict,
+    Described, MarkerTime, OpenTransactions, Producers, Refused, Seen, Verdict,
 };
 
 /// What applying has reached; shared with the partition.
@@ -239,13 +239,13 @@ impl<L: Log> PartitionMachine<L> {
         }
     }
 
-    fn apply_marker(&mut self, timestamp: i64, entry: &Committed) {
+    fn apply_marker(&mut self, time: MarkerTime, entry: &Committed) {
         let offset = entry.base_offset;
         let Some(marker) = Marker::parse(&entry.payload) else {
             return tracing::error!(%offset, "cannot decode a committed transaction marker");
         };
         let mut tables = self.progress.tables.lock();
-        let ended = tables.apply_marker(&marker, timestamp, offset);
+        let ended = tables.apply_marker(&marker, time, offset);
         self.first_open = tables.open.first();
         drop(tables);
         let Some(first) = ended.filter(|_| !marker.is_commit) else { return };
@@ -299,7 +299,7 @@ impl<L: Log> StateMachine for PartitionMachine<L> {
         }
         match Header::parse_prefix(&entry.payload) {
             Ok(header) if header.producer_id < 0 => {}
-            Ok(header) if header.is_control() => self.apply_marker(header.max_timestamp, entry),
+            Ok(header) if header.is_control() => self.apply_marker(MarkerTime::of(&header), entry),
             Ok(header) => self.apply_batch(&header, entry),
             Err(error) => tracing::error!(%error, "cannot decode the header of a committed batch"),
         }

@@ -15,7 +15,7 @@ use jangbu_engine::{Offset, Term};
 use super::guards::{Guard, Guards, Validity};
 use crate::replication::mutation::{self, Mutation};
 use crate::replication::producers::{
-    OpenTransactions, Producer, Producers, Refused, Seen, Verdict, is_sequenced,
+    MarkerTime, OpenTransactions, Producer, Producers, Refused, Seen, Verdict, is_sequenced,
 };
 
 /// The offset of what is only proposed.
@@ -153,14 +153,14 @@ impl Tables {
         &mut self,
         marker: &Marker,
         is_v2: bool,
-        timestamp: i64,
+        time: MarkerTime,
     ) -> Result<(), Refused> {
         if let (Some(known), is_open) = self.current(marker.producer_id) {
             known.check_marker(marker, is_v2, is_open)?;
         }
         self.guards.record(marker, is_v2);
         let tentative = self.tentative(marker.producer_id, marker.producer_epoch);
-        tentative.producer.record_marker(marker, timestamp, PROPOSED);
+        tentative.producer.record_marker(marker, time, PROPOSED);
         tentative.is_open = false;
         tentative.unsequenced += 1;
         Ok(())
@@ -179,10 +179,10 @@ impl Tables {
     pub(super) fn apply_marker(
         &mut self,
         marker: &Marker,
-        timestamp: i64,
+        time: MarkerTime,
         offset: Offset,
     ) -> Option<Offset> {
-        self.committed.record_marker(marker, timestamp, offset);
+        self.committed.record_marker(marker, time, offset);
         self.settle(marker.producer_id, true);
         self.open.close(marker.producer_id)
     }

@@ -15,6 +15,7 @@ use jangbu_engine::{Aborted, Entry, Offset};
 use super::{Appending, Error, Guard, OpenTransaction, Partition, Step};
 use crate::replication::consensus::Log;
 use crate::replication::mutation;
+use crate::replication::producers::MarkerTime;
 
 /// How often a read is tried while compaction or retention keeps overtaking it. It then returns nothing.
 const READ_ATTEMPTS: usize = 4;
@@ -24,9 +25,7 @@ const READ_ATTEMPTS: usize = 4;
 struct Ending {
     marker: Marker,
     is_v2: bool,
-    timestamp: i64,
-    /// Whether `timestamp` identifies a coordinator's decision; see [`Partition::append_decision`].
-    is_decision: bool,
+    time: MarkerTime,
 }
 
 impl<L: Log> Partition<L> {
@@ -62,7 +61,8 @@ impl<L: Log> Partition<L> {
         Ok(tables.verification(producer_id, epoch)?)
     }
 
-    /// Appends a marker and waits until it is applied. A repeated one is appended again, as in Kafka.
+    /// Appends an operator's marker and waits until it is applied. A repeated one is appended again, as in Kafka. `now_ms`
+    /// has no effect on which decisions count as repeated.
     ///
     /// # Errors
     /// [`Error::Refused`] for a stale producer or coordinator epoch; otherwise as [`Partition::append_guarded`] and
@@ -73,7 +73,7 @@ impl<L: Log> Partition<L> {
         is_v2: bool,
         now_ms: i64,
     ) -> Result<(), Error> {
-        self.end_transaction(Ending { marker, is_v2, timestamp: now_ms, is_decision: false }).await
+        self.end_transaction(Ending { marker, is_v2, time: MarkerTime::Appended(now_ms) }).await
     }
 
     /// Like [`Partition::append_marker`], but a repeated marker is not appended. In version 1 the epochs do not tell a late
@@ -88,8 +88,7 @@ impl<L: Log> Partition<L> {
         is_v2: bool,
         decided_ms: i64,
     ) -> Result<(), Error> {
-        self.end_transaction(Ending { marker, is_v2, timestamp: decided_ms, is_decision: true })
-            .await
+        self.end_transaction(Ending { marker, is_v2, time: MarkerTime::Decided(decided_ms) }).await
     }
 
     async fn end_transaction(self: &Arc<Self>, ending: Ending) -> Result<(), Error> {
@@ -112,7 +111,7 @@ impl<L: Log> Partition<L> {
     /// `None` if the marker is applied already.
     async fn propose_marker(
         self: &Arc<Self>,
-        Ending { marker, is_v2, timestamp, is_decision }: Ending,
+        Ending { marker, is_v2, time }: Ending,
     ) -> Result<Option<Appending<L>>, Error> {
         let (order, round) = self.take_order(-1).await?;
         let judged = {
@@ -121,11 +120,11 @@ impl<L: Log> Partition<L> {
                 return Err(Error::NotLeader);
             }
             let known = tables.committed.get(marker.producer_id);
-            let is_applied = known.is_some_and(|known| known.has_marker(&marker, timestamp));
-            if (is_decision && is_applied) || mutation::skips_marker() {
+            let is_applied = known.is_some_and(|known| known.has_marker(&marker, time));
+            if is_applied || mutation::skips_marker() {
                 return Ok(None);
             }
-            tables.judge_marker(&marker, is_v2, timestamp)
+            tables.judge_marker(&marker, is_v2, time)
         };
         if let Err(refused) = judged {
             drop(order);
@@ -133,7 +132,7 @@ impl<L: Log> Partition<L> {
             self.group.linearize().await?;
             return Err(refused.into());
         }
-        let proposed = self.group.propose_in_turn(marker.encode(timestamp)).await;
+        let proposed = self.group.propose_in_turn(time.encode(&marker)).await;
         let step = Step::Proposed(proposed.inspect_err(|_| self.progress.doubt())?);
         Ok(Some(Appending { partition: Arc::clone(self), step, round }))
     }

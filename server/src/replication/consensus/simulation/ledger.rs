@@ -3,7 +3,7 @@
 //! - A batch is there once, in sequence, and before the marker of its transaction: nothing hangs.
 //! - A transaction's batches are not mixed with the next one's, and only its own marker ends it: nothing is torn.
 //!
-//! The timestamp of a batch or marker is the number of its transaction, which counts from 1 for each producer.
+//! The timestamp of a batch or a coordinator's marker is the number of its transaction, which counts from 1 for each producer.
 
 use std::collections::BTreeMap;
 
@@ -12,6 +12,7 @@ use jangbu_engine::batch::{Header, Marker};
 
 use super::oracle::{Verdict, must};
 use super::records::Record;
+use crate::replication::producers::MarkerTime;
 
 #[derive(Debug, Default)]
 struct Account {
@@ -54,10 +55,18 @@ impl Ledger {
         })
     }
 
-    /// The marker of transaction `number` is committed; the records that it commits.
-    pub(super) fn marker(&mut self, marker: &Marker, number: i64) -> Result<Vec<Record>, String> {
+    /// A marker is committed; the records that it commits. An operator's marker is for whichever transaction is open.
+    pub(super) fn marker(
+        &mut self,
+        marker: &Marker,
+        time: MarkerTime,
+    ) -> Result<Vec<Record>, String> {
         let id = marker.producer_id;
         let account = self.accounts.entry(id).or_default();
+        let number = match time {
+            MarkerTime::Decided(number) => number,
+            MarkerTime::Appended(_) => account.open.as_ref().map_or(0, |(open, _)| *open),
+        };
         account.ended = account.ended.max(number);
         let Some((open, records)) = account.open.take() else { return Ok(Vec::new()) };
         must(open == number, || {

@@ -23,7 +23,7 @@ use super::records::{Record, records};
 use crate::replication::consensus::types::{Membership, Vote};
 use crate::replication::consensus::{ReplicaId, codec};
 use crate::replication::partition;
-use crate::replication::producers::Producers;
+use crate::replication::producers::{MarkerTime, Producers};
 
 /// What was found, in words for whoever has to find out why.
 pub(super) type Verdict = Result<(), String>;
@@ -198,8 +198,9 @@ impl Oracle {
     fn commit_batch(&mut self, entry: &Entry) -> Verdict {
         let batch = Header::parse(&entry.payload).map_err(|error| error.to_string())?;
         if let Some(marker) = Marker::parse(&entry.payload) {
-            self.producers.record_marker(&marker, batch.max_timestamp, entry.base_offset);
-            let records = self.ledger.marker(&marker, batch.max_timestamp)?;
+            let time = MarkerTime::of(&batch);
+            self.producers.record_marker(&marker, time, entry.base_offset);
+            let records = self.ledger.marker(&marker, time)?;
             self.records.extend(records.into_iter().map(|record| (record.offset, record)));
             return Ok(());
         }

@@ -173,6 +173,46 @@ fn committed_aborted_and_open_transactions_survive_a_power_cut() {
     });
 }
 
+/// The leader's clock is behind or ahead of the coordinator's. The next leader knows the abort from applying it, from replay
+/// or from a checkpoint.
+#[test]
+fn an_operators_abort_does_not_change_which_decisions_are_duplicates() {
+    let cases = [(false, false), (true, false), (true, true)];
+    for (now_ms, (is_power_cut, has_checkpoint)) in
+        [0, 1_000].into_iter().flat_map(|now_ms| cases.map(|case| (now_ms, case)))
+    {
+        scenario(async |world: &Arc<World>| {
+            let (before, commit) = (leader(world).await, marker(ID, 0, true));
+            produce(&before, (0, 0, 1)).await.unwrap();
+            before.append_decision(commit, false, 1).await.unwrap();
+            produce(&before, (0, 1, 2)).await.unwrap();
+            before.append_marker(marker(ID, 0, false), false, now_ms).await.unwrap();
+            assert_eq!(produce(&before, (0, 2, 3)).await.unwrap(), 4);
+            if has_checkpoint {
+                sleep(SECOND).await;
+                for (_, replica, _) in world.running() {
+                    replica.save_checkpoint();
+                }
+                sleep(SECOND).await;
+            }
+            if is_power_cut {
+                (1..=3).for_each(|node| world.crash(node));
+                for node in 1..=3 {
+                    world.start(node).await;
+                }
+            } else {
+                world.crash(before.replica().broker());
+            }
+            let after = leader(world).await;
+            after.append_decision(commit, false, 1).await.unwrap();
+            assert_eq!(after.last_stable(), Offset(4), "the late copy is dropped");
+            after.append_decision(commit, false, 3).await.unwrap();
+            assert_eq!(after.last_stable(), Offset(6), "the next decision is appended");
+            assert_eq!(committed(world, &after).await, [0, 4]);
+        });
+    }
+}
+
 /// Redpanda 21.10: aborted reads from a replica that had been away. Here its snapshot cuts through the aborted transaction.
 #[test]
 fn a_replica_that_catches_up_from_a_snapshot_hides_aborted_records() {

@@ -4,6 +4,7 @@ use super::*;
 use crate::replication::fixtures::{header, marker};
 
 const ID: i64 = 7;
+const TIME: MarkerTime = MarkerTime::Decided(0);
 const UNVERIFIED: Result<Judgement, Refused> = Err(Refused::Unverified { producer_id: ID });
 const APPEND: Result<Judgement, Refused> = Ok(Judgement::Append);
 
@@ -47,7 +48,7 @@ impl Leader {
     }
 
     fn end(&mut self, marker: Marker, is_v2: bool) -> Result<(), Refused> {
-        self.tables.judge_marker(&marker, is_v2, 0)?;
+        self.tables.judge_marker(&marker, is_v2, TIME)?;
         self.proposed(Proposal::Marker(marker));
         Ok(())
     }
@@ -66,7 +67,7 @@ impl Leader {
             self.next_offset += 1;
             match proposal {
                 Proposal::Batch(batch) => self.tables.apply(&batch, offset),
-                Proposal::Marker(marker) => _ = self.tables.apply_marker(&marker, 0, offset),
+                Proposal::Marker(marker) => _ = self.tables.apply_marker(&marker, TIME, offset),
             }
         }
     }
