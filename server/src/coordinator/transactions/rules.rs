@@ -223,7 +223,8 @@ fn end_v2(
     if current.state.is_prepared() {
         return Err(ResponseError::ConcurrentTransactions);
     }
-    if current.previous == Some(producer) && current.state != State::Empty {
+    // Kafka takes any request with the epoch before the current one for a retry, also that of a fenced predecessor.
+    if current.previous == Some(producer) {
         return repeat_end(current, is_commit, given);
     }
     check(current, producer)?;
@@ -243,6 +244,10 @@ fn end_v2(
 
 /// An EndTxn of version 2 with the epoch of the transaction that has just completed.
 fn repeat_end(current: &Transaction, is_commit: bool, given: Circumstances) -> Decided {
+    if current.state == State::Empty {
+        // It was InitProducerId that replaced the epoch, or the producer id.
+        return Err(ResponseError::ProducerFenced);
+    }
     if is_commit != (current.state == State::CompleteCommit) {
         return Err(ResponseError::InvalidTxnState);
     }

@@ -141,6 +141,39 @@ fn end_v2_without_a_transaction_can_only_abort_in_the_current_epoch() {
     assert_eq!(world.grant(&end(producer, false, true)), bumped(producer));
 }
 
+/// The table above `TransactionCoordinator.endTransaction` in Kafka 4.3, for each cause of an epoch bump.
+#[test]
+fn end_v2_follows_kafkas_table_after_every_kind_of_epoch_bump() {
+    type Cause = fn(&mut World, Producer);
+    let causes: [(Cause, _); 5] = [
+        (|world, old| _ = world.grant(&end(old, true, true)), [Some(InvalidTxnState), None]),
+        (|world, old| _ = world.grant(&end(old, false, true)), [None, Some(InvalidTxnState)]),
+        (|world, _| world.pass(TIMEOUT_MS), [None, Some(InvalidTxnState)]),
+        (|world, _| _ = world.submit(&init(None)), [None, Some(InvalidTxnState)]),
+        (
+            |world, old| {
+                assert_eq!(world.call(&init(Some(old))), Err(ConcurrentTransactions));
+                world.grant(&init(Some(old)));
+            },
+            [Some(ProducerFenced); 2],
+        ),
+    ];
+    for (row, (cause, retried)) in causes.into_iter().enumerate() {
+        for epoch in [3, EPOCH_MAX] {
+            let (mut world, old) = World::at_epoch(epoch);
+            world.begin(old);
+            cause(&mut world, old);
+            world.settle();
+            world.fail_over();
+            let errors = [false, true].map(|commit| world.call(&end(old, commit, true)).err());
+            assert_eq!(errors, retried, "row {row}, epoch {epoch}");
+            let current = world.stored().producer;
+            assert_eq!(world.call(&end(current, true, true)), Err(InvalidTxnState));
+            assert_eq!(world.grant(&end(current, false, true)), bumped(current));
+        }
+    }
+}
+
 #[test]
 fn a_late_end_v2_does_not_end_the_next_transaction() {
     let (mut world, first) = World::at_epoch(0);
