@@ -1,5 +1,8 @@
 //! The transaction coordinator through Kafka's requests: fencing, time-outs, expiry, failover and the operator's APIs.
 
+#[path = "transaction_hanging.rs"]
+mod hanging;
+
 use std::slice::from_ref;
 
 use jangbu_server::Node;

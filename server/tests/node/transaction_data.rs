@@ -10,6 +10,8 @@ mod reads;
 #[path = "transaction_replicas.rs"]
 mod replicas;
 
+use std::sync::mpsc;
+
 use bytes::Bytes;
 use jangbu_server::Node;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -20,12 +22,16 @@ use tempfile::{TempDir, tempdir};
 use crate::configs::{TOPIC, set};
 use crate::forming::stop_all;
 use crate::harness::{Client, NO_SEQUENCE, Sequence, batch, produce_request, start, topic_name};
+use crate::replication::until;
 use crate::schema_enforcement::{IDS, INVALID_RECORD};
 use crate::schema_registry::{Api, ints};
-use crate::transaction_client::{Producer, Protocol, committed, settled, stable_end};
+use crate::transaction_client::{
+    Producer, Protocol, READ_UNCOMMITTED, committed, settled, stable_end,
+};
 
 const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
 const INVALID_TOPIC: i16 = 17;
+const NOT_ENOUGH_REPLICAS: i16 = 19;
 const OUT_OF_ORDER_SEQUENCE: i16 = 45;
 const INVALID_PRODUCER_EPOCH: i16 = 47;
 const INVALID_TXN_STATE: i16 = 48;
@@ -187,6 +193,76 @@ async fn a_batch_that_arrives_after_its_transaction_ended_leaves_nothing_open() 
         }
     }
     stop_all(nodes).await;
+}
+
+/// The size of the blocking pool in the test that fills it.
+const BLOCKING_THREADS: usize = 4;
+
+/// Keeps every later blocking task of this runtime from starting, until the result is dropped.
+fn fill_blocking_pool() -> [mpsc::Sender<()>; BLOCKING_THREADS] {
+    std::array::from_fn(|_| {
+        let (sender, receiver) = mpsc::channel();
+        tokio::task::spawn_blocking(move || receiver.recv());
+        sender
+    })
+}
+
+async fn wait_for_end(client: &mut Client, topic: &str, end: i64) {
+    until("the partition grows", async || {
+        (client.list_offset(topic, 0, -1, READ_UNCOMMITTED).await.offset == end).then_some(())
+    })
+    .await;
+}
+
+/// A batch for the topic `gzip` is recompressed on the blocking pool after its verification, and waits there. The batch for
+/// `t` in the same request shows when the verification is over.
+async fn overtake_a_verified_batch(protocol: Protocol, first_error: i16, retry_error: i16) {
+    let (_dir, nodes, mut client) = single(1).await;
+    client.create_topic("gzip", 1).await;
+    set(&mut client, TOPIC, "gzip", "compression.type", "gzip").await;
+    let mut producer = Producer::init(&nodes, "p", protocol).await;
+    for topic in ["t", "gzip"] {
+        producer.send(&nodes, topic, 0, "kept").await;
+    }
+    producer.commit(&nodes).await;
+    for topic in ["t", "gzip"] {
+        assert_eq!(stable_end(&nodes, topic, 0).await, 2);
+        if protocol == Protocol::V1 {
+            producer.add(&nodes, topic, 0).await;
+        }
+    }
+    let (mut late, records) = (producer.clone(), [("k", Some("late"))]);
+    let mut request = late.request("t", 0, &records);
+    request.topic_data.extend(late.request("gzip", 0, &records).topic_data);
+
+    let blockers = fill_blocking_pool();
+    let mut producing = Client::connect(&nodes[0]).await;
+    producing.send(&request, protocol.produce_version()).await;
+    wait_for_end(&mut client, "t", 3).await;
+    producer.abort(&nodes).await;
+    wait_for_end(&mut client, "gzip", 3).await;
+    drop(blockers);
+
+    let (_, response) = producing.receive::<ProduceRequest>(protocol.produce_version()).await;
+    let errors = response.responses.iter().map(|topic| topic.partition_responses[0].error_code);
+    assert_eq!(errors.collect::<Vec<_>>(), [0, first_error], "{protocol:?}");
+    let retry = async || late.try_produce(&nodes, "gzip", 0, &records).await.unwrap_err();
+    assert_eq!(settled("a refusal", retry).await, retry_error, "{protocol:?}");
+    assert_eq!(stable_end(&nodes, "gzip", 0).await, 3);
+    assert_eq!(committed(&nodes, "t", 0).await, ["kept"]);
+    stop_all(nodes).await;
+}
+
+#[test]
+fn a_marker_between_verification_and_append_refuses_the_batch() {
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    let runtime = builder.max_blocking_threads(BLOCKING_THREADS).enable_all().build().unwrap();
+    for (protocol, first_error, retry_error) in [
+        (Protocol::V1, NOT_ENOUGH_REPLICAS, INVALID_TXN_STATE),
+        (Protocol::V2, INVALID_PRODUCER_EPOCH, INVALID_PRODUCER_EPOCH),
+    ] {
+        runtime.block_on(overtake_a_verified_batch(protocol, first_error, retry_error));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
