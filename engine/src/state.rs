@@ -21,6 +21,7 @@ use crate::table::KeyIndex;
 use crate::table::readiness;
 use crate::table::row::KeyRows;
 use crate::table::starts::Bounds;
+use crate::table::unexpired::Unexpired;
 use crate::table::unindexed::Unindexed;
 use crate::tail::Tail;
 use crate::{EntryKind, Epoch, Index, LogId, LogState, NewEntry, Offset, PartitionId, Term};
@@ -156,6 +157,7 @@ pub(crate) struct State {
     pub(crate) table_epoch: u64,
     /// How far cleaning has come with the marks.
     pub(crate) sweep: Sweep,
+    pub(crate) unexpired: Unexpired,
     /// The offset from which on the log is dirty, and the largest timestamp of the batch there, once somebody asked.
     pub(crate) oldest_dirty: Option<(Offset, i64)>,
 }
@@ -649,6 +651,7 @@ impl State {
     ) -> Vec<RowChange> {
         self.table_epoch += 1;
         self.sweep = Sweep::default();
+        self.unexpired = Unexpired::default();
         self.oldest_dirty = None;
         self.unindexed = Unindexed::default();
         if !self.has_table() {

@@ -27,6 +27,7 @@ pub(crate) mod settled;
 mod stage;
 pub(crate) mod starts;
 pub(crate) mod survey;
+pub(crate) mod unexpired;
 pub(crate) mod unindexed;
 mod unpacked;
 mod view;

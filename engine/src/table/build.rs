@@ -15,6 +15,7 @@ use super::markers::Added;
 use super::readiness;
 use super::row::{KeyRows, Mark};
 use super::starts::Bounds;
+use super::unexpired::Unexpired;
 use super::unindexed::Unindexed;
 use super::unpacked::Unpacked;
 use crate::aborted::transactional_data;
@@ -48,6 +49,7 @@ impl PartitionLog {
                 state.table_epoch += 1;
                 state.generation += 1;
                 state.unindexed = Unindexed::default();
+                state.unexpired = Unexpired::default();
                 state.table = TableRow {
                     keyed,
                     index_from: if keyed { state.end } else { Offset(0) },

@@ -25,6 +25,7 @@
 //! Sources: Kafka's log compaction (documentation, "Log Compaction"), KIP-58, KIP-354.
 
 mod ahead;
+mod marks;
 mod settle;
 mod sweep;
 

@@ -21,6 +21,9 @@ use crate::log::{self, PartitionLog};
 use crate::state::{Change, State};
 use crate::{Entry, Error, Index, Offset, Result, rows};
 
+/// A step ends once its rows take this many times the bytes it may read. Compressed batches can expand far more.
+const EXPANSION_MAX: usize = 4;
+
 /// What a step relies on. It changes with a truncation and when another table begins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Basis {
@@ -72,7 +75,7 @@ impl PartitionLog {
         drop(state);
         let bytes_max = usize::try_from(bytes_max).unwrap_or(usize::MAX);
         match self.read(offsets.start, offsets.end, bytes_max) {
-            Ok(batches) => self.enter_committed(&batches, area, basis)?,
+            Ok(batches) => self.enter_committed(&batches, area, basis, bytes_max)?,
             // The log start offset has moved, and the cursor with it.
             Err(Error::OffsetOutOfRange { .. }) => {}
             Err(error) => return Err(error),
@@ -80,18 +83,29 @@ impl PartitionLog {
         Ok(self.committed_indexed(stable, transactional_end))
     }
 
-    /// Writes the rows of the committed transactional batches among `batches`, and moves the cursor past all of them.
-    fn enter_committed(&self, batches: &[Entry], area: Area, basis: Basis) -> Result<()> {
-        let Some(cursor) = batches.last().map(Entry::next_offset) else { return Ok(()) };
-        let (outcomes, mut changes) = (self.outcomes(batches)?, Vec::new());
+    /// Writes the rows of the committed transactional batches among as many of `batches` as fit into a step, and moves the cursor
+    /// past those.
+    fn enter_committed(
+        &self,
+        batches: &[Entry],
+        area: Area,
+        basis: Basis,
+        bytes_max: usize,
+    ) -> Result<()> {
+        let Some(mut cursor) = batches.first().map(Entry::next_offset) else { return Ok(()) };
+        let (outcomes, mut changes, mut bytes) = (self.outcomes(batches)?, Vec::new(), 0);
         for batch in batches {
+            if bytes > bytes_max.saturating_mul(EXPANSION_MAX) {
+                break;
+            }
+            cursor = batch.next_offset();
             if transactional_data(&batch.payload).is_some() && !outcomes.is_aborted(batch) {
                 let mut rows = KeyRows::of(&batch.payload, batch.index);
                 rows.place(area, batch.base_offset);
+                bytes += rows.bytes();
                 changes.push(RowChange::Enter(rows));
             }
         }
-        let bytes = changes.iter().map(RowChange::bytes).sum();
         log::wait(|done| {
             self.handle.core.submit(&self.partition, bytes, Some(done), |state| {
                 if Basis::of(state) != basis {

@@ -21,6 +21,8 @@ use crate::{Index, Offset, Result};
 #[derive(Debug, Default)]
 pub(crate) struct Step {
     pub(crate) rows: Vec<RowChange>,
+    /// The offsets of the marks among them.
+    marked: Vec<Offset>,
 }
 
 impl Step {
@@ -28,6 +30,7 @@ impl Step {
     pub(crate) fn mark(&mut self, area: Area, offset: Offset, mark: Mark) {
         let (key, value) = (row::mark_key(area, offset), Bytes::from(mark.encode()));
         self.rows.push(RowChange::Put { home: Home::Keys, key, value });
+        self.marked.push(offset);
     }
 
     /// Takes a mark away.
@@ -54,6 +57,7 @@ impl Step {
                     return Ok(None);
                 }
                 written = true;
+                self.marked.iter().for_each(|offset| state.unexpired.forget(*offset));
                 let seq = state.next_seq();
                 Ok(Some(Change { op: Op::Rows(self.rows), seq, cached: 0, freed: 0 }))
             })

@@ -430,6 +430,7 @@ impl PartitionLog {
                         state.table.marked += markers.len() as u64;
                         (state.table.horizon, state.sweep) = (0, Sweep::default());
                     }
+                    markers.iter().for_each(|marker| state.unexpired.forget(*marker));
                     let mut rows = step.rows;
                     rows.extend([range, put_table(self.id(), &state.table)]);
                     let seq = state.next_seq();

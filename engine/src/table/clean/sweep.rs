@@ -3,12 +3,14 @@
 //! Invariants:
 //! - A tombstone goes after everything it superseded: that lies before it.
 //! - A mark goes with what it marks.
+//!
+//! Not here: reading the marks (`marks.rs`).
 
+use super::marks::Marks;
 use super::{ROWS_MAX, View};
 use crate::batch::{self, Header};
 use crate::command::{Home, RowChange};
 use crate::cursors::Sweep;
-use crate::db::Db;
 use crate::keys::behind;
 use crate::log::PartitionLog;
 use crate::rows::SPARSE_BYTES;
@@ -21,8 +23,6 @@ use crate::table::unpacked::{Left, Unpacked};
 use crate::table::{CleanRules, CleanStep};
 use crate::{Index, Offset, Result, Term};
 
-/// Marks that a sweeping step looks at.
-const MARKS_MAX: usize = 8192;
 /// Up to this many rows of a key are deleted one by one; a range costs every later read a little.
 const POINT_DELETES_MAX: usize = 256;
 
@@ -32,7 +32,8 @@ impl PartitionLog {
         let sweep = std::mem::take(&mut self.partition.live()?.sweep);
         let from = sweep.to;
         let db = self.handle.core.read()?;
-        let (marks, finished) = self.marks(&db, view, from)?;
+        let Marks { others: marks, unexpired, mut next } =
+            self.marks(&db, view, from, rules.now_ms)?;
         let mut sweeping = Sweeping {
             log: self,
             view,
@@ -48,15 +49,10 @@ impl PartitionLog {
         let mut batches = Batches::new(&db, view.area, from, SPARSE_BYTES);
         let mut rows = Rows::new(&db, view.area);
         let mut rest = marks.as_slice();
-        let mut next = None;
-        while let Some(((first, mark), others)) = rest.split_first() {
+        while let Some((first, _)) = rest.first() {
             if sweeping.is_full() {
                 next = Some(*first);
                 break;
-            }
-            if sweeping.skips(*mark) {
-                rest = others;
-                continue;
             }
             batches.seek(view.area, *first);
             let found = batches.current()?.filter(|(head, _)| head.base_offset <= *first);
@@ -83,31 +79,11 @@ impl PartitionLog {
         }
         drop((batches, rows));
         drop(db);
-        let next =
-            next.or(if finished { None } else { marks.last().map(|(at, _)| Offset(at.0 + 1)) });
-        sweeping.end(next)
-    }
-
-    /// Marks from `from` on, and whether these are all.
-    fn marks(&self, db: &Db, view: &View, from: Offset) -> Result<(Vec<(Offset, Mark)>, bool)> {
-        let (start, end) = row::marks_from(view.area, from);
-        let mut iterator = db.key_rows(end);
-        iterator.seek(start);
-        let mut marks = Vec::new();
-        while let Some((key, value)) = iterator.item() {
-            if marks.len() >= MARKS_MAX {
-                return Ok((marks, false));
-            }
-            let corrupt = || {
-                self.partition
-                    .corrupt(Index(0), format!("compaction marker {}", key.escape_ascii()))
-            };
-            let at = row::marked_offset(key).ok_or_else(corrupt)?;
-            marks.push((at, Mark::decode(value).ok_or_else(corrupt)?));
-            iterator.next();
+        for run in unexpired.iter().filter(|run| next.is_none_or(|next| run.start < next)) {
+            sweeping.sweep.left += run.count;
+            sweeping.sweep.horizon = sweeping.sweep.horizon.min(run.horizon);
         }
-        iterator.status().map_err(db.unreadable(self.id(), Index(0)))?;
-        Ok((marks, true))
+        sweeping.end(next)
     }
 }
 
@@ -138,19 +114,7 @@ impl Sweeping<'_> {
         self.step.unmark(self.view.area, at);
     }
 
-    /// Counts a mark whose time has not come, so that its batch need not be read; false for any other.
-    fn skips(&mut self, mark: Mark) -> bool {
-        match mark {
-            Mark::Tombstone(ms) if ms > self.rules.now_ms.max(-1) => {
-                self.sweep.left += 1;
-                self.sweep.horizon = self.sweep.horizon.min(ms);
-                true
-            }
-            _ => false,
-        }
-    }
-
-    /// Whether a marked record goes now.
+    /// Whether a marked record goes now. The mark is one of [`Marks::others`].
     fn is_due(&mut self, at: Offset, mark: Mark) -> bool {
         let is_last = self.view.last_record == Some(at);
         match mark {
@@ -160,10 +124,6 @@ impl Sweeping<'_> {
                 let horizon = self.rules.horizon();
                 self.sweep.horizon = self.sweep.horizon.min(horizon);
                 self.step.mark(self.view.area, at, Mark::Tombstone(horizon));
-                false
-            }
-            Mark::Tombstone(ms) if ms > self.rules.now_ms => {
-                self.sweep.horizon = self.sweep.horizon.min(ms);
                 false
             }
             Mark::Tombstone(ms) if is_last => {

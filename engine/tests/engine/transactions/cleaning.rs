@@ -1,8 +1,11 @@
 //! Single cases of key lookups and compaction with transactions.
 
 use jangbu_engine::{CleanRules, Error, Index, Offset};
+use kafka_protocol::records::Compression;
 
-use crate::replica::{RETENTION_MS, Replica, header};
+use crate::fixture::append;
+use crate::keyed::entry;
+use crate::replica::{RETENTION_MS, Replica, header, marker};
 
 /// The base offset and record count of each data batch.
 fn data(replica: &Replica) -> Vec<(i64, i32)> {
@@ -184,5 +187,70 @@ fn a_transaction_in_the_place_of_truncated_entries_is_indexed() {
     replica.end(3, true);
     replica.restart();
     assert_eq!((replica.get(0), replica.get(1)), (Some(3), None));
+    replica.restart();
+}
+
+#[test]
+fn a_step_that_indexes_compressed_batches_is_bounded_by_the_size_of_their_rows() {
+    let mut replica = Replica::new();
+    for value in 0..10 {
+        replica.write(Some(1), &vec![(vec![0], Some(vec![value; 200])); 500], Compression::Lz4);
+    }
+    replica.end(1, true);
+    let bytes: usize = replica.batches().iter().map(|batch| batch.payload.len()).sum();
+    let (stable, end) = (replica.stable(), replica.transactional_end);
+    let cursor = replica.log().index_committed(stable, end, bytes as u64).unwrap();
+    assert!(Offset(0) < cursor && cursor < end, "{cursor} after {bytes} bytes");
+    replica.restart();
+    assert_eq!(replica.get(0), Some(9));
+}
+
+/// Appends markers of empty transactions to a log whose indexes equal its offsets.
+fn append_markers(replica: &Replica, count: u64) {
+    let start = replica.end_offset().0.unsigned_abs();
+    append(
+        &replica.log(),
+        (start..start + count).map(|at| entry(at, 1, marker(9, true))).collect(),
+    );
+}
+
+/// Cleans in steps that no byte limit ends, and returns their number.
+fn steps(replica: &Replica) -> usize {
+    let rules = CleanRules { bytes_max: 1 << 30, ..replica.rules() };
+    let mut steps = 1;
+    while !replica.log().clean(&rules).unwrap().is_finished {
+        steps += 1;
+    }
+    steps
+}
+
+#[test]
+fn a_sweep_skips_unexpired_markers_but_no_mark_that_is_written_among_them() {
+    let mut replica = Replica::new();
+    let marked = |replica: &Replica| replica.log().cleanliness(Offset(0)).unwrap().marked;
+    append_markers(&replica, 10_000);
+    replica.put(Some(1), 0, 1);
+    append_markers(&replica, 5000);
+    let released = replica.end(1, true);
+    replica.last_batches.clear();
+    append_markers(&replica, 5000);
+    replica.put(None, 1, 1);
+    replica.index();
+    steps(&replica);
+    assert_eq!((steps(&replica), marked(&replica)), (1, 20_000));
+    replica.restart();
+    assert_eq!([steps(&replica), steps(&replica)], [3, 1]);
+
+    let horizon_ms = replica.now_ms + RETENTION_MS;
+    replica.now_ms += 1;
+    replica.put(None, 0, 2);
+    steps(&replica);
+    assert_eq!(data(&replica), [(20_002, 1), (20_003, 1)]);
+    assert_eq!((marked(&replica), replica.horizon_ms()), (20_001, horizon_ms));
+    assert_eq!((steps(&replica), marked(&replica)), (1, 20_001));
+
+    replica.now_ms = horizon_ms;
+    steps(&replica);
+    assert_eq!((replica.markers(), replica.horizon_ms()), (vec![released], horizon_ms + 1));
     replica.restart();
 }
