@@ -229,6 +229,24 @@ impl Db {
         repaired.map_err(|source| Error::Storage { operation: "repairing the store", source })
     }
 
+    /// Opens RocksDB in `dir` to complete a repair. The watermark is left as it is, so the next start still reports the loss.
+    pub(crate) fn open_repaired(dir: &Path) -> Result<Self> {
+        let (store, options) = (format::store(dir), Options::default());
+        let budget = Budget::new(descriptors::default_share());
+        let kinds = Kinds::new(&options).map_err(failed("building RocksDB options"))?;
+        let database = database_options(false, &options, budget);
+        let database = database.map_err(failed("building RocksDB options"))?;
+        let mut names = DB::list_cf(&database, &store).map_err(|error| refused(dir, error))?;
+        names.retain(|name| BucketId::from_family(name).is_some());
+        names.extend(["default", META, KEYS, COMPACTED].map(str::to_owned));
+        let families = names.into_iter().map(|name| kinds.descriptor(name));
+        let inner = DB::open_cf_descriptors(&database, &store, families)
+            .map_err(|error| refused(dir, error))?;
+        let bytes = options.memtables_bytes_max;
+        let memtables = WriteBufferManager::new_write_buffer_manager(bytes, false);
+        Ok(Self::new((inner, Payloads::open(dir, false)?), kinds, memtables, budget))
+    }
+
     /// Opens RocksDB in `dir` to look at it: nothing is written, and a damaged file is no reason not to open.
     pub(crate) fn open_read_only(dir: &Path) -> Result<(Self, Vec<BucketId>)> {
         let (store, options) = (format::store(dir), Options::default());

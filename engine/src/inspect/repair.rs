@@ -2,20 +2,25 @@
 //!
 //! A table whose footer or index is damaged, or a manifest, keeps RocksDB from opening. Its own repair makes a new
 //! manifest out of the tables that can be read and moves everything else to `store/lost`. What lay in those tables is missing
-//! afterwards, so the next start has to be told that this is accepted.
-//!
-//! A payload file that is missing or truncated gets its length back, as a hole. Reads of its lost batches then fail as corrupt.
+//! afterwards, so the next start has to be told that this is accepted. A payload file that is missing or truncated gets its length
+//! back, as a hole; reads of its lost batches fail as corrupt. Lost rows of the aborted-transaction index are restored from the logs.
 //!
 //! Invariants:
 //! - Nothing is deleted: whatever is set aside stays in `store/lost`.
 //! - A store that opens is left as it is.
 
+mod aborted_index;
+
 use std::ffi::OsString;
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use crate::db::{Db, Refused};
 use crate::payload::recovery::{self, Recorded};
 use crate::{Result, format};
+
+/// Exists in the data directory while a repair is unfinished: the store may open by then, and still lack rows.
+const UNFINISHED: &str = "jangbu-repairing";
 
 /// What a repair did.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,10 +48,18 @@ pub fn repair(dir: &Path) -> Result<Repair> {
     if let Refused::Yes(reason) = Db::flush_log(dir)? {
         let before = set_aside(dir)?;
         recovery::allow_replay(dir, false)?;
+        set_unfinished(dir, true)?;
         Db::repair(dir)?;
         let added = set_aside(dir)?.into_iter().filter(|name| !before.contains(name));
         lost.extend(added.map(|name| lost_dir(dir).join(name)));
         reasons.push(reason);
+    }
+    if dir.join(UNFINISHED).exists() {
+        if reasons.is_empty() {
+            reasons.push("an earlier repair was interrupted".to_owned());
+        }
+        aborted_index::restore(&Db::open_repaired(dir)?)?;
+        set_unfinished(dir, false)?;
     }
     let (db, buckets) = Db::open_read_only(dir)?;
     let recorded = Recorded::read(db.raw(), &db.payloads, &buckets, true)?;
@@ -60,6 +73,16 @@ pub fn repair(dir: &Path) -> Result<Repair> {
     Ok(Repair::Done { reason: reasons.join("; "), lost })
 }
 
+/// Durable on return.
+fn set_unfinished(dir: &Path, is_unfinished: bool) -> Result<()> {
+    let file = dir.join(UNFINISHED);
+    let changed = if is_unfinished { fs::write(file, b"") } else { fs::remove_file(file) };
+    changed.and_then(|()| File::open(dir)?.sync_all()).map_err(|error| crate::Error::Directory {
+        dir: dir.to_owned(),
+        reason: format!("{UNFINISHED}: {error}"),
+    })
+}
+
 fn lost_dir(dir: &Path) -> PathBuf {
     format::store(dir).join("lost")
 }
@@ -70,7 +93,7 @@ fn set_aside(dir: &Path) -> Result<Vec<OsString>> {
         dir: dir.to_owned(),
         reason: format!("store/lost: {error}"),
     };
-    let entries = match std::fs::read_dir(lost_dir(dir)) {
+    let entries = match fs::read_dir(lost_dir(dir)) {
         Ok(entries) => entries,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
         Err(error) => return Err(unusable(error)),

@@ -3,6 +3,7 @@
 
 mod cleaning;
 mod model;
+mod repair;
 
 use std::path::Path;
 
