@@ -2,8 +2,10 @@
 //!
 //! A batch never waits for rows that are not there yet: what somebody types is sent line by line.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
+use anyhow::anyhow;
 use bytes::Bytes;
 use tokio::sync::mpsc::{self, Receiver, Sender};
 
@@ -33,10 +35,9 @@ pub(super) fn read(
     encoder: Option<Arc<Encoder>>,
     counter: &Counter,
 ) -> Receiver<anyhow::Result<Batch>> {
-    let (batches, receiver) = mpsc::channel(WAITING);
     let (args, counter) = (args.clone(), counter.clone());
     // Whoever takes them may be gone before the end: then nobody wants more.
-    std::thread::spawn(move || {
+    spawn(move |batches| {
         for input in &inputs {
             let rows = match Rows::open(input, &args, encoder.clone(), &counter) {
                 Ok(rows) => rows,
@@ -45,9 +46,21 @@ pub(super) fn read(
                     return;
                 }
             };
-            if !send_rows(rows, &input.name, rows_at_once(&args), &batches) {
+            if !send_rows(rows, &input.name, rows_at_once(&args), batches) {
                 return;
             }
+        }
+    })
+}
+
+/// Runs `read` on a thread. A panic becomes a failure, because a closed channel means that all input was read.
+fn spawn(
+    read: impl FnOnce(&Sender<anyhow::Result<Batch>>) + Send + 'static,
+) -> Receiver<anyhow::Result<Batch>> {
+    let (batches, receiver) = mpsc::channel(WAITING);
+    std::thread::spawn(move || {
+        if catch_unwind(AssertUnwindSafe(|| read(&batches))).is_err() {
+            let _ = batches.blocking_send(Err(anyhow!("the input could not be read to its end")));
         }
     });
     receiver
@@ -107,5 +120,15 @@ fn next_batch(rows: &mut Rows, at_once: usize) -> (Vec<Row>, End) {
         if batch.len() >= at_once || bytes >= BYTES || !rows.is_at_hand() {
             return (batch, End::Full);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_reader_that_panics_does_not_look_like_the_end_of_the_input() {
+        let mut batches = super::spawn(|_| panic!("a decoder has a bug"));
+        assert!(batches.blocking_recv().unwrap().is_err());
+        assert!(super::spawn(|_| {}).blocking_recv().is_none());
     }
 }

@@ -1,6 +1,7 @@
 //! Rows of a Parquet file as JSON objects.
 
 use std::fs::File;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -79,7 +80,17 @@ impl ParquetRows {
         Ok(Self { encoder, ..self })
     }
 
+    /// The next row. The `parquet` crate panics on some values, such as intervals and timestamps out of range.
     pub(super) fn next(&mut self) -> Result<Option<Row>, Bad> {
+        catch_unwind(AssertUnwindSafe(|| self.decode_next())).unwrap_or_else(|_| {
+            Err((
+                self.number,
+                "the row has a Parquet value that is corrupt or not supported".into(),
+            ))
+        })
+    }
+
+    fn decode_next(&mut self) -> Result<Option<Row>, Bad> {
         self.number += 1;
         let row = match self.rows.next() {
             None => return Ok(None),

@@ -2,8 +2,12 @@
 
 use std::io::Write;
 use std::process::{Child, Command};
+use std::sync::Arc;
 use std::time::Instant;
 
+use parquet::data_type::Int64Type;
+use parquet::file::writer::SerializedFileWriter;
+use parquet::schema::parser::parse_message_type;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -75,6 +79,28 @@ fn a_file_is_loaded_entirely_or_not_at_all() {
     let (code, summary, error) = outcome(broker.spawn(&args));
     assert_eq!((code, &summary["records"]), (Some(0), &json!(20_000)), "{error}");
     assert_eq!(committed(&broker).lines().count(), 20_000);
+}
+
+#[test]
+fn a_parquet_value_that_cannot_be_decoded_aborts_the_load() {
+    let (broker, dir) = (Broker::get(), TempDir::new().unwrap());
+    let (topic, path) = (broker.topic(1), dir.path().join("rows.parquet"));
+    let schema = parse_message_type("message m { REQUIRED INT64 at (TIMESTAMP_MILLIS); }").unwrap();
+    let file = std::fs::File::create(&path).unwrap();
+    let mut writer = SerializedFileWriter::new(file, schema.into(), Arc::default()).unwrap();
+    let mut group = writer.next_row_group().unwrap();
+    let mut column = group.next_column().unwrap().unwrap();
+    let times: Vec<i64> = (0..1200).chain([i64::MAX, 0]).collect();
+    column.typed::<Int64Type>().write_batch(&times, None, None).unwrap();
+    column.close().unwrap();
+    group.close().unwrap();
+    writer.close().unwrap();
+
+    let args = ["produce", topic, path.to_str().unwrap()];
+    assert_ended(&broker.run(&[&args[..], &["--transactional"]].concat()), 4, "rows.parquet:1201");
+    assert_eq!(committed(&broker), "");
+    assert_ended(&broker.run(&args), 4, "rows.parquet:1201");
+    assert_eq!(committed(&broker).lines().count(), 1200);
 }
 
 #[test]
