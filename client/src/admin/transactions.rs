@@ -11,7 +11,7 @@ use kafka_protocol::messages::{
 use crate::batch::Identity;
 use crate::cluster::BrokerId;
 use crate::transaction::Coordinator;
-use crate::{Client, Error, Result, TopicPartition};
+use crate::{Client, Error, ErrorCode, Result, TopicPartition};
 
 /// A transactional id in the list of all of them.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -117,7 +117,13 @@ impl Client {
         let coordinator = Coordinator::of_transaction(self.cluster(), id);
         // InitProducerId would create an unknown id.
         let timeout = describe(&coordinator).await?.timeout;
-        coordinator.init(Identity::NONE, timeout).await.map(drop)
+        match coordinator.init(Identity::NONE, timeout).await {
+            // `transaction.max.timeout.ms` was lowered. No transaction runs under this epoch, so any timeout will do.
+            Err(error) if error.code() == Some(ErrorCode::InvalidTransactionTimeout) => {
+                coordinator.init(Identity::NONE, Duration::from_millis(1)).await.map(drop)
+            }
+            fenced => fenced.map(drop),
+        }
     }
 }
 

@@ -107,3 +107,16 @@ async fn a_commit_without_a_response_can_only_be_repeated_and_is_in_doubt_once_f
     let read = cluster.ok(&[&args[..], &["--partition", "0"]].concat());
     assert_eq!(read.trim_start_matches("fenced\n"), "v1\nv2\nnext\nnext\n");
 }
+
+#[tokio::test]
+async fn a_transaction_can_be_aborted_after_the_maximum_timeout_was_lowered_below_its_own() {
+    let cluster = Cluster::start(1, &[]);
+    cluster.ok(&["topic", "create", "t", "--partitions", "3"]);
+    let client = Client::connect(Config::for_brokers(&cluster.brokers())).await.unwrap();
+    let config = TransactionConfig::new("id").with_timeout(Duration::from_secs(600));
+    let mut producer = client.transactional_producer(config).await.unwrap();
+    write(&mut producer, "open").await.unwrap();
+    cluster.ok(&["config", "set", "broker", "every", "transaction.max.timeout.ms=1000"]);
+    assert!(cluster.ok(&["txn", "abort", "id"]).starts_with("fenced"));
+    assert_eq!(client.stable_offset("t", 0).await.unwrap(), 2);
+}
