@@ -398,3 +398,6 @@ fn may_have_applied(error: &Error) -> bool {
         _ => true,
     }
 }
+
+#[cfg(test)]
+mod tests;

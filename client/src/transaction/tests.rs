@@ -1,0 +1,203 @@
+//! The transactional producer at the last producer epoch, against a mock broker. A real one gets there after 32,766
+//! transactions, and then returns a new producer id from EndTxn (KIP-890).
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey};
+use kafka_protocol::messages::metadata_response::{
+    MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
+};
+use kafka_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
+use kafka_protocol::messages::{
+    ApiVersionsRequest, ApiVersionsResponse, EndTxnRequest, EndTxnResponse, FindCoordinatorRequest,
+    FindCoordinatorResponse, InitProducerIdRequest, InitProducerIdResponse, MetadataRequest,
+    MetadataResponse, ProduceRequest, ProduceResponse, RequestHeader, ResponseHeader,
+    TxnOffsetCommitRequest, TxnOffsetCommitResponse,
+};
+use kafka_protocol::protocol::{
+    Decodable, Encodable, HeaderVersion, Request, decode_request_header_from_buffer,
+};
+use tokio::io::AsyncWriteExt;
+use tokio::net::{TcpListener, TcpStream};
+
+use crate::client::topic_name;
+use crate::frame::Frames;
+use crate::{Client, Config, GroupMetadata, Record, TopicPartition, TransactionConfig};
+
+const EPOCH_MAX: i16 = i16::MAX - 1;
+/// Where the producer id, its epoch and the base sequence start in a batch.
+const PRODUCER_AT: usize = 43;
+
+/// A broker that grants producer 7 its last epoch, and logs the requests that name a producer.
+#[derive(Clone)]
+struct Broker {
+    port: u16,
+    /// It closes the connection instead of responding to the first EndTxn.
+    loses_response: bool,
+    log: Arc<Mutex<Vec<String>>>,
+}
+
+impl Broker {
+    async fn start(loses_response: bool) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let broker = Self { port, loses_response, log: Arc::default() };
+        let accepting = broker.clone();
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                tokio::spawn(accepting.clone().serve(stream));
+            }
+        });
+        broker
+    }
+
+    async fn serve(self, stream: TcpStream) {
+        let (reader, mut writer) = stream.into_split();
+        let mut frames = Frames::new(reader, 1 << 20);
+        while let Ok(Some(body)) = frames.next().await {
+            let Some(response) = self.respond(body) else { return };
+            if writer.write_all(&response).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    fn respond(&self, mut body: Bytes) -> Option<Bytes> {
+        let header = decode_request_header_from_buffer(&mut body).unwrap();
+        let version = header.request_api_version;
+        Some(match header.request_api_key {
+            ApiVersionsRequest::KEY => frame(&header, &versions()),
+            MetadataRequest::KEY => frame(&header, &self.metadata()),
+            FindCoordinatorRequest::KEY => {
+                frame(&header, &FindCoordinatorResponse::default().with_node_id(1.into()))
+            }
+            InitProducerIdRequest::KEY => {
+                self.note("init".to_owned());
+                let response = InitProducerIdResponse::default().with_producer_id(7.into());
+                frame(&header, &response.with_producer_epoch(EPOCH_MAX))
+            }
+            ProduceRequest::KEY => {
+                frame(&header, &self.produce(&ProduceRequest::decode(&mut body, version).unwrap()))
+            }
+            TxnOffsetCommitRequest::KEY => {
+                let request = TxnOffsetCommitRequest::decode(&mut body, version).unwrap();
+                self.note(format!("offsets {}/{}", request.producer_id.0, request.producer_epoch));
+                frame(&header, &TxnOffsetCommitResponse::default())
+            }
+            EndTxnRequest::KEY => {
+                frame(&header, &self.end(&EndTxnRequest::decode(&mut body, version).unwrap())?)
+            }
+            key => panic!("unexpected API key {key}"),
+        })
+    }
+
+    /// Logs a request. Returns how often it has been received.
+    fn note(&self, request: String) -> usize {
+        let mut log = self.log.lock().unwrap();
+        let earlier = log.iter().filter(|logged| **logged == request).count();
+        log.push(request);
+        earlier + 1
+    }
+
+    fn metadata(&self) -> MetadataResponse {
+        let broker = MetadataResponseBroker::default()
+            .with_node_id(1.into())
+            .with_host("127.0.0.1".into())
+            .with_port(self.port.into());
+        let topic = MetadataResponseTopic::default()
+            .with_name(Some(topic_name("t")))
+            .with_partitions(vec![MetadataResponsePartition::default().with_leader_id(1.into())]);
+        MetadataResponse::default().with_brokers(vec![broker]).with_topics(vec![topic])
+    }
+
+    fn produce(&self, request: &ProduceRequest) -> ProduceResponse {
+        let batch = request.topic_data[0].partition_data[0].records.as_ref().unwrap();
+        let mut fields = batch.slice(PRODUCER_AT..);
+        let (id, epoch, sequence) = (fields.get_i64(), fields.get_i16(), fields.get_i32());
+        self.note(format!("produce {id}/{epoch} at {sequence}"));
+        let topic = TopicProduceResponse::default()
+            .with_name(topic_name("t"))
+            .with_partition_responses(vec![PartitionProduceResponse::default()]);
+        ProduceResponse::default().with_responses(vec![topic])
+    }
+
+    fn end(&self, request: &EndTxnRequest) -> Option<EndTxnResponse> {
+        let (id, epoch) = (request.producer_id.0, request.producer_epoch);
+        let attempt = self.note(format!("end {id}/{epoch}"));
+        if self.loses_response && epoch == EPOCH_MAX && attempt == 1 {
+            return None;
+        }
+        let (id, epoch) = if epoch == EPOCH_MAX { (id + 1, 0) } else { (id, epoch + 1) };
+        Some(EndTxnResponse::default().with_producer_id(id.into()).with_producer_epoch(epoch))
+    }
+}
+
+fn versions() -> ApiVersionsResponse {
+    let newest = [
+        (MetadataRequest::KEY, 4),
+        (FindCoordinatorRequest::KEY, 2),
+        (InitProducerIdRequest::KEY, 4),
+        (ProduceRequest::KEY, 12),
+        (TxnOffsetCommitRequest::KEY, 5),
+        (EndTxnRequest::KEY, 5),
+    ];
+    let apis =
+        newest.map(|(key, max)| ApiVersion::default().with_api_key(key).with_max_version(max));
+    let feature = FinalizedFeatureKey::default()
+        .with_name("transaction.version".into())
+        .with_max_version_level(2);
+    ApiVersionsResponse::default()
+        .with_api_keys(apis.to_vec())
+        .with_finalized_features(vec![feature])
+}
+
+fn frame<R: Encodable + HeaderVersion>(request: &RequestHeader, response: &R) -> Bytes {
+    let version = request.request_api_version;
+    let mut frame = BytesMut::new();
+    frame.put_i32(0);
+    let header = ResponseHeader::default().with_correlation_id(request.correlation_id);
+    header.encode(&mut frame, R::header_version(version)).unwrap();
+    response.encode(&mut frame, version).unwrap();
+    let length = i32::try_from(frame.len() - 4).unwrap();
+    frame[..4].copy_from_slice(&length.to_be_bytes());
+    frame.freeze()
+}
+
+/// The requests of three transactions, each with a record and an offset.
+async fn requests(is_commit: bool, loses_response: bool) -> Vec<String> {
+    let broker = Broker::start(loses_response).await;
+    let config = Config::for_brokers(&format!("127.0.0.1:{}", broker.port));
+    let client = Client::connect(config).await.unwrap();
+    let mut producer = client.transactional_producer(TransactionConfig::new("id")).await.unwrap();
+    let offsets = BTreeMap::from([(TopicPartition::new("t", 0), 1)]);
+    for _ in 0..3 {
+        producer.begin().await.unwrap();
+        producer.send("t", Record::new(None::<&str>, "value")).await.unwrap();
+        producer.flush().await.unwrap();
+        producer.send_offsets(&offsets, &GroupMetadata::new("g")).await.unwrap();
+        let ended = if is_commit { producer.commit().await } else { producer.abort().await };
+        ended.unwrap();
+    }
+    broker.log.lock().unwrap().clone()
+}
+
+const LAST_EPOCH: [&str; 4] = ["init", "produce 7/32766 at 0", "offsets 7/32766", "end 7/32766"];
+const NEW_ID: [&str; 6] =
+    ["produce 8/0 at 0", "offsets 8/0", "end 8/0", "produce 8/1 at 0", "offsets 8/1", "end 8/1"];
+
+#[tokio::test]
+async fn a_new_producer_id_from_end_txn_is_used_for_records_offsets_and_the_next_end() {
+    for is_commit in [true, false] {
+        assert_eq!(requests(is_commit, false).await, [&LAST_EPOCH[..], &NEW_ID].concat());
+    }
+}
+
+#[tokio::test]
+async fn an_end_txn_whose_response_is_lost_is_repeated_under_the_old_producer_id() {
+    for is_commit in [true, false] {
+        let expected = [&LAST_EPOCH[..], &["end 7/32766"], &NEW_ID].concat();
+        assert_eq!(requests(is_commit, true).await, expected);
+    }
+}
