@@ -250,6 +250,19 @@ tests:
       - expr: count_over_time(ALERTS{alertstate="firing"}[5m])
         eval_time: 4m
         exp_samples: []
+  - name: a trailing marker in each partition is not a stalled group
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_consumer_group_lag_records{job="jangbu", group="ok", topic="t"}', values: '12+0x60' }
+      - { series: 'jangbu_consumer_group_lag_records{job="jangbu", group="bad", topic="t"}', values: '2+0x60' }
+      - { series: 'jangbu_consumer_group_max_lag_records{job="jangbu", group="ok", topic="t"}', values: '1+0x60' }
+      - { series: 'jangbu_consumer_group_max_lag_records{job="jangbu", group="bad", topic="t"}', values: '2+0x60' }
+      - { series: 'jangbu_consumer_group_committed_offsets{job="jangbu", group="ok", topic="t"}', values: '7+0x60' }
+      - { series: 'jangbu_consumer_group_committed_offsets{job="jangbu", group="bad", topic="t"}', values: '7+0x60' }
+    promql_expr_test:
+      - expr: count by (group) (ALERTS{alertname="JangbuConsumerGroupStalled", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{group="bad"}', value: 1 }]
   - name: a change of coordinator does not reset the alert of a stalled group
     interval: 1m
     input_series:

@@ -162,10 +162,12 @@ groups:
           summary: "{{ $labels.instance }} refuses client connections."
           description: "Raise connections_max or the open files limit, or find the client that leaks connections."
       - alert: JangbuConsumerGroupStalled
+        # A transaction marker after the last record leaves a lag of 1 in its partition.
         expr: |
           max by (job, group, topic) (jangbu_consumer_group_lag_records) > 0
           and max by (job, group, topic) (jangbu_consumer_group_committed_offsets)
             == max by (job, group, topic) (jangbu_consumer_group_committed_offsets offset 5m)
+          unless max by (job, group, topic) (jangbu_consumer_group_max_lag_records) <= 1
         for: 10m
         labels:
           severity: warning

@@ -107,6 +107,8 @@ async fn lag_follows_commits_and_ends_with_its_group_or_topic() {
     commit(&nodes, "odd\"\n", "t", &[i64::MAX, 2, -1]).await;
     let odd = r#"{group="odd\"\n",topic="t"} 1"#;
     export(&nodes, LAG, &[r#"{group="g",topic="t"} 5"#, odd]).await;
+    let largest = "jangbu_consumer_group_max_lag_records";
+    export(&nodes, largest, &[r#"{group="g",topic="t"} 3"#, odd]).await;
     let delete = DeleteGroupsRequest::default().with_groups_names(vec![group("g")]);
     assert_eq!(client.ask(&delete, 2).await.results[0].error_code, 0);
     export(&nodes, LAG, &[odd]).await;
@@ -116,9 +118,9 @@ async fn lag_follows_commits_and_ends_with_its_group_or_topic() {
     }
     let lags = series(&nodes[0], LAG).await;
     assert!(lags.len() == 3 && lags.iter().all(|line| line.len() < 400), "{lags:?}");
-    set(&mut client, BROKER, "", SERIES_MAX, "7").await;
+    set(&mut client, BROKER, "", SERIES_MAX, "9").await;
     assert_eq!(series(&nodes[0], LAG).await.len(), 2);
-    export(&nodes, "jangbu_metrics_series_omitted{kind=\"group\"}", &[" 3"]).await;
+    export(&nodes, "jangbu_metrics_series_omitted{kind=\"group\"}", &[" 4"]).await;
     client.delete_topic("t").await;
     assert_eq!(series(&nodes[0], LAG).await, [""; 0]);
     export(&nodes, "jangbu_consumer_group_members", &[]).await;

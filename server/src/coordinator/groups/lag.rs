@@ -14,8 +14,8 @@ use super::table::Stored;
 use crate::broker::Broker;
 use crate::resources::metrics::bounded_label;
 
-/// A group has a series for its members, and these for each topic: lag and committed offsets.
-const SERIES_PER_TOPIC: usize = 2;
+/// A group has a series for its members, and these for each topic: lag, largest lag and committed offsets.
+const SERIES_PER_TOPIC: usize = 3;
 
 /// The groups of this node.
 #[derive(Debug, Default)]
@@ -44,6 +44,8 @@ pub(crate) struct TopicLag {
     pub(crate) committed: i64,
     /// `None` if no high watermark is known.
     pub(crate) lag: Option<i64>,
+    /// The largest lag of one partition.
+    pub(crate) lag_max: Option<i64>,
     commits: Vec<Commit>,
 }
 
@@ -86,6 +88,7 @@ impl Coordinator {
                 let high_watermark = found.offsets.get(&commit.partition?)?;
                 Some(high_watermark.saturating_sub(commit.offset).max(0))
             });
+            topic.lag_max = lags.clone().max();
             topic.lag = lags.reduce(i64::saturating_add);
         }
         report
@@ -115,7 +118,8 @@ fn copy(name: &str, stored: &Stored) -> GroupLag {
             topic_id: committed.topic_id,
             partition: None,
         });
-        TopicLag { topic: topic.clone(), committed: 0, lag: None, commits: commits.collect() }
+        let commits = commits.collect();
+        TopicLag { topic: topic.clone(), committed: 0, lag: None, lag_max: None, commits }
     });
     let members = match &stored.consumer {
         Some(consumer) => consumer.member_count(),

@@ -15,6 +15,11 @@ pub(super) static FAMILIES: &[Family] = &[
         |from, page| each(from, page, |topic| topic.lag),
     ),
     gauge(
+        "jangbu_consumer_group_max_lag_records",
+        "The largest lag of one of those partitions, by group and topic.",
+        |from, page| each(from, page, |topic| topic.lag_max),
+    ),
+    gauge(
         "jangbu_consumer_group_committed_offsets",
         "Sum of the committed offsets, by group and topic; its slope is the consumption rate.",
         |from, page| each(from, page, |topic| Some(topic.committed)),
