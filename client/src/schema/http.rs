@@ -157,7 +157,7 @@ impl Http {
 fn tls(endpoints: &[Endpoint]) -> Result<rustls::ClientConfig> {
     let failed = |reason: String| Error::InvalidArgument(format!("cannot set up TLS: {reason}"));
     #[allow(deprecated, reason = "the other provider, aws-lc, is a large C build")]
-    let provider = rustls::crypto::ring::default_provider();
+    let provider = rustls::crypto::aws_lc_rs::default_provider();
     let builder = rustls::ClientConfig::builder_with_provider(provider.into())
         .with_safe_default_protocol_versions()
         .map_err(|error| failed(error.to_string()))?;
