@@ -41,13 +41,11 @@ OLDER_THAN_KAFKA = {27: 1}
 
 WRONG_FEATURE = ("Could not upgrade nonsense to N. The update failed for all features since the following feature had an error: Invalid update "
                  "version N for feature nonsense. ")
-# What jangbu rightly prints instead. Its features go with its version, and it does not take SCRAM credentials (yet).
+# What jangbu rightly prints instead. Its features go with its version.
 DIFFERENT = {
     "features-upgrade-of-an-unknown-one": [
         "exit 1", "N out of N operation(s) failed.",
         f"{WRONG_FEATURE}Broker N does not support changing this feature: feature versions are fixed by the jangbu version."],
-    "configs-alter-user-scram": ["exit 1", "Error while executing config command with args '--alter --entity-type users --entity-name u "
-                                 "--add-config SCRAM-SHA-256=[password=secret] --bootstrap-server HOST:PORT,HOST:PORT,HOST:PORT'"],
 }
 
 

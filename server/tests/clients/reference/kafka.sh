@@ -7,7 +7,7 @@
 #   reference/kafka.sh kill DIRECTORY                   SIGKILL
 #
 # With KAFKA_NODE=N KAFKA_QUORUM=1@HOST:PORT,... KAFKA_REPLICAS=R it is one node of several; its controller listens where
-# the quorum says.
+# the quorum says. KAFKA_LISTENER=PROTOCOL://HOST:PORT adds a listener.
 #
 # DIRECTORY keeps the configuration, data, log and process id. Ports are free ones unless KAFKA_PORT is set.
 set -euo pipefail
@@ -27,10 +27,10 @@ configure() {
 process.roles=broker,controller
 node.id=$node
 controller.quorum.voters=$quorum
-listeners=PLAINTEXT://127.0.0.1:$port,CONTROLLER://127.0.0.1:$controller
-advertised.listeners=PLAINTEXT://127.0.0.1:$port
+listeners=PLAINTEXT://127.0.0.1:$port,CONTROLLER://127.0.0.1:$controller${KAFKA_LISTENER:+,$KAFKA_LISTENER}
+advertised.listeners=PLAINTEXT://127.0.0.1:$port${KAFKA_LISTENER:+,$KAFKA_LISTENER}
 controller.listener.names=CONTROLLER
-listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT
+listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT
 log.dirs=$dir/data
 num.partitions=1
 offsets.topic.replication.factor=$replicas
