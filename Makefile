@@ -15,7 +15,7 @@ PARTS ?= run,compaction,groups,cluster,stored,clients
 SIDES ?= kafka,kafka-fsync,nats,nats-always,jangbu
 PAGE =
 
-.PHONY: help demo cluster-demo check test-one test test-clients soak build fmt lint docs bench bench-short bench-schemas bench-transactions bench-page bench-micro deb
+.PHONY: help demo cluster-demo check test-one test test-clients soak build fmt lint docs bench bench-short bench-schemas bench-transactions bench-security bench-page bench-micro deb
 
 help: ## List the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1|\2/p' Makefile | awk -F '|' '{ printf "%-25s %s\n", $$1, $$2 }'
@@ -70,6 +70,9 @@ bench-schemas: build ## Measure schema enforcement and the registry in under fou
 
 bench-transactions: build ## Measure transactions against idempotent produce and against Kafka in under six minutes
 	@benches/side-by-side/transaction_bench.py "$${CARGO_TARGET_DIR:-target}/release/jangbu"
+
+bench-security: build ## Measure TLS and ACLs, against plaintext and against Kafka, in under six minutes
+	@benches/side-by-side/security_bench.py "$${CARGO_TARGET_DIR:-target}/release/jangbu"
 
 bench-page: ## Regenerate docs/benchmarks.md and its charts from docs/charts/raw.jsonl
 	@benches/side-by-side/page.py docs/charts/raw.jsonl docs/benchmarks.md

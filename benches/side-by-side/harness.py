@@ -42,6 +42,12 @@ def everyone(_):
     return True
 
 
+def build_load(program: str) -> None:
+    shell("need gcc gcc libc6-dev; [ -e /usr/include/librdkafka/rdkafka.h ] || packages librdkafka-dev")
+    sources = [os.path.join(HERE, name) for name in ("load.c", "endtoend.c", "gets.c", "payload.c")]
+    subprocess.run(["gcc", "-O2", "-o", program, *sources, "-lrdkafka", "-lpthread"], check=True)
+
+
 class Shape(NamedTuple):
     """What a producer sends, as far as it selects code paths in a broker."""
 
@@ -105,9 +111,7 @@ class Bench:
         self.part = os.path.splitext(os.path.basename(sys.argv[0]))[0]
         self.journal, self.label = Journal(options.out), None
         self.sides, self.topics, self.clients = [], set(), []
-        shell("need gcc gcc libc6-dev; [ -e /usr/include/librdkafka/rdkafka.h ] || packages librdkafka-dev")
-        sources = [os.path.join(HERE, name) for name in ("load.c", "endtoend.c", "gets.c", "payload.c")]
-        subprocess.run(["gcc", "-O2", "-o", self.load, *sources, "-lrdkafka", "-lpthread"], check=True)
+        build_load(self.load)
 
     def scaled(self, count):
         return max(1000, int(count * self.options.scale))

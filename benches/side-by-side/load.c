@@ -25,6 +25,7 @@
  *   codec=NAME         compress batches in the producer
  *   keys=N             give each record one of N keys, in a fixed pseudorandom order
  *   config=NAME=VALUE  create: set a topic config
+ *   client=NAME=VALUE  set a librdkafka property, such as security.protocol
  *   step=N             create: add N partitions at a time
  *
  * Each command prints one line of JSON. Producers use acks=all and send record i to partition i % PARTITIONS.
@@ -44,6 +45,8 @@ static double time_limit, byte_limit; /* of produce; 0: none */
 long keys; /* 0: records have none */
 static char *configs[16];
 static int config_count;
+static char *properties[8];
+static int property_count;
 static int step; /* 0: topics are made with all their partitions at once */
 static double *latencies; /* not NULL while latency is what is measured */
 static long delivered, failed;
@@ -68,9 +71,24 @@ void die(const char *what, const char *why) {
         exit(1);
 }
 
+/* A configuration with the client= options. */
+static rd_kafka_conf_t *new_conf(void) {
+        char error[512], name[128];
+        rd_kafka_conf_t *conf = rd_kafka_conf_new();
+        for (int i = 0; i < property_count; i++) {
+                const char *value = strchr(properties[i], '=');
+                if (!value)
+                        die(properties[i], "expected client=NAME=VALUE");
+                snprintf(name, sizeof name, "%.*s", (int)(value - properties[i]), properties[i]);
+                if (rd_kafka_conf_set(conf, name, value + 1, error, sizeof error) != RD_KAFKA_CONF_OK)
+                        die(name, error);
+        }
+        return conf;
+}
+
 static rd_kafka_t *client(rd_kafka_type_t type, const char *broker, const char **settings) {
         char error[512];
-        rd_kafka_conf_t *conf = rd_kafka_conf_new();
+        rd_kafka_conf_t *conf = new_conf();
         rd_kafka_conf_set(conf, "bootstrap.servers", broker, NULL, 0);
         for (; *settings; settings += 2)
                 if (rd_kafka_conf_set(conf, settings[0], settings[1], error, sizeof error) != RD_KAFKA_CONF_OK)
@@ -101,7 +119,7 @@ static void on_delivery(rd_kafka_t *rk, const rd_kafka_message_t *m, void *opaqu
 
 rd_kafka_t *producer(const char *broker, const char *linger, const char *batch, const char *timeout) {
         char error[512];
-        rd_kafka_conf_t *conf = rd_kafka_conf_new();
+        rd_kafka_conf_t *conf = new_conf();
         const char *settings[] = {"bootstrap.servers", broker, "acks", "all", "enable.idempotence", idempotent, "linger.ms",
                                   linger, "batch.size", batch, "compression.type", codec,
                                   "queue.buffering.max.messages", "1000000", "queue.buffering.max.kbytes", "262144",
@@ -417,6 +435,8 @@ int main(int argc, char **argv) {
                         codec = last + 6;
                 else if (!strncmp(last, "config=", 7) && config_count < 16)
                         configs[config_count++] = last + 7;
+                else if (!strncmp(last, "client=", 7) && property_count < 8)
+                        properties[property_count++] = last + 7;
                 else
                         break;
         }

@@ -92,14 +92,15 @@ class Kafka(Side):
     # By default, a deleted topic's files are removed a minute later, during another broker's measurement.
     PROMPT_DELETION = ("log.segment.delete.delay.ms=1000", "log.initial.task.delay.ms=1000")
 
-    def __init__(self, name: str, directory: str, *settings: str) -> None:
+    def __init__(self, name: str, directory: str, *settings: str, tls_address: str = "") -> None:
         super().__init__(name, directory)
         self.settings, self.started = (*self.PROMPT_DELETION, *settings), False
+        self.environment = {**os.environ, "KAFKA_LISTENER": tls_address and f"SSL://{tls_address}"}
 
     def control(self, verb, *more):
         script = os.path.join(CLIENTS, "reference/kafka.sh")
         command = [script, verb, self.directory, *more]
-        return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
+        return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True, env=self.environment).stdout.strip()
 
     def start(self) -> None:
         self.address = self.control("restart") if self.started else self.control("start", *self.settings)

@@ -104,6 +104,7 @@ def client_suites() -> list[Step]:
         script("coordinator failover, classic protocol", "coordinator.sh"),
         script("coordinator failover, consumer protocol", "coordinator.sh", "3", "consumer"),
         script("schema registry and enforcement", "schemas.sh"),
+        script("TLS, SASL and ACLs", "security.sh", minutes=15),
         script("kill -9", "crash.sh"),
         script("kill -9 with relaxed durability", "crash.sh", "--kills", "3", "--config", "jangbu.durability=relaxed"),
         script("kill -9 during compaction", "compaction.sh"),
@@ -121,6 +122,7 @@ def delivery_suites() -> list[Step]:
         process("schema benchmark smoke test", "benches/side-by-side/schema_bench.py", JANGBU, "--smoke"),
         process("transaction benchmark smoke test", "benches/side-by-side/transaction_bench.py", JANGBU, "--smoke"),
         process("aborted transactions smoke test", "benches/side-by-side/transaction_aborts.py", JANGBU, "--smoke"),
+        process("security benchmark smoke test", "benches/side-by-side/security_bench.py", JANGBU, "--smoke"),
         process("Debian package", "scripts/test-deb", JANGBU),
         process("commands in the docs", "scripts/test-docs", JANGBU),
     ]
