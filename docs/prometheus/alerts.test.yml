@@ -230,6 +230,33 @@ tests:
       - expr: count by (topic) (ALERTS{alertname="JangbuLastStableOffsetStuck", alertstate="firing"})
         eval_time: 30m
         exp_samples: [{ labels: '{topic="bad"}', value: 1 }]
+  - name: JangbuCertificateExpiringSoon
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_certificate_expiry_timestamp_seconds{job="jangbu", instance="ok"}', values: '2000000+0x60' }
+      - { series: 'jangbu_certificate_expiry_timestamp_seconds{job="jangbu", instance="bad"}', values: '1000000+0x60' }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JangbuCertificateExpiringSoon", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: JangbuCertificateExpiring
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_certificate_expiry_timestamp_seconds{job="jangbu", instance="ok"}', values: '1000000+0x60' }
+      - { series: 'jangbu_certificate_expiry_timestamp_seconds{job="jangbu", instance="bad"}', values: '600+0x60' }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JangbuCertificateExpiring", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: JangbuLoginFailures
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_authentication_failures_total{job="jangbu", instance="ok"}', values: '0+5x60' }
+      - { series: 'jangbu_authentication_failures_total{job="jangbu", instance="bad"}', values: '0+120x60' }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JangbuLoginFailures", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
   - name: JangbuSeriesLimitReached
     interval: 1m
     input_series:

@@ -195,6 +195,30 @@ groups:
         annotations:
           summary: "An open transaction has blocked {{ $labels.topic }}-{{ $labels.partition }} at offset {{ $value }} for 20 minutes."
           description: "read_committed consumers, key lookups and compaction stop there. Find it with `jangbu txn list --topic {{ $labels.topic }}`, and end it with `jangbu txn abort`."
+      - alert: JangbuCertificateExpiringSoon
+        expr: jangbu_certificate_expiry_timestamp_seconds - time() < 14 * 86400 >= 86400
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.file }} of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
+          description: "Replace the file; the node reloads it without a restart. If you already have, the node's log says why it was not loaded."
+      - alert: JangbuCertificateExpiring
+        expr: jangbu_certificate_expiry_timestamp_seconds - time() < 86400
+        for: 15m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.file }} of {{ $labels.instance }} expires within a day, or has expired."
+          description: "Replace the file; the node reloads it without a restart. If you already have, the node's log says why it was not loaded."
+      - alert: JangbuLoginFailures
+        expr: rate(jangbu_authentication_failures_total[5m]) > 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value | humanize }} logins per second fail on {{ $labels.instance }}."
+          description: "The audit log (target jangbu::audit) has their addresses, user names and causes."
       - alert: JangbuSeriesLimitReached
         expr: jangbu_metrics_series_omitted > 0 and on (job, instance) jangbu_metrics_series_limit > 0
         for: 15m

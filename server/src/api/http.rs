@@ -1,23 +1,28 @@
 //! The HTTP port: `/healthz` (the process lives), `/readyz` (it can serve), `/metrics` (Prometheus),
 //! keys (`http/keys.rs`) and the schema registry (`http/registry.rs`), for a bounded number of clients (`http/clients.rs`).
+//!
+//! `http/routes.rs` lists the routes with their access rules, which `http/guard.rs` enforces.
 
 mod body;
 mod clients;
+mod connections;
+mod credentials;
+mod guard;
+mod handshake;
 mod keys;
 mod metrics;
 mod registry;
+mod routes;
 
 use std::sync::Arc;
 
-use axum::Router;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
-use axum::routing::{any, get};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use self::clients::Clients;
+use self::clients::{Clients, Source};
 use crate::api::status::Status;
 
 #[derive(Debug, Clone)]
@@ -29,18 +34,9 @@ struct Shared {
 
 /// Serves until the node drains, also while it is not ready yet.
 pub(crate) async fn run(status: Arc<Status>, listener: TcpListener, draining: CancellationToken) {
-    let routes = Router::new()
-        .route("/healthz", get(|| async { "ok\n" }))
-        .route("/readyz", get(readyz))
-        .route("/metrics", get(show_metrics))
-        .route("/topics/{topic}/keys", get(keys::list))
-        .route("/topics/{topic}/keys/", get(keys::get))
-        .route("/topics/{topic}/keys/{*key}", get(keys::get))
-        .route("/registry", any(registry::serve))
-        .route("/registry/", any(registry::serve))
-        .route("/registry/{*path}", any(registry::serve))
-        .with_state(Shared { status, draining: draining.clone(), uploads: Default::default() });
-    let clients = Clients::new(listener);
+    let clients = Clients::new(listener, Arc::clone(status.security()));
+    let shared = Shared { status, draining: draining.clone(), uploads: Default::default() };
+    let routes = routes::router(shared).into_make_service_with_connect_info::<Source>();
     let serving = axum::serve(clients, routes).with_graceful_shutdown(draining.cancelled_owned());
     if let Err(error) = serving.await {
         tracing::error!(%error, "the HTTP server failed");

@@ -9,6 +9,7 @@
 //!
 //! Not here: parsers and compatibility rules (the `jangbu-schemas` crate), HTTP (`api/http/registry.rs`).
 
+mod authorize;
 mod cache;
 mod changes;
 mod enforce;
@@ -52,6 +53,8 @@ pub(crate) struct Registry {
     cache: Arc<Cache>,
     parsers: Arc<Semaphore>,
     writes: Arc<Semaphore>,
+    /// Deletions and changes of settings that this node has received and not finished.
+    changes: Arc<Semaphore>,
     /// Held by the write that is running.
     turn: Mutex<()>,
 }
@@ -64,6 +67,7 @@ impl Registry {
             cache: Arc::default(),
             parsers: Arc::new(Semaphore::new(PARSERS_MAX)),
             writes: Arc::new(Semaphore::new(WRITES_MAX)),
+            changes: Arc::new(Semaphore::new(WRITES_MAX)),
             turn: Mutex::new(()),
         }
     }

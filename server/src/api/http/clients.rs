@@ -1,4 +1,6 @@
-//! Who is connected to the HTTP port: so many at a time, and nobody who does nothing.
+//! Accepts the connections of the HTTP port, and closes those that are idle or evicted.
+//!
+//! Not here: the limit on their number (`connections.rs`), TLS (`handshake.rs`).
 
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
@@ -7,28 +9,58 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use axum::serve::Listener;
+use axum::extract::connect_info::Connected;
+use axum::serve::{IncomingStream, Listener};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, Sleep};
+use tokio_util::sync::WaitForCancellationFutureOwned;
 
+use super::connections::{Connection, Slot, Slots};
+use super::{guard, handshake};
 use crate::resources::descriptors::Descriptors;
+use crate::security::Security;
+use crate::security::stream::Stream;
 
 /// A connection over which nothing comes or goes for so long is closed.
 const IDLE_TIME: Duration = Duration::from_secs(60);
 
-/// Accepts them.
+/// The listener of the HTTP port.
 pub(super) struct Clients {
     listener: TcpListener,
-    slots: Arc<Semaphore>,
-    slots_max: usize,
+    security: Arc<Security>,
+    slots: Slots,
+    /// Each holds a slot, which bounds their number.
+    handshakes: JoinSet<Option<Client>>,
 }
 
 impl Clients {
-    pub(super) fn new(listener: TcpListener) -> Self {
-        let slots_max = Descriptors::of_process().http();
-        Self { listener, slots: Arc::new(Semaphore::new(slots_max)), slots_max }
+    pub(super) fn new(listener: TcpListener, security: Arc<Security>) -> Self {
+        let evicts = security.config.http_tls || guard::is_secured(&security);
+        let slots = Slots::new(Descriptors::of_process().http(), evicts);
+        Self { listener, security, slots, handshakes: JoinSet::new() }
+    }
+
+    /// The client, unless it is refused or needs a handshake first.
+    async fn admit(&mut self, stream: TcpStream, peer: SocketAddr) -> Option<Client> {
+        let Some(slot) = self.slots.take(peer).await else {
+            tracing::warn!(%peer, "connection refused: the limit of {} HTTP connections is reached", self.slots.count);
+            return None;
+        };
+        // Answers are written whole; waiting to fill a segment would only delay them.
+        if let Err(error) = stream.set_nodelay(true) {
+            tracing::debug!(%peer, %error, "failed to set TCP_NODELAY");
+        }
+        if !self.security.config.http_tls {
+            return Some(Client::new(Stream::Plain(stream), slot));
+        }
+        let security = Arc::clone(&self.security);
+        self.handshakes.spawn(async move {
+            let stream = handshake::secure(&security, stream, &slot.connection).await?;
+            Some(Client::new(stream, slot))
+        });
+        None
     }
 }
 
@@ -38,16 +70,15 @@ impl Listener for Clients {
 
     async fn accept(&mut self) -> (Client, SocketAddr) {
         loop {
-            let (stream, peer) = Listener::accept(&mut self.listener).await;
-            let Ok(slot) = Arc::clone(&self.slots).try_acquire_owned() else {
-                tracing::warn!(%peer, "connection refused: the limit of {} HTTP connections is reached", self.slots_max);
-                continue;
+            let client = tokio::select! {
+                biased;
+                Some(finished) = self.handshakes.join_next() => finished.ok().flatten(),
+                (stream, peer) = Listener::accept(&mut self.listener) => self.admit(stream, peer).await,
             };
-            // Answers are written whole; waiting to fill a segment would only delay them.
-            if let Err(error) = stream.set_nodelay(true) {
-                tracing::debug!(%peer, %error, "failed to set TCP_NODELAY");
+            if let Some(client) = client {
+                let peer = client.slot.connection.peer;
+                return (client, peer);
             }
-            return (Client::new(stream, slot), peer);
         }
     }
 
@@ -56,24 +87,44 @@ impl Listener for Clients {
     }
 }
 
-/// One of them.
+/// The connection that a request arrived on.
+#[derive(Debug, Clone)]
+pub(super) struct Source(pub(super) Arc<Connection>);
+
+impl Connected<IncomingStream<'_, Clients>> for Source {
+    fn connect_info(stream: IncomingStream<'_, Clients>) -> Self {
+        Self(Arc::clone(&stream.io().slot.connection))
+    }
+}
+
+/// One connection.
 pub(super) struct Client {
-    stream: TcpStream,
+    stream: Stream,
     /// When the next look is taken at what it does.
     look: Pin<Box<Sleep>>,
     /// When the last byte came or went.
     active: Instant,
-    _slot: OwnedSemaphorePermit,
+    evicted: Pin<Box<WaitForCancellationFutureOwned>>,
+    slot: Slot,
 }
 
 impl Client {
-    fn new(stream: TcpStream, slot: OwnedSemaphorePermit) -> Self {
+    fn new(stream: Stream, slot: Slot) -> Self {
         let look = Box::pin(tokio::time::sleep(IDLE_TIME));
-        Self { stream, look, active: Instant::now(), _slot: slot }
+        let evicted = Box::pin(slot.connection.evicted.clone().cancelled_owned());
+        Self { stream, look, active: Instant::now(), evicted, slot }
+    }
+
+    fn check_evicted(&mut self, context: &mut Context<'_>) -> io::Result<()> {
+        match self.evicted.as_mut().poll(context) {
+            Poll::Ready(()) => Err(io::ErrorKind::ConnectionAborted.into()),
+            Poll::Pending => Ok(()),
+        }
     }
 
     /// While it neither sends nor takes anything.
     fn wait<T>(&mut self, context: &mut Context<'_>) -> Poll<io::Result<T>> {
+        self.check_evicted(context)?;
         loop {
             ready!(self.look.as_mut().poll(context));
             if self.active.elapsed() >= IDLE_TIME {
@@ -100,6 +151,7 @@ impl AsyncRead for Client {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        self.check_evicted(context)?;
         let read = Pin::new(&mut self.stream).poll_read(context, buffer);
         if read.is_pending() {
             return self.wait(context);
@@ -133,10 +185,12 @@ impl AsyncWrite for Client {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(context)
+        let flushed = Pin::new(&mut self.stream).poll_flush(context);
+        if flushed.is_pending() { self.wait(context) } else { flushed }
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
+        let closed = Pin::new(&mut self.stream).poll_shutdown(context);
+        if closed.is_pending() { self.wait(context) } else { closed }
     }
 }

@@ -25,7 +25,8 @@ use crate::controller::Topic;
 use crate::protocol::proto::get::get_request::Wanted;
 use crate::protocol::proto::get::{GetRequest, GetResponse, KeyRecord};
 use crate::resources::answers::Reserved;
-use query::{Format, Params, encode, parse_path};
+pub(super) use query::parse_path;
+use query::{Format, Params, encode};
 
 /// Bytes of a list of keys, about.
 const LIST_BYTES: usize = 1 << 20;

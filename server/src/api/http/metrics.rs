@@ -9,6 +9,7 @@ mod groups;
 mod health;
 mod page;
 mod process;
+mod security;
 mod topics;
 mod transactions;
 

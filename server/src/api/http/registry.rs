@@ -19,6 +19,7 @@ use serde_json::json;
 use self::routes::Route;
 pub(super) use self::upload::Uploads;
 use super::Shared;
+use crate::broker::access::Access;
 use crate::coordinator::schemas::{Code, Error};
 
 const CONTENT_TYPE: &str = "application/vnd.schemaregistry.v1+json";
@@ -27,11 +28,17 @@ const LARGE_BYTES: usize = 64 << 10;
 
 /// Serves every path under `/registry`.
 pub(super) async fn serve(State(shared): State<Shared>, request: Request<Body>) -> Response {
-    respond(&shared, request).await.unwrap_or_else(|error| {
-        let status = u16::try_from(error.status()).ok().and_then(|s| StatusCode::from_u16(s).ok());
-        let body = json!({"error_code": error.code, "message": error.message}).to_string();
-        response(status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), body.len(), body.into())
-    })
+    respond(&shared, request).await.unwrap_or_else(|error| failure(&error))
+}
+
+pub(super) fn status(error: &Error) -> StatusCode {
+    let status = u16::try_from(error.status()).ok().and_then(|s| StatusCode::from_u16(s).ok());
+    status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
+}
+
+pub(super) fn failure(error: &Error) -> Response {
+    let body = json!({"error_code": error.code, "message": error.message}).to_string();
+    response(status(error), body.len(), body.into())
 }
 
 async fn respond(shared: &Shared, request: Request<Body>) -> Result<Response, Error> {
@@ -43,11 +50,12 @@ async fn respond(shared: &Shared, request: Request<Body>) -> Result<Response, Er
     };
     let starting = || Code::NoLeader.error("the node is starting; retry");
     let broker = shared.status.broker().ok_or_else(starting)?;
+    let access = head.extensions.get::<Access>().ok_or_else(starting)?;
     let registry = Arc::clone(&shared.status.coordinators().ok_or_else(starting)?.schemas);
     // Only reads have large responses, so the request is repeated instead of holding one while waiting for memory.
     let mut reserved = None;
     loop {
-        let body: Bytes = registry.call(request.clone()).await?;
+        let body: Bytes = registry.call_as(access, request.clone()).await?;
         let bytes = body.len();
         if bytes < LARGE_BYTES || request.is_write() {
             return Ok(response(StatusCode::OK, bytes, body.into()));

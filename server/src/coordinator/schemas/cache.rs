@@ -1,4 +1,4 @@
-//! What a node caches of the registry: responses to look-ups by id, and parsed schemas for checking records.
+//! What a node caches of the registry: responses to look-ups by id, their subjects, and parsed schemas for checking records.
 //!
 //! An entry counts only in the generation in which its fetch began. An outdated one still saves parsing its schema again.
 //! That something is missing is never cached.
@@ -19,7 +19,7 @@ use super::error::{Code, Error};
 use super::request::{Form, Query, Request, Wanted};
 use super::source::Source;
 
-/// The size of each of the two caches. A parsed schema counts as twice its text.
+/// The size of each of the three caches. A parsed schema counts as twice its text.
 const CACHE_BYTES_MAX: usize = 32 << 20;
 /// What an entry counts at least.
 const ENTRY_BYTES: usize = 4 << 10;
@@ -96,6 +96,7 @@ pub(super) struct Cache {
     /// Whether anything was stored in this generation.
     is_in_use: AtomicBool,
     responses: Mutex<Bounded<(i32, Form), Bytes>>,
+    subjects: Mutex<Bounded<i32, Arc<[String]>>>,
     bindings: Mutex<Bounded<Wanted, Arc<Binding>>>,
 }
 
@@ -122,6 +123,16 @@ impl Cache {
         let response = Bytes::copy_from_slice(response);
         let bytes = response.len();
         self.responses.lock().put((id, form), response, generation, bytes);
+        self.is_in_use.store(true, Ordering::SeqCst);
+    }
+
+    pub(super) fn subjects(&self, id: i32) -> Option<Arc<[String]>> {
+        self.subjects.lock().get(&id, self.generation())
+    }
+
+    pub(super) fn keep_subjects(&self, generation: u64, id: i32, subjects: &Arc<[String]>) {
+        let bytes = subjects.iter().map(|subject| subject.len() + size_of::<String>()).sum();
+        self.subjects.lock().put(id, Arc::clone(subjects), generation, bytes);
         self.is_in_use.store(true, Ordering::SeqCst);
     }
 

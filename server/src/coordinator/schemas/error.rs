@@ -8,8 +8,12 @@ use crate::coordinator::runtime;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Code {
     BadRequest = 400,
+    Unauthenticated = 401,
     NotFound = 404,
     MethodNotAllowed = 405,
+    /// Credentials cannot be checked now.
+    Unavailable = 503,
+    Denied = 40301,
     SubjectNotFound = 40401,
     VersionNotFound = 40402,
     SchemaNotFound = 40403,

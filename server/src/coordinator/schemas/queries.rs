@@ -63,18 +63,19 @@ pub(super) fn query(table: &Table, query: &Query) -> Result<Found, Error> {
             return schemas(table, listing, *is_latest_only);
         }
         Query::Binding(wanted) => return binding(table, wanted),
+        Query::SubjectsOfGuid { guid } => json!(subjects_of_guid(table, *guid)?),
         Query::SubjectsOfId { id, listing } => {
             table.schema(*id)?;
-            let subjects: BTreeSet<_> = table.uses(*id, listing.visibility).map(|u| u.0).collect();
+            let subjects: BTreeSet<_> = uses(table, *id, listing).map(|u| u.0).collect();
             json!(listing.page(subjects.into_iter()))
         }
         Query::VersionsOfId { id, listing } => {
             table.schema(*id)?;
-            let uses = listing.page(table.uses(*id, listing.visibility)).into_iter();
+            let uses = listing.page(uses(table, *id, listing)).into_iter();
             uses.map(|(subject, version)| json!({"subject": subject, "version": version})).collect()
         }
         Query::Subjects(listing) => {
-            let all = table.subjects(&listing.prefix);
+            let all = table.subjects(&listing.prefix).filter(|subject| listing.admits(subject));
             let is_deleted = |subject| !table.has_subject(subject, Visibility::Live);
             json!(listing.page(all.filter(|subject| listing.visibility.shows(is_deleted(subject)))))
         }
@@ -90,7 +91,7 @@ pub(super) fn query(table: &Table, query: &Query) -> Result<Found, Error> {
             let (number, _) = table
                 .version(subject, *selector, Visibility::Live)
                 .or_else(|e| table.version(subject, *selector, Visibility::All).map_err(|_| e))?;
-            let is_used = |id: &i32| table.uses(*id, listing.visibility).next().is_some();
+            let is_used = |id: &i32| uses(table, *id, listing).next().is_some();
             json!(listing.page(table.referrers(subject, number).filter(is_used)))
         }
         Query::Config { subject, inherits } => {
@@ -117,8 +118,23 @@ fn id_of(table: &Table, guid: Uuid) -> Result<i32, Error> {
     table.ids_by_guid(guid).next().ok_or_else(missing)
 }
 
+/// The subjects of the schema that `guid` resolves to. An import may have given another schema the same GUID.
+fn subjects_of_guid(table: &Table, guid: Uuid) -> Result<BTreeSet<&str>, Error> {
+    let ids = table.ids_by_digest(table.schema(id_of(table, guid)?)?.digest);
+    Ok(ids.flat_map(|id| table.uses(id, Visibility::All)).map(|(subject, _)| subject).collect())
+}
+
+fn uses<'a>(
+    table: &'a Table,
+    id: i32,
+    listing: &'a Listing,
+) -> impl Iterator<Item = (&'a str, i32)> {
+    table.uses(id, listing.visibility).filter(|(subject, _)| listing.admits(subject))
+}
+
 fn schemas(table: &Table, listing: &Listing, is_latest_only: bool) -> Result<Found, Error> {
-    let versions = table.subjects(&listing.prefix).flat_map(|subject| {
+    let subjects = table.subjects(&listing.prefix).filter(|subject| listing.admits(subject));
+    let versions = subjects.flat_map(|subject| {
         let all = || table.versions(subject, listing.visibility);
         let first = all().next_back().filter(|_| is_latest_only).map_or(i32::MIN, |last| last.0);
         all().filter(move |found| found.0 >= first).map(move |found| (subject, found))

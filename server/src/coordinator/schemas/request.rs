@@ -3,6 +3,8 @@
 //! Nodes forward requests to each other as JSON, so a new variant or required field needs a new metadata version.
 //! A response is the JSON body that the REST API returns.
 
+use std::collections::BTreeSet;
+
 use jangbu_schemas::SchemaType;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -87,6 +89,10 @@ pub(crate) enum Query {
     },
     /// What a node needs to check records against a schema.
     Binding(Wanted),
+    /// What a node needs to authorize [`Query::SchemaByGuid`]. Leaders before `version::SECURITY` refuse it.
+    SubjectsOfGuid {
+        guid: Uuid,
+    },
 }
 
 /// A write that needs no parser.
@@ -154,9 +160,17 @@ pub(crate) struct Listing {
     pub(crate) visibility: Visibility,
     pub(crate) offset: usize,
     pub(crate) limit: Option<usize>,
+    /// The subjects that the caller may read, if ACLs are enforced. Leaders before `version::SECURITY` ignore it, but then
+    /// there are no ACLs, so a caller may read every subject or none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) among: Option<BTreeSet<String>>,
 }
 
 impl Listing {
+    pub(super) fn admits(&self, subject: &str) -> bool {
+        self.among.as_ref().is_none_or(|among| among.contains(subject))
+    }
+
     pub(super) fn page<T>(&self, items: impl Iterator<Item = T>) -> Vec<T> {
         items.skip(self.offset).take(self.limit.unwrap_or(usize::MAX)).collect()
     }

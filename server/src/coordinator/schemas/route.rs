@@ -35,7 +35,7 @@ impl Registry {
     ///
     /// # Errors
     /// As the REST API reports them.
-    pub(crate) async fn call(self: &Arc<Self>, request: Request) -> Result<Bytes, Error> {
+    pub(super) async fn call(self: &Arc<Self>, request: Request) -> Result<Bytes, Error> {
         let Request::Query(Query::SchemaById { id, form }) = request else {
             return self.call_leader(&request).await;
         };

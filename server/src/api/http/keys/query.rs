@@ -128,7 +128,7 @@ fn number<T: std::str::FromStr>(name: &str, value: &[u8]) -> Result<T, String> {
 ///
 /// # Errors
 /// What is wrong, as a sentence for the client.
-pub(super) fn parse_path(path: &str) -> Result<(String, Option<Bytes>), String> {
+pub(in crate::api::http) fn parse_path(path: &str) -> Result<(String, Option<Bytes>), String> {
     let not_found = || format!("invalid path {path}; expected /topics/TOPIC/keys/KEY");
     let rest = path.strip_prefix("/topics/").ok_or_else(not_found)?;
     let (topic, rest) = rest.split_once('/').ok_or_else(not_found)?;

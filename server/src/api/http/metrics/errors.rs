@@ -224,6 +224,28 @@ fn expected_of_transactions(key: ApiKey) -> &'static [&'static [ResponseError]] 
             &[&[NotCoordinator, CoordinatorNotAvailable, TransactionalIdNotFound]]
         }
         ApiKey::ListTransactions => &[&[CoordinatorLoadInProgress, InvalidRegularExpression]],
+        _ => expected_of_security(key),
+    }
+}
+
+fn expected_of_security(key: ApiKey) -> &'static [&'static [ResponseError]] {
+    match key {
+        ApiKey::SaslHandshake | ApiKey::SaslAuthenticate => &[&[IllegalSaslState]],
+        ApiKey::DescribeAcls => &[&[SecurityDisabled, InvalidRequest]],
+        ApiKey::CreateAcls | ApiKey::DeleteAcls => {
+            &[CONTROLLER, &[SecurityDisabled, UnsupportedVersion, PolicyViolation]]
+        }
+        ApiKey::AlterUserScramCredentials => &[
+            CONTROLLER,
+            &[
+                UnacceptableCredential,
+                DuplicateResource,
+                ResourceNotFound,
+                UnsupportedSaslMechanism,
+                UnsupportedVersion,
+                PolicyViolation,
+            ],
+        ],
         _ => &[],
     }
 }

@@ -4,7 +4,7 @@
 //! nothing else. To add a metric: a line here, and what the test then asks for in the page.
 
 use super::page::{Kind, Page, plain, seconds};
-use super::{Sources, clients, errors, groups, health, topics, transactions};
+use super::{Sources, clients, errors, groups, health, security, topics, transactions};
 use crate::api::kafka::dispatch::APIS;
 use crate::broker::{Broker, now_ms};
 use crate::controller::TopicPartition;
@@ -28,6 +28,7 @@ pub(super) fn all() -> impl Iterator<Item = &'static Family> {
         groups::FAMILIES,
         transactions::FAMILIES,
         clients::FAMILIES,
+        security::FAMILIES,
     ];
     lists.into_iter().flatten()
 }
@@ -130,7 +131,7 @@ static FAMILIES: &[Family] = &[
     }),
     counter(
         "jangbu_connections_refused_total",
-        "Client connections closed on accept because jangbu_connections_limit was reached.",
+        "Client connections closed at a connection limit: on accept, or evicted before they authenticated.",
         |from, page| page.value(from.metrics.connections_refused.get()),
     ),
     counter(

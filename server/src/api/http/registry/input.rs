@@ -96,6 +96,7 @@ impl<'a> Parameters<'a> {
         let prefix = decode(&prefix)?;
         let in_context = [":*:", ":.:"].iter().find_map(|context| prefix.strip_prefix(context));
         Ok(Listing {
+            among: None,
             prefix: in_context.unwrap_or(&prefix).to_owned(),
             visibility: if self.is_set("deletedOnly") || self.is_set("deleted_only") {
                 Visibility::Deleted

@@ -1,0 +1,131 @@
+//! `jangbu init --secure`: writes the certificates, secrets and configs of a secured cluster.
+//!
+//! Invariants:
+//! - Nothing is overwritten, and nothing is written unless the arguments are valid.
+//! - Only the owner can read a file that holds a key, a password or a secret. None is printed.
+
+mod certificates;
+mod files;
+mod nodes;
+
+use std::borrow::Cow;
+use std::fmt::Write;
+use std::fs::{self, DirBuilder, Permissions};
+use std::io::ErrorKind;
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::path::Path;
+
+use anyhow::{Context, bail};
+use serde_json::json;
+
+use self::files::File;
+use self::nodes::Node;
+use crate::cli::InitArgs;
+use crate::{output, secret};
+
+/// Writes the files and prints the next commands.
+pub(crate) fn run(args: &InitArgs, json: bool) -> anyhow::Result<()> {
+    let dir = std::path::absolute(&args.dir)
+        .with_context(|| format!("cannot resolve {}", args.dir.display()))?;
+    let nodes = nodes::plan(args, &dir)?;
+    let files = files::all(args, &dir, &nodes)?;
+    check_unused(&dir)?;
+    for file in &files {
+        write(&dir, file).with_context(|| {
+            format!("{} is incomplete; remove it before you try again", dir.display())
+        })?;
+    }
+    if !json {
+        return Ok(output::line(&next_steps(args, &dir, &nodes))?);
+    }
+    let node = |node: &Node| {
+        json!({
+            "id": node.id,
+            "host": node.host,
+            "directory": dir.join(node.name()),
+            "config": node.dir.join(files::NODE_CONFIG),
+            "kafka": node.address(node.kafka_port),
+            "http": node.url(),
+        })
+    };
+    Ok(output::json_line(&json!({
+        "directory": dir,
+        "ca": dir.join(files::CA),
+        "user": args.admin,
+        "password_file": dir.join(files::PASSWORD),
+        "clusters": dir.join(files::CLUSTERS),
+        "client_properties": dir.join(files::PROPERTIES),
+        "nodes": nodes.iter().map(node).collect::<Vec<_>>(),
+    }))?)
+}
+
+fn check_unused(dir: &Path) -> anyhow::Result<()> {
+    match fs::read_dir(dir).map(|mut entries| entries.next().is_none()) {
+        Ok(true) => Ok(()),
+        Ok(false) => {
+            bail!("{} is not empty, and init never overwrites; name a new directory", dir.display())
+        }
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(error).with_context(|| format!("cannot use {}", dir.display())),
+    }
+}
+
+fn write(dir: &Path, file: &File) -> anyhow::Result<()> {
+    let path = dir.join(&file.path);
+    let parent = path.parent().unwrap_or(dir);
+    DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(parent)
+        .with_context(|| format!("cannot create {}", parent.display()))?;
+    secret::create(&path, file.text.as_bytes())?;
+    if !file.is_secret {
+        fs::set_permissions(&path, Permissions::from_mode(0o644))
+            .with_context(|| format!("cannot set the mode of {}", path.display()))?;
+    }
+    Ok(())
+}
+
+fn next_steps(args: &InitArgs, dir: &Path, nodes: &[Node]) -> String {
+    let mut starts = String::new();
+    for node in nodes {
+        let written = dir.join(node.name());
+        if written != node.dir || !node.is_local() {
+            let (from, to, host) = (quoted(&written), quoted(&node.dir), &node.host);
+            // Writing to a string cannot fail.
+            let _ = writeln!(starts, "  # Copy {from} to {to} on {host}, and run there:");
+        }
+        let config = node.dir.join(files::NODE_CONFIG);
+        let _ = writeln!(starts, "  jangbu serve --config {}", quoted(&config));
+    }
+    let brokers = nodes.first().map(|node| node.address(node.kafka_port)).unwrap_or_default();
+    format!(
+        "Wrote {dir}. The password of {admin} is in {password}.\n\
+         Keep {ca_key} private: it issues and renews certificates, and no node needs it.\n\
+         \n\
+         Start {which}:\n{starts}\
+         \n\
+         Connect as {admin}:\n  \
+         export JANGBU_CLUSTERS={clusters}\n  \
+         jangbu topic create orders\n  \
+         kafka-topics.sh --bootstrap-server {brokers} --command-config {properties} --list\n\
+         \n\
+         Give each application its own user and ACLs: see `jangbu user --help` and `jangbu acl --help`.",
+        dir = dir.display(),
+        admin = args.admin,
+        password = files::PASSWORD,
+        ca_key = files::CA_KEY,
+        which = if nodes.len() == 1 { "the node" } else { "the nodes" },
+        clusters = quoted(&dir.join(files::CLUSTERS)),
+        properties = quoted(&dir.join(files::PROPERTIES)),
+    )
+}
+
+/// A path as one word of a shell.
+fn quoted(path: &Path) -> Cow<'_, str> {
+    let text = path.to_string_lossy();
+    if text.chars().all(|c| c.is_alphanumeric() || "/._-".contains(c)) {
+        return text;
+    }
+    format!("'{}'", text.replace('\'', r"'\''")).into()
+}
