@@ -27,8 +27,6 @@ use rate::Rate;
 
 /// Clients that are measured at the same time.
 const CLIENTS_MAX: usize = 10_000;
-/// Who connects without saying who he is, as everybody does: there is no authentication.
-pub(crate) const ANONYMOUS: &str = "ANONYMOUS";
 /// A request that takes too much time mutes its connection for so long at most, as in Kafka.
 const REQUEST_PAUSE_MAX: Duration = Duration::from_secs(1);
 
@@ -63,6 +61,15 @@ impl Kind {
     }
 }
 
+/// Whom a request is charged to.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Client<'a> {
+    /// The principal's name, without `User:`.
+    pub(crate) user: &'a str,
+    /// The client id of the request.
+    pub(crate) id: &'a str,
+}
+
 /// What clients have taken of late.
 #[derive(Debug)]
 pub(crate) struct Quotas {
@@ -83,7 +90,13 @@ impl Default for Quotas {
 
 impl Quotas {
     /// Notes what a client has taken, and returns for how long its connection is to rest.
-    pub(crate) fn charge(&self, table: &Table, kind: Kind, client: &str, amount: f64) -> Duration {
+    pub(crate) fn charge(
+        &self,
+        table: &Table,
+        kind: Kind,
+        client: Client<'_>,
+        amount: f64,
+    ) -> Duration {
         let now_ms = u64::try_from(self.begun.elapsed().as_millis()).unwrap_or(u64::MAX);
         let pause = self.charge_at(table, kind, client, amount, now_ms);
         if !pause.is_zero() {
@@ -99,11 +112,11 @@ impl Quotas {
         &self,
         table: &Table,
         kind: Kind,
-        client: &str,
+        client: Client<'_>,
         amount: f64,
         now_ms: u64,
     ) -> Duration {
-        let Some((limit, scope)) = table.find(kind, ANONYMOUS, client) else {
+        let Some((limit, scope)) = table.find(kind, client.user, client.id) else {
             return Duration::ZERO;
         };
         let mut clients = self.clients.lock();
@@ -115,8 +128,8 @@ impl Quotas {
     }
 
     /// The most that a client may take at once without having to rest, if it has a quota: ten seconds' worth, as in Kafka.
-    pub(crate) fn burst(table: &Table, kind: Kind, client: &str) -> Option<f64> {
-        table.find(kind, ANONYMOUS, client).map(|(limit, _)| limit * 10.0)
+    pub(crate) fn burst(table: &Table, kind: Kind, client: Client<'_>) -> Option<f64> {
+        table.find(kind, client.user, client.id).map(|(limit, _)| limit * 10.0)
     }
 
     /// How often, and for how long in nanoseconds, clients were told to rest.
@@ -177,7 +190,11 @@ fn room_for(
 mod tests {
     use std::time::Duration;
 
-    use super::{CLIENTS_MAX, Entity, Kind, Name, Quotas, Table};
+    use super::{CLIENTS_MAX, Client, Entity, Kind, Name, Quotas, Table};
+
+    fn anonymous(id: &str) -> Client<'_> {
+        Client { user: "ANONYMOUS", id }
+    }
 
     fn every_client(kind: Kind, limit: f64) -> Table {
         let mut table = Table::default();
@@ -189,7 +206,8 @@ mod tests {
     #[test]
     fn a_client_within_its_quota_does_not_rest_and_one_beyond_it_does() {
         let (quotas, table) = (Quotas::default(), every_client(Kind::Produce, 1_000.0));
-        let charge = |client, bytes| quotas.charge_at(&table, Kind::Produce, client, bytes, 0);
+        let charge =
+            |client, bytes| quotas.charge_at(&table, Kind::Produce, anonymous(client), bytes, 0);
         assert_eq!(
             charge("a", 10_000.0),
             Duration::ZERO,
@@ -197,13 +215,24 @@ mod tests {
         );
         assert_eq!(charge("a", 5_000.0), Duration::from_secs(5));
         assert_eq!(charge("b", 10_000.0), Duration::ZERO, "each client has its own");
-        assert_eq!(quotas.charge_at(&table, Kind::Fetch, "a", 1e9, 0), Duration::ZERO);
+        assert_eq!(quotas.charge_at(&table, Kind::Fetch, anonymous("a"), 1e9, 0), Duration::ZERO);
+    }
+
+    #[test]
+    fn a_default_user_quota_is_shared_by_the_clients_of_one_user_only() {
+        let (quotas, mut table) = (Quotas::default(), Table::default());
+        table.set(Entity { user: Some(Name::Default), client: None }, Kind::Produce, Some(1_000.0));
+        let charge =
+            |user, id| quotas.charge_at(&table, Kind::Produce, Client { user, id }, 10_000.0, 0);
+        assert_eq!(charge("alice", "a"), Duration::ZERO);
+        assert_eq!(charge("bob", "a"), Duration::ZERO);
+        assert_eq!(charge("alice", "b"), Duration::from_secs(10));
     }
 
     #[test]
     fn a_request_that_takes_long_mutes_for_a_second_at_most() {
         let (quotas, table) = (Quotas::default(), every_client(Kind::Request, 1.0));
-        let pause = quotas.charge_at(&table, Kind::Request, "a", 1e6, 0);
+        let pause = quotas.charge_at(&table, Kind::Request, anonymous("a"), 1e6, 0);
         assert_eq!(pause, Duration::from_secs(1));
     }
 
@@ -212,10 +241,11 @@ mod tests {
         let (quotas, table) = (Quotas::default(), every_client(Kind::Produce, 1_000.0));
         for end in ["a", "b"] {
             let client = "\u{1f980}".repeat(8_000) + end;
-            quotas.charge_at(&table, Kind::Produce, &client, 10_000.0, 0);
+            quotas.charge_at(&table, Kind::Produce, anonymous(&client), 10_000.0, 0);
         }
         assert_eq!(quotas.clients.lock().len(), 1, "they share a measure");
-        let pause = quotas.charge_at(&table, Kind::Produce, &"\u{1f980}".repeat(100), 1.0, 0);
+        let pause =
+            quotas.charge_at(&table, Kind::Produce, anonymous(&"\u{1f980}".repeat(100)), 1.0, 0);
         assert!(pause >= std::time::Duration::from_secs(10));
     }
 
@@ -223,12 +253,12 @@ mod tests {
     fn however_many_clients_come_what_is_kept_is_bounded_and_each_is_held_to_the_quota() {
         let (quotas, table) = (Quotas::default(), every_client(Kind::Produce, 1_000.0));
         for client in 0..2 * CLIENTS_MAX {
-            quotas.charge_at(&table, Kind::Produce, &client.to_string(), 10.0, 0);
+            quotas.charge_at(&table, Kind::Produce, anonymous(&client.to_string()), 10.0, 0);
         }
         assert!(quotas.clients.lock().len() <= CLIENTS_MAX + 1);
-        let pause = quotas.charge_at(&table, Kind::Produce, "one more", 1.0, 0);
+        let pause = quotas.charge_at(&table, Kind::Produce, anonymous("one more"), 1.0, 0);
         assert!(pause > Duration::ZERO, "they share what is left");
-        let later = quotas.charge_at(&table, Kind::Produce, "another", 1.0, 60_000);
+        let later = quotas.charge_at(&table, Kind::Produce, anonymous("another"), 1.0, 60_000);
         assert_eq!((later, quotas.clients.lock().len()), (Duration::ZERO, 1));
     }
 }

@@ -9,24 +9,25 @@
 //! - A connection whose client has taken more than its quota is not read until it is due; what was taken in is answered.
 //! - Requests that were taken in complete and release their memory whether or not the client reads the responses.
 //!
-//! Not here: slow senders (`input.rs`), slow readers (`output.rs`), the order of batches across errors (`order.rs`).
+//! Not here: TLS and SASL (`accept.rs`), slow senders (`input.rs`) and readers (`output.rs`), batch order across errors (`order.rs`).
 
+mod accept;
+mod authenticate;
 mod input;
+mod metered;
 mod output;
 
-use std::net::SocketAddr;
 use std::ops::ControlFlow;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesOrdered;
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::StrBytes;
-use tokio::net::TcpStream;
-use tokio::net::tcp::OwnedReadHalf;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::CancellationToken;
 
@@ -39,7 +40,10 @@ use crate::coordinator::Coordinators;
 use crate::protocol::Key;
 use crate::protocol::frame::{self, FrameReader};
 use crate::resources::metrics::Failure;
-use crate::resources::quotas::{self, Kind, Table};
+use crate::security::stream::ReadHalf;
+pub(crate) use accept::serve;
+use authenticate::Session;
+use metered::Metered;
 use output::Output;
 pub(crate) use output::{holds_up, progress_time};
 
@@ -74,6 +78,11 @@ enum Error {
     Deaf,
     #[error("a produce request with acks=0 failed; closing the connection to notify the client")]
     Untold,
+    /// The cause is in the audit log.
+    #[error("authentication failed")]
+    Login,
+    #[error("the SASL session expired and the client did not re-authenticate")]
+    Expired,
     #[error("spill file I/O failed: {0}")]
     Spill(std::io::Error),
     #[error("write failed: {0}")]
@@ -87,9 +96,11 @@ impl Error {
             Self::Write(_) | Self::Frame(frame::Error::Io(_) | frame::Error::Truncated) => {
                 Failure::Lost
             }
-            Self::Frame(frame::Error::Length { .. }) | Self::Refused(_) | Self::Untold => {
-                Failure::Refused
-            }
+            Self::Frame(frame::Error::Length { .. })
+            | Self::Refused(_)
+            | Self::Untold
+            | Self::Login
+            | Self::Expired => Failure::Refused,
             Self::Slow { .. } | Self::Stuck { .. } | Self::Deaf | Self::Spill(_) => Failure::Slow,
         }
     }
@@ -101,7 +112,7 @@ struct Connection {
     /// Where the client is, as Kafka writes it.
     host: StrBytes,
     origin: Arc<Origin>,
-    frames: FrameReader<OwnedReadHalf>,
+    frames: FrameReader<ReadHalf>,
     responses: Responses,
     order: Arc<ProduceOrder>,
     /// The API of the last request, and so of all that are pending.
@@ -110,6 +121,8 @@ struct Connection {
     fenced_until: Option<Instant>,
     /// Consecutive Metadata requests that arrived while the broker's metadata was stale.
     stale_metadata: u8,
+    /// The SASL session, if it expires.
+    session: Option<Session>,
 }
 
 /// A response, if the client expects one, and the memory of its request.
@@ -123,52 +136,6 @@ struct Responses {
     rests_until: Option<Instant>,
     /// Whether a response with an error code was queued since this was last reset.
     has_errors: bool,
-}
-
-/// Serves one connection until its client closes it or sends something that is no request, or `close` is cancelled.
-pub(crate) async fn serve(
-    broker: Arc<Broker>,
-    coordinators: Arc<Coordinators>,
-    stream: TcpStream,
-    peer: SocketAddr,
-    close: CancellationToken,
-) {
-    // Answers are written whole; waiting to fill a segment would only delay them.
-    if let Err(error) = stream.set_nodelay(true) {
-        tracing::debug!(%peer, %error, "failed to set TCP_NODELAY");
-    }
-    let (input, output) = stream.into_split();
-    let frames = FrameReader::new(input, broker.config.request_bytes_max);
-    let responses = Responses {
-        pending: FuturesOrdered::new(),
-        output: Output::new(output),
-        rests_until: None,
-        has_errors: false,
-    };
-    let host = StrBytes::from_string(format!("/{}", peer.ip()));
-    let order = Arc::default();
-    let mut connection = Connection {
-        broker,
-        coordinators,
-        host,
-        origin: Arc::new(Origin::new(peer)),
-        frames,
-        responses,
-        order,
-        last: None,
-        fenced_until: None,
-        stale_metadata: 0,
-    };
-    let Err(error) = connection.run(&close).await else { return };
-    connection.broker.metrics.failed(error.failure());
-    match error {
-        Error::Write(error) | Error::Frame(frame::Error::Io(error)) => {
-            tracing::debug!(%peer, %error, "connection lost");
-        }
-        // The failure itself is the client's to deal with.
-        error @ Error::Untold => tracing::info!(%peer, %error, "connection closed"),
-        error => tracing::warn!(%peer, %error, "connection closed"),
-    }
 }
 
 impl Connection {
@@ -197,7 +164,7 @@ impl Connection {
                 () = &mut sent_away => return self.finish().await,
                 () = rest_until(rests), if rests.is_some() => self.responses.rests_until = None,
                 length = self.frames.next_length(), if room => match length? {
-                    Some(bytes) => match self.take(bytes).await? {
+                    Some(bytes) => match self.take(bytes, clients).await? {
                         ControlFlow::Continue(()) => asked = Instant::now(),
                         ControlFlow::Break(()) => return Ok(()),
                     },
@@ -258,7 +225,11 @@ impl Connection {
     }
 
     /// Takes one request of `bytes` in and begins to answer it. There may be nobody left who would read the answer.
-    async fn take(&mut self, bytes: usize) -> Result<ControlFlow<()>, Error> {
+    async fn take(
+        &mut self,
+        bytes: usize,
+        clients: &CancellationToken,
+    ) -> Result<ControlFlow<()>, Error> {
         if self.last == Some(PRODUCE) && !self.responses.is_empty() {
             self.order.set_pipelined();
         }
@@ -267,10 +238,12 @@ impl Connection {
             let receiving = pin!(input::receive(&broker, &mut self.frames, bytes));
             self.responses.beside(&broker, receiving).await??
         };
-        let format = dispatch::format_of(&body)?;
-        let (host, origin) = (self.host.clone(), Arc::clone(&self.origin));
-        let mut call = Call::parse(body, format, host, origin, Arc::clone(&self.coordinators))?;
+        let mut call = self.parse(body)?;
         let (key, begun) = (call.key, Instant::now());
+        if self.session.as_ref().is_some_and(|session| session.intercepts(key, begun)) {
+            drop(permit);
+            return Box::pin(self.renew_session(call, clients)).await;
+        }
         call.order = (key == PRODUCE).then(|| Arc::clone(&self.order));
         if key == METADATA {
             self.stale_metadata =
@@ -311,6 +284,12 @@ impl Connection {
             }
         }
         Ok(ControlFlow::Continue(()))
+    }
+
+    fn parse(&self, frame: Bytes) -> Result<Call, Refused> {
+        let format = dispatch::format_of(&frame)?;
+        let (host, origin) = (self.host.clone(), Arc::clone(&self.origin));
+        Call::parse(&self.broker, frame, format, host, origin, Arc::clone(&self.coordinators))
     }
 
     /// Runs the handler, and tells the time it took. `None` when the client has gone, which is looked at where the answer
@@ -413,35 +392,5 @@ fn idle_max(broker: &Broker) -> Duration {
 async fn rest_until(at: Option<Instant>) {
     if let Some(at) = at {
         tokio::time::sleep_until(at.into()).await;
-    }
-}
-
-/// Counts the time that a request takes against its client's quota, where quotas are set.
-struct Metered(Option<(Arc<Broker>, Arc<Table>, Option<StrBytes>)>);
-
-impl Metered {
-    fn new(broker: &Arc<Broker>, call: &Call) -> Self {
-        let quotas = broker.quotas_set();
-        Self(quotas.map(|table| (Arc::clone(broker), table, call.client_id.clone())))
-    }
-
-    async fn time<T>(&self, work: impl Future<Output = T>) -> (T, Duration) {
-        match self.0 {
-            Some(_) => quotas::timed(work).await,
-            None => (work.await, Duration::ZERO),
-        }
-    }
-
-    /// The response, after which the connection rests if its client has taken too much time.
-    fn charge(&self, response: Option<Response>, spent: Duration) -> Option<Response> {
-        let Some((broker, table, client)) = &self.0 else { return response };
-        let client = client.as_deref().unwrap_or_default();
-        let percent_seconds = spent.as_secs_f64() * 100.0;
-        let pause = broker.quotas.charge(table, Kind::Request, client, percent_seconds);
-        match response {
-            None if pause.is_zero() => None,
-            None => Some(Response::silent(pause)),
-            Some(response) => Some(response.resting(pause)),
-        }
     }
 }

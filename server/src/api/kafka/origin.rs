@@ -1,9 +1,11 @@
-//! Where a connection comes from and which software opened it: what client metrics subscriptions match on (KIP-714).
+//! The client of a connection: its address, listener and principal, and its software (KIP-511, KIP-714).
 
 use std::net::SocketAddr;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use crate::resources::metrics::bounded_label;
+use crate::security::Listener;
+use crate::security::principal::Principal;
 
 /// Kafka's name and version for a client that has not sent them.
 const UNKNOWN: &str = "unknown";
@@ -12,12 +14,21 @@ const UNKNOWN: &str = "unknown";
 #[derive(Debug)]
 pub(crate) struct Origin {
     pub(crate) address: SocketAddr,
+    pub(crate) listener: Arc<Listener>,
+    /// On a SASL listener, the one of the login, even if the client has a certificate.
+    pub(crate) principal: Principal,
     software: OnceLock<(String, String)>,
 }
 
 impl Origin {
-    pub(crate) fn new(address: SocketAddr) -> Self {
-        Self { address, software: OnceLock::new() }
+    pub(crate) fn new(address: SocketAddr, listener: Arc<Listener>, principal: Principal) -> Self {
+        Self { address, listener, principal, software: OnceLock::new() }
+    }
+
+    /// The same client after its SASL login.
+    pub(crate) fn authenticated(&self, principal: Principal) -> Self {
+        let (listener, software) = (Arc::clone(&self.listener), self.software.clone());
+        Self { address: self.address, listener, principal, software }
     }
 
     /// Records the software of the first ApiVersions request that names one (KIP-511).

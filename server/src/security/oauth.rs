@@ -1,0 +1,122 @@
+//! Verifies OAuth 2 access tokens that are signed JWTs (RFC 7519, KIP-768).
+//!
+//! Invariants:
+//! - A token needs a signature by a public key of the configured key set, the configured issuer and audience, and an expiry.
+//! - Nothing in a token chooses a URL or supplies a key.
+//!
+//! Not here: parsing the key set (`oauth/keys.rs`), fetching (`oauth/source.rs`) and refreshing it (`oauth/refresh.rs`).
+
+mod keys;
+mod refresh;
+mod source;
+#[cfg(test)]
+mod tests;
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use jsonwebtoken::errors::ErrorKind;
+use jsonwebtoken::{Algorithm, DecodingKey, Header, Validation};
+use serde_json::{Map, Value};
+
+use super::principal::Principal;
+use super::sasl::Error;
+use crate::config::security::SecurityConfig;
+use refresh::Refreshed;
+use source::Source;
+
+/// Kafka's default for `sasl.oauthbearer.clock.skew.seconds`.
+const SKEW: Duration = Duration::from_secs(30);
+const TOKEN_BYTES_MAX: usize = 64 << 10;
+const NAME_BYTES_MAX: usize = 1024;
+/// Signatures checked for one token, which matters if it has no key id.
+const KEYS_TRIED_MAX: usize = 8;
+/// The year 10000; a later expiry is treated as this one.
+const EXPIRY_MAX: Duration = Duration::from_secs(253_402_300_800);
+
+const NOT_A_JWT: Error = Error::Token("it is not a JWT with a supported signature algorithm");
+const BAD_SIGNATURE: Error = Error::Token("the signature does not match a key of the key set");
+
+type Claims = Map<String, Value>;
+
+/// The keys and the claims that a token must match.
+pub(super) struct Verifier {
+    keys: Refreshed,
+    /// Without algorithms, which depend on the key.
+    validation: Validation,
+    principal_claim: String,
+}
+
+impl Verifier {
+    /// `None` without `oauth_jwks`. A file is read now; a URL is not, so that a node can start while its issuer is down.
+    pub(super) fn load(config: &SecurityConfig) -> Result<Option<Self>, String> {
+        let Some(location) = &config.oauth_jwks else { return Ok(None) };
+        let issuer = config.oauth_issuer.as_ref().filter(|_| !config.oauth_audience.is_empty());
+        let issuer = issuer.ok_or("--oauth-jwks needs --oauth-issuer and --oauth-audience")?;
+        let mut validation = Validation::default();
+        validation.algorithms.clear();
+        validation.set_issuer(&[issuer]);
+        validation.set_audience(&config.oauth_audience);
+        validation.set_required_spec_claims(&["exp", "iss", "aud"]);
+        validation.validate_nbf = true;
+        validation.leeway = SKEW.as_secs();
+        let keys = Refreshed::new(Source::new(location, config.oauth_ca.as_deref())?)?;
+        let principal_claim = config.oauth_principal_claim.as_deref().unwrap_or("sub").to_owned();
+        Ok(Some(Self { keys, validation, principal_claim }))
+    }
+
+    /// Refreshes the key set periodically; never returns.
+    pub(super) async fn watch(&self) {
+        self.keys.watch().await;
+    }
+
+    /// The token's principal and expiry.
+    pub(super) async fn verify(&self, token: &str) -> Result<(Principal, SystemTime), Error> {
+        if token.len() > TOKEN_BYTES_MAX {
+            return Err(Error::Token("it is longer than 64 KiB"));
+        }
+        let Header { alg, kid, .. } = jsonwebtoken::decode_header(token).map_err(|_| NOT_A_JWT)?;
+        let keys = self.keys.with(kid.as_deref()).await?;
+        if !keys.has(kid.as_deref()) {
+            return Err(Error::Token("its key id is not in the key set"));
+        }
+        let mut checked =
+            keys.find(kid.as_deref(), alg).take(KEYS_TRIED_MAX).map(|k| self.decode(token, k, alg));
+        let claims =
+            checked.find(|result| !matches!(result, Err(error) if *error == BAD_SIGNATURE));
+        let claims = claims.unwrap_or(Err(BAD_SIGNATURE))?;
+        Ok((self.principal(&claims)?, expiry(&claims, SystemTime::now())?))
+    }
+
+    fn decode(&self, token: &str, key: &DecodingKey, alg: Algorithm) -> Result<Claims, Error> {
+        let mut validation = self.validation.clone();
+        validation.algorithms.push(alg);
+        let decoded = jsonwebtoken::decode::<Claims>(token, key, &validation);
+        decoded.map(|token| token.claims).map_err(|error| match error.kind() {
+            ErrorKind::InvalidSignature => BAD_SIGNATURE,
+            ErrorKind::ExpiredSignature => Error::Token("it has expired"),
+            ErrorKind::ImmatureSignature => Error::Token("it is not valid yet"),
+            ErrorKind::InvalidIssuer => Error::Token("its issuer is not --oauth-issuer"),
+            ErrorKind::InvalidAudience => Error::Token("its audience is not in --oauth-audience"),
+            ErrorKind::MissingRequiredClaim(_) | ErrorKind::InvalidClaimFormat(_) => {
+                Error::Token("its exp, nbf, iss or aud claim is missing or invalid")
+            }
+            _ => NOT_A_JWT,
+        })
+    }
+
+    fn principal(&self, claims: &Claims) -> Result<Principal, Error> {
+        let is_name = |name: &&str| {
+            (1..=NAME_BYTES_MAX).contains(&name.len()) && !name.chars().any(char::is_control)
+        };
+        let name = claims.get(&self.principal_claim).and_then(Value::as_str).filter(is_name);
+        name.map(Principal::user).ok_or(Error::Token("its principal claim is missing or invalid"))
+    }
+}
+
+/// The `exp` claim. A token that is accepted only because of the clock skew lasts until the end of that allowance.
+fn expiry(claims: &Claims, now: SystemTime) -> Result<SystemTime, Error> {
+    let seconds = claims.get("exp").and_then(Value::as_f64).ok_or(NOT_A_JWT)?;
+    let since_epoch = Duration::try_from_secs_f64(seconds.min(EXPIRY_MAX.as_secs_f64()));
+    let expires = UNIX_EPOCH + since_epoch.map_err(|_| NOT_A_JWT)?;
+    Ok(if expires > now { expires } else { expires + SKEW })
+}
