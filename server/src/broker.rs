@@ -2,6 +2,8 @@
 //!
 //! Nothing here knows consumer groups, requests or connections.
 
+pub(crate) mod access;
+pub(crate) mod endpoints;
 pub(crate) mod error_codes;
 pub(crate) mod fetch_sessions;
 pub(crate) mod isolation;
@@ -27,6 +29,7 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
+use crate::broker::endpoints::ListenerView;
 use crate::broker::fetch_sessions::FetchSessions;
 use crate::broker::replicas::Replicas;
 use crate::broker::state::scrub::Scrub;
@@ -43,6 +46,7 @@ use crate::resources::metrics::Metrics;
 use crate::resources::pool::Pool;
 use crate::resources::quotas::{Quotas, Table};
 use crate::resources::spill::Spill;
+use crate::security::Security;
 
 /// For so long a dead broker is still listed, from the first client on that asks.
 const LISTED: Duration = Duration::from_secs(10);
@@ -53,6 +57,9 @@ pub(crate) struct Broker {
     /// This node's id.
     pub(crate) node: i32,
     pub(crate) config: Config,
+    pub(crate) security: Arc<Security>,
+    /// One for each Kafka listener.
+    pub(crate) views: Vec<ListenerView>,
     pub(crate) engine: Engine,
     pub(crate) controller: Arc<Controller>,
     pub(crate) replicas: Arc<Replicas>,

@@ -11,9 +11,11 @@ mod node;
 mod protocol;
 mod replication;
 mod resources;
+mod security;
 
 pub use config::Config;
 pub use config::kafka as configs;
+pub use config::security::SecurityConfig;
 pub use controller::topic_names;
-pub use node::{DRAIN_TIMEOUT, Error, HAND_OVER_TIMEOUT, Node, recover};
+pub use node::{BoundListener, DRAIN_TIMEOUT, Error, HAND_OVER_TIMEOUT, Node, recover};
 pub use protocol::bytes_in_json;

@@ -6,9 +6,12 @@
 mod cluster;
 mod error;
 mod fence;
+mod listeners;
 mod opened;
 mod parts;
 pub mod recover;
+mod reported;
+mod security;
 #[cfg(test)]
 mod tests;
 
@@ -19,6 +22,7 @@ use std::sync::atomic::AtomicBool;
 use std::thread;
 use std::time::Duration;
 
+use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -31,13 +35,16 @@ use crate::broker::fetch_sessions::{FetchSessions, Limits};
 use crate::broker::replicas::Replicas;
 use crate::broker::tasks::{compaction, health, housekeeping, idle, scrub};
 use crate::config::Config;
+use crate::config::security::{Protocol, SecurityConfig};
 use crate::controller::Controller;
 use crate::coordinator::Coordinators;
 use crate::resources::admission::Admission;
 use crate::resources::answers::AnswerRoom;
 use crate::resources::metrics::Metrics;
 use crate::resources::pool::Pool;
+use crate::security::Listener;
 pub use error::Error;
+pub use listeners::BoundListener;
 use opened::{Opened, Ports};
 
 /// How long an idle payload validator thread keeps its compiled schemas.
@@ -57,7 +64,8 @@ const LEVEL_RETRY: Duration = Duration::from_secs(1);
 pub struct Node {
     broker: Arc<Broker>,
     tasks: TaskTracker,
-    kafka_addr: SocketAddr,
+    /// At least one.
+    listeners: Vec<BoundListener>,
     http_addr: SocketAddr,
     failed: CancellationToken,
 }
@@ -69,7 +77,15 @@ impl Node {
     /// # Errors
     /// [`Error`], each with what to do about it.
     pub async fn start(config: Config) -> Result<Self, Error> {
-        let started = Self::start_until(config, std::future::pending()).await?;
+        Self::start_with(config, SecurityConfig::default()).await
+    }
+
+    /// Like [`Node::start`], with listeners, TLS, SASL and ACLs.
+    ///
+    /// # Errors
+    /// [`Error`]; [`Error::Start`] for an invalid security setting or a file that cannot be used.
+    pub async fn start_with(config: Config, security: SecurityConfig) -> Result<Self, Error> {
+        let started = Self::start_with_until(config, security, std::future::pending()).await?;
         started.ok_or_else(|| Error::Start("the node was stopped during startup".to_owned()))
     }
 
@@ -81,9 +97,21 @@ impl Node {
         config: Config,
         stop: impl Future<Output = ()> + Send,
     ) -> Result<Option<Self>, Error> {
+        Self::start_with_until(config, SecurityConfig::default(), stop).await
+    }
+
+    /// Like [`Node::start_until`], with listeners, TLS, SASL and ACLs.
+    ///
+    /// # Errors
+    /// As for [`Node::start_with`].
+    pub async fn start_with_until(
+        config: Config,
+        security: SecurityConfig,
+        stop: impl Future<Output = ()> + Send,
+    ) -> Result<Option<Self>, Error> {
         config.validate()?;
         crate::broker::topics::factor::log_config_warning(&config);
-        let (opened, ports) = Opened::open(config).await?;
+        let (opened, ports) = Opened::open(config, security).await?;
         let started = tokio::select! {
             started = Self::serve(&opened, ports) => started.map(Some),
             () = stop => Ok(None),
@@ -99,9 +127,7 @@ impl Node {
     }
 
     async fn serve(opened: &Opened, ports: Ports) -> Result<Self, Error> {
-        let cluster = Arc::clone(&opened.cluster);
-        let survey = move || Arc::clone(&cluster).survey_while_starting();
-        let kafka = Starting::listen(ports.kafka, survey, &opened.tasks, &opened.draining);
+        let kafka = listen_while_starting(opened, ports.kafka);
         let controller = fence::guard(opened, opened.take_part()).await?;
         let metrics = Arc::new(Metrics::new(APIS.iter().map(|api| api.key)));
         let replicas = Replicas::new(
@@ -125,6 +151,8 @@ impl Node {
             telemetry: Default::default(),
             watermarks: Default::default(),
             config: opened.config.clone(),
+            security: Arc::clone(opened.status.security()),
+            views: opened.views.clone(),
             engine: opened.engine.clone(),
             controller: Arc::clone(&controller),
             replicas,
@@ -153,7 +181,7 @@ impl Node {
         let node = Self {
             broker,
             tasks: opened.tasks.clone(),
-            kafka_addr: opened.kafka_addr,
+            listeners: opened.kafka.iter().map(listeners::Bound::describe).collect(),
             http_addr: opened.http_addr,
             failed: opened.failed.clone(),
         };
@@ -162,19 +190,19 @@ impl Node {
         Ok(node)
     }
 
-    fn spawn(&self, kafka: Starting, opened: &Opened) {
+    fn spawn(&self, kafka: Vec<(Arc<Listener>, Starting)>, opened: &Opened) {
         let broker = &self.broker;
         let tasks = self.tasks.clone();
         let coordinators = Arc::new(Coordinators::new(broker, &opened.sizes));
         opened.status.set_coordinators(&coordinators);
-        let listening = listener::run(
+        listener::spawn(
             Arc::clone(broker),
             Arc::clone(&coordinators),
             kafka,
             tasks,
             opened.has_peers,
         );
-        self.tasks.spawn(listening);
+        self.tasks.spawn(security::complete(Arc::clone(broker), opened.address(broker.id())));
         self.tasks.spawn(idle::run(Arc::clone(broker)));
         self.tasks.spawn(housekeeping::run(Arc::clone(broker)));
         self.tasks.spawn(compaction::background::run(Arc::clone(broker)));
@@ -221,10 +249,22 @@ impl Node {
         self.broker.id()
     }
 
-    /// Where Kafka clients connect; the port is the real one when 0 was asked for.
+    /// Where the first Kafka listener is bound; the port is the real one when 0 was asked for.
     #[must_use]
     pub fn kafka_addr(&self) -> SocketAddr {
-        self.kafka_addr
+        self.listeners[0].address
+    }
+
+    /// The Kafka listeners, in the order in which they were configured.
+    #[must_use]
+    pub fn listeners(&self) -> &[BoundListener] {
+        &self.listeners
+    }
+
+    /// Resolves once the cluster can store users and ACLs, and this node knows the listeners of every live broker. A new
+    /// cluster gets there a moment after its last node has started, an older one once every node is upgraded.
+    pub async fn security_ready(&self) {
+        security::ready(&self.broker).await;
     }
 
     /// Where the HTTP port listens.
@@ -252,6 +292,24 @@ impl Node {
         self.broker.controller.shutdown().await;
         opened::close(self.broker.engine.clone()).await;
     }
+}
+
+/// Holds the Kafka ports during startup. Only those that need no TLS, SASL or ACLs serve health requests meanwhile.
+fn listen_while_starting(
+    opened: &Opened,
+    sockets: Vec<TcpListener>,
+) -> Vec<(Arc<Listener>, Starting)> {
+    let authorizes = opened.status.security().config.authorize;
+    let mut ports = Vec::new();
+    for ((bound, view), socket) in opened.kafka.iter().zip(opened.views.clone()).zip(sockets) {
+        let cluster = Arc::clone(&opened.cluster);
+        let survey = move || Arc::clone(&cluster).survey_while_starting(view.clone());
+        let is_open = bound.listener.protocol == Protocol::Plaintext && !authorizes;
+        let survey = is_open.then_some(survey);
+        let port = Starting::listen(socket, survey, &opened.tasks, &opened.draining);
+        ports.push((Arc::clone(&bound.listener), port));
+    }
+    ports
 }
 
 /// Starts and stops partitions whenever the metadata changes.

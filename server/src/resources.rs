@@ -11,4 +11,5 @@ pub(crate) mod disk;
 pub(crate) mod metrics;
 pub(crate) mod pool;
 pub(crate) mod quotas;
+pub(crate) mod slots;
 pub(crate) mod spill;

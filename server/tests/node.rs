@@ -5,6 +5,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may fail where it stands")]
 
+#[path = "node/acls.rs"]
+mod acls;
 #[path = "node/addresses.rs"]
 mod addresses;
 #[path = "node/administration.rs"]
@@ -13,6 +15,16 @@ mod administration;
 mod ageing;
 #[path = "node/at_rest.rs"]
 mod at_rest;
+#[path = "node/authorization_admin.rs"]
+mod authorization_admin;
+#[path = "node/authorization_data.rs"]
+mod authorization_data;
+#[path = "node/authorization_groups.rs"]
+mod authorization_groups;
+#[path = "node/authorization_rules.rs"]
+mod authorization_rules;
+#[path = "node/certificates.rs"]
+mod certificates;
 #[path = "node/client_metrics.rs"]
 mod client_metrics;
 #[path = "node/compaction.rs"]
@@ -37,6 +49,8 @@ mod groups;
 mod harness;
 #[path = "node/healing.rs"]
 mod healing;
+#[path = "node/http_security.rs"]
+mod http_security;
 #[path = "node/idle.rs"]
 mod idle;
 #[path = "node/in_sync.rs"]
@@ -47,6 +61,8 @@ mod key_clients;
 mod keys;
 #[path = "node/limits.rs"]
 mod limits;
+#[path = "node/listeners.rs"]
+mod listeners;
 #[path = "node/metrics.rs"]
 mod metrics;
 #[path = "node/migration.rs"]
@@ -59,6 +75,8 @@ mod node_zero;
 mod overload;
 #[path = "node/own_process.rs"]
 mod own_process;
+#[path = "node/peer_auth.rs"]
+mod peer_auth;
 #[path = "node/ports.rs"]
 mod ports;
 #[path = "node/produce.rs"]
@@ -75,6 +93,10 @@ mod replication_factor;
 mod restart;
 #[path = "node/retention.rs"]
 mod retention;
+#[path = "node/sasl.rs"]
+mod sasl;
+#[path = "node/sasl_client.rs"]
+mod sasl_client;
 #[path = "node/schema_enforcement.rs"]
 mod schema_enforcement;
 #[path = "node/schema_registry.rs"]
@@ -85,6 +107,8 @@ mod schema_replication;
 mod scrub;
 #[path = "node/time.rs"]
 mod time;
+#[path = "node/tls.rs"]
+mod tls;
 #[path = "node/transaction_client.rs"]
 mod transaction_client;
 #[path = "node/transaction_coordinator.rs"]
@@ -93,3 +117,5 @@ mod transaction_coordinator;
 mod transaction_data;
 #[path = "node/transaction_offsets.rs"]
 mod transaction_offsets;
+#[path = "node/users.rs"]
+mod users;

@@ -3,10 +3,15 @@
 //! The banner goes to standard output, where scripts read the bound ports from it; the log goes to
 //! standard error.
 
+mod security;
+
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use jangbu_server::{Config, DRAIN_TIMEOUT, HAND_OVER_TIMEOUT, Node};
+use jangbu_server::config::security::from_toml;
+use jangbu_server::{
+    BoundListener, Config, DRAIN_TIMEOUT, HAND_OVER_TIMEOUT, Node, SecurityConfig,
+};
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -21,7 +26,8 @@ const STOP_TIMEOUT: Duration =
 
 /// Runs a node until SIGTERM, SIGINT or a fatal error.
 pub(crate) async fn run(args: &ServeArgs, json: bool) -> anyhow::Result<()> {
-    let config = configure(args)?;
+    let (config, security) = configure(args)?;
+    let http_scheme = if security.http_tls { "https" } else { "http" };
     let data = std::path::absolute(&config.data).unwrap_or_else(|_| config.data.clone());
     let mut terminate =
         signal(SignalKind::terminate()).context("cannot install the SIGTERM handler")?;
@@ -35,8 +41,10 @@ pub(crate) async fn run(args: &ServeArgs, json: bool) -> anyhow::Result<()> {
             _ = interrupt.recv() => tracing::info!("received SIGINT; shutting down"),
         }
     };
-    let Some(node) = Node::start_until(config, signalled()).await? else { return Ok(()) };
-    banner(&node, &data, json)?;
+    let Some(node) = Node::start_with_until(config, security, signalled()).await? else {
+        return Ok(());
+    };
+    banner(&node, &data, http_scheme, json)?;
     tokio::select! {
         () = signalled() => {}
         _ = node.failed() => bail!("the node stopped after a fatal error; see the log for the cause"),
@@ -64,23 +72,17 @@ fn return_memory_when_idle() {
 }
 
 /// Flag over environment (both by clap) over file over default.
-fn configure(args: &ServeArgs) -> anyhow::Result<Config> {
-    let mut config = match &args.config {
-        None => Config::default(),
+fn configure(args: &ServeArgs) -> anyhow::Result<(Config, SecurityConfig)> {
+    let (mut config, mut security) = match &args.config {
+        None => Default::default(),
         Some(file) => {
             let text = std::fs::read_to_string(file)
                 .with_context(|| format!("cannot read {}", file.display()))?;
-            Config::from_toml(&text).with_context(|| format!("in {}", file.display()))?
+            from_toml(&text).with_context(|| format!("in {}", file.display()))?
         }
     };
     if let Some(data) = &args.data {
         config.data.clone_from(data);
-    }
-    if let Some(listen) = args.listen {
-        config.listen = listen;
-    }
-    if let Some(advertise) = &args.advertise {
-        config.advertise = Some(advertise.clone());
     }
     if let Some(http) = args.http {
         config.http = http;
@@ -98,7 +100,8 @@ fn configure(args: &ServeArgs) -> anyhow::Result<Config> {
         config.catch_up_rate_bytes = rate;
     }
     config.accept_loss = args.accept_loss;
-    Ok(config)
+    security::configure(&mut security, args)?;
+    Ok((config, security))
 }
 
 fn configure_cluster(config: &mut Config, args: &ServeArgs) {
@@ -119,12 +122,25 @@ fn configure_cluster(config: &mut Config, args: &ServeArgs) {
     }
 }
 
-/// Tells where the node listens. Scripts may rely on the lines that begin with `kafka:` and `http:`.
-fn banner(node: &Node, data: &std::path::Path, as_json: bool) -> std::io::Result<()> {
+/// Tells where the node listens. Scripts may rely on the lines that begin with `kafka:` (the first listener) and `http:`.
+fn banner(
+    node: &Node,
+    data: &std::path::Path,
+    http_scheme: &str,
+    as_json: bool,
+) -> std::io::Result<()> {
     let (kafka, http) = (node.kafka_addr(), node.http_addr());
     let version = env!("CARGO_PKG_VERSION");
     let data = data.display();
     if as_json {
+        let listener = |listener: &BoundListener| {
+            json!({
+                "name": listener.name,
+                "protocol": listener.protocol.name(),
+                "address": listener.address.to_string(),
+                "advertised": listener.advertised,
+            })
+        };
         return output::json_line(&json!({
             "event": "ready",
             "version": version,
@@ -133,19 +149,48 @@ fn banner(node: &Node, data: &std::path::Path, as_json: bool) -> std::io::Result
             "kafka": kafka.to_string(),
             "http": http.to_string(),
             "data": data.to_string(),
+            "listeners": node.listeners().iter().map(listener).collect::<Vec<_>>(),
         }));
     }
-    let brokers = if kafka.port() == 9092 { String::new() } else { format!(" --brokers {kafka}") };
+    let listeners = listener_lines(node.listeners());
+    let brokers = node.listeners().first().map(client_flags).unwrap_or_default();
     output::line(&format!(
         "jangbu {version} is ready\n\
          kafka: {kafka}\n\
-         http: http://{http} (/healthz, /readyz, /metrics)\n\
+         {listeners}\
+         http: {http_scheme}://{http} (/healthz, /readyz, /metrics)\n\
          data: {data}\n\
          \n\
          Try it in another terminal:\n  \
          echo hello | jangbu produce greetings{brokers}\n  \
          jangbu consume greetings --from-beginning{brokers}"
     ))
+}
+
+/// A line for each listener, unless there is only the default one.
+fn listener_lines(listeners: &[BoundListener]) -> String {
+    if matches!(listeners, [only] if only.name == "PLAINTEXT" && only.name == only.protocol.name())
+    {
+        return String::new();
+    }
+    let line = |BoundListener { name, protocol, address, advertised, .. }: &BoundListener| {
+        format!("listener: {name}://{address} ({protocol}, advertised as {advertised})\n")
+    };
+    listeners.iter().map(line).collect()
+}
+
+/// The flags with which a command reaches a listener.
+fn client_flags(listener: &BoundListener) -> String {
+    let BoundListener { protocol, address, advertised, .. } = listener;
+    let mut flags = match (protocol.is_tls(), address.port()) {
+        (true, _) => format!(" --brokers {advertised} --tls-ca CA.pem"),
+        (false, 9092) => String::new(),
+        (false, _) => format!(" --brokers {address}"),
+    };
+    if protocol.is_sasl() {
+        flags.push_str(" --user NAME --password-file FILE");
+    }
+    flags
 }
 
 #[cfg(test)]
@@ -172,9 +217,30 @@ mod tests {
         let path = file.path().to_str().unwrap();
         let cli = Cli::parse_from(["jangbu", "serve", "--config", path, "--http", "127.0.0.1:3"]);
         let Command::Serve(args) = cli.command else { panic!("serve was asked for") };
-        let config = configure(&args).unwrap();
-        assert_eq!(config.listen.port(), 1);
+        let (config, security) = configure(&args).unwrap();
+        assert_eq!(security.listen, ["127.0.0.1:1"]);
         assert_eq!(config.http.port(), 3);
         assert_eq!(config.data, std::path::Path::new("./jangbu-data"));
+    }
+
+    #[test]
+    fn security_flags_repeat_and_replace_the_settings_of_the_file() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let text = "listen = ':1'\nauthorize = true\npeer_names = 'a'\ntls_cert = 'c'";
+        std::fs::write(file.path(), text).unwrap();
+        let line = format!(
+            "jangbu serve --config {} --listen :2,SSL://:3 --listen A://:4 --authorize=false \
+             --http-tls --super-users User:CN=a,O=b;User:c --sasl-reauth 2s --peer-names=",
+            file.path().display()
+        );
+        let Command::Serve(args) = Cli::parse_from(line.split(' ')).command else {
+            panic!("{line}");
+        };
+        let (_, security) = configure(&args).unwrap();
+        assert_eq!(security.listen, [":2", "SSL://:3", "A://:4"]);
+        assert_eq!(security.super_users, ["User:CN=a,O=b", "User:c"]);
+        assert_eq!((security.authorize, security.http_tls), (false, true));
+        assert_eq!((security.sasl_reauth_ms, security.tls_cert), (2000, Some("c".into())));
+        assert_eq!(security.peer_names, ["a"]);
     }
 }

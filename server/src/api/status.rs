@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use crate::broker::Broker;
 use crate::coordinator::Coordinators;
+use crate::security::Security;
 
 /// The log says again what the node still waits for.
 const REMIND_EVERY: Duration = Duration::from_secs(10);
@@ -15,6 +16,7 @@ const REMIND_EVERY: Duration = Duration::from_secs(10);
 /// Written by the start, read by the HTTP port.
 #[derive(Debug)]
 pub(crate) struct Status {
+    security: Arc<Security>,
     broker: OnceLock<Arc<Broker>>,
     coordinators: OnceLock<Weak<Coordinators>>,
     waiting: Mutex<Waiting>,
@@ -27,19 +29,24 @@ struct Waiting {
     logged: Instant,
 }
 
-impl Default for Status {
-    fn default() -> Self {
+impl Status {
+    /// The status of a node that begins to start.
+    pub(crate) fn new(security: Arc<Security>) -> Self {
         let text = Some("starting".to_owned());
         let waiting = Waiting { text, logged: Instant::now() };
         Self {
+            security,
             broker: OnceLock::new(),
             coordinators: OnceLock::new(),
             waiting: Mutex::new(waiting),
         }
     }
-}
 
-impl Status {
+    /// The node's security settings, which are loaded before any port opens.
+    pub(crate) fn security(&self) -> &Arc<Security> {
+        &self.security
+    }
+
     /// What the node waits for now. The log says it once, and again every ten seconds while it stays the same.
     pub(crate) fn wait_for(&self, text: String) {
         let mut waiting = self.waiting.lock();
@@ -94,7 +101,7 @@ mod tests {
 
     #[test]
     fn a_node_says_what_it_waits_for_until_it_is_ready() {
-        let status = Status::default();
+        let status = Status::new(Arc::new(Security::load(Default::default(), &[]).unwrap()));
         assert_eq!(status.waiting().as_deref(), Some("starting"));
         status.wait_for("node 2".to_owned());
         assert_eq!(status.waiting().as_deref(), Some("node 2"));

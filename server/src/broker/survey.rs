@@ -21,6 +21,7 @@ use tokio::time::{Instant, sleep, timeout};
 use self::poll::Polled;
 pub(crate) use self::report::{probe_disk, report};
 use crate::broker::Broker;
+use crate::broker::endpoints::ListenerView;
 use crate::controller::{self, Controller};
 use crate::protocol::proto::health::{Node, Snapshot, node::State};
 use crate::protocol::proto::peer::QuorumState;
@@ -62,6 +63,8 @@ pub(crate) struct Observer<'a> {
     pub(crate) broker: Option<&'a Broker>,
     /// Peer addresses, for nodes that the metadata of a starting node may lack.
     pub(crate) addresses: BTreeMap<i32, String>,
+    /// The listener that the request arrived on.
+    pub(crate) view: &'a ListenerView,
 }
 
 impl Observer<'_> {
@@ -103,6 +106,7 @@ impl Observer<'_> {
             voters_in_sync: voters_in_sync.unwrap_or_default(),
             metadata_version: image.metadata_version,
             waiting_for: String::new(),
+            error_code: 0,
         }
     }
 
@@ -116,9 +120,11 @@ impl Observer<'_> {
     }
 
     fn node(&self, id: i32, registered: Option<&controller::Broker>, polled: &Polled) -> Node {
-        let address = registered.map(|broker| match broker.host.contains(':') {
-            true => format!("[{}]:{}", broker.host, broker.port),
-            false => format!("{}:{}", broker.host, broker.port),
+        let own = self.peers.identity().node;
+        let address = registered.and_then(|broker| self.view.address(own, broker));
+        let address = address.map(|(host, port)| match host.contains(':') {
+            true => format!("[{host}]:{port}"),
+            false => format!("{host}:{port}"),
         });
         Node {
             id,

@@ -110,13 +110,14 @@ impl Cluster {
             None => (own.node, String::new()),
         };
         let (incarnation, _) = Uuid::new_v4().as_u64_pair();
-        let peers = Peers::new(Identity {
+        let identity = Identity {
             node,
             cluster_id,
             directory: directory.id,
             incarnation,
             version_min: version::OLDEST,
-        });
+        };
+        let peers = Peers::with_auth(identity, status.security().peers.clone());
         peers.advertise(own.peer.clone());
         let nodes = role.nodes();
         let network = Network::new(peers.clone());
@@ -364,6 +365,10 @@ impl Service for Answers {
 
     fn sync_latency(&self) -> std::time::Duration {
         self.0.directory.engine.sync_latency()
+    }
+
+    fn authentication_failed(&self, host: std::net::IpAddr, reason: &str) {
+        self.0.status.security().audit.login_failed(host, "PEER", "TLS", None, reason);
     }
 }
 

@@ -12,14 +12,17 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::fence;
-use super::parts::{self, bind, host_port, local, peer_address, told};
+use super::listeners::{self, Bound};
+use super::parts::{self, bind, host_port, local, peer_address};
+use super::{fence, reported, security};
 use crate::api::http;
 use crate::api::status::Status;
+use crate::broker::endpoints::ListenerView;
 use crate::config::Config;
 use crate::config::memory::Sizes;
+use crate::config::security::SecurityConfig;
 use crate::controller::replica_id;
-use crate::controller::{self, Broker as Address, Controller, Holder};
+use crate::controller::{self, Broker as Address, Controller, Endpoint, Holder};
 use crate::node::cluster::{Answers, Cluster, Directory, Own, Rebuilder, Standing, new_cluster_id};
 use crate::node::error::Error;
 use crate::protocol::version;
@@ -42,7 +45,10 @@ pub(super) struct Opened {
     /// What the data directory says the node is already.
     standing: Option<Standing>,
     pub(super) status: Arc<Status>,
-    pub(super) kafka_addr: SocketAddr,
+    /// The Kafka listeners; at least one.
+    pub(super) kafka: Vec<Bound>,
+    /// One for each of them.
+    pub(super) views: Vec<ListenerView>,
     pub(super) http_addr: SocketAddr,
     /// Whether other nodes can connect.
     pub(super) has_peers: bool,
@@ -54,15 +60,21 @@ pub(super) struct Opened {
 /// What becomes part of the node once it serves.
 #[derive(Debug)]
 pub(super) struct Ports {
-    pub(super) kafka: TcpListener,
+    /// In the order of [`Opened::kafka`].
+    pub(super) kafka: Vec<TcpListener>,
     pub(super) disk: Disk,
 }
 
 impl Opened {
     /// Binds the ports, opens the engine and answers HTTP and other nodes.
-    pub(super) async fn open(config: Config) -> Result<(Self, Ports), Error> {
+    pub(super) async fn open(
+        config: Config,
+        settings: SecurityConfig,
+    ) -> Result<(Self, Ports), Error> {
+        let (security, configs) = security::load(&config, settings)?;
+        let status = Arc::new(Status::new(security));
         let failed = CancellationToken::new();
-        let kafka = bind(config.listen, "--listen").await?;
+        let (bound, kafka) = listeners::bind(&configs).await?;
         let http = bind(config.http, "--http").await?;
         let sizes = Sizes::of(&config);
         sizes.log();
@@ -70,7 +82,7 @@ impl Opened {
         let engine = parts::open_engine(&config, options.clone(), failed.clone()).await?;
         let disk = parts::open_disk(&config, &options)?;
         let closing = engine.clone();
-        let opened = Self::with_engine(config, sizes, engine, (&kafka, http), failed).await;
+        let opened = Self::with_engine(config, sizes, engine, (bound, http), status, failed).await;
         if opened.is_err() {
             close(closing).await;
         }
@@ -81,26 +93,31 @@ impl Opened {
         config: Config,
         sizes: Sizes,
         engine: Engine,
-        (kafka, http): (&TcpListener, TcpListener),
+        (kafka, http): (Vec<Bound>, TcpListener),
+        status: Arc<Status>,
         failed: CancellationToken,
     ) -> Result<Self, Error> {
-        let (kafka_addr, http_addr) = (local(kafka)?, local(&http)?);
+        let http_addr = local(&http)?;
+        let views = ListenerView::of(&endpoints(&kafka));
         let directory = Directory::open(engine.clone())?;
         fence::check(&engine, &directory)?;
         let role = config.role()?;
         let node = directory.node_of(&config, &role)?;
-        let listener = parts::bind_peers(&config, &role, node).await?;
+        let listener = parts::bind_peers(&config, &role, node, kafka[0].address.ip()).await?;
         let listening = listener.as_ref().map(local).transpose()?;
-        let status = Arc::new(Status::default());
+        for warning in listeners::exposure(status.security(), &kafka, http_addr, listening) {
+            tracing::warn!("{warning}");
+        }
         let own = Own {
             node,
-            kafka: host_port(&told(config.advertise.as_deref(), kafka_addr)),
+            kafka: host_port(&primary(&views)),
             peer: peer_address(&config, &role, node, listening),
             rack: config.rack.clone(),
         };
         let (cluster, standing) = Cluster::open(&config, directory, own, Arc::clone(&status))?;
         let cluster = Arc::new(cluster);
         let (tasks, draining) = (TaskTracker::new(), CancellationToken::new());
+        tasks.spawn(Arc::clone(status.security()).watch(draining.clone()));
         tasks.spawn(http::run(Arc::clone(&status), http, draining.clone()));
         let peers = cluster.peers.clone();
         tasks.spawn(fence::watch(engine.clone(), peers, draining.clone(), failed.clone()));
@@ -117,7 +134,8 @@ impl Opened {
             cluster,
             standing,
             status,
-            kafka_addr,
+            kafka,
+            views,
             http_addr,
             has_peers,
             tasks,
@@ -147,13 +165,18 @@ impl Opened {
         self.register(&controller, &address).await?;
         if controller.leads() && self.cluster.nodes().len() < 2 {
             self.retried(controller.raise_version().await)?;
+            self.register(&controller, &address).await?;
+        }
+        let security = self.status.security();
+        while let Err(error) = security::store_bootstrap_user(&controller, security).await {
+            self.retried(Err(error))?;
         }
         Ok(controller)
     }
 
     /// What the metadata is to know of this node.
-    fn address(&self, id: i32) -> Address {
-        let (host, port) = told(self.config.advertise.as_deref(), self.kafka_addr);
+    pub(super) fn address(&self, id: i32) -> Address {
+        let (host, port) = primary(&self.views);
         let own = self.cluster.own();
         Address {
             id,
@@ -162,6 +185,7 @@ impl Opened {
             rack: own.rack.clone(),
             peer: own.peer.clone(),
             directory: self.cluster.directory.id,
+            listeners: endpoints(&self.kafka),
             ..Address::default()
         }
     }
@@ -171,7 +195,9 @@ impl Opened {
         standing: &Standing,
         address: &Address,
     ) -> Result<Arc<Controller>, Error> {
-        let started = parts::broker_values(&self.config, self.kafka_addr, self.http_addr, address);
+        let settings = &self.status.security().config;
+        let started =
+            reported::broker_values(&self.config, settings, &self.kafka, self.http_addr, address);
         let holder = Holder { broker: standing.node, started };
         let rebuilder = Rebuilder { cluster: Arc::clone(&self.cluster), holder };
         let controller = Arc::new(rebuilder.start().await?);
@@ -246,14 +272,7 @@ impl Opened {
 
     /// Makes the metadata know where this node is, if it does not.
     async fn register(&self, controller: &Controller, address: &Address) -> Result<(), Error> {
-        let is_known = || {
-            let image = controller.image();
-            let known = image.brokers.get(&address.id);
-            known.is_some_and(|known| {
-                *known == Address { draining: known.draining, ..address.clone() }
-            })
-        };
-        while !is_known() {
+        while !security::is_registered(controller, address) {
             let registered = controller.register_broker(address).await;
             match &registered {
                 Err(controller::Error::OtherDirectory) => {
@@ -293,6 +312,16 @@ impl Opened {
         }
         close(self.engine.clone()).await;
     }
+}
+
+fn endpoints(kafka: &[Bound]) -> Vec<Endpoint> {
+    kafka.iter().map(|bound| bound.advertised.clone()).collect()
+}
+
+/// The host and port of the primary listener.
+fn primary(views: &[ListenerView]) -> (String, u16) {
+    let view = views.iter().find(|view| view.is_primary).expect("a node has a listener");
+    (view.own.host.clone(), view.own.port)
 }
 
 /// Refuses metadata that may contain commands this release would skip.

@@ -1,16 +1,14 @@
 //! What a start is made of: ports, the engine, addresses.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use jangbu_engine::{Engine, Options};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use crate::config::kafka::{BrokerValues, LEADER_RATE};
 use crate::config::memory::Sizes;
-use crate::config::{Config, Role, parse_host_port};
-use crate::controller::Broker;
+use crate::config::{Config, Role};
 use crate::node::error::Error;
 use crate::resources::disk::{self, Disk};
 
@@ -21,12 +19,12 @@ pub(super) async fn bind(address: SocketAddr, flag: &'static str) -> Result<TcpL
     bind_named(&address.to_string(), flag).await
 }
 
-async fn bind_named(address: &str, flag: &'static str) -> Result<TcpListener, Error> {
+pub(super) async fn bind_named(address: &str, flag: &'static str) -> Result<TcpListener, Error> {
     let bound = TcpListener::bind(address).await;
     bound.map_err(|source| Error::Listen { address: address.to_owned(), flag, source })
 }
 
-/// The listener for other nodes, if there is to be one.
+/// The listener for other nodes, if there is to be one. `kafka_ip` is that of the first Kafka listener.
 ///
 /// # Errors
 /// [`Error::Listen`].
@@ -34,6 +32,7 @@ pub(super) async fn bind_peers(
     config: &Config,
     role: &Role,
     node: i32,
+    kafka_ip: IpAddr,
 ) -> Result<Option<TcpListener>, Error> {
     let flag = "--peer-listen";
     if let Some(address) = config.peer_listen {
@@ -41,9 +40,7 @@ pub(super) async fn bind_peers(
     }
     match role {
         Role::Alone => Ok(None),
-        Role::Joiner(_) => {
-            bind(SocketAddr::new(config.listen.ip(), PEER_PORT), flag).await.map(Some)
-        }
+        Role::Joiner(_) => bind(SocketAddr::new(kafka_ip, PEER_PORT), flag).await.map(Some),
         Role::Member(nodes) => match nodes.get(&node) {
             Some(address) => bind_named(address, flag).await.map(Some),
             None => Ok(None),
@@ -90,14 +87,11 @@ pub(super) async fn open_engine(
     Ok(opening.await.map_err(|e| Error::Start(e.to_string()))??)
 }
 
-/// What others are told to connect to: as configured, else where the node listens; an address that means every
-/// interface is told as the loopback address.
-pub(super) fn told(configured: Option<&str>, listening: SocketAddr) -> (String, u16) {
-    configured.and_then(parse_host_port).unwrap_or_else(|| {
-        let ip = listening.ip();
-        let host = if ip.is_unspecified() { "127.0.0.1".to_owned() } else { ip.to_string() };
-        (host, listening.port())
-    })
+/// The address that is advertised by default: where the node listens, or loopback if that is every interface.
+pub(super) fn told(listening: SocketAddr) -> (String, u16) {
+    let ip = listening.ip();
+    let host = if ip.is_unspecified() { "127.0.0.1".to_owned() } else { ip.to_string() };
+    (host, listening.port())
 }
 
 /// `HOST:PORT`; an IPv6 host stands in brackets.
@@ -119,51 +113,8 @@ pub(super) fn peer_address(
     };
     match config.peer_advertise.as_ref().or(entry) {
         Some(address) => address.clone(),
-        None => host_port(&told(None, listening)),
+        None => host_port(&told(listening)),
     }
-}
-
-/// What DescribeConfigs shows of how the node was started.
-pub(super) fn broker_values(
-    config: &Config,
-    listening: SocketAddr,
-    http: SocketAddr,
-    address: &Broker,
-) -> BrokerValues {
-    let mut values = BrokerValues::default();
-    let node = address.id.to_string();
-    let listeners = format!("PLAINTEXT://{listening}");
-    let advertised = format!("PLAINTEXT://{}:{}", address.host, address.port);
-    let host =
-        if http.ip().is_unspecified() { address.host.clone() } else { http.ip().to_string() };
-    let registry = format!("http://{}/registry", host_port(&(host, http.port())));
-    let pairs = [
-        ("jangbu.schema.registry.url", registry),
-        ("node.id", node.clone()),
-        ("broker.id", node),
-        ("process.roles", "broker,controller".to_owned()),
-        ("controller.listener.names", "CONTROLLER".to_owned()),
-        ("listeners", listeners),
-        ("advertised.listeners", advertised),
-        ("log.dirs", config.data.display().to_string()),
-        ("num.partitions", config.num_partitions.to_string()),
-        ("log.retention.check.interval.ms", config.retention_check_ms.to_string()),
-        ("auto.create.topics.enable", config.auto_create_topics.to_string()),
-        ("default.replication.factor", config.default_replication_factor.to_string()),
-        ("socket.request.max.bytes", config.request_bytes_max.to_string()),
-        ("broker.rack", config.rack.clone()),
-        ("max.connections", config.connections_max.to_string()),
-        ("connections.max.idle.ms", config.connection_idle_ms.to_string()),
-        ("jangbu.heal.after.ms", config.heal_after_ms.to_string()),
-        ("replica.lag.time.max.ms", config.replica_lag_max_ms.to_string()),
-        (LEADER_RATE, config.catch_up_rate_bytes.to_string()),
-    ];
-    for (name, value) in pairs {
-        if let Err(error) = values.set(name, value) {
-            tracing::warn!(%error, "cannot report a broker config through DescribeConfigs");
-        }
-    }
-    values
 }
 
 #[cfg(test)]
@@ -173,9 +124,8 @@ mod tests {
     #[test]
     fn clients_are_never_told_an_address_that_means_every_interface() {
         let listening = "0.0.0.0:9092".parse().unwrap();
-        assert_eq!(told(None, listening), ("127.0.0.1".to_owned(), 9092));
-        assert_eq!(told(Some("broker.example:1"), listening).0, "broker.example");
-        assert_eq!(host_port(&told(Some("[::1]:1"), listening)), "[::1]:1");
+        assert_eq!(told(listening), ("127.0.0.1".to_owned(), 9092));
+        assert_eq!(host_port(&told("[::1]:1".parse().unwrap())), "[::1]:1");
     }
 
     #[test]

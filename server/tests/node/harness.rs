@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use jangbu_server::{Config, Node};
+use jangbu_server::{Config, Node, SecurityConfig};
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -20,9 +20,10 @@ use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, Str
 use kafka_protocol::records::{
     Compression, Record, RecordBatchDecoder, RecordBatchEncoder, RecordEncodeOptions, TimestampType,
 };
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+use super::forming::{PATIENCE, Plan, started};
 use super::replication::until;
 
 pub(crate) const PRODUCE_VERSION: i16 = 9;
@@ -51,15 +52,57 @@ pub(crate) async fn start(data: &Path) -> Node {
     Node::start(config(data)).await.unwrap()
 }
 
+/// Security settings with these listeners, each on a free port.
+pub(crate) fn security(listeners: &[&str]) -> SecurityConfig {
+    let mut security = SecurityConfig::default();
+    security.listen = listeners.iter().map(|name| format!("{name}://127.0.0.1:0")).collect();
+    security
+}
+
+pub(crate) async fn start_with(data: &Path, security: SecurityConfig) -> Node {
+    Node::start_with(config(data), security).await.unwrap()
+}
+
+/// Starts the three nodes of a plan, and waits until each accepts users and ACLs and knows the others' listeners.
+pub(crate) async fn start_cluster_with(plan: &Plan, security: &SecurityConfig) -> Vec<Node> {
+    let start = |node| tokio::spawn(Node::start_with(plan.config(node), security.clone()));
+    let mut nodes = Vec::new();
+    for starting in [1, 2, 3].map(start) {
+        nodes.push(started(starting).await);
+    }
+    for node in &nodes {
+        tokio::time::timeout(PATIENCE, node.security_ready()).await.expect("security in time");
+    }
+    nodes
+}
+
+/// Where a listener of the node is bound.
+pub(crate) fn address(node: &Node, listener: &str) -> SocketAddr {
+    node.listeners().iter().find(|bound| bound.name == listener).unwrap().address
+}
+
+/// A plain or TLS connection.
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send + Sync {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send + Sync> Stream for S {}
+
 pub(crate) struct Client {
-    stream: TcpStream,
+    stream: Box<dyn Stream>,
     next_id: i32,
 }
 
 impl Client {
+    /// Connects to the node's first listener.
     pub(crate) async fn connect(node: &Node) -> Self {
-        let stream = TcpStream::connect(node.kafka_addr()).await.unwrap();
-        Self { stream, next_id: 0 }
+        Self::connect_to(node.kafka_addr()).await
+    }
+
+    pub(crate) async fn connect_to(address: SocketAddr) -> Self {
+        Self::over(TcpStream::connect(address).await.unwrap())
+    }
+
+    pub(crate) fn over(stream: impl Stream + 'static) -> Self {
+        Self { stream: Box::new(stream), next_id: 0 }
     }
 
     /// Sends a request without waiting for its answer; its correlation id.
@@ -103,6 +146,7 @@ impl Client {
 
     pub(crate) async fn send_bytes(&mut self, bytes: &[u8]) {
         self.stream.write_all(bytes).await.unwrap();
+        self.stream.flush().await.unwrap();
     }
 
     /// Ends what the node hears from this client.
@@ -127,7 +171,10 @@ impl Client {
     }
 
     /// The same, or `None` when the node has closed the connection.
-    async fn receive_if_any<R: Request>(&mut self, version: i16) -> Option<(i32, R::Response)>
+    pub(crate) async fn receive_if_any<R: Request>(
+        &mut self,
+        version: i16,
+    ) -> Option<(i32, R::Response)>
     where
         R::Response: Decodable + HeaderVersion,
     {

@@ -1,9 +1,14 @@
 //! The arguments of `jangbu serve`.
 
+mod security;
+
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
+use jangbu_server::config::security::check_addresses;
+
+use self::security::NodeSecurityArgs;
 
 const SERVE_EXAMPLES: &str = "\
 Precedence, highest first: flag, environment variable, config file, default.
@@ -13,6 +18,12 @@ Examples:
   jangbu serve --data /var/lib/jangbu --listen 0.0.0.0:9092 --advertise node1.example:9092
   jangbu serve --listen 127.0.0.1:0 --http 127.0.0.1:0 --json     (free ports, printed as JSON)
   jangbu serve --config node.toml --log json
+
+One address for the host and one for containers:
+  jangbu serve --listen HOST://:9092,DOCKER://:29092 --advertise HOST://localhost:9092,DOCKER://jangbu:29092 --listener-protocol HOST:PLAINTEXT,DOCKER:PLAINTEXT
+
+TLS, passwords and ACLs (`jangbu init --secure` writes the files):
+  jangbu serve --listen SASL_SSL://:9092 --advertise node1.example:9092 --tls-cert node.pem --tls-key node.key --http-tls --bootstrap-user-file admin.txt --authorize
 
 A three-node cluster. Pass the same list to every node; each listens for peers at the address of its own entry:
   jangbu serve --node 1 --cluster 1@a.example:9093,2@b.example:9093,3@c.example:9093 --listen 0.0.0.0:9092 --advertise a.example:9092
@@ -29,12 +40,13 @@ pub(crate) struct ServeArgs {
     /// Data directory [default: ./jangbu-data]
     #[arg(long, env = "JANGBU_DATA", value_name = "DIR")]
     pub data: Option<PathBuf>,
-    /// Listen address for Kafka clients [default: 127.0.0.1:9092]
-    #[arg(long, env = "JANGBU_LISTEN", value_name = "IP:PORT")]
-    pub listen: Option<SocketAddr>,
-    /// Address advertised to clients [default: the listen address]
-    #[arg(long, env = "JANGBU_ADVERTISE", value_name = "HOST:PORT")]
-    pub advertise: Option<String>,
+    /// Listener for Kafka clients; repeatable. NAME is PLAINTEXT (the default), SSL, SASL_PLAINTEXT, SASL_SSL or one from
+    /// --listener-protocol; an empty host is all interfaces [default: 127.0.0.1:9092]
+    #[arg(long, env = "JANGBU_LISTEN", value_name = "[NAME://]HOST:PORT", value_parser = check_addresses)]
+    pub listen: Vec<String>,
+    /// Address advertised to the clients of a listener; repeatable [default: the listen address]
+    #[arg(long, env = "JANGBU_ADVERTISE", value_name = "[NAME://]HOST:PORT", value_parser = check_addresses)]
+    pub advertise: Vec<String>,
     /// HTTP listen address for health checks, metrics and key lookups [default: 127.0.0.1:9600]
     #[arg(long, env = "JANGBU_HTTP", value_name = "IP:PORT")]
     pub http: Option<SocketAddr>,
@@ -91,6 +103,8 @@ pub(crate) struct ServeArgs {
         value_name = "FILTER"
     )]
     pub log_filter: String,
+    #[command(flatten)]
+    pub security: NodeSecurityArgs,
 }
 
 /// How the log looks.

@@ -1,45 +1,42 @@
-//! Accepts client connections, a bounded number at a time.
+//! Accepts client connections on every Kafka listener, a bounded number at a time.
 //!
 //! The bound is `connections_max`, or the descriptors that storage and peers leave if those are fewer. Storage needs more of
-//! them as data grows; the newest connections are then closed.
+//! them as data grows; the newest connections are then closed. Unauthenticated ones have a share (`resources/slots.rs`).
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
-use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::api::kafka::connection;
 use crate::api::kafka::starting::Starting;
 use crate::broker::Broker;
+use crate::config::security::Protocol;
 use crate::coordinator::Coordinators;
 use crate::resources::descriptors::Descriptors;
+use crate::resources::slots::{Admitted, Slots};
+use crate::security::Listener;
 
 /// After a failed accept (out of file descriptors, say), wait this long before the next.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// How often the bound is checked while no client connects.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
-/// Refused connections are logged at most this often; a metric counts all of them.
+/// Refused and evicted connections are logged at most this often; a metric counts all of them.
 const WARN_EVERY: Duration = Duration::from_secs(10);
 
-/// The open connections by order of arrival, with the token that closes each.
-type Open = Arc<Mutex<BTreeMap<u64, CancellationToken>>>;
-
-/// A connection's entry in [`Open`], removed on drop.
+/// A connection's entry in [`Slots`], removed on drop.
 struct Slot {
     id: u64,
-    open: Open,
-    broker: Arc<Broker>,
+    acceptor: Arc<Acceptor>,
 }
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        self.open.lock().remove(&self.id);
-        self.broker.metrics.connections_open.subtract(1);
+        self.acceptor.slots.lock().release(self.id);
+        self.acceptor.broker.metrics.connections_open.subtract(1);
     }
 }
 
@@ -48,48 +45,54 @@ struct Acceptor {
     coordinators: Arc<Coordinators>,
     tasks: TaskTracker,
     has_peers: bool,
-    open: Open,
-    next_id: u64,
-    warned: Option<Instant>,
+    slots: Mutex<Slots>,
+    warned: Mutex<Option<Instant>>,
 }
 
-/// Accepts until the node drains; connections run as tasks of `tasks`.
-pub(crate) async fn run(
+/// Accepts on each port until the node drains. The ports and their connections run as tasks of `tasks`.
+pub(crate) fn spawn(
     broker: Arc<Broker>,
     coordinators: Arc<Coordinators>,
-    port: Starting,
+    ports: Vec<(Arc<Listener>, Starting)>,
     tasks: TaskTracker,
     has_peers: bool,
 ) {
-    let Some((listener, waiting)) = port.finish().await else { return };
-    let (draining, open) = (broker.draining.clone(), Open::default());
-    let mut acceptor =
-        Acceptor { broker, coordinators, tasks, has_peers, open, next_id: 0, warned: None };
+    let (slots, warned) = Default::default();
+    let acceptor = Arc::new(Acceptor { broker, coordinators, tasks, has_peers, slots, warned });
     acceptor.log_bound();
-    for (stream, peer) in waiting {
-        acceptor.admit(stream, peer);
-    }
-    loop {
-        acceptor.close_surplus();
-        let accepted = tokio::select! {
-            () = draining.cancelled() => return,
-            () = tokio::time::sleep(CHECK_EVERY) => continue,
-            accepted = listener.accept() => accepted,
-        };
-        match accepted {
-            Ok((stream, peer)) => acceptor.admit(stream, peer),
-            Err(error) => {
-                tracing::warn!(%error, "failed to accept a connection");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-            }
-        }
+    for (listener, port) in ports {
+        acceptor.tasks.spawn(Arc::clone(&acceptor).run(listener, port));
     }
 }
 
 impl Acceptor {
+    async fn run(self: Arc<Self>, listener: Arc<Listener>, port: Starting) {
+        let Some((socket, waiting)) = port.finish().await else { return };
+        for (stream, peer) in waiting {
+            self.admit(&listener, stream, peer).await;
+        }
+        loop {
+            self.close_surplus();
+            let accepted = tokio::select! {
+                () = self.broker.draining.cancelled() => return,
+                () = tokio::time::sleep(CHECK_EVERY) => continue,
+                accepted = socket.accept() => accepted,
+            };
+            match accepted {
+                Ok((stream, peer)) => self.admit(&listener, stream, peer).await,
+                Err(error) => {
+                    tracing::warn!(%error, "failed to accept a connection");
+                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                }
+            }
+        }
+    }
+
     fn bound(&self) -> usize {
         let left =
             Descriptors::of_process().clients(self.broker.engine.descriptors(), self.has_peers);
+        // The process's own share covers one listener.
+        let left = left.saturating_sub(self.broker.views.len() - 1);
         left.min(self.broker.config.connections_max)
     }
 
@@ -107,38 +110,60 @@ impl Acceptor {
     fn close_surplus(&self) {
         let bound = self.bound();
         self.broker.metrics.connections_limit.set(bound as u64);
-        let open = self.open.lock();
-        for close in open.values().rev().take(open.len().saturating_sub(bound)) {
-            if !close.is_cancelled() {
-                tracing::warn!(
-                    bound,
-                    "closing a client connection to free a file descriptor for storage"
-                );
-                close.cancel();
-            }
+        let closed = self.slots.lock().close_surplus(bound);
+        for _ in 0..closed {
+            tracing::warn!(
+                bound,
+                "closing a client connection to free a file descriptor for storage"
+            );
         }
     }
 
-    fn admit(&mut self, stream: TcpStream, peer: SocketAddr) {
-        let (bound, broker) = (self.bound(), Arc::clone(&self.broker));
-        if self.open.lock().len() >= bound {
-            broker.metrics.connections_refused.add(1);
-            if self.warned.is_none_or(|at| at.elapsed() >= WARN_EVERY) {
-                self.warned = Some(Instant::now());
+    /// Counts a refused or evicted connection, and returns whether to log it.
+    fn count_refusal(&self) -> bool {
+        self.broker.metrics.connections_refused.add(1);
+        let mut warned = self.warned.lock();
+        let is_due = warned.is_none_or(|at| at.elapsed() >= WARN_EVERY);
+        if is_due {
+            *warned = Some(Instant::now());
+        }
+        is_due
+    }
+
+    async fn admit(
+        self: &Arc<Self>,
+        listener: &Arc<Listener>,
+        stream: TcpStream,
+        peer: SocketAddr,
+    ) {
+        let (bound, close) = (self.bound(), self.broker.clients().child_token());
+        let pending = (listener.protocol != Protocol::Plaintext).then(|| peer.ip());
+        let admitted = self.slots.lock().admit(bound, pending, close.clone());
+        let Some(Admitted { id, evicted }) = admitted else {
+            if self.count_refusal() {
                 tracing::warn!(%peer, "connection refused: the limit of {bound} client connections is reached");
             }
             return;
-        }
-        broker.metrics.connections_accepted.add(1);
-        broker.metrics.connections_open.add(1);
-        let (id, close) = (self.next_id, broker.clients().child_token());
-        self.next_id += 1;
-        self.open.lock().insert(id, close.clone());
-        let coordinators = Arc::clone(&self.coordinators);
-        let slot = Slot { id, open: Arc::clone(&self.open), broker: Arc::clone(&broker) };
+        };
+        self.broker.metrics.connections_accepted.add(1);
+        self.broker.metrics.connections_open.add(1);
+        let (broker, coordinators) = (Arc::clone(&self.broker), Arc::clone(&self.coordinators));
+        let (slot, listener) = (Slot { id, acceptor: Arc::clone(self) }, Arc::clone(listener));
         self.tasks.spawn(async move {
-            connection::serve(broker, coordinators, stream, peer, close).await;
+            let authenticated = || slot.acceptor.slots.lock().authenticated(id);
+            connection::serve(broker, coordinators, stream, peer, listener, authenticated, close)
+                .await;
             drop(slot);
         });
+        if evicted {
+            if self.count_refusal() {
+                tracing::warn!(
+                    "closed an unauthenticated connection to make room for a new one; too many \
+                     clients are connecting at once"
+                );
+            }
+            // Lets the evicted connection free its descriptor before the next accept.
+            tokio::task::yield_now().await;
+        }
     }
 }

@@ -3,7 +3,9 @@
 //! A connection whose first request is DescribeHealth gets a response and is closed. All others are left unread and handed
 //! to the listener once the node serves, so their clients wait as they would in the accept queue.
 //!
-//! Invariant: at most [`WAITING_MAX`] connections wait; a further one replaces the oldest.
+//! Invariants:
+//! - At most [`WAITING_MAX`] connections wait; a further one replaces the oldest.
+//! - A port that uses TLS, SASL or ACLs serves nothing: users and ACLs are not loaded yet.
 
 use std::collections::VecDeque;
 use std::io;
@@ -47,10 +49,10 @@ pub(crate) struct Starting {
 }
 
 impl Starting {
-    /// Serves DescribeHealth with `survey` until the listener takes over or the node drains.
+    /// Serves DescribeHealth with `survey`, if there is one, until the listener takes over or the node drains.
     pub(crate) fn listen<F>(
         listener: TcpListener,
-        survey: impl Fn() -> F + Send + 'static,
+        survey: Option<impl Fn() -> F + Send + 'static>,
         tasks: &TaskTracker,
         draining: &CancellationToken,
     ) -> Self
@@ -61,7 +63,10 @@ impl Starting {
         let stopped = stop.clone();
         let task = tasks.spawn(async move {
             let mut waiting = Waiting::new();
-            stopped.run_until_cancelled(accept(&listener, &mut waiting, survey)).await;
+            if let Some(survey) = survey {
+                stopped.run_until_cancelled(accept(&listener, &mut waiting, survey)).await;
+            }
+            stopped.cancelled().await;
             (!draining.is_cancelled()).then_some((listener, waiting))
         });
         Self { task, stop: stop.drop_guard() }
@@ -148,7 +153,7 @@ mod tests {
     async fn health_is_served_and_a_bounded_number_of_other_clients_is_handed_over_unread() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let survey = || async { Snapshot { node: 7, ..Snapshot::default() } };
+        let survey = Some(|| async { Snapshot { node: 7, ..Snapshot::default() } });
         let starting =
             Starting::listen(listener, survey, &TaskTracker::new(), &CancellationToken::new());
         let mut clients = Vec::new();

@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 use prost::Message;
 
 use super::Cluster;
+use crate::broker::endpoints::ListenerView;
 use crate::broker::survey::{self, Observer};
 use crate::protocol::proto::health::Snapshot;
 use crate::protocol::proto::peer::HealthReport;
@@ -17,12 +18,13 @@ impl Cluster {
     }
 
     /// The state of the cluster, as far as this node can observe it before it serves clients.
-    pub(crate) async fn survey_while_starting(self: Arc<Self>) -> Snapshot {
+    pub(crate) async fn survey_while_starting(self: Arc<Self>, view: ListenerView) -> Snapshot {
         let observer = Observer {
             peers: &self.peers,
             controller: self.controller().map(Arc::as_ref),
             broker: None,
             addresses: self.nodes(),
+            view: &view,
         };
         let snapshot = observer.survey().await;
         Snapshot { waiting_for: self.status.waiting().unwrap_or_default(), ..snapshot }

@@ -6,6 +6,7 @@ use kafka_protocol::ResponseError;
 
 use crate::broker::{Broker, Leader};
 use crate::controller::{self, Topic};
+use crate::security::Listener;
 
 /// The leaders that one response names.
 #[derive(Debug, Default)]
@@ -32,12 +33,13 @@ impl Leaders {
         Some(leader)
     }
 
-    /// Where the named ones are.
-    pub(crate) fn brokers(&self, broker: &Broker) -> Vec<controller::Broker> {
+    /// The named leaders that have `listener`, with its address.
+    pub(crate) fn brokers(&self, broker: &Broker, listener: &Listener) -> Vec<controller::Broker> {
         if self.named.is_empty() {
             return Vec::new();
         }
         let image = broker.controller.image();
-        self.named.iter().filter_map(|id| image.brokers.get(id).cloned()).collect()
+        let named = self.named.iter().filter_map(|id| image.brokers.get(id).cloned());
+        broker.on_listener(listener, named)
     }
 }

@@ -1,0 +1,96 @@
+//! Reads a config file that has both node and security settings.
+//!
+//! A list is a TOML array, or a string with separators. No key holds a secret.
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Deserializer};
+use toml::de::DeTable;
+
+use super::{SecurityConfig, split_list};
+use crate::config::{self, Config, Error};
+
+/// The keys of [`SecurityConfig`]. `listen` and `advertise` take the place of those of [`Config`].
+pub(super) const KEYS: &[&str] = &[
+    "listen",
+    "advertise",
+    "listener_protocol",
+    "tls_cert",
+    "tls_key",
+    "tls_ca",
+    "tls_client_auth",
+    "tls_principal_rules",
+    "sasl_mechanisms",
+    "sasl_reauth_ms",
+    "oauth_jwks",
+    "oauth_issuer",
+    "oauth_audience",
+    "oauth_principal_claim",
+    "oauth_ca",
+    "bootstrap_user_file",
+    "authorize",
+    "super_users",
+    "allow_everyone_if_no_acl",
+    "http_tls",
+    "http_auth",
+    "peer_cert",
+    "peer_key",
+    "peer_ca",
+    "peer_names",
+    "peer_secret_file",
+    "peer_auth",
+];
+/// Kafka's name for `listener_protocol`.
+const ALIAS: &str = "listener_security_protocol_map";
+
+/// Reads the text of a config file.
+///
+/// # Errors
+/// [`Error::UnknownKey`], [`Error::Syntax`].
+pub fn from_toml(text: &str) -> Result<(Config, SecurityConfig), Error> {
+    let is_security = |key: &str| key == ALIAS || KEYS.contains(&key);
+    let table: toml::Table = toml::from_str(text).map_err(|e| Error::Syntax(e.to_string()))?;
+    let is_known = |key: &str| is_security(key) || config::KEYS.contains(&key);
+    if let Some(key) = table.keys().find(|key| !is_known(key)) {
+        let nearest = config::nearest_key(key, &[config::KEYS, KEYS].concat());
+        return Err(Error::UnknownKey { key: key.clone(), nearest });
+    }
+    Ok((read_keys(text, |key| !is_security(key))?, read_keys(text, is_security)?))
+}
+
+/// Deserializes some of the keys. Errors still point to their line in `text`.
+fn read_keys<T: DeserializeOwned>(text: &str, keep: impl Fn(&str) -> bool) -> Result<T, Error> {
+    let read = DeTable::parse(text).and_then(|mut table| {
+        let all = std::mem::take(table.get_mut());
+        *table.get_mut() = all.into_iter().filter(|(key, _)| keep(key.get_ref())).collect();
+        T::deserialize(toml::de::Deserializer::from(table))
+    });
+    read.map_err(|mut error| {
+        error.set_input(Some(text));
+        Error::Syntax(error.to_string())
+    })
+}
+
+#[derive(Deserialize)]
+#[serde(untagged, expecting = "expected a string or an array of strings")]
+enum List {
+    Text(String),
+    Array(Vec<String>),
+}
+
+impl List {
+    fn split(self, separator: char) -> Vec<String> {
+        match self {
+            Self::Text(text) => split_list(&text, separator),
+            Self::Array(items) => items.iter().flat_map(|i| split_list(i, separator)).collect(),
+        }
+    }
+}
+
+pub(super) fn commas<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
+    Ok(List::deserialize(from)?.split(','))
+}
+
+/// For principals, whose distinguished names contain commas.
+pub(super) fn semicolons<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
+    Ok(List::deserialize(from)?.split(';'))
+}

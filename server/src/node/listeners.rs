@@ -1,0 +1,179 @@
+//! Binds the Kafka listeners, and warns about ports that other hosts can use without authentication.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use tokio::net::TcpListener;
+
+use super::parts::{bind_named, host_port, local, told};
+use crate::config::security::{ListenerConfig, Protocol};
+use crate::controller::Endpoint;
+use crate::node::error::Error;
+use crate::security::{Listener, Security};
+
+/// A Kafka listener of a running node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BoundListener {
+    /// Its name, in upper case.
+    pub name: String,
+    /// Its security protocol.
+    pub protocol: Protocol,
+    /// Where it is bound; the port is the real one when 0 was asked for.
+    pub address: SocketAddr,
+    /// The `HOST:PORT` that its clients are told to connect to.
+    pub advertised: String,
+}
+
+/// What is known of a listener once it is bound.
+#[derive(Debug, Clone)]
+pub(super) struct Bound {
+    pub(super) listener: Arc<Listener>,
+    pub(super) address: SocketAddr,
+    pub(super) advertised: Endpoint,
+}
+
+impl Bound {
+    pub(super) fn describe(&self) -> BoundListener {
+        let Endpoint { name, host, port, protocol } = self.advertised.clone();
+        BoundListener {
+            name,
+            protocol,
+            address: self.address,
+            advertised: host_port(&(host, port)),
+        }
+    }
+}
+
+/// How the clients of a configured listener authenticate.
+pub(super) fn listener(config: &ListenerConfig) -> Listener {
+    let ListenerConfig { name, protocol, client_auth, .. } = config.clone();
+    Listener { name, protocol, client_auth }
+}
+
+/// Binds each listener; the sockets are in the same order.
+///
+/// # Errors
+/// [`Error::Listen`].
+pub(super) async fn bind(
+    configs: &[ListenerConfig],
+) -> Result<(Vec<Bound>, Vec<TcpListener>), Error> {
+    let (mut bound, mut sockets) = (Vec::new(), Vec::new());
+    for config in configs {
+        let socket =
+            bind_named(&host_port(&(config.host.clone(), config.port)), "--listen").await?;
+        let address = local(&socket)?;
+        let advertised = advertised(config, address);
+        bound.push(Bound { listener: Arc::new(listener(config)), address, advertised });
+        sockets.push(socket);
+    }
+    Ok((bound, sockets))
+}
+
+fn advertised(config: &ListenerConfig, bound: SocketAddr) -> Endpoint {
+    let is_host_name = !config.host.contains(':') && config.host.parse::<IpAddr>().is_err();
+    let (host, port) = match config.advertised.clone() {
+        Some((host, 0)) => (host, bound.port()),
+        Some(address) => address,
+        // Certificates are issued for names, so the name is not replaced by its address.
+        None if is_host_name => (config.host.clone(), bound.port()),
+        None => told(bound),
+    };
+    Endpoint { name: config.name.clone(), host, port, protocol: config.protocol }
+}
+
+/// Warnings about the ports that listen beyond loopback and are open to anyone, or receive passwords in the clear.
+pub(super) fn exposure(
+    security: &Security,
+    kafka: &[Bound],
+    http: SocketAddr,
+    peer: Option<SocketAddr>,
+) -> Vec<String> {
+    let is_exposed = |address: &SocketAddr| !address.ip().to_canonical().is_loopback();
+    let config = &security.config;
+    let consequence = if config.authorize {
+        "its clients are User:ANONYMOUS"
+    } else {
+        "anyone who can connect can read, write and delete data"
+    };
+    let sends_secrets = config.mechanisms().iter().any(|name| !name.starts_with("SCRAM"));
+    let mut warnings = Vec::new();
+    for Bound { listener, address, .. } in kafka.iter().filter(|one| is_exposed(&one.address)) {
+        let port = format!("listener {} on {address}", listener.name);
+        if !listener.authenticates() {
+            warnings.push(format!(
+                "{port} accepts clients without authentication: {consequence}; see `jangbu init --secure`"
+            ));
+        } else if !listener.protocol.is_tls() && sends_secrets {
+            warnings.push(format!("{port} receives passwords without encryption; use SASL_SSL"));
+        }
+    }
+    if is_exposed(&http) && !security.http_authenticates() {
+        warnings.push(format!(
+            "the HTTP port on {http} accepts clients without authentication: {consequence}; \
+             see --http-auth"
+        ));
+    } else if is_exposed(&http) && !config.http_tls {
+        warnings.push(format!(
+            "the HTTP port on {http} receives passwords without encryption; use --http-tls"
+        ));
+    }
+    if let Some(peer) = peer.filter(|peer| is_exposed(peer) && !config.requires_peer_auth()) {
+        let remedy = match config.has_peer_credentials() {
+            true => "remove --peer-auth optional once every node has credentials",
+            false => "use --peer-secret-file or --peer-cert",
+        };
+        warnings.push(format!(
+            "the peer port on {peer} accepts nodes without authentication: anyone who can connect \
+             has full control of the cluster; {remedy}"
+        ));
+    }
+    warnings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::security::from_toml;
+
+    /// The warnings of a node with this config file, and its HTTP and peer ports on `ip`.
+    fn warnings(text: &str, ip: &str) -> Vec<String> {
+        let (config, settings) = from_toml(text).unwrap();
+        let configs = settings.listeners(&config).unwrap();
+        let listeners: Vec<_> = configs.iter().map(listener).collect();
+        let pretend = |config: &ListenerConfig| {
+            let address = SocketAddr::new(config.host.parse().unwrap(), config.port);
+            let advertised = advertised(config, address);
+            Bound { listener: Arc::new(listener(config)), address, advertised }
+        };
+        let bound: Vec<_> = configs.iter().map(pretend).collect();
+        let other = SocketAddr::new(ip.parse().unwrap(), 1);
+        exposure(&Security::load(settings, &listeners).unwrap(), &bound, other, Some(other))
+    }
+
+    #[test]
+    fn each_port_that_is_open_beyond_loopback_is_reported() {
+        assert_eq!(warnings("", "::1"), [""; 0]);
+        let open = warnings("listen = ':9'", "0.0.0.0");
+        assert_eq!(open.len(), 3);
+        assert!(open.iter().all(|warning| warning.contains("without authentication")), "{open:?}");
+        let sasl = warnings("listen = 'SASL_PLAINTEXT://:9'", "0.0.0.0");
+        assert!(sasl[..2].iter().all(|warning| warning.contains("without encryption")), "{sasl:?}");
+        let scram = "listen = 'SASL_PLAINTEXT://:9'\nsasl_mechanisms = 'SCRAM-SHA-512'";
+        assert_eq!(warnings(scram, "127.0.0.1"), [""; 0]);
+    }
+
+    #[test]
+    fn a_host_name_is_advertised_as_given_and_port_zero_as_bound() {
+        let address = |text: &str| {
+            let (config, settings) = from_toml(text).unwrap();
+            let listener = settings.listeners(&config).unwrap().remove(0);
+            let endpoint = advertised(&listener, "0.0.0.0:7".parse().unwrap());
+            host_port(&(endpoint.host, endpoint.port))
+        };
+        assert_eq!(address("listen = ':0'"), "127.0.0.1:7");
+        assert_eq!(address("listen = 'kafka:0'"), "kafka:7");
+        assert_eq!(address("advertise = 'a.example:0'"), "a.example:7");
+        assert_eq!(address("advertise = '[::1]:1'"), "[::1]:1");
+    }
+}

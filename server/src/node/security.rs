@@ -1,0 +1,118 @@
+//! Loads a node's security settings, and stores what the metadata can hold only from version 6 on: the node's listeners
+//! and the bootstrap user.
+//!
+//! Invariant: the bootstrap user is retired before a client is served, if the cluster has users by then.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::listeners;
+use crate::broker::Broker;
+use crate::config::Config;
+use crate::config::security::{ListenerConfig, SecurityConfig};
+use crate::controller::{self, Controller};
+use crate::node::error::Error;
+use crate::protocol::version;
+use crate::security::Security;
+
+/// The pause after a command that failed.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// Checks the settings and reads the files that they name.
+///
+/// # Errors
+/// [`Error::Start`].
+pub(super) fn load(
+    config: &Config,
+    settings: SecurityConfig,
+) -> Result<(Arc<Security>, Vec<ListenerConfig>), Error> {
+    let configs = settings.listeners(config).map_err(Error::Start)?;
+    settings.validate(&configs).map_err(Error::Start)?;
+    for warning in settings.ineffective(&configs) {
+        tracing::warn!("{warning}");
+    }
+    let listeners: Vec<_> = configs.iter().map(listeners::listener).collect();
+    let security = Security::load(settings, &listeners).map_err(Error::Start)?;
+    Ok((Arc::new(security), configs))
+}
+
+/// Whether the metadata has `own`, as far as its version can hold it.
+pub(super) fn is_registered(controller: &Controller, own: &controller::Broker) -> bool {
+    let image = controller.image();
+    image.brokers.get(&own.id).is_some_and(|known| {
+        let mut expected = controller::Broker { draining: known.draining, ..own.clone() };
+        if image.metadata_version < version::SECURITY {
+            expected.listeners.clear();
+        }
+        *known == expected
+    })
+}
+
+/// Stores the bootstrap user if the cluster has no user and can hold one, and retires it once the cluster has users.
+///
+/// # Errors
+/// Those of [`Controller::bootstrap_user`].
+pub(super) async fn store_bootstrap_user(
+    controller: &Controller,
+    security: &Security,
+) -> Result<(), controller::Error> {
+    let Some((name, user)) = security.sasl.bootstrap() else { return Ok(()) };
+    let (has_users, found) = {
+        let image = controller.image();
+        (!image.users.is_empty(), image.metadata_version)
+    };
+    if found < version::SECURITY {
+        return Ok(());
+    }
+    if !has_users && controller.bootstrap_user(name, user).await? {
+        tracing::info!(user = ?name, "created the bootstrap user as a super user");
+    } else {
+        tracing::info!("the cluster has users; this node's bootstrap user setting is ignored");
+    }
+    security.sasl.retire_bootstrap();
+    Ok(())
+}
+
+/// Waits for the metadata version, then registers the listeners and stores the bootstrap user.
+pub(super) async fn complete(broker: Arc<Broker>, own: controller::Broker) {
+    let controller = &broker.controller;
+    let completing = async {
+        wait_until(controller, |image| image.metadata_version >= version::SECURITY).await;
+        while let Err(error) = store(&broker, &own).await {
+            tracing::debug!(%error, "failed to store the listeners or the bootstrap user; will retry");
+            tokio::time::sleep(RETRY).await;
+        }
+    };
+    broker.draining.run_until_cancelled(completing).await;
+}
+
+async fn store(broker: &Broker, own: &controller::Broker) -> Result<(), controller::Error> {
+    let controller = &broker.controller;
+    store_bootstrap_user(controller, &broker.security).await?;
+    let known = controller.image().brokers.get(&own.id).map(|known| known.listeners.clone());
+    if known.is_some_and(|known| known != own.listeners) {
+        controller.register_broker(own).await?;
+    }
+    Ok(())
+}
+
+/// Returns once the local metadata has the listeners of every live broker, and a user if this node has one to store.
+pub(super) async fn ready(broker: &Broker) {
+    let is_ready = |image: &controller::Data| {
+        image.metadata_version >= version::SECURITY
+            && image.brokers.values().all(|one| one.dead || !one.listeners.is_empty())
+            && (broker.security.sasl.bootstrap().is_none() || !image.users.is_empty())
+    };
+    wait_until(&broker.controller, is_ready).await;
+}
+
+async fn wait_until(controller: &Controller, holds: impl Fn(&controller::Data) -> bool) {
+    let mut changes = controller.changes();
+    loop {
+        changes.mark_unchanged();
+        let done = holds(&controller.image());
+        if done || changes.changed().await.is_err() {
+            return;
+        }
+    }
+}
