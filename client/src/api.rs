@@ -6,19 +6,21 @@
 
 use kafka_protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, AlterPartitionReassignmentsRequest,
-    ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, CreatePartitionsRequest,
-    CreateTopicsRequest, DeleteGroupsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
+    AlterUserScramCredentialsRequest, ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest,
+    CreateAclsRequest, CreatePartitionsRequest, CreateTopicsRequest, DeleteAclsRequest,
+    DeleteGroupsRequest, DeleteRecordsRequest, DeleteTopicsRequest, DescribeAclsRequest,
     DescribeClusterRequest, DescribeConfigsRequest, DescribeGroupsRequest, DescribeLogDirsRequest,
     DescribeProducersRequest, DescribeQuorumRequest, DescribeTransactionsRequest,
-    ElectLeadersRequest, EndTxnRequest, FetchRequest, FindCoordinatorRequest, HeartbeatRequest,
-    IncrementalAlterConfigsRequest, InitProducerIdRequest, JoinGroupRequest, LeaveGroupRequest,
-    ListGroupsRequest, ListOffsetsRequest, ListPartitionReassignmentsRequest,
-    ListTransactionsRequest, MetadataRequest, OffsetCommitRequest, OffsetDeleteRequest,
-    OffsetFetchRequest, ProduceRequest, SyncGroupRequest, TxnOffsetCommitRequest,
+    DescribeUserScramCredentialsRequest, ElectLeadersRequest, EndTxnRequest, FetchRequest,
+    FindCoordinatorRequest, HeartbeatRequest, IncrementalAlterConfigsRequest,
+    InitProducerIdRequest, JoinGroupRequest, LeaveGroupRequest, ListGroupsRequest,
+    ListOffsetsRequest, ListPartitionReassignmentsRequest, ListTransactionsRequest,
+    MetadataRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, ProduceRequest,
+    SaslAuthenticateRequest, SaslHandshakeRequest, SyncGroupRequest, TxnOffsetCommitRequest,
     UnregisterBrokerRequest, WriteTxnMarkersRequest,
 };
 
-use crate::claims::layouts::{self, Response, groups, members, transactions};
+use crate::claims::layouts::{self, Response, admin_security, groups, members, transactions};
 use crate::connection::Api;
 
 macro_rules! apis {
@@ -33,6 +35,8 @@ macro_rules! apis {
 
 apis! {
     MetadataRequest, "Metadata", 12, layouts::METADATA;
+    SaslHandshakeRequest, "SaslHandshake", 1, layouts::sasl::SASL_HANDSHAKE;
+    SaslAuthenticateRequest, "SaslAuthenticate", 2, layouts::sasl::SASL_AUTHENTICATE;
     ProduceRequest, "Produce", 12, layouts::PRODUCE;
     FetchRequest, "Fetch", 12, layouts::FETCH;
     ListOffsetsRequest, "ListOffsets", 8, layouts::LIST_OFFSETS;
@@ -71,4 +75,9 @@ apis! {
     ListTransactionsRequest, "ListTransactions", 1, transactions::LIST_TRANSACTIONS;
     DescribeTransactionsRequest, "DescribeTransactions", 0, transactions::DESCRIBE_TRANSACTIONS;
     DescribeProducersRequest, "DescribeProducers", 0, transactions::DESCRIBE_PRODUCERS;
+    DescribeAclsRequest, "DescribeAcls", 3, admin_security::DESCRIBE_ACLS;
+    CreateAclsRequest, "CreateAcls", 3, admin_security::CREATE_ACLS;
+    DeleteAclsRequest, "DeleteAcls", 3, admin_security::DELETE_ACLS;
+    DescribeUserScramCredentialsRequest, "DescribeUserScramCredentials", 0, admin_security::DESCRIBE_USERS;
+    AlterUserScramCredentialsRequest, "AlterUserScramCredentials", 0, admin_security::ALTER_USERS;
 }

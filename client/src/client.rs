@@ -16,7 +16,7 @@ use crate::config::Config;
 use crate::error::About;
 use crate::{
     Consumer, ConsumerConfig, Error, ErrorCode, Isolation, Producer, ProducerConfig, Result,
-    TopicPartition,
+    Security, TopicPartition,
 };
 
 /// A client of one cluster. Clones share its connections.
@@ -66,7 +66,15 @@ impl Client {
     /// # Errors
     /// [`Error::Unreachable`] if none of them answers.
     pub async fn connect(config: Config) -> Result<Self> {
-        let client = Self { cluster: Arc::new(Cluster::new(config)) };
+        Self::connect_with(config, Security::default()).await
+    }
+
+    /// The same with TLS, SASL or both.
+    ///
+    /// # Errors
+    /// As [`Client::connect`], and one with an [`Error::security_failure`] if a certificate or the login is rejected.
+    pub async fn connect_with(config: Config, security: Security) -> Result<Self> {
+        let client = Self { cluster: Arc::new(Cluster::new(config).with_security(security)) };
         // The broker that is asked may be on its way down while the others are there.
         client.retry(|| "metadata", || client.cluster.refresh(Scope::All)).await?;
         Ok(client)

@@ -18,7 +18,7 @@ use uuid::Uuid;
 use crate::config::{Config, LONGEST};
 use crate::connection::Connection;
 use crate::error::About;
-use crate::{Error, ErrorCode, Result};
+use crate::{Error, ErrorCode, Result, Security};
 
 /// The number of a broker in its cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -121,6 +121,7 @@ pub(crate) enum Lane {
 #[derive(Debug)]
 pub(crate) struct Cluster {
     pub(crate) config: Config,
+    security: Security,
     state: Mutex<State>,
 }
 
@@ -160,7 +161,11 @@ impl Cluster {
     pub(crate) fn new(mut config: Config) -> Self {
         config.request_timeout = config.request_timeout.min(LONGEST);
         config.backoff_max = config.backoff_max.min(LONGEST);
-        Self { config, state: Mutex::default() }
+        Self { config, security: Security::default(), state: Mutex::default() }
+    }
+
+    pub(crate) fn with_security(self, security: Security) -> Self {
+        Self { security, ..self }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -207,8 +212,14 @@ impl Cluster {
     /// Those of the connection, and the error code of the one topic asked for.
     pub(crate) async fn refresh(&self, scope: Scope<'_>) -> Result<()> {
         let connection = self.any().await?;
-        let answer = connection.call(&metadata_request(scope)).await?;
-        self.remember(answer, scope)
+        let is_first = self.state().addresses.is_empty();
+        match connection.call(&metadata_request(scope)).await {
+            Ok(answer) => self.remember(answer, scope),
+            Err(error) if is_first => {
+                Err(connection.diagnose(error, &self.config, &self.security).await)
+            }
+            Err(error) => Err(error),
+        }
     }
 
     fn remember(&self, answer: MetadataResponse, scope: Scope<'_>) -> Result<()> {
@@ -294,7 +305,7 @@ impl Cluster {
             brokers: format!("broker {}", broker.0),
             reason: "not in the cluster metadata".into(),
         })?;
-        Connection::open(&address, &self.config).await
+        Connection::open(&address, &self.config, &self.security).await
     }
 
     /// A connection to the broker that changes topics, or to any if none is named.
@@ -335,15 +346,15 @@ impl Cluster {
         let mut reason = "no bootstrap address configured".to_owned();
         let mut refused = None;
         for address in &self.config.bootstrap {
-            match Connection::open(address, &self.config).await {
+            match Connection::open(address, &self.config, &self.security).await {
                 Ok(connection) => {
                     let connection = Arc::new(connection);
                     self.state().bootstrap = Some(Arc::clone(&connection));
                     return Ok(connection);
                 }
-                Err(Error::Unreachable { reason: why, .. }) => reason = why,
-                // Somebody is there who does not answer as a broker does.
+                // It rejects the client, or is not a broker.
                 Err(error) if !error.is_retriable() => refused = Some(error),
+                Err(Error::Unreachable { reason: why, .. }) => reason = why,
                 Err(error) => reason = error.to_string(),
             }
         }

@@ -13,7 +13,7 @@ pub struct Config {
     pub bootstrap: Vec<String>,
     /// The name brokers log for this client. Default: `jangbu-client`.
     pub client_id: String,
-    /// Time for a TCP connection and its version negotiation. Resolving the name may take `request_timeout` before
+    /// Time for a connection, with its TLS handshake, version negotiation and login. Resolving the name may take `request_timeout` before
     /// that. Default: 5 s.
     pub connect_timeout: Duration,
     /// Time for one request; a connection that exceeds it is given up. Default: 30 s.

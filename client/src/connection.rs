@@ -1,4 +1,4 @@
-//! One TCP connection to one broker: pipelined requests, answered in order, matched by correlation id.
+//! One connection to one broker: pipelined requests, answered in order, matched by correlation id.
 //!
 //! Invariants:
 //! - Requests go out in the order of [`Connection::submit`], which never waits.
@@ -6,12 +6,14 @@
 //! - Once anything went wrong the connection is dead for good: every waiter and every later caller is
 //!   told the same reason. A request that timed out kills it too, since answers behind it are stuck.
 //!
-//! Not here: which broker to ask and when to try again (`cluster.rs`).
+//! Not here: which broker to ask and when to try again (`cluster.rs`); TLS (`stream.rs`) and SASL (`login.rs`).
 
 mod dial;
+mod login;
+mod stream;
+mod writer;
 
 use std::collections::HashMap;
-use std::io::IoSlice;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
@@ -20,20 +22,17 @@ use kafka_protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
-use tokio::io::AsyncWriteExt;
-use tokio::net::TcpStream;
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::{mpsc, oneshot};
 use tracing::Instrument;
 
+use self::login::Session;
+use self::stream::{ReadHalf, WriteHalf};
+use self::writer::Writer;
 use crate::claims::{self, layouts};
 use crate::config::Config;
 use crate::frame::Frames;
 use crate::metrics::{Count, Metrics};
-use crate::{Error, Result};
-
-/// Bytes of waiting requests that are written with one call.
-const WRITE_BYTES: usize = 256 << 10;
+use crate::{Error, Result, Security};
 
 /// A request this client sends, with the versions it was written for.
 ///
@@ -47,14 +46,14 @@ pub(crate) trait Api: Request {
     const RESPONSE: &'static layouts::Response;
 }
 
-/// A connection after version negotiation.
+/// A connection after version negotiation and login.
 #[derive(Debug)]
 pub(crate) struct Connection {
     shared: Arc<Shared>,
     versions: HashMap<i16, (i16, i16)>,
     transaction_version: i16,
     request_timeout: Duration,
-    tasks: [tokio::task::AbortHandle; 2],
+    tasks: Vec<tokio::task::AbortHandle>,
 }
 
 #[derive(Debug)]
@@ -72,6 +71,8 @@ struct State {
     /// `None` once the connection is dead.
     outgoing: Option<mpsc::UnboundedSender<Outgoing>>,
     death: Option<Arc<str>>,
+    /// Whether TLS caused the death. With TLS 1.3, a rejected client certificate fails only the first read.
+    is_tls_failure: bool,
 }
 
 /// A request as it is written, in pieces, so that large ones are not copied together.
@@ -98,60 +99,75 @@ pub(crate) struct Pending<R> {
 }
 
 impl Connection {
-    /// Connects to `address` and asks which versions the broker supports.
+    /// Connects to `address`, asks which versions the broker supports, and logs in.
     ///
     /// # Errors
     /// [`Error::Unreachable`], [`Error::Timeout`], or whatever the broker answers.
-    pub(crate) async fn open(address: &str, config: &Config) -> Result<Self> {
-        let opened = Self::connect(address, config).await;
+    pub(crate) async fn open(address: &str, config: &Config, security: &Security) -> Result<Self> {
+        let opened = Self::connect(address, config, security).await;
         let what = if opened.is_ok() { Count::Connections } else { Count::ConnectionsFailed };
         config.metrics.count(what, 1);
         opened
     }
 
-    async fn connect(address: &str, config: &Config) -> Result<Self> {
-        let unreachable =
-            |reason| Error::Unreachable { about: None, brokers: address.to_owned(), reason };
+    async fn connect(address: &str, config: &Config, security: &Security) -> Result<Self> {
         // Not within the connect timeout: glibc takes 5 s to pass over a name server that is down.
         let limit = config.request_timeout.max(config.connect_timeout);
-        let addresses = dial::resolve(address, limit).await;
-        let addresses = addresses.map_err(|error| unreachable(error.to_string()))?;
+        let resolved = dial::resolve(address, limit).await;
+        let resolved = resolved.map_err(|error| Error::unreachable(address, error))?;
         let opening = async {
-            let stream = dial::connect(addresses).await;
-            let stream = stream.map_err(|error| unreachable(error.to_string()))?;
-            let _ = stream.set_nodelay(true);
-            let mut connection = Self::start(stream, address, config);
-            connection.negotiate().await?;
+            let halves = stream::open(address, resolved, security).await?;
+            let (mut connection, mut writer) = Self::start(halves, address, config);
+            let negotiated = connection.negotiate(&mut writer).await;
+            negotiated.map_err(|error| connection.shared.tls_failure().unwrap_or(error))?;
+            let session = match &security.sasl {
+                Some(sasl) => Some(Session::open(&connection, &mut writer, sasl).await?),
+                None => None,
+            };
+            connection.tasks.push(tokio::spawn(writer.run(session)).abort_handle());
             Ok(connection)
         };
-        let opened = tokio::time::timeout(config.connect_timeout, opening).await;
+        // Boxed, so that the handshakes do not enlarge the future of every request.
+        let opened = tokio::time::timeout(config.connect_timeout, Box::pin(opening)).await;
         let ms = config.connect_timeout.as_millis();
-        opened.unwrap_or_else(|_| Err(unreachable(format!("no response within {ms} ms"))))
+        opened.unwrap_or_else(|_| {
+            Err(Error::unreachable(address, format!("no response within {ms} ms")))
+        })
     }
 
-    /// Connects without version negotiation, for the one request of jangbu's own that a starting broker serves.
+    /// Connects without version negotiation and login, for the one request of jangbu's own that a starting broker serves.
     ///
     /// # Errors
     /// [`Error::Unreachable`]. The caller bounds the time.
-    pub(crate) async fn open_for(key: i16, address: &str, config: &Config) -> Result<Self> {
-        let dialing =
-            async { dial::connect(dial::resolve(address, config.request_timeout).await?).await };
-        let stream = dialing.await.map_err(|error| Error::Unreachable {
-            about: None,
-            brokers: address.to_owned(),
-            reason: error.to_string(),
-        })?;
-        let _ = stream.set_nodelay(true);
-        let mut connection = Self::start(stream, address, config);
+    pub(crate) async fn open_for(
+        key: i16,
+        address: &str,
+        config: &Config,
+        security: &Security,
+    ) -> Result<Self> {
+        let resolved = dial::resolve(address, config.request_timeout).await;
+        let resolved = resolved.map_err(|error| Error::unreachable(address, error))?;
+        let halves = stream::open(address, resolved, security).await?;
+        let (mut connection, writer) = Self::start(halves, address, config);
+        connection.tasks.push(tokio::spawn(writer.run(None)).abort_handle());
         connection.versions.insert(key, (0, 0));
         Ok(connection)
     }
 
-    fn start(stream: TcpStream, address: &str, config: &Config) -> Self {
-        let (reader, writer) = stream.into_split();
+    /// Starts reading. Submitted requests wait until the writer runs.
+    fn start(
+        (reader, stream): (ReadHalf, WriteHalf),
+        address: &str,
+        config: &Config,
+    ) -> (Self, Writer) {
         let (outgoing, requests) = mpsc::unbounded_channel();
-        let state =
-            State { next_id: 0, waiting: HashMap::new(), outgoing: Some(outgoing), death: None };
+        let state = State {
+            next_id: 0,
+            waiting: HashMap::new(),
+            outgoing: Some(outgoing),
+            death: None,
+            is_tls_failure: false,
+        };
         let shared = Arc::new(Shared {
             broker: address.to_owned(),
             client_id: StrBytes::from_string(config.client_id.clone()),
@@ -159,26 +175,27 @@ impl Connection {
             state: Mutex::new(state),
         });
         let reading = read_answers(reader, Arc::clone(&shared), config.frame_bytes_max);
-        let writing = write_requests(writer, requests, Arc::clone(&shared));
-        let tasks = [tokio::spawn(reading).abort_handle(), tokio::spawn(writing).abort_handle()];
-        Self {
+        let timeout = config.request_timeout;
+        let writer = Writer { stream, requests, shared: Arc::clone(&shared), timeout };
+        let connection = Self {
             shared,
             versions: HashMap::new(),
             transaction_version: 0,
-            request_timeout: config.request_timeout,
-            tasks,
-        }
+            request_timeout: timeout,
+            tasks: vec![tokio::spawn(reading).abort_handle()],
+        };
+        (connection, writer)
     }
 
     /// Asks with the newest version; a broker that does not know it answers in version 0 (KIP-511).
-    async fn negotiate(&mut self) -> Result<()> {
+    async fn negotiate(&mut self, writer: &mut Writer) -> Result<()> {
         let request = ApiVersionsRequest::default()
             .with_client_software_name(StrBytes::from_static_str("jangbu"))
             .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
-        let answer = self.submit_version(&request, 3, self.request_timeout)?.bytes().await?;
+        let answer = writer.send(request.clone(), 3).await?.bytes().await?;
         let mut answer = decode_api_versions(answer, 3)?;
         if answer.error_code == UNSUPPORTED_VERSION {
-            let bytes = self.submit_version(&request, 0, self.request_timeout)?.bytes().await?;
+            let bytes = writer.send(request, 0).await?.bytes().await?;
             answer = decode_api_versions(bytes, 0)?;
         }
         Error::check(answer.error_code, None, || {
@@ -238,7 +255,7 @@ impl Connection {
     ) -> Result<Pending<R>> {
         let client_id = &self.shared.client_id;
         let answer = self.enqueue(|id| encode_pieces::<R>(version, id, client_id, body))?;
-        Ok(self.pending(answer, version, self.request_timeout + extra))
+        Ok(Pending::new(&self.shared, answer, version, self.request_timeout + extra))
     }
 
     /// The same for a request that is not answered: [`Pending::written`].
@@ -247,20 +264,7 @@ impl Connection {
         let client_id = &self.shared.client_id;
         let (sender, written) = oneshot::channel();
         drop(self.put(|id| encode_pieces::<R>(version, id, client_id, body), Some(sender))?);
-        Ok(self.pending(written, version, self.request_timeout))
-    }
-
-    fn pending<R: Request>(
-        &self,
-        answer: oneshot::Receiver<Result<Bytes>>,
-        version: i16,
-        timeout: Duration,
-    ) -> Pending<R> {
-        let shared = Arc::clone(&self.shared);
-        let what = std::any::type_name::<R>().rsplit("::").next().unwrap_or("a request");
-        let what = what.trim_end_matches("Request");
-        let sent = Instant::now();
-        Pending { answer, shared, version, what, sent, timeout, request: std::marker::PhantomData }
+        Ok(Pending::new(&self.shared, written, version, self.request_timeout))
     }
 
     /// Sends a request and waits for its answer.
@@ -316,7 +320,7 @@ impl Connection {
         let client_id = &self.shared.client_id;
         let answer =
             self.enqueue(|id| encode(request, version, id, client_id).map(|all| vec![all]))?;
-        Ok(self.pending(answer, version, timeout))
+        Ok(Pending::new(&self.shared, answer, version, timeout))
     }
 
     /// Queues the frame that is made for a correlation id, and returns where its answer comes.
@@ -393,6 +397,25 @@ impl Shared {
         Error::Disconnected { about: None, broker: self.broker.clone(), reason }
     }
 
+    fn tls_failure(&self) -> Option<Error> {
+        let state = self.lock();
+        let reason = state.death.as_ref().filter(|_| state.is_tls_failure)?;
+        Some(Error::tls(&self.broker, reason))
+    }
+
+    /// A correlation id for a request that bypasses the queue, and where its answer comes.
+    fn expect_answer(&self) -> Result<(i32, oneshot::Receiver<Result<Bytes>>)> {
+        let mut state = self.lock();
+        if state.death.is_some() {
+            return Err(self.disconnected(&state));
+        }
+        let (id, (sender, answer)) = (state.next_id, oneshot::channel());
+        state.next_id = id.wrapping_add(1);
+        state.waiting.insert(id, sender);
+        self.metrics.count(Count::Requests, 1);
+        Ok((id, answer))
+    }
+
     /// Hands an answer to the request it belongs to.
     fn complete(&self, body: Bytes) -> std::result::Result<(), &'static str> {
         let mut id = &body[..4];
@@ -400,6 +423,21 @@ impl Shared {
         let waiter = waiter.ok_or("response has an unknown correlation id")?;
         let _ = waiter.send(Ok(body));
         Ok(())
+    }
+}
+
+impl<R: Request> Pending<R> {
+    fn new(
+        shared: &Arc<Shared>,
+        answer: oneshot::Receiver<Result<Bytes>>,
+        version: i16,
+        timeout: Duration,
+    ) -> Self {
+        let shared = Arc::clone(shared);
+        let what = std::any::type_name::<R>().rsplit("::").next().unwrap_or("a request");
+        let what = what.trim_end_matches("Request");
+        let sent = Instant::now();
+        Self { answer, shared, version, what, sent, timeout, request: std::marker::PhantomData }
     }
 }
 
@@ -449,7 +487,7 @@ impl<R> Pending<R> {
     }
 }
 
-async fn read_answers(reader: OwnedReadHalf, shared: Arc<Shared>, frame_bytes_max: usize) {
+async fn read_answers(reader: ReadHalf, shared: Arc<Shared>, frame_bytes_max: usize) {
     let mut frames = Frames::new(reader, frame_bytes_max);
     let reason = loop {
         match frames.next().await {
@@ -459,53 +497,15 @@ async fn read_answers(reader: OwnedReadHalf, shared: Arc<Shared>, frame_bytes_ma
                 }
             }
             Ok(None) => break "closed by the broker".to_owned(),
+            Err(Error::Unreachable { reason, .. }) => {
+                shared.lock().is_tls_failure = true;
+                break reason;
+            }
             Err(error) => break error.to_string(),
         }
     };
     tracing::debug!(broker = shared.broker, reason, "connection lost");
     shared.lose(&reason);
-}
-
-async fn write_requests(
-    mut writer: OwnedWriteHalf,
-    mut requests: mpsc::UnboundedReceiver<Outgoing>,
-    shared: Arc<Shared>,
-) {
-    let (mut together, mut told) = (Vec::new(), Vec::new());
-    while let Some(first) = requests.recv().await {
-        together.extend(first.frame);
-        told.extend(first.written);
-        let mut bytes: usize = together.iter().map(Bytes::len).sum();
-        while bytes < WRITE_BYTES {
-            let Ok(next) = requests.try_recv() else { break };
-            bytes += next.frame.iter().map(Bytes::len).sum::<usize>();
-            together.extend(next.frame);
-            told.extend(next.written);
-        }
-        if let Err(error) = write_all(&mut writer, &together).await {
-            shared.lose(&error.to_string());
-            return;
-        }
-        together.clear();
-        for waiter in told.drain(..) {
-            let _ = waiter.send(Ok(Bytes::new()));
-        }
-    }
-}
-
-/// Writes pieces one behind the other without copying them together.
-async fn write_all(writer: &mut OwnedWriteHalf, pieces: &[Bytes]) -> std::io::Result<()> {
-    let mut slices: Vec<IoSlice<'_>> = pieces.iter().map(|piece| IoSlice::new(piece)).collect();
-    let mut rest = &mut slices[..];
-    // Empty pieces at the end would look like a connection that takes no more.
-    IoSlice::advance_slices(&mut rest, 0);
-    while !rest.is_empty() {
-        match writer.write_vectored(rest).await? {
-            0 => return Err(std::io::ErrorKind::WriteZero.into()),
-            written => IoSlice::advance_slices(&mut rest, written),
-        }
-    }
-    Ok(())
 }
 
 /// The version of request headers with tagged fields.
@@ -591,5 +591,7 @@ fn decode_api_versions(mut bytes: Bytes, asked: i16) -> Result<ApiVersionsRespon
     ApiVersionsResponse::decode(&mut bytes, version).map_err(|e| malformed(format!("{e:#}")))
 }
 
+#[cfg(test)]
+mod security_tests;
 #[cfg(test)]
 mod tests;

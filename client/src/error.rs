@@ -3,12 +3,14 @@
 //! Everything is cheap to clone, because one lost connection is told to every request that waited on it.
 
 mod about;
+mod security;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 pub use about::About;
 pub use kafka_protocol::ResponseError as ErrorCode;
+pub use security::SecurityFailure;
 
 /// The client's result.
 pub type Result<T> = std::result::Result<T, Error>;
@@ -29,7 +31,8 @@ pub type Result<T> = std::result::Result<T, Error>;
 /// ```
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Error {
-    /// No broker could be reached, whatever was asked for. Start one, or correct the address.
+    /// No broker could be reached, whatever was asked for. Start one, or correct the address or the TLS settings
+    /// ([`Error::security_failure`]).
     #[error("cannot connect to {brokers}: {reason}")]
     Unreachable {
         /// What was asked, where that is known.
@@ -183,7 +186,8 @@ impl Error {
     /// be in the log already: sent again, it could be there twice.
     pub fn is_retriable(&self) -> bool {
         match self {
-            Self::Unreachable { .. } | Self::Disconnected { .. } | Self::Timeout { .. } => true,
+            Self::Unreachable { .. } => self.security_failure().is_none(),
+            Self::Disconnected { .. } | Self::Timeout { .. } => true,
             Self::Broker { code, .. } => code.is_retriable(),
             Self::Undelivered { in_doubt, .. } => !in_doubt,
             _ => false,
@@ -268,6 +272,10 @@ impl Error {
     /// A refusal without words of the broker's own.
     pub(crate) fn refused(about: impl Into<About>, code: ErrorCode) -> Self {
         Self::Broker { about: Box::new(about.into()), code, message: None }
+    }
+
+    pub(crate) fn unreachable(address: &str, reason: impl ToString) -> Self {
+        Self::Unreachable { about: None, brokers: address.to_owned(), reason: reason.to_string() }
     }
 
     /// Bytes of `what` that do not decode because of `reason`.

@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
+use crate::security::tls;
 use crate::{Error, Result};
 
 /// Memory set aside before the first byte of a frame has arrived.
@@ -22,15 +23,12 @@ const TLS_ALERT: [u8; 2] = [21, 3];
 /// The body length that a frame's first four bytes claim.
 ///
 /// # Errors
-/// [`Error::Malformed`] if it is negative, shorter than a correlation id, or above `max`.
+/// [`Error::Malformed`] if it is negative, shorter than a correlation id, or above `max`; [`Error::Unreachable`] if it is a TLS alert.
 fn body_bytes(prefix: [u8; 4], max: usize) -> Result<usize> {
     let claimed = i32::from_be_bytes(prefix);
     match usize::try_from(claimed) {
         Ok(bytes) if (4..=max).contains(&bytes) => Ok(bytes),
-        _ if prefix[..2] == TLS_ALERT => {
-            let reason = "the listener uses TLS, which this client does not support";
-            Err(Error::malformed("a response frame", reason))
-        }
+        _ if prefix[..2] == TLS_ALERT => Err(Error::tls("the broker", "the listener requires TLS")),
         _ => {
             let reason = format!("length {claimed} is outside the range of 4 to {max} bytes");
             Err(Error::malformed("a response frame", reason))
@@ -56,7 +54,11 @@ impl<R: AsyncRead + Unpin> Frames<R> {
     /// Reads one frame's body, or `None` if the stream ends between frames.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>> {
         let mut prefix = [0; 4];
-        let first = self.from.read(&mut prefix).await.map_err(lost)?;
+        let first = match self.from.read(&mut prefix).await {
+            // TLS without a close_notify. Frames have lengths, so truncation is detected without it.
+            Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => 0,
+            read => read.map_err(lost)?,
+        };
         if first == 0 {
             return Ok(None);
         }
@@ -102,7 +104,10 @@ impl<R: AsyncRead + Unpin> Frames<R> {
 }
 
 fn lost(error: std::io::Error) -> Error {
-    Error::malformed("a response frame", error)
+    match tls::rejection(&error) {
+        Some(reason) => Error::tls("the broker", reason),
+        None => Error::malformed("a response frame", error),
+    }
 }
 
 #[cfg(test)]
@@ -135,7 +140,7 @@ mod tests {
     fn a_listener_for_tls_is_recognised() {
         // What Kafka 4.3 sends.
         let error = read_all(&[21, 3, 3, 0, 2, 2, 80], 1 << 20).unwrap_err();
-        assert!(error.to_string().contains("TLS, which this client does not support"), "{error}");
+        assert!(error.to_string().contains("the listener requires TLS"), "{error}");
     }
 
     #[test]

@@ -98,7 +98,15 @@ impl ClusterHealth {
     /// # Errors
     /// [`crate::Error::Unreachable`] if no broker responds, and those of the connection.
     pub async fn fetch(config: &Config) -> Result<Self> {
-        Ok(Self { view: fetch::from_any(config).await? })
+        Self::fetch_with(config, &crate::Security::default()).await
+    }
+
+    /// The same with TLS, SASL or both. A broker that requires a login does not respond while it is starting.
+    ///
+    /// # Errors
+    /// As [`ClusterHealth::fetch`].
+    pub async fn fetch_with(config: &Config, security: &crate::Security) -> Result<Self> {
+        Ok(Self { view: fetch::from_any(config, security).await? })
     }
 
     /// The broker that observed this state.

@@ -49,7 +49,7 @@
 //!
 //! [`TransactionalProducer`] writes records and consumed offsets atomically.
 //!
-//! What is deliberately not here: TLS and SASL.
+//! [`Client::connect_with`] takes a [`Security`] for TLS, SASL or both.
 
 /// The examples of the pages are compiled.
 #[cfg(doctest)]
@@ -79,15 +79,20 @@ mod protobuf;
 mod record;
 #[cfg(feature = "schema")]
 pub mod schema;
+mod security;
 mod setters;
 mod sizes;
 mod transaction;
 
+pub use admin::acls::model::{
+    Acl, AclFilter, AclOperation, AclPattern, AclPermission, AclResource, AclResourceType,
+};
 pub use admin::configs::{ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
 pub use admin::groups::{GroupDescription, GroupListing, GroupMember};
 pub use admin::offsets::Committed;
 pub use admin::producers::{OpenTransaction, ProducerState};
 pub use admin::transactions::{TransactionDescription, TransactionListing};
+pub use admin::users::{ScramCredential, ScramMechanism, UserDescription};
 pub use admin::{Broker, ClusterDescription, Move, Moving};
 pub use client::{Client, NewTopic, Position};
 pub use cluster::{BrokerId, Partition, Topic};
@@ -97,7 +102,7 @@ pub use consumer::{
     Assignor, Committer, Consumer, ConsumerConfig, GroupConfig, GroupMetadata, GroupProtocol,
     Isolation, ListenerFuture, OffsetReset, RebalanceListener, RecordBatch, TopicPartition,
 };
-pub use error::{About, Error, ErrorCode, Result};
+pub use error::{About, Error, ErrorCode, Result, SecurityFailure};
 pub use health::{ClusterHealth, HealthCheck, HealthFinding, HealthStatus};
 pub use keys::{KeyAnswer, KeyQuery, KeySearch};
 pub use metrics::{Count, Metrics};
@@ -106,6 +111,7 @@ pub use producer::{
     Acks, BatchDelivery, Delivered, Delivery, Producer, ProducerConfig, Stats, Written,
 };
 pub use record::{Header, Received, Record};
+pub use security::{Sasl, Security, TlsConfig};
 pub use sizes::{LogDirectory, ReplicaSize, TopicSize, TopicStorage};
 pub use transaction::{
     TransactionConfig, TransactionError, TransactionProtocol, TransactionResult,

@@ -21,7 +21,7 @@ mod run;
 mod summary;
 mod usage;
 
-use jangbu_client::{Client, Config};
+use jangbu_client::{Client, Config, Security};
 
 use crate::cli::{BenchCommand, LoadArgs};
 use crate::explain::BadUsage;
@@ -36,6 +36,7 @@ pub(crate) struct Side {
     pub name: String,
     /// Where its brokers are.
     pub brokers: String,
+    security: Security,
     /// Its process on this machine.
     pub pid: Option<u32>,
     /// Creates and deletes its topics.
@@ -44,10 +45,14 @@ pub(crate) struct Side {
 
 impl Side {
     /// A client with connections of its own.
-    pub(crate) async fn connect(brokers: &str) -> anyhow::Result<Client> {
-        let config = Config { client_id: "jangbu-bench".into(), ..Config::for_brokers(brokers) };
-        Ok(Client::connect(config).await?)
+    pub(crate) async fn connect(&self) -> anyhow::Result<Client> {
+        connect(&self.brokers, &self.security).await
     }
+}
+
+async fn connect(brokers: &str, security: &Security) -> anyhow::Result<Client> {
+    let config = Config::for_brokers(brokers).with_client_id("jangbu-bench");
+    Ok(Client::connect_with(config, security.clone()).await?)
 }
 
 /// Measures.
@@ -98,18 +103,20 @@ pub(crate) async fn run(command: &BenchCommand, json: bool) -> anyhow::Result<()
 }
 
 async fn sides(args: &LoadArgs) -> anyhow::Result<Vec<Side>> {
-    let brokers = clusters::meant(&args.brokers)?.brokers;
-    let given = [(Some(&brokers), args.pid), (args.against.as_ref(), args.against_pid)];
+    let first = clusters::meant(&args.brokers)?;
+    let security = first.security()?;
+    let given =
+        [(Some((first.brokers, security)), args.pid), (clusters::second(args)?, args.against_pid)];
     let mut sides = Vec::new();
-    for (at, (brokers, pid)) in given.into_iter().enumerate() {
-        let Some(brokers) = brokers else { continue };
-        let client = Side::connect(brokers).await?;
+    for (at, (cluster, pid)) in given.into_iter().enumerate() {
+        let Some((brokers, security)) = cluster else { continue };
+        let client = connect(&brokers, &security).await?;
         if let Some(pid) = pid {
             // Said now and not after the first round.
             usage::Usage::of(pid)?;
         }
-        let name = args.names.get(at).unwrap_or(brokers).clone();
-        sides.push(Side { name, brokers: brokers.clone(), pid, client });
+        let name = args.names.get(at).unwrap_or(&brokers).clone();
+        sides.push(Side { name, brokers, security, pid, client });
     }
     Ok(sides)
 }

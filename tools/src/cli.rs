@@ -1,6 +1,7 @@
 //! The command line: every flag with its default, its environment variable, and examples. Each command's own are in a file
 //! of `cli/`.
 
+pub(crate) mod acl;
 mod bench;
 mod cluster;
 pub(crate) mod config;
@@ -8,37 +9,42 @@ mod consume;
 mod get;
 pub(crate) mod group;
 pub(crate) mod health;
+mod init;
 mod inspect;
 mod produce;
 mod recover;
 pub(crate) mod schema;
+mod security;
 mod serve;
 pub(crate) mod top;
 mod topic;
 pub(crate) mod txn;
+pub(crate) mod user;
 
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
 
 pub(crate) use bench::{BenchCommand, EngineArgs, LoadArgs};
-pub(crate) use cluster::{BrokerArgs, ClusterCommand, DrainArgs};
+pub(crate) use cluster::{BrokerArgs, ClusterCommand, ClusterImportArgs, DrainArgs};
 pub(crate) use consume::{ConsumeArgs, IsolationLevel, MemberProtocol, OutputFormat};
 pub(crate) use get::GetArgs;
+pub(crate) use init::InitArgs;
 pub(crate) use inspect::{DumpArgs, InspectCommand};
 pub(crate) use produce::{InputFormat, ProduceArgs};
 pub(crate) use recover::RecoverArgs;
+pub(crate) use security::{ClientSecurityArgs, SaslMechanism};
 pub(crate) use serve::{LogStyle, ServeArgs};
 pub(crate) use topic::{AlterArgs, CreateArgs, GrowArgs, TopicCommand, TrimArgs};
 
 const EXIT_CODES: &str = "\
 Exit codes:
   0  success
-  1  a broker rejected the request, or another error occurred
+  1  a broker rejected the request, the login or a certificate, or another error occurred
   2  invalid command line
   3  no broker is reachable, or no schema registry
   4  invalid row or schema in the input
-  5  topic, partition, group, transaction, key, schema, broker or cluster not found
+  5  topic, partition, group, transaction, key, schema, user, ACL, broker or cluster not found
   6  timed out waiting for a response or acknowledgement, or a transaction timed out
 
 Named clusters are defined in ~/.config/jangbu/clusters.toml (or the file named by JANGBU_CLUSTERS):
@@ -48,6 +54,9 @@ Named clusters are defined in ~/.config/jangbu/clusters.toml (or the file named 
   [clusters.prod]
   brokers = \"a.example:9092,b.example:9092\"
   http = \"a.example:9600,b.example:9600\"
+  tls_ca = \"ca.pem\"
+  user = \"admin\"
+  password_file = \"admin.password\"
 
 Examples:
   jangbu serve
@@ -79,6 +88,8 @@ pub(crate) struct Cli {
 pub(crate) enum Command {
     /// Run a node.
     Serve(Box<ServeArgs>),
+    /// Write the certificates, secrets and configs of a secured cluster.
+    Init(InitArgs),
     /// Create, list, describe, alter, grow, trim and delete topics.
     #[command(subcommand)]
     Topic(TopicCommand),
@@ -94,6 +105,12 @@ pub(crate) enum Command {
     /// List, describe and abort transactions.
     #[command(subcommand)]
     Txn(txn::TxnCommand),
+    /// Create, list and delete users, and change their passwords.
+    #[command(subcommand)]
+    User(user::UserCommand),
+    /// Add, list and remove access control rules.
+    #[command(subcommand)]
+    Acl(acl::AclCommand),
     /// List, register, check, delete, export and import schemas.
     #[command(subcommand)]
     Schema(schema::SchemaCommand),
@@ -136,9 +153,10 @@ impl Command {
         !matches!(
             self,
             Self::Completions { .. }
+                | Self::Init(_)
                 | Self::Man { .. }
                 | Self::Inspect(_)
-                | Self::Cluster(ClusterCommand::Recover(_))
+                | Self::Cluster(ClusterCommand::Recover(_) | ClusterCommand::Import(_))
                 | Self::Bench(BenchCommand::Engine(_))
         )
     }
@@ -154,6 +172,8 @@ pub(crate) struct Brokers {
     /// Named cluster from ~/.config/jangbu/clusters.toml [default: the file's `default` entry]
     #[arg(long, id = "cluster", value_name = "NAME")]
     pub cluster: Option<String>,
+    #[command(flatten)]
+    pub security: Box<ClientSecurityArgs>,
 }
 
 fn key_value(text: &str) -> Result<(String, String), String> {

@@ -33,6 +33,7 @@ pub(crate) async fn run(command: &ClusterCommand, json: bool) -> anyhow::Result<
         ClusterCommand::Drain(DrainArgs { broker, .. }) => drain(broker, json).await,
         ClusterCommand::Remove(args) => remove(args, json).await,
         ClusterCommand::Rebalance(brokers) => rebalance(brokers, json).await,
+        ClusterCommand::Import(args) => crate::clusters::import::run(args, json),
         ClusterCommand::Recover(args) => crate::recover::run(args, json).await,
     }
 }

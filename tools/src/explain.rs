@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use jangbu_client::schema::{self, code};
-use jangbu_client::{Error, ErrorCode, TransactionError};
+use jangbu_client::{Error, ErrorCode, SecurityFailure, TransactionError};
 
 use crate::get::Missing;
 use crate::output;
@@ -22,6 +22,11 @@ const BAD_INPUT: u8 = 4;
 const NOT_FOUND: u8 = 5;
 /// A broker did not answer or acknowledge in time.
 const LATE: u8 = 6;
+
+/// How the reason for an unreachable registry begins if TLS failed.
+const TLS_FAILURE: &str = "TLS handshake failed";
+const TLS_HINT: &str = "use --tls for a TLS listener, --tls-ca FILE to trust its CA, and --tls-cert FILE for a client \
+    certificate; the host name must be in the server's certificate";
 
 /// The command line is wrong in a way that only shows when it is acted on.
 #[derive(Debug, thiserror::Error)]
@@ -80,6 +85,7 @@ fn registry_error(error: &anyhow::Error) -> Option<&schema::Error> {
 fn registry_code(error: &schema::Error) -> u8 {
     match error {
         schema::Error::InvalidArgument(_) => BAD_USAGE,
+        schema::Error::Unreachable { reason, .. } if reason.starts_with(TLS_FAILURE) => FAILED,
         schema::Error::Unreachable { .. } => UNREACHABLE,
         schema::Error::Timeout { .. } => LATE,
         schema::Error::Rejected { code: code::INVALID_SCHEMA, .. } => BAD_INPUT,
@@ -90,6 +96,7 @@ fn registry_code(error: &schema::Error) -> u8 {
 
 fn registry_hint(error: &schema::Error) -> Option<&'static str> {
     Some(match error {
+        schema::Error::Unreachable { reason, .. } if reason.starts_with(TLS_FAILURE) => TLS_HINT,
         schema::Error::Unreachable { .. } => {
             "check that the registry is running, or specify another with --registry URL"
         }
@@ -97,7 +104,11 @@ fn registry_hint(error: &schema::Error) -> Option<&'static str> {
             "check the URL; jangbu serves its registry at http://HOST:9600/registry"
         }
         schema::Error::Rejected { status: 401, .. } => {
-            "put the credentials in the URL: https://USER:PASSWORD@HOST"
+            "check --user or --token-file, or put the credentials in the URL: https://USER:PASSWORD@HOST; a named \
+             cluster's are not sent to --registry, and those used with TLS not to http:// URLs"
+        }
+        schema::Error::Rejected { status: 403, .. } => {
+            "the subjects T-key and T-value follow the ACLs of topic T; an administrator can grant access with `jangbu acl`"
         }
         schema::Error::Rejected { status: 409, .. } => {
             "change the schema, or the subject's level with `jangbu schema config SUBJECT --compatibility LEVEL`"
@@ -135,6 +146,7 @@ fn code(error: &anyhow::Error) -> u8 {
         return registry_code(error);
     }
     match client_error(error) {
+        Some(error) if error.security_failure().is_some() => FAILED,
         Some(Error::Unreachable { .. }) => UNREACHABLE,
         Some(Error::UnknownTopic { .. } | Error::UnknownPartition { .. }) => NOT_FOUND,
         Some(Error::Timeout { .. } | Error::Undelivered { .. }) => LATE,
@@ -150,12 +162,36 @@ fn code(error: &anyhow::Error) -> u8 {
     }
 }
 
+fn security_hint(failure: SecurityFailure, code: Option<ErrorCode>) -> &'static str {
+    match (failure, code) {
+        (SecurityFailure::Tls, _) => TLS_HINT,
+        (_, Some(ErrorCode::UnsupportedSaslMechanism)) => "choose one with --sasl-mechanism",
+        (_, Some(ErrorCode::IllegalSaslState)) => {
+            "check the port, or connect without a user or token"
+        }
+        (SecurityFailure::Authentication, _) => {
+            "check --user, its password and --sasl-mechanism, or --token-file; a named cluster's credentials are not \
+             used with --brokers"
+        }
+        _ => {
+            "no ACL allows this for your principal; an administrator can grant access with `jangbu acl`"
+        }
+    }
+}
+
 /// What to do next, where that is known.
 fn hint(error: &anyhow::Error) -> Option<&'static str> {
     if let Some(error) = registry_error(error) {
         return registry_hint(error);
     }
-    match client_error(error)? {
+    let error = client_error(error)?;
+    if let Some(failure) = error.security_failure() {
+        return Some(security_hint(failure, error.code()));
+    }
+    match error {
+        Error::Unreachable { reason, .. } if reason.contains("may not use TLS") => {
+            Some("check the port, or connect without --tls, --tls-ca and --tls-cert")
+        }
         Error::Unreachable { .. } => Some(
             "start a node with `jangbu serve`, or specify a running broker with --brokers HOST:PORT",
         ),
@@ -172,7 +208,7 @@ fn hint(error: &anyhow::Error) -> Option<&'static str> {
             Some("check that the broker is running, and look in its log for the cause")
         }
         Error::Disconnected { .. } => Some(
-            "if this persists, the listener may require SASL authentication, which jangbu's commands do not support",
+            "if this persists, check whether the listener requires --tls or --user, and look in the broker's log",
         ),
         Error::Unsupported { api: "GetKeys", .. } => Some(
             "key lookups require a jangbu broker; with other brokers, read the topic with `jangbu consume`",

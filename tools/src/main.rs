@@ -2,6 +2,7 @@
 //!
 //! Everything a user reads on standard output or as an error goes through `output.rs`.
 
+mod acl;
 mod bench;
 mod cli;
 mod cluster;
@@ -11,6 +12,7 @@ mod consume;
 mod explain;
 mod get;
 mod group;
+mod init;
 mod inspect;
 mod log_filter;
 mod output;
@@ -20,12 +22,14 @@ mod progress;
 mod recover;
 mod registry;
 mod schema;
+mod secret;
 mod serve;
 mod stop;
 mod timestamp;
 mod top;
 mod topic;
 mod txn;
+mod user;
 
 use std::process::ExitCode;
 
@@ -58,11 +62,14 @@ async fn run(cli: &Cli) -> anyhow::Result<()> {
     }
     match &cli.command {
         Command::Serve(args) => serve::run(args, cli.json).await,
+        Command::Init(args) => init::run(args, cli.json),
         Command::Topic(command) => topic::run(command, cli.json).await,
         Command::Config(command) => config::run(command, cli.json).await,
         Command::Cluster(command) => cluster::run(command, cli.json).await,
         Command::Group(command) => group::run(command, cli.json).await,
         Command::Txn(command) => txn::run(command, cli.json).await,
+        Command::User(command) => user::run(command, cli.json).await,
+        Command::Acl(command) => acl::run(command, cli.json).await,
         Command::Schema(command) => schema::run(command, cli.json).await,
         Command::Top(args) => top::run(args, cli.json).await,
         Command::Produce(args) => produce::run(args, cli.json).await,

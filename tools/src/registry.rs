@@ -11,12 +11,13 @@ use clap::Args;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use jangbu_client::schema::{self as api, Definition, Registry, RegistryConfig};
-use jangbu_client::{Client, ConfigResource};
+use jangbu_client::{Client, ConfigResource, SecurityFailure};
 use jangbu_schemas::frame::Tag;
 use jangbu_schemas::{Import, Schema, SchemaType};
 
 use crate::cli::Brokers;
-use crate::{clusters, output, topic};
+use crate::clusters::{self, Cluster};
+use crate::{output, secret, topic};
 
 /// The read-only broker config with the URL of the broker's own registry.
 const URL_CONFIG: &str = "jangbu.schema.registry.url";
@@ -69,23 +70,55 @@ pub(crate) async fn connect(args: &RegistryArgs, brokers: &Brokers) -> anyhow::R
 }
 
 /// A client for the registry of `--registry`, `JANGBU_REGISTRY` (unless `--cluster` is given), the named cluster or the
-/// brokers, in that order. It sends no request to the registry yet.
+/// brokers, in that order. Only the last two get a named cluster's credentials. It sends no request to the registry yet.
 ///
 /// # Errors
-/// If the URL is invalid, or has to come from brokers that are unreachable or have none.
+/// If the URL or the credentials are invalid, or the URL has to come from brokers that are unreachable or have none.
 pub(crate) async fn client(args: &RegistryArgs, brokers: &Brokers) -> anyhow::Result<Registry> {
-    let variable = std::env::var("JANGBU_REGISTRY").ok();
-    let variable = variable.filter(|urls| !urls.is_empty() && brokers.cluster.is_none());
-    let urls = match args.registry.clone().or(variable) {
-        Some(urls) => urls,
-        None => match clusters::meant(brokers)?.registry {
+    let variable = secret::variable("JANGBU_REGISTRY").filter(|_| brokers.cluster.is_none());
+    let (urls, security) = if let Some(urls) = args.registry.clone() {
+        let config = brokers.security.command_config.as_deref();
+        (urls, clusters::security_for_given_address(brokers, config)?)
+    } else if let Some(urls) = variable {
+        (urls, clusters::security_for_given_address(brokers, None)?)
+    } else {
+        let cluster = clusters::meant(brokers)?;
+        let security = cluster.security()?;
+        let urls = match cluster.registry.clone() {
             Some(urls) => urls,
-            None => async { advertised(&topic::connect(brokers).await?).await }
-                .await
-                .context("cannot find the schema registry (specify it with --registry URL)")?,
-        },
+            None => discover(&cluster, brokers).await.context(
+                "cannot find the schema registry (specify it with --registry URL, or `registry` in the named cluster)",
+            )?,
+        };
+        (urls, security)
     };
-    Ok(Registry::new(RegistryConfig::for_urls(&urls))?)
+    let urls = with_schemes(&urls, security.uses_tls());
+    Ok(Registry::with_security(RegistryConfig::for_urls(&urls), security)?)
+}
+
+/// The advertised URLs, or those of the cluster's HTTP addresses for a user who may not read broker configs.
+async fn discover(cluster: &Cluster, brokers: &Brokers) -> anyhow::Result<String> {
+    let is_denied = |error: &anyhow::Error| {
+        let failure = error.downcast_ref().and_then(jangbu_client::Error::security_failure);
+        failure == Some(SecurityFailure::Authorization)
+    };
+    match advertised(&topic::connect(brokers).await?).await {
+        Err(error) if is_denied(&error) && !cluster.http.is_empty() => {
+            let urls =
+                cluster.http.iter().map(|http| format!("{}/registry", http.trim_end_matches('/')));
+            Ok(urls.collect::<Vec<_>>().join(","))
+        }
+        urls => urls,
+    }
+}
+
+/// With TLS, a URL without a scheme is `https`.
+fn with_schemes(urls: &str, uses_tls: bool) -> String {
+    let complete = urls.split(',').map(str::trim).map(|url| match url {
+        _ if !uses_tls || url.is_empty() || url.contains("://") => url.to_owned(),
+        _ => format!("https://{url}"),
+    });
+    complete.collect::<Vec<_>>().join(",")
 }
 
 /// The URLs that the brokers advertise, comma-separated.
@@ -100,7 +133,9 @@ async fn advertised(client: &Client) -> anyhow::Result<String> {
         let patience = if urls.is_empty() { Duration::MAX } else { GRACE };
         match tokio::time::timeout(patience, responses.next()).await {
             Ok(Some(Ok(configs))) => {
-                let url = configs.into_iter().find(|config| config.name == URL_CONFIG);
+                let url = configs
+                    .into_iter()
+                    .find(|config| config.name == URL_CONFIG && config.is_read_only);
                 urls.extend(url.and_then(|config| config.value).filter(|url| !url.is_empty()));
             }
             Ok(Some(Err(error))) => failure = Some(error),

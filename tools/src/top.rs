@@ -27,7 +27,7 @@ use std::io::{IsTerminal, stdin, stdout};
 use std::time::Duration;
 
 use anyhow::bail;
-use jangbu_client::Client;
+use jangbu_client::{Client, Security};
 use ratatui::DefaultTerminal;
 use ratatui::crossterm::event::{self, Event};
 use serde_json::{Map, Value};
@@ -36,6 +36,7 @@ use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use self::app::App;
 use self::look::Look;
+use self::syncs::Endpoint;
 use self::view::View;
 use crate::cli::top::TopArgs;
 use crate::explain::BadUsage;
@@ -46,6 +47,7 @@ use crate::{clusters, output};
 const PATIENCE: Duration = Duration::from_secs(10);
 /// How often the thread that waits for keys looks whether the screen is still there.
 const GLANCE: Duration = Duration::from_millis(100);
+const LOCAL_HTTP: &str = "127.0.0.1:9600";
 /// Keys that wait to be acted on.
 const KEYS: usize = 64;
 
@@ -57,10 +59,7 @@ pub(crate) async fn run(args: &TopArgs, json: bool) -> anyhow::Result<()> {
         ));
     }
     let client = connect(&args.brokers).await?;
-    let http = match &args.http {
-        Some(http) => http.clone(),
-        None => clusters::meant(&args.brokers)?.http(),
-    };
+    let http = endpoints(args)?;
     if args.once {
         return once(&client, &http, args, json).await;
     }
@@ -70,7 +69,23 @@ pub(crate) async fn run(args: &TopArgs, json: bool) -> anyhow::Result<()> {
     shown
 }
 
-async fn look(client: &Client, http: &[String]) -> Result<Look, String> {
+/// The default address gets no credentials, because it need not belong to the cluster.
+fn endpoints(args: &TopArgs) -> anyhow::Result<Vec<Endpoint>> {
+    let (flags, cluster) = (&args.brokers, clusters::meant(&args.brokers)?);
+    let (addresses, security) = match &args.http {
+        Some(http) => {
+            let config = flags.security.command_config.as_deref();
+            (http, clusters::security_for_given_address(flags, config)?)
+        }
+        None if cluster.http.is_empty() => {
+            return Ok(vec![Endpoint::new(LOCAL_HTTP, &Security::default())?]);
+        }
+        None => (&cluster.http, cluster.security()?),
+    };
+    addresses.iter().map(|address| Endpoint::new(address, &security)).collect()
+}
+
+async fn look(client: &Client, http: &[Endpoint]) -> Result<Look, String> {
     match timeout(PATIENCE, Look::at(client, http)).await {
         Ok(Ok(look)) => Ok(look),
         Ok(Err(error)) => Err(error.to_string()),
@@ -79,7 +94,12 @@ async fn look(client: &Client, http: &[String]) -> Result<Look, String> {
 }
 
 /// Prints all tables after two looks, so that there are rates.
-async fn once(client: &Client, http: &[String], args: &TopArgs, json: bool) -> anyhow::Result<()> {
+async fn once(
+    client: &Client,
+    http: &[Endpoint],
+    args: &TopArgs,
+    json: bool,
+) -> anyhow::Result<()> {
     let mut app = App::default();
     for pause in [0, args.interval] {
         sleep(Duration::from_secs(pause)).await;
@@ -102,7 +122,7 @@ async fn once(client: &Client, http: &[String], args: &TopArgs, json: bool) -> a
 /// Looks again and again, until nobody wants to know.
 async fn look_on(
     client: Client,
-    http: Vec<String>,
+    http: Vec<Endpoint>,
     every: Duration,
     seen: Sender<Result<Look, String>>,
 ) {
@@ -135,7 +155,7 @@ fn read_events(events: &Sender<Event>) {
 async fn show(
     terminal: &mut DefaultTerminal,
     client: Client,
-    http: Vec<String>,
+    http: Vec<Endpoint>,
     args: &TopArgs,
 ) -> anyhow::Result<()> {
     let (told, mut events) = mpsc::channel(KEYS);

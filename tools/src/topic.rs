@@ -4,8 +4,8 @@ mod partitions;
 pub(crate) mod warning;
 
 use jangbu_client::{
-    BrokerId, Client, Config, ConfigEntry, ConfigResource, ConfigSource, NewTopic, Partition,
-    Position, TopicPartition, TopicStorage,
+    BrokerId, Client, Config, ConfigEntry, ConfigResource, ConfigSource, ErrorCode, NewTopic,
+    Partition, Position, TopicPartition, TopicStorage,
 };
 use serde_json::{Value, json};
 
@@ -33,11 +33,13 @@ pub(crate) async fn run(command: &TopicCommand, json: bool) -> anyhow::Result<()
 
 /// Connects as every client command does.
 pub(crate) async fn connect(brokers: &Brokers) -> anyhow::Result<Client> {
-    let config = Config::for_brokers(&clusters::meant(brokers)?.brokers).with_client_id("jangbu");
-    Ok(Client::connect(config).await?)
+    let cluster = clusters::meant(brokers)?;
+    let config = Config::for_brokers(&cluster.brokers).with_client_id("jangbu");
+    Ok(Client::connect_with(config, cluster.security()?).await?)
 }
 
-fn say(as_json: bool, text: &str, value: Value) -> anyhow::Result<()> {
+/// Prints the result of a command as text or as JSON.
+pub(crate) fn say(as_json: bool, text: &str, value: Value) -> anyhow::Result<()> {
     if as_json {
         output::json_line(&value)?
     } else {
@@ -135,7 +137,13 @@ async fn describe(client: &Client, name: &str, json: bool) -> anyhow::Result<()>
         end: end.get(place).copied(),
     });
     let extents: Vec<Extent> = extents.collect();
-    let mut configs = client.configs(&ConfigResource::Topic(name.to_owned())).await?;
+    let mut configs = match client.configs(&ConfigResource::Topic(name.to_owned())).await {
+        Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
+            tracing::warn!("configs are not shown: no ACL allows DescribeConfigs on the topic");
+            Vec::new()
+        }
+        configs => configs?,
+    };
     configs.retain(|config| config.source == ConfigSource::Own);
     // Another broker may refuse DescribeLogDirs, and the rest is useful without it.
     let storage = client.storage_of_leaders(&topic).await.ok();

@@ -5,8 +5,10 @@
 //! Not here: those about groups (`layouts/groups.rs`), of what their members ask (`layouts/members.rs`), and about
 //! transactions (`layouts/transactions.rs`).
 
+pub(crate) mod admin_security;
 pub(crate) mod groups;
 pub(crate) mod members;
+pub(crate) mod sasl;
 pub(crate) mod transactions;
 
 /// What stands in a field.

@@ -8,16 +8,18 @@ use std::ops::RangeInclusive;
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, AlterPartitionReassignmentsRequest,
-    ApiVersionsResponse, ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest,
-    CreatePartitionsRequest, CreateTopicsRequest, DeleteGroupsRequest, DeleteRecordsRequest,
-    DeleteTopicsRequest, DescribeClusterRequest, DescribeConfigsRequest, DescribeGroupsRequest,
+    AlterUserScramCredentialsRequest, ApiVersionsResponse, ConsumerGroupDescribeRequest,
+    ConsumerGroupHeartbeatRequest, CreateAclsRequest, CreatePartitionsRequest, CreateTopicsRequest,
+    DeleteAclsRequest, DeleteGroupsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
+    DescribeAclsRequest, DescribeClusterRequest, DescribeConfigsRequest, DescribeGroupsRequest,
     DescribeLogDirsRequest, DescribeProducersRequest, DescribeQuorumRequest,
-    DescribeTransactionsRequest, ElectLeadersRequest, EndTxnRequest, FetchRequest,
-    FindCoordinatorRequest, HeartbeatRequest, IncrementalAlterConfigsRequest,
-    InitProducerIdRequest, JoinGroupRequest, LeaveGroupRequest, ListGroupsRequest,
-    ListOffsetsRequest, ListPartitionReassignmentsRequest, ListTransactionsRequest,
-    MetadataRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, ProduceRequest,
-    ResponseHeader, SyncGroupRequest, TxnOffsetCommitRequest, UnregisterBrokerRequest,
+    DescribeTransactionsRequest, DescribeUserScramCredentialsRequest, ElectLeadersRequest,
+    EndTxnRequest, FetchRequest, FindCoordinatorRequest, HeartbeatRequest,
+    IncrementalAlterConfigsRequest, InitProducerIdRequest, JoinGroupRequest, LeaveGroupRequest,
+    ListGroupsRequest, ListOffsetsRequest, ListPartitionReassignmentsRequest,
+    ListTransactionsRequest, MetadataRequest, OffsetCommitRequest, OffsetDeleteRequest,
+    OffsetFetchRequest, ProduceRequest, ResponseHeader, SaslAuthenticateRequest,
+    SaslHandshakeRequest, SyncGroupRequest, TxnOffsetCommitRequest, UnregisterBrokerRequest,
     WriteTxnMarkersRequest,
 };
 use kafka_protocol::protocol::{Decodable, HeaderVersion};
@@ -62,9 +64,11 @@ fn api_versions() -> Case {
 }
 
 fn every() -> Vec<(Case, i16)> {
-    let all: [fn() -> Case; 40] = [
+    let all: [fn() -> Case; _] = [
         api_versions,
         case::<MetadataRequest>,
+        case::<SaslHandshakeRequest>,
+        case::<SaslAuthenticateRequest>,
         case::<ProduceRequest>,
         case::<FetchRequest>,
         case::<ListOffsetsRequest>,
@@ -103,6 +107,11 @@ fn every() -> Vec<(Case, i16)> {
         case::<ListTransactionsRequest>,
         case::<TxnOffsetCommitRequest>,
         case::<WriteTxnMarkersRequest>,
+        case::<AlterUserScramCredentialsRequest>,
+        case::<CreateAclsRequest>,
+        case::<DeleteAclsRequest>,
+        case::<DescribeAclsRequest>,
+        case::<DescribeUserScramCredentialsRequest>,
     ];
     let each = |make: fn() -> Case| make().versions.map(move |version| (make(), version));
     all.into_iter().flat_map(each).collect()

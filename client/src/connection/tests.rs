@@ -12,9 +12,9 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 
 use super::{Api, Connection, decode_api_versions};
-use crate::Error;
 use crate::config::Config;
 use crate::frame::Frames;
+use crate::{Error, Security};
 
 /// The peer's side of a connection.
 struct Peer(TcpStream);
@@ -54,7 +54,9 @@ async fn pair(config: Config) -> (Connection, Peer) {
         peer.negotiate().await;
         peer
     };
-    let (connection, peer) = tokio::join!(Connection::open(&address, &config), accepting);
+    let security = Security::default();
+    let (connection, peer) =
+        tokio::join!(Connection::open(&address, &config, &security), accepting);
     (connection.unwrap(), peer)
 }
 

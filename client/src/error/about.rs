@@ -10,6 +10,8 @@ pub struct About {
     pub(super) partition: Option<i32>,
     pub(super) offset: Option<i64>,
     pub(super) group: Option<String>,
+    /// Marks a TLS failure, for which the exhaustive [`super::Error`] has no variant.
+    pub(super) is_tls: bool,
 }
 
 impl About {

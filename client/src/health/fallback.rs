@@ -22,7 +22,7 @@ use crate::client::topic_name;
 use crate::cluster::format_address;
 use crate::connection::Connection;
 use crate::keys::GET_KEYS;
-use crate::{Config, Error, ErrorCode, Result};
+use crate::{Config, Error, ErrorCode, Result, Security};
 
 /// How long a broker may take to accept a connection, and the quorum to describe itself.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -47,12 +47,13 @@ pub(super) async fn observe(
     connection: &Connection,
     address: &str,
     config: &Config,
+    security: &Security,
 ) -> Result<Observed> {
     let all = MetadataRequest::default().with_topics(None).with_allow_auto_topic_creation(false);
     let metadata = connection.call(&all).await?;
     let min_insync = min_insync(connection, &metadata).await?;
     let mut nodes = nodes(connection, &metadata).await?;
-    let (quorum, upgraded) = tokio::join!(quorum(connection), probe(&mut nodes, config));
+    let (quorum, upgraded) = tokio::join!(quorum(connection), probe(&mut nodes, config, security));
     if let Some(upgraded) = upgraded {
         return Ok(Observed::Upgraded(upgraded));
     }
@@ -105,11 +106,15 @@ async fn nodes(
 }
 
 /// Marks the brokers that do not respond as down. Returns early with a connection to one that supports DescribeHealth.
-async fn probe(nodes: &mut BTreeMap<i32, Node>, config: &Config) -> Option<Connection> {
+async fn probe(
+    nodes: &mut BTreeMap<i32, Node>,
+    config: &Config,
+    security: &Security,
+) -> Option<Connection> {
     let config = config.clone().with_connect_timeout(TIMEOUT);
     let mut probes = Vec::new();
     for node in nodes.values_mut().filter(|node| node.state() == State::Running) {
-        probes.push(probe_one(node, &config));
+        probes.push(probe_one(node, &config, security));
     }
     let mut probes = stream::iter(probes).buffer_unordered(PROBES_MAX);
     while let Some(opened) = probes.next().await {
@@ -120,8 +125,8 @@ async fn probe(nodes: &mut BTreeMap<i32, Node>, config: &Config) -> Option<Conne
     None
 }
 
-async fn probe_one(node: &mut Node, config: &Config) -> Option<Connection> {
-    let opened = Connection::open(&node.address, config).await.ok();
+async fn probe_one(node: &mut Node, config: &Config, security: &Security) -> Option<Connection> {
+    let opened = Connection::open(&node.address, config, security).await.ok();
     if opened.is_none() {
         node.set_state(State::Down);
     }

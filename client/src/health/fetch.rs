@@ -11,7 +11,7 @@ use super::fallback;
 use super::view::{Source, View};
 use super::wire::{self, State};
 use crate::connection::Connection;
-use crate::{Config, Error, Result};
+use crate::{Config, Error, Result, Security};
 
 /// The delay between requests to the first few bootstrap brokers, so that a healthy cluster is usually surveyed once.
 const STAGGER: Duration = Duration::from_millis(100);
@@ -25,11 +25,11 @@ const REQUEST_MAX: Duration = Duration::from_secs(8);
 
 /// # Errors
 /// The most informative error, if no broker delivers a view.
-pub(super) async fn from_any(config: &Config) -> Result<View> {
+pub(super) async fn from_any(config: &Config, security: &Security) -> Result<View> {
     let config = &config.clone().with_request_timeout(config.request_timeout.min(REQUEST_MAX));
     let attempts = (0..).zip(&config.bootstrap).map(|(position, address): (u32, _)| async move {
         sleep(STAGGER * position.min(STAGGERED_MAX)).await;
-        from_one(address, config).await
+        from_one(address, config, security).await
     });
     let mut attempts: FuturesUnordered<_> = attempts.collect();
     let (mut reason, mut failure) = ("no bootstrap address configured".to_owned(), None);
@@ -44,6 +44,7 @@ pub(super) async fn from_any(config: &Config) -> Result<View> {
                 }
                 return Ok(best);
             }
+            Err(error) if error.security_failure().is_some() => failure = Some(error),
             Err(Error::Unreachable { reason: why, .. }) => reason = why,
             Err(error) => failure = Some(error),
         }
@@ -57,21 +58,33 @@ fn rank(view: &View) -> (bool, usize, bool) {
     (view.is_current(), up.count(), view.serves(view.snapshot.node))
 }
 
-async fn from_one(address: &str, config: &Config) -> Result<View> {
-    let opening = pin!(Connection::open(address, config));
+async fn from_one(address: &str, config: &Config, security: &Security) -> Result<View> {
+    let opening = pin!(Connection::open(address, config, security));
     // A starting broker leaves ApiVersions waiting, and serves DescribeHealth only as a connection's first request.
     let starting = async {
         sleep(STARTING_AFTER).await;
-        survey(&Connection::open_for(wire::KEY, address, config).await?).await
+        survey(&Connection::open_for(wire::KEY, address, config, security).await?).await
     };
     let connection = tokio::select! {
         opened = opening => opened?,
-        Ok(view) = starting => return Ok(view),
+        Ok(view) = starting, if security.sasl.is_none() => return Ok(view),
     };
-    if connection.lists(wire::KEY) {
-        return survey(&connection).await;
+    match observe(&connection, address, config, security).await {
+        Ok(view) => Ok(view),
+        Err(error) => Err(connection.diagnose(error, config, security).await),
     }
-    match fallback::observe(&connection, address, config).await? {
+}
+
+async fn observe(
+    connection: &Connection,
+    address: &str,
+    config: &Config,
+    security: &Security,
+) -> Result<View> {
+    if connection.lists(wire::KEY) {
+        return survey(connection).await;
+    }
+    match fallback::observe(connection, address, config, security).await? {
         fallback::Observed::View(view) => Ok(view),
         fallback::Observed::Upgraded(connection) => survey(&connection).await,
     }
@@ -79,5 +92,8 @@ async fn from_one(address: &str, config: &Config) -> Result<View> {
 
 async fn survey(connection: &Connection) -> Result<View> {
     let response = connection.call_own(wire::KEY, wire::NAME, &[]).await?;
-    Ok(View::new(wire::decode(response)?, Source::Survey))
+    let snapshot = wire::decode(response)?;
+    let code = i16::try_from(snapshot.error_code).unwrap_or(-1);
+    Error::check(code, None, || "describe the cluster's health")?;
+    Ok(View::new(snapshot, Source::Survey))
 }

@@ -36,6 +36,8 @@ pub(super) struct Snapshot {
     pub(super) metadata_version: u32,
     #[prost(string, tag = "8")]
     pub(super) waiting_for: String,
+    #[prost(int32, tag = "9")]
+    pub(super) error_code: i32,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Enumeration)]

@@ -172,6 +172,20 @@ impl Queue {
         }
     }
 
+    /// Fails every waiting batch because the client is not admitted. One that may be in the log says so.
+    pub(super) fn deny(&mut self, error: &Error, now: Instant, outcome: &mut Outcome) {
+        self.seal();
+        let (failed, ready) = (std::mem::take(&mut self.failed), std::mem::take(&mut self.ready));
+        for mut batch in failed.into_iter().chain(ready) {
+            batch.refused = None;
+            let error = match batch.in_doubt || batch.is_split() {
+                true => self.undelivered(&batch, true, now.duration_since(batch.created), error),
+                false => error.clone(),
+            };
+            self.give_up(batch, &error, outcome);
+        }
+    }
+
     /// Gives up the identity. Only abandoned batches may be left; their answers are ignored.
     pub(super) fn restart(&mut self, outcome: &mut Outcome) {
         for batch in self.in_flight.drain(..) {

@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 
 use super::gate::{Addition, Session};
 use super::outgoing::Outcome;
-use super::queue::{Answer, Due, Lease, Limits};
+use super::queue::{Answer, Due, Lease, Limits, Queue};
 use super::request::{Load, Sent, failed, read_answer};
 use super::{Acks, Shared, add};
 use crate::batch::{Identity, Sealed};
@@ -374,7 +374,12 @@ impl Sender {
         match event {
             Event::Connected { broker, result } => {
                 if let Err(error) = &result {
-                    tracing::warn!(broker = broker.0, %error, "connection failed; retrying");
+                    let is_led = |queue: &Queue| {
+                        cluster.leader(&queue.topic, queue.partition) == Some(broker)
+                    };
+                    if !self.deny(error, is_led) {
+                        tracing::warn!(broker = broker.0, %error, "connection failed; retrying");
+                    }
                     self.mark_all_stale(broker);
                 } else if self.shared.config.acks == Acks::None {
                     // A broker closes the connection instead of an answer that it does not lead.
@@ -384,7 +389,12 @@ impl Sender {
                 broker.connecting.ended(result.is_ok(), &cluster);
             }
             Event::Identified(result) => {
-                if let Err(error) = &result {
+                let lacks_id = |queue: &Queue| {
+                    self.lease.is_none_or(|lease| lease.generation < queue.generation())
+                };
+                if let Err(error) = &result
+                    && !self.deny(error, lacks_id)
+                {
                     tracing::warn!(%error, "cannot obtain a producer id; retrying");
                 }
                 self.identifying.ended(result.is_ok(), &cluster);
@@ -416,6 +426,24 @@ impl Sender {
                 self.produced(&batches, result);
             }
         }
+    }
+
+    /// If `error` is a security failure, which retries do not resolve, fails the records of the queues that it blocks.
+    fn deny(&self, error: &Error, is_blocked: impl Fn(&Queue) -> bool) -> bool {
+        if error.security_failure().is_none() {
+            return false;
+        }
+        let (mut queues, mut outcome) = (self.shared.queues(), Outcome::default());
+        for index in 0..queues.all.len() {
+            let queue = &mut queues.all[index];
+            if queue.in_flight.is_empty() && is_blocked(queue) {
+                queue.deny(error, Instant::now(), &mut outcome);
+                queues.finish(index, &mut outcome);
+            }
+        }
+        drop(queues);
+        self.settle(&outcome);
+        true
     }
 
     /// The leader of these partitions may be elsewhere by now.

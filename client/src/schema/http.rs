@@ -3,6 +3,7 @@
 //! Invariants:
 //! - Every request of the client may be repeated safely.
 //! - Redirects are not followed, so credentials go only to the URL that they came with.
+//! - The credentials of a `Security` with TLS are not sent to an `http` URL.
 
 #[cfg(test)]
 mod tests;
@@ -12,9 +13,9 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
-use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
+use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue, USER_AGENT};
 use hyper::{Method, Request, StatusCode};
-use hyper_rustls::{ConfigBuilderExt, HttpsConnector, HttpsConnectorBuilder};
+use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
@@ -25,6 +26,7 @@ use serde_json::Value;
 use super::endpoint::{self, Endpoint};
 use super::{Error, RegistryConfig, Result};
 use crate::config::LONGEST;
+use crate::{Security, TlsConfig};
 
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 const ACCEPTED: &str = "application/vnd.schemaregistry.v1+json, application/json";
@@ -40,21 +42,22 @@ pub(super) struct Http {
     /// Until the first response, a failure to connect is taken for a wrong address and is not retried.
     has_responded: AtomicBool,
     config: RegistryConfig,
+    security: Security,
 }
 
 impl Http {
-    pub(super) fn new(config: RegistryConfig) -> Result<Self> {
+    pub(super) fn new(config: RegistryConfig, security: Security) -> Result<Self> {
         let endpoints = endpoint::parse_list(&config.urls)?;
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
         tcp.set_connect_timeout(Some(config.connect_timeout.min(LONGEST)));
-        let connector = HttpsConnectorBuilder::new().with_tls_config(tls(&endpoints)?);
+        let connector = HttpsConnectorBuilder::new().with_tls_config(tls(&endpoints, &security)?);
         let connector = connector.https_or_http().enable_http1().wrap_connector(tcp);
         let client =
             Client::builder(TokioExecutor::new()).pool_timer(TokioTimer::new()).build(connector);
         let (preferred, has_responded) = Default::default();
-        Ok(Self { client, endpoints, preferred, has_responded, config })
+        Ok(Self { client, endpoints, preferred, has_responded, config, security })
     }
 
     pub(super) fn urls(&self) -> impl Iterator<Item = &str> {
@@ -113,16 +116,18 @@ impl Http {
         if body.is_some() {
             request = request.header(CONTENT_TYPE, MEDIA_TYPE);
         }
-        if let Some(authorization) = &endpoint.authorization {
+        let after = self.config.request_timeout;
+        let authorization = tokio::time::timeout(after, self.authorization(endpoint)).await;
+        let late = || Error::Timeout { url: url.clone(), after };
+        if let Some(authorization) = authorization.map_err(|_| late())?? {
             request = request.header(AUTHORIZATION, authorization);
         }
         let request = request
             .body(Full::new(body.clone().unwrap_or_default()))
             .map_err(|error| Error::InvalidArgument(format!("invalid request: {error}")))?;
-        let after = self.config.request_timeout;
         let (status, body) = tokio::time::timeout(after, self.exchange(url, request))
             .await
-            .map_err(|_| Error::Timeout { url: url.clone(), after })??;
+            .map_err(|_| late())??;
         if !status.is_success() {
             return Err(rejection(url, status, &body));
         }
@@ -131,6 +136,20 @@ impl Http {
             url: url.clone(),
             reason: format!("not the JSON of a schema registry: {error}"),
         })
+    }
+
+    /// The URL's own credentials, or else those of the `Security`.
+    async fn authorization(&self, endpoint: &Endpoint) -> Result<Option<HeaderValue>> {
+        let is_downgrade = self.security.uses_tls() && !endpoint.url.starts_with("https:");
+        if endpoint.authorization.is_some() || is_downgrade {
+            return Ok(endpoint.authorization.clone());
+        }
+        let failed = |error: &dyn std::error::Error| Error::InvalidArgument(error.to_string());
+        let value = self.security.http_authorization().await.map_err(|error| failed(&error))?;
+        let Some(value) = value else { return Ok(None) };
+        let mut value = HeaderValue::try_from(value).map_err(|error| failed(&error))?;
+        value.set_sensitive(true);
+        Ok(Some(value))
     }
 
     async fn exchange(
@@ -153,23 +172,27 @@ impl Http {
     }
 }
 
-/// Trusts the system's certificates, or those in `SSL_CERT_FILE` and `SSL_CERT_DIR`. Plain HTTP needs none.
-fn tls(endpoints: &[Endpoint]) -> Result<rustls::ClientConfig> {
-    let failed = |reason: String| Error::InvalidArgument(format!("cannot set up TLS: {reason}"));
-    #[allow(deprecated, reason = "the other provider, aws-lc, is a large C build")]
+/// The TLS settings of `security`, or else the defaults. Plain HTTP needs no root certificates.
+fn tls(endpoints: &[Endpoint], security: &Security) -> Result<rustls::ClientConfig> {
+    if let Some(config) = &security.tls {
+        return Ok(rustls::ClientConfig::clone(config));
+    }
+    if endpoints.iter().any(|endpoint| endpoint.url.starts_with("https:")) {
+        return TlsConfig::default()
+            .load()
+            .map_err(|error| Error::InvalidArgument(error.to_string()));
+    }
     let provider = rustls::crypto::aws_lc_rs::default_provider();
     let builder = rustls::ClientConfig::builder_with_provider(provider.into())
         .with_safe_default_protocol_versions()
-        .map_err(|error| failed(error.to_string()))?;
-    let builder = if endpoints.iter().any(|endpoint| endpoint.url.starts_with("https:")) {
-        builder.with_native_roots().map_err(|error| failed(error.to_string()))?
-    } else {
-        builder.with_root_certificates(rustls::RootCertStore::empty())
-    };
-    Ok(builder.with_no_client_auth())
+        .map_err(|error| Error::InvalidArgument(format!("cannot set up TLS: {error}")))?;
+    Ok(builder.with_root_certificates(rustls::RootCertStore::empty()).with_no_client_auth())
 }
 
-fn unreachable(url: &str, mut error: &dyn std::error::Error) -> Error {
+fn unreachable(url: &str, mut error: &(dyn std::error::Error + 'static)) -> Error {
+    if let Some(reason) = crate::security::tls::rejection(error) {
+        return Error::Unreachable { url: url.to_owned(), reason };
+    }
     while let Some(cause) = error.source() {
         error = cause;
     }

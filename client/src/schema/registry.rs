@@ -13,6 +13,7 @@ use serde_json::json;
 use super::cache::Cache;
 use super::http::Http;
 use super::{Definition, Dependency, Error, RegistryConfig, Result, SubjectVersion, Tag};
+use crate::Security;
 
 /// The length of a chain of references.
 const REFERENCE_DEPTH_MAX: usize = 64;
@@ -52,9 +53,18 @@ impl Registry {
     /// # Errors
     /// [`Error::InvalidArgument`] for an invalid URL, or for `https` on a system without root certificates.
     pub fn new(config: RegistryConfig) -> Result<Self> {
+        Self::with_security(config, Security::default())
+    }
+
+    /// The same with the certificates of `security` for `https` URLs, and its password or token as basic or bearer
+    /// authentication. Credentials in a URL take precedence. If `security` uses TLS, its own are not sent to `http` URLs.
+    ///
+    /// # Errors
+    /// As [`Registry::new`].
+    pub fn with_security(config: RegistryConfig, security: Security) -> Result<Self> {
         let (bytes, age) = (config.cache_bytes_max, Some(config.cache_age_max));
         Ok(Self(Arc::new(Shared {
-            http: Http::new(config)?,
+            http: Http::new(config, security)?,
             cache_bytes_max: bytes,
             schemas: Cache::new(bytes, None),
             versions: Cache::new(bytes, age),

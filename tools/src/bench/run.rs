@@ -184,7 +184,7 @@ pub(crate) async fn measure(load: &Load, side: &Side) -> anyhow::Result<Run> {
     }
     let mut producers = Vec::new();
     for _ in 0..load.producers {
-        producers.push(Side::connect(&side.brokers).await?.producer(load.producer.clone()));
+        producers.push(side.connect().await?.producer(load.producer.clone()));
     }
     side.client.create_topic(&topic).await?;
     let measuring = async {

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand};
 use jangbu_client::{Acks, Compression};
 
 use super::{Brokers, key_value, positive_duration_ms};
@@ -64,12 +64,20 @@ const LONGEST: u64 = 365 * 24 * 3600;
 
 /// A load on a broker.
 #[derive(Debug, Args)]
+#[command(group = ArgGroup::new("second").multiple(true))]
 pub(crate) struct LoadArgs {
     #[command(flatten)]
     pub brokers: Brokers,
-    /// Second cluster to compare with; runs alternate between the two with the same workload
-    #[arg(long, value_name = "HOST:PORT,...")]
+    /// Second cluster to compare with; runs alternate between the two with the same workload. It gets none of the
+    /// first cluster's TLS and SASL settings
+    #[arg(long, value_name = "HOST:PORT,...", group = "second")]
     pub against: Option<String>,
+    /// Kafka client.properties file with the second cluster's TLS and SASL settings, and its brokers unless --against is given
+    #[arg(long, value_name = "FILE", group = "second")]
+    pub against_config: Option<PathBuf>,
+    /// Named cluster to compare with
+    #[arg(long, value_name = "NAME", group = "second", conflicts_with_all = ["against", "against_config"])]
+    pub against_cluster: Option<String>,
     /// Labels for the clusters in the results [default: their addresses]
     #[arg(long, value_name = "NAME[,NAME]", value_delimiter = ',', num_args = 1..=2)]
     pub names: Vec<String>,
@@ -77,7 +85,7 @@ pub(crate) struct LoadArgs {
     #[arg(long, value_name = "PID")]
     pub pid: Option<u32>,
     /// Process id of the second broker
-    #[arg(long, value_name = "PID", requires = "against")]
+    #[arg(long, value_name = "PID", requires = "second")]
     pub against_pid: Option<u32>,
     /// Number of partitions in the topic
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(i32).range(1..))]

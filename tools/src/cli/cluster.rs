@@ -1,5 +1,7 @@
 //! The arguments of `jangbu cluster`.
 
+use std::path::PathBuf;
+
 use clap::{Args, Subcommand};
 
 use super::Brokers;
@@ -40,6 +42,31 @@ Examples:
     Rebalance(Brokers),
     /// Continue from the surviving brokers after a majority is lost for good. Runs offline, and can lose acknowledged records.
     Recover(super::RecoverArgs),
+    /// Add a named cluster with the brokers and the TLS and SASL settings of a Kafka client.properties file.
+    #[command(after_help = "\
+A password and inline certificates are written to files beside clusters.toml, which only you can read.
+
+Examples:
+  jangbu cluster import prod client.properties
+  jangbu cluster import prod client.properties --brokers a.example:9093,b.example:9093")]
+    Import(ClusterImportArgs),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ClusterImportArgs {
+    /// Name for the cluster
+    pub name: String,
+    /// Properties file of a Java or librdkafka client
+    pub file: PathBuf,
+    /// Comma-separated bootstrap brokers [default: the file's bootstrap.servers]
+    #[arg(long, value_name = "HOST:PORT,...")]
+    pub brokers: Option<String>,
+    /// HTTP addresses of jangbu nodes, for `jangbu top`
+    #[arg(long, value_name = "HOST:PORT,...")]
+    pub http: Option<String>,
+    /// Schema registry URLs, which get the same credentials as the brokers
+    #[arg(long, value_name = "URL")]
+    pub registry: Option<String>,
 }
 
 /// A broker of the cluster.

@@ -189,7 +189,7 @@ pub(crate) struct ExportArgs {
 pub(crate) struct ImportArgs {
     /// File written by `jangbu schema export`, or - for standard input [default: standard input]
     pub file: Option<PathBuf>,
-    /// Copy from the registry at this URL instead of a file
+    /// Copy from the registry at this URL instead of a file; it gets only the credentials in the URL
     #[arg(long, value_name = "URL", conflicts_with = "file")]
     pub from: Option<String>,
     /// Do not copy compatibility settings and subject modes

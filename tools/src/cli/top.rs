@@ -30,7 +30,7 @@ Examples:
 pub(crate) struct TopArgs {
     #[command(flatten)]
     pub brokers: Brokers,
-    /// HTTP addresses of jangbu nodes, for fsync latency [default: those of the named cluster, otherwise
+    /// HTTP addresses of jangbu nodes, for fsync latency; each may start with http:// or https:// [default: those of the named cluster, otherwise
     /// 127.0.0.1:9600]
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',')]
     pub http: Option<Vec<String>>,

@@ -7,7 +7,7 @@ mod verdict;
 use std::time::Duration;
 
 use anyhow::bail;
-use jangbu_client::{BrokerId, ClusterHealth, Config, Error};
+use jangbu_client::{BrokerId, ClusterHealth, Config, Error, Security};
 use tokio::time::{Instant, sleep, timeout};
 
 use self::verdict::Verdict;
@@ -21,13 +21,14 @@ const PAUSE: Duration = Duration::from_millis(500);
 const REMIND: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(args: &HealthArgs, json: bool) -> anyhow::Result<()> {
-    let brokers = clusters::meant(&args.brokers)?.brokers;
-    let config = Config::for_brokers(&brokers).with_client_id("jangbu");
+    let cluster = clusters::meant(&args.brokers)?;
+    let config = Config::for_brokers(&cluster.brokers).with_client_id("jangbu");
+    let security = cluster.security()?;
     let begun = Instant::now();
-    let mut outcome = check(&config, args).await;
+    let mut outcome = check(&config, &security, args).await;
     if let Some(limit_ms) = args.wait {
         let limit = limit_ms.map_or(Duration::MAX, Duration::from_millis);
-        let waiting = wait(&config, args, &mut outcome, json);
+        let waiting = wait(&config, &security, args, &mut outcome, json);
         // When the time is up, the last outcome stands.
         let _ = timeout(limit.saturating_sub(begun.elapsed()), waiting).await;
     }
@@ -46,8 +47,8 @@ pub(super) async fn run(args: &HealthArgs, json: bool) -> anyhow::Result<()> {
     Ok(printed?)
 }
 
-async fn check(config: &Config, args: &HealthArgs) -> anyhow::Result<Verdict> {
-    let health = ClusterHealth::fetch(config).await?;
+async fn check(config: &Config, security: &Security, args: &HealthArgs) -> anyhow::Result<Verdict> {
+    let health = ClusterHealth::fetch_with(config, security).await?;
     let checks = match args.can_stop {
         None => health.checks(),
         Some(id) => health.checks_for_stopping(BrokerId(id)).ok_or_else(|| {
@@ -69,6 +70,7 @@ async fn check(config: &Config, args: &HealthArgs) -> anyhow::Result<Verdict> {
 /// Replaces `outcome` until it passes or is an error that waiting cannot resolve.
 async fn wait(
     config: &Config,
+    security: &Security,
     args: &HealthArgs,
     outcome: &mut anyhow::Result<Verdict>,
     json: bool,
@@ -81,7 +83,7 @@ async fn wait(
             remind_at = begun.elapsed() + REMIND;
         }
         sleep(PAUSE).await;
-        *outcome = check(config, args).await;
+        *outcome = check(config, security, args).await;
     }
 }
 

@@ -10,7 +10,7 @@ use jangbu_client::{
     TopicPartition,
 };
 
-use super::syncs::{self, Syncs};
+use super::syncs::{Endpoint, Syncs};
 
 /// Groups that are asked about at once: a coordinator answers one after the other, but the way there counts once.
 const GROUPS_AT_ONCE: usize = 32;
@@ -43,7 +43,7 @@ impl Look {
     /// # Errors
     /// When brokers, topics, ends or the list of groups cannot be had. A group that cannot be described, for
     /// instance because it has just been deleted, is left out.
-    pub(super) async fn at(client: &Client, http: &[String]) -> Result<Self, Error> {
+    pub(super) async fn at(client: &Client, http: &[Endpoint]) -> Result<Self, Error> {
         let cluster = client.describe_cluster().await?;
         let topics: BTreeMap<String, Vec<Partition>> = client
             .list_topics()
@@ -69,8 +69,8 @@ impl Look {
             .collect()
             .await;
         let mut told = Vec::new();
-        for address in http {
-            told.push((address.clone(), syncs::ask(address).await.map_err(|e| e.to_string())));
+        for endpoint in http {
+            told.push((endpoint.name.clone(), endpoint.ask().await.map_err(|e| e.to_string())));
         }
         Ok(Self { at, cluster, topics, ends, bytes, groups, syncs: told })
     }

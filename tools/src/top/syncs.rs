@@ -1,10 +1,11 @@
 //! How long a node's syncs take, from the histogram on its metrics page.
 
+use std::io::ErrorKind;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use jangbu_client::{Error, Security, TlsConfig};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 const NAME: &str = "jangbu_engine_sync_duration_seconds";
@@ -16,22 +17,66 @@ const PATIENCE: Duration = Duration::from_secs(2);
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Syncs(Vec<(f64, u64)>);
 
-/// Asks a node's HTTP port.
-pub(super) async fn ask(address: &str) -> anyhow::Result<Syncs> {
-    let page = timeout(PATIENCE, page(address)).await.context("request timed out")??;
-    Syncs::parse(&page).context("no fsync metrics")
+/// A node's HTTP port.
+#[derive(Debug)]
+pub(super) struct Endpoint {
+    /// As the user wrote it.
+    pub(super) name: String,
+    address: String,
+    security: Security,
 }
 
-async fn page(address: &str) -> anyhow::Result<String> {
-    let mut stream = TcpStream::connect(address).await.context("not reachable")?;
-    let request = format!("GET /metrics HTTP/1.0\r\nHost: {address}\r\n\r\n");
-    stream.write_all(request.as_bytes()).await?;
-    let mut page = String::new();
-    stream.take(PAGE_MAX).read_to_string(&mut page).await?;
-    if !page.lines().next().is_some_and(|status| status.contains(" 200")) {
-        bail!("no metrics endpoint");
+impl Endpoint {
+    /// `name` is `[http[s]://]HOST:PORT`; without a scheme it uses TLS if `security` does. Credentials that come with TLS
+    /// are not sent without it.
+    pub(super) fn new(name: &str, security: &Security) -> anyhow::Result<Self> {
+        let (scheme, address) = name.split_once("://").unwrap_or(("", name));
+        let security = match (scheme.to_ascii_lowercase().as_str(), security.uses_tls()) {
+            _ if name.contains('@') => bail!("an HTTP address cannot have credentials; use --user"),
+            ("", _) | ("http", false) | ("https", true) => security.clone(),
+            ("http", true) => Security::default(),
+            ("https", false) => security.clone().with_tls(&TlsConfig::default())?,
+            _ => bail!("invalid HTTP address {name:?}: expected [http[s]://]HOST:PORT"),
+        };
+        Ok(Self {
+            name: name.to_owned(),
+            address: address.trim_end_matches('/').to_owned(),
+            security,
+        })
     }
-    Ok(page)
+
+    pub(super) async fn ask(&self) -> anyhow::Result<Syncs> {
+        let page = timeout(PATIENCE, self.page()).await.context("request timed out")??;
+        Syncs::parse(&page).context("no fsync metrics")
+    }
+
+    async fn page(&self) -> anyhow::Result<String> {
+        let mut stream = match self.security.open_stream(&self.address).await {
+            Err(error) if error.is_retriable() => bail!("not reachable"),
+            Err(Error::Unreachable { reason, .. }) => bail!(reason),
+            stream => stream?,
+        };
+        let authorization = self.security.http_authorization().await?;
+        let header =
+            authorization.map(|value| format!("Authorization: {value}\r\n")).unwrap_or_default();
+        let request = format!("GET /metrics HTTP/1.0\r\nHost: {}\r\n{header}\r\n", self.address);
+        stream.write_all(request.as_bytes()).await?;
+        stream.flush().await?;
+        let mut page = Vec::new();
+        // Servers may close TLS without a close_notify.
+        if let Err(error) = stream.take(PAGE_MAX).read_to_end(&mut page).await
+            && error.kind() != ErrorKind::UnexpectedEof
+        {
+            return Err(error.into());
+        }
+        let page = String::from_utf8_lossy(&page).into_owned();
+        match page.split(' ').nth(1) {
+            Some("200") => Ok(page),
+            Some("401") => bail!("authentication required"),
+            Some("403") => bail!("no ACL allows Describe on the cluster"),
+            _ => bail!("no metrics endpoint"),
+        }
+    }
 }
 
 impl Syncs {

@@ -7,6 +7,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpSocket};
 
 use crate::schema::{Definition, Error, Registry, RegistryConfig, SchemaType, Tag};
+use crate::{Sasl, Security, TlsConfig};
 
 type Requests = Arc<Mutex<Vec<String>>>;
 
@@ -113,4 +114,24 @@ async fn an_endless_chain_of_references_is_refused() {
     let root = Definition::new(SchemaType::Avro, "").with_reference("first", "s", 1);
     assert!(matches!(registry(&address).dependencies(&root).await, Err(Error::InvalidSchema(_))));
     assert_eq!(requests.lock().unwrap().len(), 65);
+}
+
+#[tokio::test]
+async fn a_login_is_sent_unless_the_url_has_its_own_or_would_lose_tls() {
+    let (address, requests) = serve(|_| (200, "[]".into())).await;
+    let token = Sasl::oauth_bearer(|| std::future::ready(Ok::<_, String>("a.b.c".to_owned())));
+    let password = Security::default().with_sasl(Sasl::scram_sha_512("me", "pw"));
+    let ca = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap().cert.pem();
+    let with_tls = password.clone().with_tls(&TlsConfig::default().with_ca_pem(ca)).unwrap();
+    for (user, security, expected) in [
+        ("", Security::default().with_sasl(token), Some("Bearer a.b.c")),
+        ("", password.clone(), Some("Basic bWU6cHc=")),
+        ("a:b@", password, Some("Basic YTpi")),
+        ("", with_tls, None),
+    ] {
+        let config = RegistryConfig::for_urls(&format!("http://{user}{address}"));
+        Registry::with_security(config, security).unwrap().subjects(false).await.unwrap();
+        let head = requests.lock().unwrap().pop().unwrap();
+        assert_eq!(head.lines().find_map(|line| line.strip_prefix("authorization: ")), expected);
+    }
 }

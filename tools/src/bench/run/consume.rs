@@ -21,7 +21,7 @@ pub(super) async fn measure(
 ) -> anyhow::Result<Run> {
     let total = (load.bytes / load.size).max(1) as u64;
     fill(load, producers, topic, total).await?;
-    let mut consumer = Side::connect(&side.brokers).await?.consumer(ConsumerConfig::default());
+    let mut consumer = side.connect().await?.consumer(ConsumerConfig::default());
     for partition in 0..load.partitions {
         consumer.assign_at(topic, partition, Position::Earliest).await?;
     }

@@ -226,7 +226,7 @@ async fn collect(
 /// Somebody who reads all partitions.
 async fn reader(load: &Load, side: &Side, topic: &str) -> anyhow::Result<Consumer> {
     let config = ConsumerConfig { wait_max: POLL, ..ConsumerConfig::default() };
-    let mut consumer = Side::connect(&side.brokers).await?.consumer(config);
+    let mut consumer = side.connect().await?.consumer(config);
     for partition in 0..load.partitions {
         consumer.assign_at(topic, partition, Position::Earliest).await?;
     }

@@ -58,7 +58,7 @@ pub(super) async fn measure(
         let (payload, topic, is_stopped) =
             (payload.clone(), topic.to_owned(), Arc::clone(&is_stopped));
         async move {
-            let client = Side::connect(&side.brokers).await?;
+            let client = side.connect().await?;
             let producer = client.transactional_producer(config).await?;
             anyhow::Ok(Writer { producer, payload, topic, commit, number: at.into(), is_stopped })
         }

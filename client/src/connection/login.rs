@@ -1,0 +1,184 @@
+//! The SASL exchanges of a connection: the login, and re-authentication before the session expires (KIP-368).
+//!
+//! Invariant: no other mechanism than the configured one is tried, whatever the broker offers.
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use kafka_protocol::messages::{
+    SaslAuthenticateRequest, SaslHandshakeRequest, SaslHandshakeResponse,
+};
+use kafka_protocol::protocol::StrBytes;
+
+use super::Connection;
+use super::writer::Writer;
+use crate::config::LONGEST;
+use crate::security::sasl::{Mechanism, Password, Tokens};
+use crate::security::scram::{Exchange, Hash};
+use crate::{Config, Error, ErrorCode, Result, Sasl, Security};
+
+/// After version 0, tokens would be sent as bare frames.
+const HANDSHAKE_VERSION: i16 = 1;
+/// The share of a session's lifetime after which it is renewed.
+const RENEW_AFTER: f64 = 0.85;
+/// Kafka closes a connection that re-authenticates more often.
+const RENEW_INTERVAL_MIN: Duration = Duration::from_secs(1);
+/// The characters of a broker's message that are kept.
+const MESSAGE_CHARS_MAX: usize = 512;
+
+/// The authenticated state of one connection.
+pub(super) struct Session {
+    sasl: Sasl,
+    broker: String,
+    /// Of SaslAuthenticate.
+    version: i16,
+    /// `None` if the session does not expire.
+    renew_at: Option<Instant>,
+}
+
+impl Session {
+    pub(super) async fn open(
+        connection: &Connection,
+        writer: &mut Writer,
+        sasl: &Sasl,
+    ) -> Result<Self> {
+        let version = connection.version::<SaslAuthenticateRequest>()?;
+        let broker = connection.shared.broker.clone();
+        let mut session = Self { sasl: sasl.clone(), broker, version, renew_at: None };
+        session.log_in(writer).await?;
+        Ok(session)
+    }
+
+    pub(super) fn is_due(&self) -> bool {
+        self.renew_at.is_some_and(|at| at <= Instant::now())
+    }
+
+    pub(super) async fn renew(&mut self, writer: &mut Writer) -> Result<()> {
+        self.log_in(writer).await?;
+        self.renew_at = self.renew_at.map(|at| at.max(Instant::now() + RENEW_INTERVAL_MIN));
+        Ok(())
+    }
+
+    async fn log_in(&mut self, writer: &mut Writer) -> Result<()> {
+        self.handshake(writer).await?;
+        match &self.sasl.clone().0 {
+            Mechanism::Plain(credentials) => {
+                let message = format!("\0{}\0{}", credentials.user, credentials.password.as_str());
+                self.authenticate(writer, message).await.map(drop)
+            }
+            Mechanism::Scram(hash, credentials) => self.scram(writer, *hash, credentials).await,
+            Mechanism::OAuthBearer(tokens) => self.oauth_bearer(writer, tokens).await,
+        }
+    }
+
+    async fn handshake(&self, writer: &mut Writer) -> Result<()> {
+        let mechanism = StrBytes::from_static_str(self.sasl.mechanism());
+        let request = SaslHandshakeRequest::default().with_mechanism(mechanism);
+        let response = writer.send(request, HANDSHAKE_VERSION).await?.answer().await?;
+        let message = match ErrorCode::try_from_code(response.error_code) {
+            Some(ErrorCode::UnsupportedSaslMechanism) => {
+                format!("the listener supports only {}", mechanisms(&response))
+            }
+            Some(ErrorCode::IllegalSaslState) => "the listener does not use SASL".to_owned(),
+            _ => String::new(),
+        };
+        Error::check(response.error_code, Some(&message), || self.about())
+    }
+
+    /// Sends one message and returns the broker's.
+    async fn authenticate(&mut self, writer: &mut Writer, message: String) -> Result<Bytes> {
+        let request = SaslAuthenticateRequest::default().with_auth_bytes(message.into());
+        let response = writer.send(request, self.version).await?.answer().await?;
+        let message = response.error_message.as_deref().map(printable);
+        Error::check(response.error_code, message.as_deref(), || self.about())?;
+        let lifetime_ms = u64::try_from(response.session_lifetime_ms).ok().filter(|ms| *ms > 0);
+        let lifetime = lifetime_ms.map(|ms| Duration::from_millis(ms).min(LONGEST));
+        self.renew_at = lifetime.map(|lifetime| Instant::now() + lifetime.mul_f64(RENEW_AFTER));
+        Ok(response.auth_bytes)
+    }
+
+    async fn scram(
+        &mut self,
+        writer: &mut Writer,
+        hash: Hash,
+        credentials: &Password,
+    ) -> Result<()> {
+        let exchange = Exchange::new(&credentials.user).map_err(|reason| self.failed(reason))?;
+        let first = self.authenticate(writer, exchange.first()).await?;
+        let challenge = exchange.challenge(&first).map_err(|reason| self.failed(reason))?;
+        let salted = credentials.salted(hash, &challenge.salt, challenge.iterations).await;
+        let salted = salted.map_err(|reason| self.failed(reason))?;
+        let last = self.authenticate(writer, challenge.response(hash, &salted)).await?;
+        challenge.verify(hash, &salted, &last).map_err(|reason| self.failed(reason))
+    }
+
+    /// RFC 7628. A rejection comes as a challenge, which the client must acknowledge.
+    async fn oauth_bearer(&mut self, writer: &mut Writer, tokens: &Tokens) -> Result<()> {
+        let token =
+            tokens.get().await.map_err(|reason| Error::unreachable(&self.broker, reason))?;
+        let message = format!("n,,\x01auth=Bearer {}\x01\x01", token.as_str());
+        let challenge = self.authenticate(writer, message).await?;
+        if challenge.is_empty() {
+            return Ok(());
+        }
+        match self.authenticate(writer, "\x01".to_owned()).await {
+            Err(error @ Error::Broker { .. }) => Err(error),
+            _ => Err(self.failed(printable(&String::from_utf8_lossy(&challenge)))),
+        }
+    }
+
+    fn about(&self) -> String {
+        let user = self.sasl.user().map(|user| format!(" as {}", printable(user)));
+        let (broker, mechanism) = (&self.broker, self.sasl.mechanism());
+        format!("log in to {broker}{} with {mechanism}", user.unwrap_or_default())
+    }
+
+    fn failed(&self, reason: String) -> Error {
+        authentication_failed(self.about(), reason)
+    }
+}
+
+impl Connection {
+    /// The cause of `error`, which ended the first request after ApiVersions. A SASL listener closes the connection of a
+    /// client that does not log in, like a broker that is stopping; a handshake on a new connection tells them apart.
+    pub(crate) async fn diagnose(
+        &self,
+        error: Error,
+        config: &Config,
+        security: &Security,
+    ) -> Error {
+        let has_sasl = self.version::<SaslHandshakeRequest>().is_ok();
+        if !has_sasl || security.sasl.is_some() || !matches!(error, Error::Disconnected { .. }) {
+            return error;
+        }
+        let broker = &self.shared.broker;
+        let probing = async {
+            let probe = Self::connect(broker, config, security).await?;
+            probe.call(&SaslHandshakeRequest::default()).await
+        };
+        match tokio::time::timeout(config.connect_timeout, probing).await {
+            Ok(Ok(response))
+                if response.error_code == ErrorCode::UnsupportedSaslMechanism.code() =>
+            {
+                let reason =
+                    format!("the listener requires a SASL login with {}", mechanisms(&response));
+                authentication_failed(format!("connect to {broker}"), reason)
+            }
+            _ => error,
+        }
+    }
+}
+
+fn authentication_failed(about: String, reason: String) -> Error {
+    let code = ErrorCode::SaslAuthenticationFailed;
+    Error::Broker { about: Box::new(about.into()), code, message: Some(reason) }
+}
+
+fn mechanisms(response: &SaslHandshakeResponse) -> String {
+    let names: Vec<&str> = response.mechanisms.iter().map(StrBytes::as_str).collect();
+    printable(&names.join(", "))
+}
+
+fn printable(text: &str) -> String {
+    text.chars().filter(|letter| !letter.is_control()).take(MESSAGE_CHARS_MAX).collect()
+}

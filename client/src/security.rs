@@ -1,0 +1,77 @@
+//! How a client secures its connections: TLS, SASL, both or neither.
+//!
+//! Invariant: no password, token or private key appears in an error or in `Debug` output.
+//!
+//! Not here: the exchanges on a connection (`connection/stream.rs`, `connection/login.rs`).
+
+mod pem;
+pub(crate) mod sasl;
+pub(crate) mod scram;
+pub(crate) mod tls;
+
+use std::fmt;
+use std::sync::Arc;
+
+use crate::Result;
+
+pub use sasl::Sasl;
+pub use tls::TlsConfig;
+
+/// The TLS and SASL settings of a client. The default is neither, which Kafka calls `PLAINTEXT`. Clones are cheap.
+///
+/// ```no_run
+/// use jangbu_client::{Client, Config, Sasl, Security, TlsConfig};
+///
+/// # async fn example(password: String) -> jangbu_client::Result<()> {
+/// let security = Security::default()
+///     .with_tls(&TlsConfig::default().with_ca_file("ca.pem"))?
+///     .with_sasl(Sasl::scram_sha_512("billing", password));
+/// let client = Client::connect_with(Config::for_brokers("a.example:9093"), security).await?;
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone, Default)]
+pub struct Security {
+    pub(crate) tls: Option<Arc<rustls::ClientConfig>>,
+    pub(crate) sasl: Option<Sasl>,
+}
+
+impl Security {
+    /// The same over TLS 1.2 or 1.3. A broker's certificate must be valid for the host name or IP address that is dialed.
+    ///
+    /// # Errors
+    /// [`crate::Error::Invalid`] if a file cannot be read, is not PEM, or has a key that is encrypted or does not match.
+    pub fn with_tls(mut self, config: &TlsConfig) -> Result<Self> {
+        self.tls = Some(Arc::new(config.load()?));
+        Ok(self)
+    }
+
+    /// The same with a SASL login on every connection, which is repeated before the broker's session expires (KIP-368).
+    #[must_use]
+    pub fn with_sasl(mut self, sasl: Sasl) -> Self {
+        self.sasl = Some(sasl);
+        self
+    }
+
+    /// Whether connections use TLS.
+    pub fn uses_tls(&self) -> bool {
+        self.tls.is_some()
+    }
+
+    /// The SASL credentials as the value of an HTTP `Authorization` header: `Basic` for a password, `Bearer` for a token.
+    ///
+    /// # Errors
+    /// [`crate::Error::Invalid`] if the token callback fails, or the user name contains a colon.
+    pub async fn http_authorization(&self) -> Result<Option<String>> {
+        match &self.sasl {
+            Some(sasl) => sasl.http_authorization().await.map(Some).map_err(crate::Error::Invalid),
+            None => Ok(None),
+        }
+    }
+}
+
+impl fmt::Debug for Security {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Security").field("tls", &self.uses_tls()).field("sasl", &self.sasl).finish()
+    }
+}

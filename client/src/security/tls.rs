@@ -1,0 +1,244 @@
+//! TLS settings: which certificates are trusted, the client's own, and what a failed handshake means.
+//!
+//! Invariant: a server's certificate and name are always verified.
+
+mod verifier;
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::{error, fmt};
+
+use rustls::client::{ResolvesClientCert, Resumption};
+use rustls::crypto::CryptoProvider;
+use rustls::sign::CertifiedKey;
+use rustls::{AlertDescription as Alert, CertificateError, ClientConfig, SignatureScheme};
+use zeroize::Zeroizing;
+
+use self::verifier::Verifier;
+use super::pem;
+use crate::{Error, Result};
+
+const FILE_BYTES_MAX: u64 = 8 << 20;
+
+/// The certificates of a TLS client, in PEM. By default it has none of its own, and trusts the system's, or those in
+/// `SSL_CERT_FILE` and `SSL_CERT_DIR`.
+#[derive(Debug, Clone, Default)]
+pub struct TlsConfig {
+    ca: Option<Source>,
+    cert: Option<Source>,
+    key: Option<Source>,
+}
+
+#[derive(Clone)]
+enum Source {
+    File(PathBuf),
+    Text(Zeroizing<Vec<u8>>),
+}
+
+impl TlsConfig {
+    /// Trusts only the certificates in this file. A server's own self-signed certificate may be one of them.
+    #[must_use]
+    pub fn with_ca_file(self, path: impl Into<PathBuf>) -> Self {
+        Self { ca: Some(Source::File(path.into())), ..self }
+    }
+
+    /// As [`TlsConfig::with_ca_file`], from memory.
+    #[must_use]
+    pub fn with_ca_pem(self, pem: impl Into<Vec<u8>>) -> Self {
+        Self { ca: Some(Source::Text(pem.into().into())), ..self }
+    }
+
+    /// Presents the certificate chain in this file, the client's own first. It and the key are read again for each
+    /// connection, so they can be renewed; while they are invalid, the last valid pair is used.
+    #[must_use]
+    pub fn with_cert_file(self, path: impl Into<PathBuf>) -> Self {
+        Self { cert: Some(Source::File(path.into())), ..self }
+    }
+
+    /// As [`TlsConfig::with_cert_file`], from memory.
+    #[must_use]
+    pub fn with_cert_pem(self, pem: impl Into<Vec<u8>>) -> Self {
+        Self { cert: Some(Source::Text(pem.into().into())), ..self }
+    }
+
+    /// The unencrypted private key (PKCS#8, PKCS#1 or SEC1), unless it is in the certificate's file.
+    #[must_use]
+    pub fn with_key_file(self, path: impl Into<PathBuf>) -> Self {
+        Self { key: Some(Source::File(path.into())), ..self }
+    }
+
+    /// As [`TlsConfig::with_key_file`], from memory.
+    #[must_use]
+    pub fn with_key_pem(self, pem: impl Into<Vec<u8>>) -> Self {
+        Self { key: Some(Source::Text(pem.into().into())), ..self }
+    }
+
+    pub(crate) fn load(&self) -> Result<ClientConfig> {
+        self.build().map_err(|reason| Error::Invalid(format!("cannot set up TLS: {reason}")))
+    }
+
+    fn build(&self) -> std::result::Result<ClientConfig, String> {
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let verifier = match &self.ca {
+            Some(ca) => {
+                let found = pem::certificates(&ca.read()?).map_err(str::to_owned);
+                let verifier = found.and_then(|all| Verifier::trusting(all, &provider));
+                verifier.map_err(|reason| format!("{ca}: {reason}"))?
+            }
+            None => Verifier::system(&provider)?,
+        };
+        let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
+            .with_safe_default_protocol_versions()
+            .map_err(|error| error.to_string())?
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(verifier));
+        let mut config = match (self.cert.clone(), self.key.clone()) {
+            (Some(cert), key) => {
+                let last = Mutex::new(certified_key(&cert, key.as_ref(), &provider)?);
+                builder.with_client_cert_resolver(Arc::new(Identity { cert, key, provider, last }))
+            }
+            (None, Some(_)) => return Err("a private key is given without a certificate".into()),
+            (None, None) => builder.with_no_client_auth(),
+        };
+        // A resumed session would keep the principal of a replaced certificate.
+        config.resumption = Resumption::disabled();
+        Ok(config)
+    }
+}
+
+impl Source {
+    fn read(&self) -> std::result::Result<Zeroizing<Vec<u8>>, String> {
+        let path = match self {
+            Self::File(path) => path,
+            Self::Text(text) => return Ok(text.clone()),
+        };
+        let mut bytes = Zeroizing::new(Vec::new());
+        File::open(path)
+            .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
+            .map_err(|error| format!("cannot read {self}: {error}"))?;
+        if bytes.len() as u64 > FILE_BYTES_MAX {
+            return Err(format!("{self} is larger than {} MiB", FILE_BYTES_MAX >> 20));
+        }
+        Ok(bytes)
+    }
+
+    /// False for a pipe, which can be read only once.
+    fn can_be_read_again(&self) -> bool {
+        !matches!(self, Self::File(path) if !path.is_file())
+    }
+}
+
+impl fmt::Display for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::File(path) => write!(f, "{}", path.display()),
+            Self::Text(_) => f.write_str("inline PEM"),
+        }
+    }
+}
+
+impl fmt::Debug for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+/// The client's certificate.
+#[derive(Debug)]
+struct Identity {
+    cert: Source,
+    key: Option<Source>,
+    provider: Arc<CryptoProvider>,
+    last: Mutex<Arc<CertifiedKey>>,
+}
+
+impl ResolvesClientCert for Identity {
+    fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        let last = || self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        if self.key.iter().chain([&self.cert]).all(Source::can_be_read_again) {
+            match certified_key(&self.cert, self.key.as_ref(), &self.provider) {
+                Ok(current) => *last() = current,
+                Err(reason) => tracing::warn!(reason, "using the previous client certificate"),
+            }
+        }
+        Some(Arc::clone(&last()))
+    }
+
+    fn has_certs(&self) -> bool {
+        true
+    }
+}
+
+fn certified_key(
+    cert: &Source,
+    key: Option<&Source>,
+    provider: &CryptoProvider,
+) -> std::result::Result<Arc<CertifiedKey>, String> {
+    let cert_pem = cert.read()?;
+    let chain = pem::certificates(&cert_pem).map_err(|reason| format!("{cert}: {reason}"))?;
+    let key_pem = key.map_or(Ok(cert_pem), Source::read)?;
+    let key = key.unwrap_or(cert);
+    let der = pem::private_key(&key_pem).map_err(|reason| format!("{key}: {reason}"))?;
+    match CertifiedKey::from_der(chain, der, provider) {
+        Ok(pair) => Ok(Arc::new(pair)),
+        Err(rustls::Error::InconsistentKeys(_)) => {
+            Err(format!("the private key in {key} does not match the first certificate in {cert}"))
+        }
+        Err(rustls::Error::InvalidCertificate(error)) => {
+            Err(format!("{cert}: not a valid X.509 version 3 certificate: {error}"))
+        }
+        Err(error) => Err(format!("{key}: {error}")),
+    }
+}
+
+/// Why TLS failed, if `error` or one of its causes is a failure that another attempt would repeat.
+pub(crate) fn rejection(mut error: &(dyn error::Error + 'static)) -> Option<String> {
+    loop {
+        if let Some(error) = error.downcast_ref::<rustls::Error>() {
+            return describe(error).map(|reason| format!("TLS handshake failed: {reason}"));
+        }
+        // The `source` of an I/O error skips the error that it wraps.
+        error = match error.downcast_ref::<io::Error>() {
+            Some(wrapper) => wrapper.get_ref()?,
+            None => error.source()?,
+        };
+    }
+}
+
+fn describe(error: &rustls::Error) -> Option<String> {
+    use rustls::Error::{AlertReceived, InvalidCertificate, InvalidMessage, PeerIncompatible};
+    Some(match error {
+        InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {
+            "the server's certificate is not signed by a trusted CA".into()
+        }
+        InvalidCertificate(error) if verifier::is_a_ca(error) => {
+            "the server presents a CA or self-signed certificate that is not trusted".into()
+        }
+        InvalidCertificate(error) => format!("invalid server certificate: {error}"),
+        AlertReceived(Alert::CertificateRequired) => {
+            "the server requires a client certificate".into()
+        }
+        AlertReceived(Alert::CertificateExpired) => {
+            "the client certificate has expired or is not valid yet".into()
+        }
+        AlertReceived(Alert::UnknownCA) => {
+            "the server does not trust the CA of the client certificate".into()
+        }
+        AlertReceived(
+            alert @ (Alert::BadCertificate
+            | Alert::CertificateUnknown
+            | Alert::CertificateRevoked
+            | Alert::UnsupportedCertificate
+            | Alert::DecryptError
+            | Alert::AccessDenied),
+        ) => format!("the server requires a client certificate that it trusts ({alert:?})"),
+        AlertReceived(alert @ (Alert::HandshakeFailure | Alert::ProtocolVersion)) => format!(
+            "the server supports no TLS version or cipher of this client, or requires a client certificate ({alert:?})"
+        ),
+        InvalidMessage(_) => "the server does not use TLS on this port".into(),
+        PeerIncompatible(_) => error.to_string(),
+        _ => return None,
+    })
+}
