@@ -15,6 +15,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     prost_build::Config::new()
         .btree_map(["."])
         .bytes([".jangbu.peer", ".jangbu.get"])
+        .skip_debug([".jangbu.metadata.Credential"])
         .compile_fds(descriptors)?;
     Ok(())
 }

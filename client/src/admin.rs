@@ -1,15 +1,17 @@
 //! The brokers of a cluster, and moving partitions between them.
 //!
 //! Not here: which moves are good ones (`jangbu cluster` plans them); configs (`admin/configs.rs`), groups
-//! (`admin/groups.rs`), what they have committed (`admin/offsets.rs`), a topic's partitions (`admin/partitions.rs`), and
-//! transactions (`admin/transactions.rs`, `admin/producers.rs`).
+//! (`admin/groups.rs`), what they have committed (`admin/offsets.rs`), a topic's partitions (`admin/partitions.rs`),
+//! transactions (`admin/transactions.rs`, `admin/producers.rs`), ACLs (`admin/acls.rs`) and users (`admin/users.rs`).
 
+pub(crate) mod acls;
 pub(crate) mod configs;
 pub(crate) mod groups;
 pub(crate) mod offsets;
 mod partitions;
 pub(crate) mod producers;
 pub(crate) mod transactions;
+pub(crate) mod users;
 
 use kafka_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,

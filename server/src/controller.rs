@@ -1,10 +1,12 @@
-//! The cluster's metadata: topics, configs, ids, brokers, kept in Raft group 0.
+//! The cluster's metadata: topics, configs, ids, brokers, users and ACLs, kept in Raft group 0.
 //!
 //! Every broker holds the whole image and answers from it; changes are commands of the group.
 //!
 //! Not here: running the partitions that the image names (`replicas.rs`), Kafka's rules for names and
 //! configs (the handlers and `config/kafka.rs`).
 
+mod acls;
+mod endpoint;
 mod healing;
 mod image;
 mod machine;
@@ -20,6 +22,7 @@ pub(crate) mod restoration;
 mod submit;
 mod subscriptions;
 mod top_up;
+mod users;
 mod version;
 
 use std::collections::BTreeMap;
@@ -34,17 +37,20 @@ use uuid::Uuid;
 
 pub use names::topic_names;
 
+pub(crate) use endpoint::Endpoint;
 pub(crate) use healing::{Plan as HealingPlan, plan as healing_plan};
 pub(crate) use image::{Broker, Data, Holder, Image, SharedImage, Topic, TopicPartition};
 pub(crate) use placement::{Candidate, candidates, place};
 pub(crate) use reports::{Behind, Damaged};
 pub(crate) use subscriptions::{SUBSCRIPTIONS_MAX, SUBSCRIPTIONS_VERSION, Subscriptions};
 pub(crate) use top_up::plan as top_up_plan;
+pub(crate) use users::CredentialChange;
 
 use crate::protocol::proto::metadata::{self as proto, command::Command, outcome};
 use crate::replication::consensus::{self, Clock, Group, Network, ReplicaId};
 use crate::replication::peer::Peers;
 use crate::resources::quotas::{Entity, Kind};
+use crate::security::acl::ACLS_MAX;
 use machine::MetadataMachine;
 
 /// The metadata group's log.
@@ -91,6 +97,17 @@ pub(crate) enum Error {
     /// No entry of the metadata group holds it.
     #[error("the change is too large for one request")]
     TooLarge,
+    /// The cluster's metadata version is below the one that the change needs.
+    #[error(
+        "the change needs metadata version {needed}, but a broker is down or runs an older release; upgrade every broker first"
+    )]
+    MetadataVersion { needed: u32 },
+    /// The limit on ACLs is reached.
+    #[error("the cluster stores at most {} ACLs with {} MiB of names", ACLS_MAX, acls::ACL_BYTES_MAX >> 20)]
+    TooManyAcls,
+    /// The limit on users is reached.
+    #[error("the cluster stores at most {} users", users::USERS_MAX)]
+    TooManyUsers,
     /// The metadata group has no leader here at the moment.
     #[error(transparent)]
     Consensus(#[from] consensus::Error),

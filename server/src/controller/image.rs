@@ -12,6 +12,7 @@ use parking_lot::{RwLock, RwLockReadGuard};
 use tokio::sync::watch;
 use uuid::Uuid;
 
+use super::Endpoint;
 pub(crate) use super::partition::TopicPartition;
 use crate::config::kafka::{
     BrokerConfigs, BrokerValues, ExtraSettings, FOLLOWER_RATE, TopicSettings, says_draining,
@@ -21,6 +22,8 @@ use crate::protocol::version;
 use crate::replication::consensus::ReplicaId;
 use crate::resources::metrics::Traffic;
 use crate::resources::quotas::Table;
+use crate::security::acl::AclSet;
+use crate::security::scram::Users;
 
 /// A broker, and where clients and other nodes reach it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -37,6 +40,8 @@ pub(crate) struct Broker {
     pub(crate) dead: bool,
     /// It gets no new replicas and hands over what it leads, as its config `jangbu.draining` says.
     pub(crate) draining: bool,
+    /// Its listeners, from metadata version 6. If empty, `host` and `port` are its only one, named PLAINTEXT.
+    pub(crate) listeners: Vec<Endpoint>,
 }
 
 impl Broker {
@@ -51,6 +56,7 @@ impl Broker {
             directory: if known { self.directory.to_vec() } else { Vec::new() },
             dead: self.dead,
             draining: self.draining,
+            listeners: self.listeners.iter().map(Endpoint::to_proto).collect(),
         }
     }
 
@@ -68,6 +74,11 @@ impl Broker {
             directory,
             dead: broker.dead,
             draining: broker.draining,
+            listeners: broker
+                .listeners
+                .into_iter()
+                .map(Endpoint::from_proto)
+                .collect::<Option<_>>()?,
         })
     }
 }
@@ -131,7 +142,13 @@ pub(crate) struct Data {
     pub(crate) quotas: Arc<Table>,
     /// The client metrics subscriptions.
     pub(crate) subscriptions: Arc<super::Subscriptions>,
-    /// Changes with topics, placements and configs; not with leaders and liveness.
+    /// The ACLs. A request keeps the set that it started with.
+    pub(crate) acls: Arc<AclSet>,
+    /// The total length of their names, principals and hosts.
+    pub(super) acl_bytes: usize,
+    /// The SCRAM users.
+    pub(crate) users: Arc<Users>,
+    /// Changes with topics, placements, configs, ACLs and users; not with leaders and liveness.
     pub(crate) layout: u64,
     holder: i32,
     /// The configs of the node that holds the image.

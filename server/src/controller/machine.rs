@@ -4,7 +4,7 @@
 //! success or with an error that says so (`controller.rs` knows which).
 //!
 //! Not here: brokers (`machine/brokers.rs`), client quotas (`machine/quotas.rs`), moving partitions (`machine/moves.rs`), stored state
-//! (`machine/checkpoint.rs`).
+//! (`machine/checkpoint.rs`), ACLs (`acls.rs`), users (`users.rs`).
 
 mod brokers;
 mod checkpoint;
@@ -21,6 +21,7 @@ use prost::Message;
 use uuid::Uuid;
 
 use super::image::{Data, Holder, SharedImage, Topic, TopicPartition};
+use super::{acls, users};
 use crate::config::kafka::{ExtraSettings, TopicSettings};
 use crate::protocol::proto::metadata::{self as proto, command::Command, outcome};
 use crate::replication::consensus::{Committed, StateMachine};
@@ -68,8 +69,9 @@ fn refuse(error: outcome::Error) -> proto::Outcome {
     proto::Outcome { error: error.into(), ..proto::Outcome::default() }
 }
 
-fn apply(data: &mut Data, command: Command) -> proto::Outcome {
-    let fleeting = matches!(
+/// Whether a command can change topics, placements, configs, or which topics a principal may see.
+fn changes_layout(command: &Command) -> bool {
+    !matches!(
         command,
         Command::SetLiveness(_)
             | Command::ReportLeaders(_)
@@ -79,8 +81,11 @@ fn apply(data: &mut Data, command: Command) -> proto::Outcome {
             | Command::AlterQuotas(_)
             | Command::SetSubscription(_)
             | Command::SetMetadataVersion(_)
-    );
-    data.layout += u64::from(!fleeting);
+    )
+}
+
+fn apply(data: &mut Data, command: Command) -> proto::Outcome {
+    data.layout += u64::from(changes_layout(&command));
     let result = match command {
         Command::InitCluster(c) => {
             init_cluster(data, c);
@@ -98,6 +103,10 @@ fn apply(data: &mut Data, command: Command) -> proto::Outcome {
         Command::SetGroupConfigs(c) => set_group_configs(data, c),
         Command::SetSubscription(c) => super::subscriptions::apply(data, c),
         Command::AlterQuotas(c) => quotas::alter(data, c),
+        Command::CreateAcls(c) => acls::create(data, &c),
+        Command::DeleteAcls(c) => acls::delete(data, &c),
+        Command::AlterCredentials(c) => users::alter(data, c),
+        Command::BootstrapUser(c) => users::bootstrap(data, c),
         Command::SetLiveness(c) => brokers::set_liveness(data, &c),
         Command::RemoveBroker(c) => brokers::remove(data, c.broker),
         Command::ReportLeaders(c) => moves::report_leaders(data, &c),

@@ -4,8 +4,8 @@
 //!
 //! | Command | Given twice |
 //! |---|---|
-//! | InitCluster, RegisterBroker, RemoveBroker, SetLiveness, AlterQuotas, SetMetadataVersion, ReportLeaders, ReportInSync, ReportDamaged | changes nothing more |
-//! | CreateTopic, SetTopicConfigs, SetBrokerConfigs, SetGroupConfigs, SetSubscription, Reassign, FinishReassignment | is recognized by what it has done |
+//! | InitCluster, RegisterBroker, RemoveBroker, SetLiveness, AlterQuotas, SetMetadataVersion, ReportLeaders, ReportInSync, ReportDamaged, CreateAcls, DeleteAcls, AlterCredentials | changes nothing more |
+//! | CreateTopic, SetTopicConfigs, SetBrokerConfigs, SetGroupConfigs, SetSubscription, Reassign, FinishReassignment, BootstrapUser | is recognized by what it has done |
 //! | DeleteTopic, CreatePartitions | is refused; whoever gave it looks whether that is why (`controller.rs`) |
 //! | AllocateProducerIds | skips ids |
 //!
@@ -187,5 +187,7 @@ fn judge(reply: Bytes) -> Result<proto::Outcome, Error> {
         outcome::Error::InUse => Err(Error::InUse),
         outcome::Error::OtherDirectory => Err(Error::OtherDirectory),
         outcome::Error::NotReassigning => Err(Error::NotReassigning),
+        outcome::Error::TooManyAcls => Err(Error::TooManyAcls),
+        outcome::Error::TooManyUsers => Err(Error::TooManyUsers),
     }
 }

@@ -5,12 +5,32 @@
 //! until it returns or is removed.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use super::{Command, Controller, Error, proto};
+use super::{Command, Controller, Data, Error, outcome, proto};
 use crate::protocol::version;
 use crate::replication::peer::PeerState;
 
+/// How long a change waits for its version. The controller of a new cluster raises it a moment after the last broker connects.
+const RAISE_TIMEOUT: Duration = Duration::from_secs(2);
+
 impl Controller {
+    /// Waits briefly until the metadata version is at least `needed`.
+    ///
+    /// # Errors
+    /// [`Error::MetadataVersion`].
+    pub(super) async fn wait_for_version(&self, needed: u32) -> Result<(), Error> {
+        let mut changes = self.changes();
+        let raised = async {
+            while self.image().metadata_version < needed {
+                changes.changed().await.ok()?;
+            }
+            Some(())
+        };
+        let raised = tokio::time::timeout(RAISE_TIMEOUT, raised).await;
+        raised.ok().flatten().ok_or(Error::MetadataVersion { needed })
+    }
+
     /// Raises the metadata version if all brokers allow it. For the leader of the metadata group.
     ///
     /// # Errors
@@ -33,6 +53,11 @@ impl Controller {
         tracing::info!(version, "raised the metadata version; older releases are refused");
         Ok(())
     }
+}
+
+/// Refuses a command about users or ACLs below their version, exactly as a replica that does not know the command does.
+pub(super) fn require_security(data: &Data) -> Result<(), outcome::Error> {
+    if data.metadata_version < version::SECURITY { Err(outcome::Error::Stale) } else { Ok(()) }
 }
 
 /// The highest version that this broker, the other `members` and all connected peers support; `None` while a member is down.

@@ -10,6 +10,7 @@
 //! | 3 | Batches that are compressed at rest, appends without a second checksum, storage format 5 |
 //! | 4 | The schema registry and its topic configs |
 //! | 5 | Transactions: markers, their partition state, and the peer requests of the coordinator |
+//! | 6 | Users, ACLs and the brokers' listeners in the metadata |
 //!
 //! Send a new peer request only if `Peers::version` allows it. Propose a new command, or store a new format, only if
 //! `Image::metadata_version` does.
@@ -17,7 +18,7 @@
 /// The oldest version that this release can run with.
 pub(crate) const OLDEST: u32 = 1;
 /// The newest version that this release supports.
-pub(crate) const CURRENT: u32 = 5;
+pub(crate) const CURRENT: u32 = 6;
 
 /// The first version with health reports, replica checksums, metadata rebuilds and high watermark requests.
 pub(crate) const OPERATIONS: u32 = 2;
@@ -27,6 +28,8 @@ pub(crate) const STORAGE: u32 = 3;
 pub(crate) const SCHEMAS: u32 = 4;
 /// The first version with transactions.
 pub(crate) const TRANSACTIONS: u32 = 5;
+/// The first version with users, ACLs and several listeners per broker.
+pub(crate) const SECURITY: u32 = 6;
 
 /// The version in a protobuf field that version 1 does not set.
 pub(crate) fn decode(field: u32) -> u32 {

@@ -25,7 +25,7 @@ from cluster.load import STRICT, Load
 from cluster.rig import PATIENCE_SECONDS, Rig, Server, open_rig, until
 
 VERSION_METRIC = "jangbu_metadata_version"
-OLD_VERSION, NEW_VERSION = 1, 5
+OLD_VERSION, NEW_VERSION = 1, 6
 # How long an old binary is watched for taking part. An accepted one is ready within a few seconds.
 REFUSAL_SECONDS = 20
 

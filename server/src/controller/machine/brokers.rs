@@ -5,9 +5,14 @@
 use crate::config::kafka::says_draining;
 use crate::controller::image::{Broker, Data, TopicPartition};
 use crate::protocol::proto::metadata::{self as proto, outcome::Error};
+use crate::protocol::version;
 
 /// Takes a broker's addresses, and gives it an id if it has none. Asking again gets the same id.
-pub(super) fn register(data: &mut Data, broker: proto::Broker) -> Result<i32, Error> {
+pub(super) fn register(data: &mut Data, mut broker: proto::Broker) -> Result<i32, Error> {
+    // A replica that runs an older release drops the field, and all replicas must agree.
+    if data.metadata_version < version::SECURITY {
+        broker.listeners.clear();
+    }
     let mut broker = Broker::from_proto(broker).ok_or(Error::UnknownBroker)?;
     if broker.id < 0 {
         broker.id = id_of(data, &broker.directory)?;

@@ -12,7 +12,7 @@ use uuid::Uuid;
 use super::quotas;
 use crate::config::kafka::{ExtraSettings, TopicSettings};
 use crate::controller::image::{Broker, Data, Holder, Topic, TopicPartition};
-use crate::controller::subscriptions;
+use crate::controller::{acls, subscriptions, users};
 use crate::protocol::proto::metadata as proto;
 use crate::protocol::version;
 use crate::replication::consensus::ReplicaId;
@@ -57,6 +57,8 @@ pub(super) fn encode(data: &Data) -> Vec<u8> {
         last_term: data.last_term.0,
         quotas: quotas::all(&data.quotas),
         subscriptions: subscriptions::encode(&data.subscriptions),
+        acls: acls::encode(&data.acls),
+        users: users::encode(&data.users),
     }
     .encode_to_vec()
 }
@@ -77,7 +79,7 @@ pub(super) fn decode(bytes: &[u8], holder: &Holder) -> Result<Data, String> {
     data.last_term = Term(stored.last_term);
     for broker in stored.brokers {
         let broker = Broker::from_proto(broker)
-            .ok_or("a broker's port is out of range or its directory ID is not 16 bytes")?;
+            .ok_or("a broker has an invalid port, security protocol or directory ID")?;
         data.last_broker = data.last_broker.max(broker.id);
         data.brokers.insert(broker.id, broker);
     }
@@ -87,6 +89,8 @@ pub(super) fn decode(bytes: &[u8], holder: &Holder) -> Result<Data, String> {
     }
     data.quotas = Arc::new(table);
     data.subscriptions = Arc::new(subscriptions::decode(stored.subscriptions));
+    acls::restore(&mut data, &stored.acls).ok_or("invalid ACL")?;
+    data.users = Arc::new(users::decode(stored.users).ok_or("a user has no credential")?);
     for topic in stored.topics {
         insert_topic(&mut data, topic)?;
     }

@@ -48,6 +48,24 @@ fn replicas() -> impl Strategy<Value = Vec<proto::Replicas>> {
     vec(vec(any::<i32>(), 0..3).prop_map(|brokers| proto::Replicas { brokers }), 0..4)
 }
 
+fn security_command() -> impl Strategy<Value = Command> {
+    let list = || {
+        let acl = "[ab]{0,2}".prop_map(|topic| acls::tests::reading(&topic));
+        vec(acl, 0..3).prop_map(|acls| proto::Acls { acls })
+    };
+    prop_oneof![
+        (5..7_u32)
+            .prop_map(|version| Command::SetMetadataVersion(proto::SetMetadataVersion { version })),
+        list().prop_map(Command::CreateAcls),
+        list().prop_map(Command::DeleteAcls),
+        ("[ab]", 0..2_u8)
+            .prop_map(|(name, key)| Command::BootstrapUser(users::tests::first(&name, key))),
+        ("[ab]", 0..3_i32, any::<Option<u8>>()).prop_map(|(name, mechanism, key)| {
+            Command::AlterCredentials(users::tests::change(&name, mechanism, key))
+        }),
+    ]
+}
+
 fn command() -> impl Strategy<Value = Command> {
     let broker = || proptest::option::of(0..2_i32);
     prop_oneof![
@@ -98,7 +116,7 @@ fn command() -> impl Strategy<Value = Command> {
 /// Commands as they are stored.
 fn commands() -> impl Strategy<Value = Vec<Vec<u8>>> {
     let encoded = |command| proto::Command { command: Some(command) }.encode_to_vec();
-    vec(command().prop_map(encoded), 0..20)
+    vec(prop_oneof![command(), security_command()].prop_map(encoded), 0..40)
 }
 
 type Changes = Vec<(Index, u8, u8)>;

@@ -444,3 +444,16 @@ fn a_state_stored_by_a_cluster_of_one_loads() {
     assert_eq!(data.leader(PartitionId(1)), None);
     assert_eq!(register(&mut data, -1, 7).broker, 2);
 }
+
+#[test]
+fn listeners_are_stored_only_from_the_version_in_which_every_replica_keeps_them() {
+    let listener = proto::Endpoint { name: "SSL".into(), host: "h".into(), port: 1, protocol: 1 };
+    let broker = proto::Broker { listeners: vec![listener], ..broker(1, 1).to_proto() };
+    let command = Command::RegisterBroker(proto::RegisterBroker { broker: Some(broker.clone()) });
+    let mut data = Data::default();
+    apply(&mut data, command.clone());
+    assert!(data.brokers[&1].listeners.is_empty());
+    data.metadata_version = crate::protocol::version::SECURITY;
+    apply(&mut data, command);
+    assert_eq!(data.brokers[&1].to_proto(), broker);
+}

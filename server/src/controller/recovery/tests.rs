@@ -1,10 +1,11 @@
 //! Recovery plans for constructed surveys, and the restoration that follows them.
 
 use jangbu_engine::PartitionId;
+use prost::Message;
 use uuid::Uuid;
 
 use super::super::image::{Topic, TopicPartition};
-use super::super::restoration;
+use super::super::{acls, proto, restoration, users};
 use super::*;
 use crate::config::kafka::{ExtraSettings, TopicSettings};
 use crate::protocol::proto::recovery::{Log, LogId};
@@ -147,4 +148,20 @@ fn replicas_are_added_as_brokers_join_until_the_replication_factor_is_restored()
     assert_eq!(join(6), (vec![1, 6], 3));
     assert_eq!(join(7), (vec![1, 6, 7], 0));
     assert_eq!(join(8), (vec![1, 6, 7], 0));
+}
+
+#[test]
+fn users_acls_and_listeners_survive_a_recovery() {
+    let (acl, user) = (acls::tests::reading("t"), users::tests::first("admin", 1));
+    let listener =
+        proto::Endpoint { name: "OUTSIDE".into(), host: "h".into(), port: 9093, protocol: 3 };
+    let mut survey = survey(1, &[], &[]);
+    let metadata = survey.metadata.as_mut().unwrap();
+    let mut state = proto::State::decode(&metadata.state[..]).unwrap();
+    (state.acls, state.users) = (vec![acl], vec![user]);
+    state.brokers[0].listeners.push(listener);
+    metadata.state = state.encode_to_vec();
+    let recovered = proto::State::decode(plan(&[survey]).unwrap().metadata).unwrap();
+    assert_eq!((recovered.acls, recovered.users), (state.acls, state.users));
+    assert_eq!(recovered.brokers, state.brokers[..1]);
 }

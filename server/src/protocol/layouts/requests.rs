@@ -7,6 +7,7 @@
 
 mod admin;
 mod quotas;
+mod security;
 mod telemetry;
 mod transactions;
 
@@ -23,9 +24,16 @@ pub(super) fn find(key: ApiKey, version: i16) -> Option<&'static Request> {
 
 /// Every request, the most frequent first.
 pub(super) fn all() -> impl Iterator<Item = &'static Request> {
-    [REQUESTS, transactions::REQUESTS, admin::REQUESTS, quotas::REQUESTS, telemetry::REQUESTS]
-        .into_iter()
-        .flatten()
+    [
+        REQUESTS,
+        transactions::REQUESTS,
+        admin::REQUESTS,
+        quotas::REQUESTS,
+        security::REQUESTS,
+        telemetry::REQUESTS,
+    ]
+    .into_iter()
+    .flatten()
 }
 
 /// All but those of the files under this one.

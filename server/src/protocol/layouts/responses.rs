@@ -31,7 +31,10 @@ pub(crate) fn throttle_time_at(key: Key, version: i16, body: &[u8]) -> Option<us
 /// The first version with the field.
 fn first_version(key: ApiKey) -> Option<i16> {
     Some(match key {
-        ApiKey::DescribeQuorum | ApiKey::WriteTxnMarkers => return None,
+        ApiKey::DescribeQuorum
+        | ApiKey::SaslAuthenticate
+        | ApiKey::SaslHandshake
+        | ApiKey::WriteTxnMarkers => return None,
         ApiKey::Metadata | ApiKey::OffsetCommit | ApiKey::OffsetFetch => 3,
         ApiKey::ListOffsets | ApiKey::JoinGroup | ApiKey::CreateTopics => 2,
         ApiKey::ApiVersions
@@ -149,7 +152,10 @@ pub(super) mod tests {
                     .with_throttle_time_ms(ms)
             }),
             // They do not have the field.
-            ApiKey::DescribeQuorum | ApiKey::WriteTxnMarkers => (vec![0; 9].into(), None),
+            ApiKey::DescribeQuorum
+            | ApiKey::SaslAuthenticate
+            | ApiKey::SaslHandshake
+            | ApiKey::WriteTxnMarkers => (vec![0; 9].into(), None),
             _ => panic!("no sample of {api:?}"),
         }
     }
@@ -173,13 +179,17 @@ pub(super) mod tests {
             AlterConfigs AlterConfigsResponse,
             AlterPartitionReassignments AlterPartitionReassignmentsResponse,
             AlterReplicaLogDirs AlterReplicaLogDirsResponse,
+            AlterUserScramCredentials AlterUserScramCredentialsResponse,
             ConsumerGroupDescribe ConsumerGroupDescribeResponse,
             ConsumerGroupHeartbeat ConsumerGroupHeartbeatResponse,
+            CreateAcls CreateAclsResponse,
             CreatePartitions CreatePartitionsResponse,
             CreateTopics CreateTopicsResponse,
+            DeleteAcls DeleteAclsResponse,
             DeleteGroups DeleteGroupsResponse,
             DeleteRecords DeleteRecordsResponse,
             DeleteTopics DeleteTopicsResponse,
+            DescribeAcls DescribeAclsResponse,
             DescribeClientQuotas DescribeClientQuotasResponse,
             DescribeCluster DescribeClusterResponse,
             DescribeConfigs DescribeConfigsResponse,

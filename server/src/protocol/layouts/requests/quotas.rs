@@ -1,4 +1,4 @@
-//! The layouts of requests about users and clients: quotas and credentials.
+//! The layouts of the client quota requests.
 
 use kafka_protocol::messages::ApiKey;
 
@@ -27,15 +27,7 @@ pub(super) static REQUESTS: &[Request] = &[
             field("validate_only", BOOLEAN),
         ]),
     },
-    Request {
-        key: ApiKey::DescribeUserScramCredentials,
-        versions: 0..=0,
-        flexible: 0,
-        body: layout(&[field("users", Kind::NullableArray(&Kind::Struct(&USER)))]),
-    },
 ];
-
-static USER: Layout = layout(&[field("name", Kind::String)]);
 
 static QUOTA_COMPONENT: Layout = layout(&[
     field("entity_type", Kind::String),

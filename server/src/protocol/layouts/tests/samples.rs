@@ -3,6 +3,7 @@
 mod admin;
 mod groups;
 mod quotas;
+mod security;
 mod telemetry;
 mod transactions;
 
@@ -18,13 +19,13 @@ use kafka_protocol::{
         CreateTopicsRequest, DeleteGroupsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
         DescribeClientQuotasRequest, DescribeClusterRequest, DescribeConfigsRequest,
         DescribeGroupsRequest, DescribeLogDirsRequest, DescribeProducersRequest,
-        DescribeQuorumRequest, DescribeTopicPartitionsRequest, DescribeUserScramCredentialsRequest,
-        ElectLeadersRequest, FetchRequest, FindCoordinatorRequest, HeartbeatRequest,
-        IncrementalAlterConfigsRequest, InitProducerIdRequest, JoinGroupRequest, LeaveGroupRequest,
-        ListConfigResourcesRequest, ListGroupsRequest, ListOffsetsRequest,
-        ListPartitionReassignmentsRequest, MetadataRequest, OffsetCommitRequest,
-        OffsetDeleteRequest, OffsetFetchRequest, OffsetForLeaderEpochRequest, ProduceRequest,
-        RequestHeader, SyncGroupRequest, TopicName, UnregisterBrokerRequest, UpdateFeaturesRequest,
+        DescribeQuorumRequest, DescribeTopicPartitionsRequest, ElectLeadersRequest, FetchRequest,
+        FindCoordinatorRequest, HeartbeatRequest, IncrementalAlterConfigsRequest,
+        InitProducerIdRequest, JoinGroupRequest, LeaveGroupRequest, ListConfigResourcesRequest,
+        ListGroupsRequest, ListOffsetsRequest, ListPartitionReassignmentsRequest, MetadataRequest,
+        OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, OffsetForLeaderEpochRequest,
+        ProduceRequest, RequestHeader, SyncGroupRequest, TopicName, UnregisterBrokerRequest,
+        UpdateFeaturesRequest,
         alter_configs_request::{AlterConfigsResource, AlterableConfig},
         alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
         create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic},
@@ -81,7 +82,6 @@ pub(super) fn bodies(key: ApiKey, version: i16) -> Vec<Bytes> {
         ApiKey::UnregisterBroker => sample.unregister_broker(),
         ApiKey::DescribeClientQuotas => sample.describe_client_quotas(),
         ApiKey::AlterClientQuotas => sample.alter_client_quotas(),
-        ApiKey::DescribeUserScramCredentials => sample.describe_user_scram_credentials(),
         ApiKey::DescribeQuorum => sample.describe_quorum(),
         ApiKey::UpdateFeatures => sample.update_features(),
         ApiKey::DescribeProducers => sample.describe_producers(),
@@ -101,7 +101,7 @@ pub(super) fn bodies(key: ApiKey, version: i16) -> Vec<Bytes> {
         ApiKey::ListGroups => sample.list_groups(),
         ApiKey::DeleteGroups => sample.delete_groups(),
         ApiKey::OffsetDelete => sample.offset_delete(),
-        _ => sample.transactions(key),
+        _ => sample.security(key),
     }
 }
 
@@ -152,9 +152,6 @@ pub(super) fn decode(key: ApiKey, version: i16, body: &Bytes) -> Result<usize, S
         ApiKey::UnregisterBroker => decode_as::<UnregisterBrokerRequest>(version, body),
         ApiKey::DescribeClientQuotas => decode_as::<DescribeClientQuotasRequest>(version, body),
         ApiKey::AlterClientQuotas => decode_as::<AlterClientQuotasRequest>(version, body),
-        ApiKey::DescribeUserScramCredentials => {
-            decode_as::<DescribeUserScramCredentialsRequest>(version, body)
-        }
         ApiKey::DescribeQuorum => decode_as::<DescribeQuorumRequest>(version, body),
         ApiKey::UpdateFeatures => decode_as::<UpdateFeaturesRequest>(version, body),
         ApiKey::DescribeProducers => decode_as::<DescribeProducersRequest>(version, body),
@@ -181,7 +178,7 @@ pub(super) fn decode(key: ApiKey, version: i16, body: &Bytes) -> Result<usize, S
         ApiKey::ListGroups => decode_as::<ListGroupsRequest>(version, body),
         ApiKey::DeleteGroups => decode_as::<DeleteGroupsRequest>(version, body),
         ApiKey::OffsetDelete => decode_as::<OffsetDeleteRequest>(version, body),
-        _ => transactions::decode(key, version, body),
+        _ => security::decode(key, version, body),
     }
 }
 

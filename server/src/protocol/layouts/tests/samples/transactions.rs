@@ -67,7 +67,7 @@ impl Sample {
         }
     }
 
-    fn full_and_empty<T: Encodable + Default>(&self, full: &T) -> Vec<Bytes> {
+    pub(super) fn full_and_empty<T: Encodable + Default>(&self, full: &T) -> Vec<Bytes> {
         vec![encode(full, self.version), encode(&T::default(), self.version)]
     }
 

@@ -1,0 +1,249 @@
+//! Lists users, and sets and deletes their SCRAM credentials (KIP-554).
+//!
+//! A user exists while it has a credential. The password is salted here and never sent.
+
+use std::fmt;
+use std::num::NonZeroU32;
+
+use aws_lc_rs::rand;
+use bytes::Bytes;
+use kafka_protocol::messages::alter_user_scram_credentials_request::{
+    ScramCredentialDeletion, ScramCredentialUpsertion,
+};
+use kafka_protocol::messages::describe_user_scram_credentials_request::UserName;
+use kafka_protocol::messages::describe_user_scram_credentials_response::{
+    CredentialInfo, DescribeUserScramCredentialsResult,
+};
+use kafka_protocol::messages::{
+    AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest,
+};
+use kafka_protocol::protocol::StrBytes;
+
+use super::acls::check_count;
+use crate::security::scram::{self, Hash};
+use crate::{Client, Error, ErrorCode, Result};
+
+/// A jangbu broker's tagged field on a user that is stored as a super user.
+const TAG_SUPER_USER: i32 = 27_234;
+const SALT_DIGITS: usize = 26;
+
+/// The hash function of a SCRAM credential.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub enum ScramMechanism {
+    /// `SCRAM-SHA-256`.
+    Sha256 = 1,
+    /// `SCRAM-SHA-512`.
+    Sha512 = 2,
+}
+
+impl fmt::Display for ScramMechanism {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Sha256 => "SCRAM-SHA-256",
+            Self::Sha512 => "SCRAM-SHA-512",
+        })
+    }
+}
+
+/// The parameters of a SCRAM credential.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ScramCredential {
+    /// Its mechanism.
+    pub mechanism: ScramMechanism,
+    /// The rounds of password hashing, from 4,096 to 16,384.
+    pub iterations: u32,
+}
+
+impl ScramCredential {
+    /// The fewest iterations that brokers accept, which is also the default.
+    pub const ITERATIONS_MIN: u32 = 4096;
+    /// The most iterations that brokers accept.
+    pub const ITERATIONS_MAX: u32 = 16_384;
+
+    /// A credential with the default number of iterations.
+    pub fn new(mechanism: ScramMechanism) -> Self {
+        Self { mechanism, iterations: Self::ITERATIONS_MIN }
+    }
+
+    /// The same with another number of iterations.
+    #[must_use]
+    pub fn with_iterations(self, iterations: u32) -> Self {
+        Self { iterations, ..self }
+    }
+
+    /// The salted password of RFC 5802.
+    fn salted_password(self, password: &str, salt: &[u8]) -> Result<Bytes> {
+        let (min, max) = (Self::ITERATIONS_MIN, Self::ITERATIONS_MAX);
+        let iterations = NonZeroU32::new(self.iterations)
+            .filter(|iterations| (min..=max).contains(&iterations.get()))
+            .ok_or_else(|| Error::Invalid(format!("iterations must be from {min} to {max}")))?;
+        let hash = match self.mechanism {
+            ScramMechanism::Sha256 => Hash::Sha256,
+            ScramMechanism::Sha512 => Hash::Sha512,
+        };
+        Ok(Bytes::from_owner(scram::salted_password(hash, password, salt, iterations)))
+    }
+}
+
+/// A user that can log in with a password.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct UserDescription {
+    /// The name, without `User:`.
+    pub name: String,
+    /// One credential for each mechanism that the user has, sorted by mechanism.
+    pub credentials: Vec<ScramCredential>,
+    /// Whether it is jangbu's bootstrap user, to which no ACL applies. Super users in a broker's configuration are not marked.
+    pub is_super: bool,
+}
+
+impl Client {
+    /// All users, sorted by name.
+    ///
+    /// # Errors
+    /// [`Error::Broker`] with `ClusterAuthorizationFailed` without Describe on the cluster, and those of the connection.
+    pub async fn list_users(&self) -> Result<Vec<UserDescription>> {
+        self.describe_users(None).await
+    }
+
+    /// A user, or `None` if it has no credential.
+    ///
+    /// # Errors
+    /// As [`Client::list_users`].
+    pub async fn describe_user(&self, user: &str) -> Result<Option<UserDescription>> {
+        let name = UserName::default().with_name(StrBytes::from_string(user.to_owned()));
+        Ok(self.describe_users(Some(vec![name])).await?.pop())
+    }
+
+    /// Sets a user's password for one mechanism, and creates the user if needed. A credential for the other mechanism keeps
+    /// its password.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] for an empty password or iterations out of range; [`Error::Broker`] with
+    /// `ClusterAuthorizationFailed` without Alter on the cluster.
+    pub async fn set_scram_credential(
+        &self,
+        user: &str,
+        credential: ScramCredential,
+        password: &str,
+    ) -> Result<()> {
+        if password.is_empty() {
+            return Err(Error::Invalid("the password must not be empty".to_owned()));
+        }
+        let salt = new_salt()?;
+        let upsertion = ScramCredentialUpsertion::default()
+            .with_name(StrBytes::from_string(user.to_owned()))
+            .with_mechanism(credential.mechanism as i8)
+            .with_salted_password(credential.salted_password(password, &salt)?)
+            .with_iterations(credential.iterations.cast_signed())
+            .with_salt(salt.into());
+        let request = AlterUserScramCredentialsRequest::default().with_upsertions(vec![upsertion]);
+        let about = format!("set {} credential of user {user}", credential.mechanism);
+        self.alter_user(&request, &about).await
+    }
+
+    /// Deletes a user's credential for one mechanism. The user is deleted with its last credential; its ACLs remain.
+    ///
+    /// # Errors
+    /// [`Error::Broker`] with `ResourceNotFound`, or with `ClusterAuthorizationFailed` without Alter on the cluster.
+    pub async fn delete_scram_credential(
+        &self,
+        user: &str,
+        mechanism: ScramMechanism,
+    ) -> Result<()> {
+        let deletion = ScramCredentialDeletion::default()
+            .with_name(StrBytes::from_string(user.to_owned()))
+            .with_mechanism(mechanism as i8);
+        let request = AlterUserScramCredentialsRequest::default().with_deletions(vec![deletion]);
+        self.alter_user(&request, &format!("delete {mechanism} credential of user {user}")).await
+    }
+
+    async fn alter_user(
+        &self,
+        request: &AlterUserScramCredentialsRequest,
+        about: &str,
+    ) -> Result<()> {
+        let about = || about;
+        self.retry(about, async || {
+            let response = self.cluster().controller().await?.call(request).await?;
+            check_count(response.results.len(), 1)?;
+            response.results.iter().try_for_each(|result| {
+                Error::check(result.error_code, result.error_message.as_deref(), about)
+            })
+        })
+        .await
+    }
+
+    async fn describe_users(&self, names: Option<Vec<UserName>>) -> Result<Vec<UserDescription>> {
+        let request = DescribeUserScramCredentialsRequest::default().with_users(names);
+        let about = || "describe users";
+        self.retry(about, async || {
+            let response = self.cluster().controller().await?.call(&request).await?;
+            Error::check(response.error_code, response.error_message.as_deref(), about)?;
+            let mut users = Vec::new();
+            for result in &response.results {
+                if result.error_code != ErrorCode::ResourceNotFound.code() {
+                    Error::check(result.error_code, result.error_message.as_deref(), about)?;
+                    users.push(description(result));
+                }
+            }
+            users.sort_by(|a, b| a.name.cmp(&b.name));
+            Ok(users)
+        })
+        .await
+    }
+}
+
+/// A salt in the form that Kafka's tools use. Brokers show salts before a login, and another form would reveal that a user exists.
+fn new_salt() -> Result<Vec<u8>> {
+    const DIGITS: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
+    let mut random = [0; SALT_DIGITS];
+    rand::fill(&mut random)
+        .map_err(|_| Error::Invalid("no random numbers are available".to_owned()))?;
+    Ok(random.iter().map(|byte| DIGITS[usize::from(*byte) % DIGITS.len()]).collect())
+}
+
+/// Leaves out credentials of mechanisms that this client does not know.
+fn description(result: &DescribeUserScramCredentialsResult) -> UserDescription {
+    let credential = |info: &CredentialInfo| {
+        let mut known = [ScramMechanism::Sha256, ScramMechanism::Sha512].into_iter();
+        let mechanism = known.find(|mechanism| *mechanism as i8 == info.mechanism)?;
+        Some(ScramCredential { mechanism, iterations: u32::try_from(info.iterations).ok()? })
+    };
+    let mut credentials: Vec<_> = result.credential_infos.iter().filter_map(credential).collect();
+    credentials.sort_by_key(|credential| credential.mechanism);
+    UserDescription {
+        name: result.user.to_string(),
+        credentials,
+        is_super: result.unknown_tagged_fields.contains_key(&TAG_SUPER_USER),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use base64::Engine;
+    use base64::engine::general_purpose::STANDARD;
+
+    use super::*;
+
+    #[test]
+    fn the_salted_password_is_that_of_the_example_in_rfc_7677() {
+        let salt = STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap();
+        let salted = ScramCredential::new(ScramMechanism::Sha256).salted_password("pencil", &salt);
+        assert_eq!(
+            STANDARD.encode(salted.unwrap()),
+            "xKSVEDI6tPlSysH6mUQZOeeOp01r6B3fcJbodRPcYV0="
+        );
+    }
+
+    #[test]
+    fn iterations_out_of_range_are_refused_before_any_hashing() {
+        for iterations in [0, 4095, 16_385, u32::MAX] {
+            let credential =
+                ScramCredential::new(ScramMechanism::Sha512).with_iterations(iterations);
+            assert!(matches!(credential.salted_password("p", b"salt"), Err(Error::Invalid(_))));
+        }
+    }
+}
