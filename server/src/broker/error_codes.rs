@@ -62,7 +62,24 @@ pub(crate) fn controller_code(error: &controller::Error) -> ResponseError {
         controller::Error::InUse | controller::Error::TooLarge => ResponseError::InvalidRequest,
         controller::Error::OtherDirectory => ResponseError::DuplicateBrokerRegistration,
         controller::Error::NotReassigning => ResponseError::NoReassignmentInProgress,
+        controller::Error::MetadataVersion { .. } => ResponseError::UnsupportedVersion,
+        controller::Error::TooManyAcls | controller::Error::TooManyUsers => {
+            ResponseError::PolicyViolation
+        }
         controller::Error::Consensus(consensus::Error::Timeout) => ResponseError::RequestTimedOut,
         controller::Error::Consensus(_) => ResponseError::NotController,
+    }
+}
+
+/// Kafka's message for an authorization failure.
+pub(crate) fn denial_message(code: ResponseError) -> &'static str {
+    match code {
+        ResponseError::TopicAuthorizationFailed => "Topic authorization failed.",
+        ResponseError::GroupAuthorizationFailed => "Group authorization failed.",
+        ResponseError::ClusterAuthorizationFailed => "Cluster authorization failed.",
+        ResponseError::TransactionalIdAuthorizationFailed => {
+            "Transactional Id authorization failed."
+        }
+        _ => "Authorization failed.",
     }
 }

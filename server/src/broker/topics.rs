@@ -35,6 +35,11 @@ impl Refusal {
     pub(crate) fn new(code: ResponseError, message: impl Into<String>) -> Self {
         Self { code, message: message.into() }
     }
+
+    /// An authorization failure, with Kafka's message.
+    pub(crate) fn denied(code: ResponseError) -> Self {
+        Self::new(code, crate::broker::error_codes::denial_message(code))
+    }
 }
 
 impl From<controller::Error> for Refusal {

@@ -13,21 +13,31 @@ use crate::config::kafka::{ASSIGNMENT_INTERVAL, HEARTBEAT_INTERVAL, SESSION_TIME
 use crate::controller::{Image, Topic};
 
 /// The newest catalog.
-#[derive(Debug, Default)]
-pub(super) struct Catalogs(Mutex<Arc<Catalog>>);
+#[derive(Debug)]
+pub(super) struct Catalogs {
+    newest: Mutex<Arc<Catalog>>,
+    is_restricted: bool,
+}
 
 impl Catalogs {
+    /// `is_restricted`: whether ACLs are enforced.
+    pub(super) fn new(is_restricted: bool) -> Self {
+        Self { newest: Mutex::default(), is_restricted }
+    }
+
     /// The last catalog, if there is one.
     pub(super) fn last(&self, image: &Image<'_>) -> Arc<Catalog> {
-        let last = Arc::clone(&self.0.lock());
+        let last = Arc::clone(&self.newest.lock());
         if last.layout == 0 { self.of(image) } else { last }
     }
 
     /// The catalog of what the image says, or a newer one.
     pub(super) fn of(&self, image: &Image<'_>) -> Arc<Catalog> {
-        let mut newest = self.0.lock();
+        let mut newest = self.newest.lock();
         if newest.layout < image.layout {
-            *newest = Arc::new(read(image));
+            let mut catalog = read(image);
+            catalog.is_restricted = self.is_restricted;
+            *newest = Arc::new(catalog);
         }
         Arc::clone(&newest)
     }

@@ -36,6 +36,7 @@ mod regex;
 pub(super) mod stored;
 mod target;
 mod uniform;
+mod visibility;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,6 +47,7 @@ pub(crate) use assignor::Assignor;
 pub(crate) use catalog::{Catalog, Overrides, TopicFacts};
 pub(crate) use heartbeat::Beat;
 pub(crate) use migration::Policy;
+pub(crate) use visibility::Visibility;
 
 /// Partitions by topic.
 pub(crate) type Assignment = BTreeMap<Uuid, BTreeSet<i32>>;

@@ -27,7 +27,8 @@ pub(crate) struct Shared {
 impl Shared {
     pub(super) fn new(broker: Arc<Broker>) -> Self {
         let limits = Mutex::new(Limits::of(broker.controller.image().own_configs()));
-        Self { broker, limits, catalogs: Catalogs::default() }
+        let catalogs = Catalogs::new(broker.security.config.authorize);
+        Self { broker, limits, catalogs }
     }
 
     pub(super) fn limits(&self) -> Limits {

@@ -10,6 +10,7 @@ mod mixed;
 mod model;
 mod transactions;
 mod transactions_model;
+mod visibility;
 mod world;
 
 use kafka_protocol::ResponseError;

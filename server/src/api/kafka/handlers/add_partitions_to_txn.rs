@@ -2,6 +2,10 @@
 //!
 //! Producers send versions 0 to 3. Versions 4 and 5 are those of Kafka's brokers: they carry several transactions and
 //! may only verify (KIP-890). The brokers here use a peer request instead.
+//!
+//! Versions 0 to 3 need Write on the transactional id and on each topic, later ones ClusterAction on the cluster.
+
+use std::collections::BTreeSet;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::add_partitions_to_txn_request::{
@@ -18,6 +22,7 @@ use crate::api::kafka::call::Call;
 use crate::broker::Broker;
 use crate::broker::topics::{OFFSETS_TOPIC, catch_up, is_internal};
 use crate::coordinator::transactions::{Operation, Outcome, Partitions, Producer};
+use crate::security::acl::{self, Resource};
 
 /// The first version with several transactions.
 const VERSION_BATCHED: i16 = 4;
@@ -34,7 +39,15 @@ pub(crate) async fn handle(
             .with_producer_id(request.v3_and_below_producer_id)
             .with_producer_epoch(request.v3_and_below_producer_epoch)
             .with_topics(request.v3_and_below_topics);
-        return response.with_results_by_topic_v3_and_below(add(broker, call, &transaction).await);
+        let id = Resource::TransactionalId(&transaction.transactional_id);
+        let topics = match call.access().check(acl::Operation::Write, id) {
+            Ok(()) => add(broker, call, &transaction).await,
+            Err(denied) => results(&transaction.topics, |_, _| Err(denied)),
+        };
+        return response.with_results_by_topic_v3_and_below(topics);
+    }
+    if let Err(denied) = call.access().check(acl::Operation::ClusterAction, Resource::Cluster) {
+        return response.with_error_code(denied.code());
     }
     let mut results = Vec::with_capacity(request.transactions.len());
     for transaction in request.transactions {
@@ -55,7 +68,11 @@ async fn add(
     for topic in topics {
         partitions.extend(topic.partitions.iter().map(|index| (topic.name.as_str(), *index)));
     }
-    let check = |topic: &str, index| check_partition(broker, call.version, topic, index);
+    let denied = denied_topics(call, topics);
+    let check = |topic: &str, index| match denied.contains(topic) {
+        true => Err(ResponseError::TopicAuthorizationFailed),
+        false => check_partition(broker, call.version, topic, index),
+    };
     let are_valid = || partitions.iter().all(|(topic, index)| check(topic, index).is_ok());
     if !are_valid() {
         // The partition may have been created through another broker a moment ago.
@@ -74,6 +91,15 @@ async fn add(
     let outcome = call.transactions().call(&transaction.transactional_id, operation).await;
     let outcome = outcome.map_err(|error| downgrade(error, call.version >= VERSION_FENCED));
     results(topics, |topic, index| Outcome::of_partition(&outcome, topic, index))
+}
+
+/// The topics that a producer may not write.
+fn denied_topics<'a>(call: &Call, topics: &'a [AddPartitionsToTxnTopic]) -> BTreeSet<&'a str> {
+    let is_denied = |name: &&str| {
+        call.version < VERSION_BATCHED
+            && call.access().check(acl::Operation::Write, Resource::Topic(name)).is_err()
+    };
+    topics.iter().map(|topic| topic.name.as_str()).filter(is_denied).collect()
 }
 
 fn check_partition(

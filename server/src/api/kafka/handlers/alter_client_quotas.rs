@@ -11,6 +11,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::describe_client_quotas::{CLIENT, IP, USER};
 use crate::api::kafka::call::Call;
 use crate::broker::Broker;
+use crate::broker::access::Access;
 use crate::broker::topics::Refusal;
 use crate::resources::quotas::{Entity, Kind, Name};
 
@@ -21,12 +22,12 @@ const NOT_KEPT: [&str; 2] = ["controller_mutation_rate", "connection_creation_ra
 
 pub(crate) async fn handle(
     broker: &Broker,
-    _call: &Call,
+    call: &Call,
     request: AlterClientQuotasRequest,
 ) -> AlterClientQuotasResponse {
     let mut entries = Vec::with_capacity(request.entries.len());
     for entry in request.entries {
-        let altered = alter(broker, &entry, request.validate_only).await;
+        let altered = alter(broker, call.access(), &entry, request.validate_only).await;
         let part = |part: request::EntityData| {
             response::EntityData::default()
                 .with_entity_type(part.entity_type)
@@ -46,6 +47,7 @@ pub(crate) async fn handle(
 
 async fn alter(
     broker: &Broker,
+    access: &Access,
     entry: &request::EntryData,
     validate_only: bool,
 ) -> Result<(), Refusal> {
@@ -56,8 +58,23 @@ async fn alter(
     let changes = ops.map(change).collect::<Result<Vec<_>, _>>()?;
     if !validate_only {
         broker.controller.alter_quotas(&entity, &changes).await?;
+        audit(access, &entry.entity, &changes);
     }
     Ok(())
+}
+
+fn audit(access: &Access, entity: &[request::EntityData], changes: &[(Kind, Option<f64>)]) {
+    let part = |part: &request::EntityData| {
+        let name = part.entity_name.as_deref().unwrap_or("<default>");
+        format!("{}={name}", part.entity_type.as_str())
+    };
+    let change = |(kind, limit): &(Kind, Option<f64>)| match limit {
+        Some(limit) => format!("set {}={limit}", kind.key()),
+        None => format!("delete {}", kind.key()),
+    };
+    let entity: Vec<String> = entity.iter().map(part).collect();
+    let changes: Vec<String> = changes.iter().map(change).collect();
+    access.changed("alter_quotas", &entity.join(", "), &changes.join(", "));
 }
 
 /// What the quotas are set on.

@@ -43,6 +43,7 @@ pub(crate) async fn handle(
                 .with_partition_index(asked.partition_index);
             partitions.push(match alter(broker, &topic.name, &asked, may_change_factor).await {
                 Ok(()) => {
+                    call.access().changed("reassign_partition", &topic.name, &audit_detail(&asked));
                     factors.extend(asked.replicas.as_ref().map(Vec::len));
                     entry.with_error_message(None)
                 }
@@ -65,6 +66,13 @@ pub(crate) async fn handle(
     } else {
         response
     }
+}
+
+fn audit_detail(asked: &ReassignablePartition) -> String {
+    let index = asked.partition_index;
+    let Some(replicas) = &asked.replicas else { return format!("partition={index}, cancelled") };
+    let replicas: Vec<i32> = replicas.iter().map(|id| id.0).collect();
+    format!("partition={index}, replicas={replicas:?}")
 }
 
 async fn alter(

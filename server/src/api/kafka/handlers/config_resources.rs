@@ -1,4 +1,6 @@
-//! What the config APIs share: whose configs a request means, and changing them.
+//! What the config APIs share: whose configs a request means, changing them, authorization and audit events.
+
+mod access;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,6 +9,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
+pub(super) use self::access::{audit_entry, authorize};
 use super::topics::named_twice;
 use crate::api::kafka::call::Call;
 use crate::broker::Broker;
@@ -19,10 +22,13 @@ use crate::controller::{Error, SUBSCRIPTIONS_MAX, SUBSCRIPTIONS_VERSION, Topic};
 use crate::coordinator::groups::Limits;
 use crate::coordinator::groups::consumer::ConsumerLimits;
 use crate::protocol::STRING_BYTES_MAX;
+use crate::security::acl::Operation;
 
 /// Kafka's `ConfigResource.Type`.
 pub(super) const RESOURCE_TOPIC: i8 = 2;
 pub(super) const RESOURCE_BROKER: i8 = 4;
+/// A broker's loggers. Nothing has such configs here.
+pub(super) const RESOURCE_LOGGER: i8 = 8;
 pub(super) const RESOURCE_CLIENT_METRICS: i8 = 16;
 pub(super) const RESOURCE_GROUP: i8 = 32;
 
@@ -77,6 +83,7 @@ async fn change(
     wish: &Wish<'_>,
     validate_only: bool,
 ) -> Result<(), Refusal> {
+    authorize(call.access(), Operation::AlterConfigs, wish.resource_type, wish.name)?;
     for _ in 0..TRIES_MAX {
         let tried = match wish.resource_type {
             RESOURCE_TOPIC => change_topic(broker, wish, validate_only).await,
@@ -87,6 +94,10 @@ async fn change(
         };
         match tried? {
             Err(Error::Stale) => {}
+            Ok(()) if !validate_only => {
+                access::audit(call.access(), wish);
+                return Ok(());
+            }
             done => return Ok(done?),
         }
     }

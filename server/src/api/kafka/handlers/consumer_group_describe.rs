@@ -1,4 +1,8 @@
 //! ConsumerGroupDescribe (69), versions 0 and 1: groups of the consumer protocol, their members, what each has and shall have.
+//!
+//! Needs Describe on the group and on every topic that is assigned to a member, now or in the target assignment.
+
+use std::collections::BTreeSet;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::consumer_group_describe_response::{
@@ -8,13 +12,15 @@ use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, GroupId, TopicName,
 };
 
-use super::groups::{GROUP_OPERATIONS, shard, text};
+use super::groups::{shard, text};
 use super::topics::each_once;
 use crate::api::kafka::call::Call;
 use crate::broker::Broker;
+use crate::broker::error_codes::denial_message;
 use crate::coordinator::groups::consumer::group::Group;
 use crate::coordinator::groups::consumer::member::Member;
 use crate::coordinator::groups::consumer::{Assignment, Catalog, Refusal};
+use crate::security::acl::{Operation, Resource};
 
 /// A member's protocol is told from this version on.
 const VERSION_MEMBER_TYPE: i16 = 1;
@@ -26,8 +32,9 @@ pub(crate) async fn handle(
 ) -> ConsumerGroupDescribeResponse {
     let operations = request.include_authorized_operations;
     let describe = |group: GroupId| {
-        let described = match describe(call, group.as_str()) {
-            Ok(described) if operations => described.with_authorized_operations(GROUP_OPERATIONS),
+        let described = match describe_if_allowed(call, group.as_str()) {
+            Ok(described) if operations => described
+                .with_authorized_operations(call.access().operations(Resource::Group(&group))),
             Ok(described) => described,
             Err(refusal) => DescribedGroup::default()
                 .with_error_code(refusal.code.code())
@@ -38,6 +45,25 @@ pub(crate) async fn handle(
     let groups = each_once(request.group_ids, GroupId::clone).into_iter();
     ConsumerGroupDescribeResponse::default()
         .with_groups(groups.map(|(group, _)| describe(group)).collect())
+}
+
+fn describe_if_allowed(call: &Call, id: &str) -> Result<DescribedGroup, Refusal> {
+    let access = call.access();
+    let allowed = access.check(Operation::Describe, Resource::Group(id));
+    allowed.map_err(|code| Refusal::new(code, denial_message(code)))?;
+    let described = describe(call, id)?;
+    let assigned = described.members.iter().flat_map(|m| [&m.assignment, &m.target_assignment]);
+    let topics: BTreeSet<&str> = assigned
+        .flat_map(|assignment| &assignment.topic_partitions)
+        .map(|topic| topic.topic_name.as_str())
+        .collect();
+    for topic in topics {
+        let text =
+            "The group has described topic(s) that the client is not authorized to describe.";
+        let allowed = access.check(Operation::Describe, Resource::Topic(topic));
+        allowed.map_err(|code| Refusal::new(code, text))?;
+    }
+    Ok(described)
 }
 
 fn describe(call: &Call, id: &str) -> Result<DescribedGroup, Refusal> {
@@ -86,7 +112,7 @@ fn member(group: &Group, member: &Member, topics: &Catalog, version: i16) -> Des
 
 /// Partitions by topic, without topics that are no more.
 fn told(assignment: &Assignment, topics: &Catalog) -> ToldAssignment {
-    let topic = |(id, parts): (&uuid::Uuid, &std::collections::BTreeSet<i32>)| {
+    let topic = |(id, parts): (&uuid::Uuid, &BTreeSet<i32>)| {
         let name = topics.name(*id)?;
         Some(
             TopicPartitions::default()

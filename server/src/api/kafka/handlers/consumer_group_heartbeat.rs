@@ -1,6 +1,9 @@
 //! ConsumerGroupHeartbeat (68), versions 0 and 1: joining, staying in and leaving a group of the consumer protocol (KIP-848).
 //!
 //! From version 1 on the client chooses its member id (KIP-1082).
+//!
+//! Dispatch checks Read on the group. Subscribing by name needs Describe on every topic; a regular expression matches only
+//! topics that the member may describe.
 
 use std::collections::BTreeSet;
 
@@ -14,10 +17,12 @@ use uuid::Uuid;
 use super::groups::{reply, shard, text};
 use crate::api::kafka::call::Call;
 use crate::broker::Broker;
+use crate::broker::error_codes::denial_message;
 use crate::coordinator::groups::consumer::{
-    Assignment, Assignor, Beat, ConsumerLimits, Heard, Refusal,
+    Assignment, Assignor, Beat, ConsumerLimits, Heard, Refusal, Visibility,
 };
 use crate::coordinator::groups::effects::Reply;
+use crate::security::acl::{Operation, Resource};
 
 /// The client chooses its member id from this version on.
 const VERSION_MEMBER_ID: i16 = 1;
@@ -55,13 +60,18 @@ async fn heartbeat(
     call: &Call,
     request: ConsumerGroupHeartbeatRequest,
 ) -> Result<Heard, Refusal> {
+    for topic in request.subscribed_topic_names.iter().flatten() {
+        let allowed = call.access().check(Operation::Describe, Resource::Topic(topic));
+        allowed.map_err(|code| Refusal::new(code, denial_message(code)))?;
+    }
     check(call.version, &request, &call.groups().limits().consumer)?;
     let shard = shard(call, request.group_id.as_str())?;
-    let beat = read(call, request);
+    let mut beat = read(call, request);
     if let Some(heard) = shard.act(|ask| ask.machine.hear(&beat, ask.now, ask.limits))? {
         return Ok(heard);
     }
     call.groups().refresh();
+    beat.visibility = call.access().is_enforced().then(|| visibility(broker, call));
     let waits = shard.ask(|ask| {
         ask.machine.beat(&beat, ask.token, ask.table, ask.now, ask.limits, ask.fx);
         Ok(())
@@ -72,6 +82,14 @@ async fn heartbeat(
             Err(ResponseError::UnknownServerError.into())
         }
     }
+}
+
+/// The topics that the caller may describe now.
+fn visibility(broker: &Broker, call: &Call) -> Visibility {
+    // In this order, the ACLs are at least as new as the layout.
+    let layout = broker.controller.image().layout;
+    let access = broker.access(call.caller());
+    Visibility::new(layout, move |topic| access.allows(Operation::Describe, Resource::Topic(topic)))
 }
 
 /// Checks what the request says by itself, in the order and the words of Kafka.
@@ -179,5 +197,6 @@ fn read(call: &Call, request: ConsumerGroupHeartbeatRequest) -> Beat {
         owned,
         client_id: call.client_id.as_ref().map(ToString::to_string).unwrap_or_default(),
         client_host: call.client_host.to_string(),
+        visibility: None,
     }
 }

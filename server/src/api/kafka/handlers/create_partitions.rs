@@ -1,5 +1,5 @@
 //! CreatePartitions (37), versions 0 to 3: more partitions for a topic (KIP-195). Every topic is
-//! answered.
+//! answered. Needs Alter on the topic.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
@@ -10,14 +10,16 @@ use kafka_protocol::protocol::StrBytes;
 use super::topics::each_once;
 use crate::api::kafka::call::Call;
 use crate::broker::Broker;
+use crate::broker::access::Access;
 use crate::broker::topics::{self, Refusal};
 use crate::broker::topics::{OFFSETS_TOPIC, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::config::PARTITIONS_MAX;
 use crate::controller::Topic;
+use crate::security::acl::{Operation, Resource};
 
 pub(crate) async fn handle(
     broker: &Broker,
-    _call: &Call,
+    call: &Call,
     request: CreatePartitionsRequest,
 ) -> CreatePartitionsResponse {
     // Another broker may have acknowledged some that are not seen here yet.
@@ -27,7 +29,7 @@ pub(crate) async fn handle(
         let result = if twice {
             Err(Refusal::new(ResponseError::InvalidRequest, "Duplicate topic name."))
         } else {
-            add(broker, &asked, request.validate_only).await
+            add(broker, call.access(), &asked, request.validate_only).await
         };
         let entry = CreatePartitionsTopicResult::default().with_name(asked.name);
         results.push(match result {
@@ -42,9 +44,11 @@ pub(crate) async fn handle(
 
 async fn add(
     broker: &Broker,
+    access: &Access,
     asked: &CreatePartitionsTopic,
     validate_only: bool,
 ) -> Result<(), Refusal> {
+    access.check(Operation::Alter, Resource::Topic(&asked.name)).map_err(Refusal::denied)?;
     let missing = || {
         let code = ResponseError::UnknownTopicOrPartition;
         Refusal::new(code, format!("topic {} does not exist", asked.name.as_str()))
@@ -58,6 +62,7 @@ async fn add(
     let existing = u32::try_from(existing).unwrap_or(u32::MAX);
     let replication_factor = partitions.first().map_or(0, Vec::len);
     broker.controller.create_partitions(topic.id, existing, partitions).await?;
+    access.changed("create_partitions", &topic.name, &format!("partitions={}", asked.count));
     topics::factor::log_warning(&topic.name, replication_factor);
     topics::wait_until_ready(broker, topic.id).await;
     Ok(())

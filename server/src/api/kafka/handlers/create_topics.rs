@@ -1,6 +1,8 @@
 //! CreateTopics (19), versions 0 to 7: each topic by itself, with Kafka's checks and messages.
 //!
 //! A topic with two replicas is created with error code 0 and a warning in `error_message`.
+//!
+//! Needs Create on the cluster or the topic. The response describes a new topic only with DescribeConfigs on it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,15 +18,18 @@ use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
+use super::config_resources::{RESOURCE_TOPIC, audit_entry};
 use super::topics::each_once;
 use crate::api::kafka::call::{Answer, Call, Refused};
 use crate::broker::Broker;
+use crate::broker::access::Access;
 use crate::broker::topics::{self, Refusal, factor};
 use crate::config::PARTITIONS_MAX;
 use crate::config::kafka::{self as configs, Ask, Scope};
 use crate::protocol::legacy::topics::{
     CreateVersion, decode_create_request as decode_legacy, encode_create_response as encode_legacy,
 };
+use crate::security::acl::{Operation, Resource};
 
 /// Decodes, creates and answers.
 ///
@@ -42,7 +47,7 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
         }
         None => call.decode()?,
     };
-    let response = create_all(&broker, request).await;
+    let response = create_all(&broker, call.access(), request).await;
     let response = match legacy {
         Some(version) => {
             let mut body = BytesMut::new();
@@ -54,25 +59,50 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
     Ok(Answer::Now(Some(response)))
 }
 
-async fn create_all(broker: &Broker, request: CreateTopicsRequest) -> CreateTopicsResponse {
-    let largest = request.topics.iter().map(|topic| wanted_factor(broker, topic)).max();
+async fn create_all(
+    broker: &Broker,
+    access: &Access,
+    request: CreateTopicsRequest,
+) -> CreateTopicsResponse {
+    let admitted: Vec<_> = each_once(request.topics, |topic| topic.name.clone())
+        .into_iter()
+        .map(|(topic, twice)| (admit(access, &topic.name, twice), topic))
+        .collect();
+    let wanted = admitted.iter().filter(|(admitted, _)| admitted.is_ok());
+    let largest = wanted.map(|(_, topic)| wanted_factor(broker, topic)).max();
     factor::wait_for_registrations(broker, largest.unwrap_or(0)).await;
-    let mut done = Vec::with_capacity(request.topics.len());
-    for (topic, twice) in each_once(request.topics, |topic| topic.name.clone()) {
-        let result = if twice {
-            let text = "Create topics request from client contains multiple entries for this topic";
-            Err(Refusal::new(ResponseError::InvalidRequest, text))
-        } else {
-            create(broker, &topic, request.validate_only).await
+    let mut done = Vec::with_capacity(admitted.len());
+    for (admitted, topic) in admitted {
+        let result = match admitted {
+            Ok(()) => create(broker, &topic, request.validate_only).await,
+            Err(refusal) => Err(refusal),
         };
+        if let Ok(created) = &result
+            && !request.validate_only
+        {
+            access.changed("create_topic", &topic.name, &created.audit_detail());
+        }
         done.push((topic, result));
     }
     // For all together: each takes a moment.
     let created = done.iter().filter_map(|(_, result)| result.as_ref().ok());
     let ids = created.map(|created| created.id).filter(|id| !id.is_nil());
     join_all(ids.map(|id| topics::wait_until_ready(broker, id))).await;
-    let results = done.into_iter().map(|(topic, result)| answer(broker, topic, result));
+    let results = done.into_iter().map(|(topic, result)| answer(broker, access, topic, result));
     CreateTopicsResponse::default().with_topics(results.collect())
+}
+
+/// The checks that come before any look at the metadata.
+fn admit(access: &Access, name: &str, is_duplicate: bool) -> Result<(), Refusal> {
+    if is_duplicate {
+        let text = "Create topics request from client contains multiple entries for this topic";
+        return Err(Refusal::new(ResponseError::InvalidRequest, text));
+    }
+    if access.allows(Operation::Create, Resource::Cluster) {
+        return Ok(());
+    }
+    let allowed = access.check(Operation::Create, Resource::Topic(name));
+    allowed.map_err(|code| Refusal::new(code, "Authorization failed."))
 }
 
 /// The number of brokers that a topic asks for.
@@ -90,6 +120,18 @@ struct Created {
     partitions: usize,
     replication_factor: usize,
     configs: BTreeMap<String, String>,
+}
+
+impl Created {
+    fn audit_detail(&self) -> String {
+        let shape = [
+            format!("partitions={}", self.partitions),
+            format!("replication_factor={}", self.replication_factor),
+        ];
+        let configs =
+            self.configs.iter().map(|(name, value)| audit_entry(RESOURCE_TOPIC, name, Some(value)));
+        shape.into_iter().chain(configs).collect::<Vec<_>>().join(", ")
+    }
 }
 
 async fn create(
@@ -195,11 +237,16 @@ fn manual_assignments(broker: &Broker, topic: &CreatableTopic) -> Result<Vec<Vec
 
 fn answer(
     broker: &Broker,
+    access: &Access,
     topic: CreatableTopic,
     result: Result<Created, Refusal>,
 ) -> CreatableTopicResult {
+    let may_describe = access.allows(Operation::DescribeConfigs, Resource::Topic(&topic.name));
     let entry = CreatableTopicResult::default().with_name(topic.name);
     match result {
+        Ok(created) if !may_describe => entry
+            .with_topic_id(created.id)
+            .with_topic_config_error_code(ResponseError::TopicAuthorizationFailed.code()),
         Ok(created) => {
             let ask = Ask { keys: None, synonyms: false, documentation: false };
             let image = broker.controller.image();

@@ -1,4 +1,4 @@
-//! DeleteGroups (42), versions 0 to 2: groups without members, with their offsets.
+//! DeleteGroups (42), versions 0 to 2: groups without members, with their offsets. Needs Delete on the group.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
@@ -7,6 +7,7 @@ use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 use super::groups::{code, shard, stored};
 use crate::api::kafka::call::Call;
 use crate::broker::Broker;
+use crate::security::acl::{Operation, Resource};
 
 pub(crate) async fn handle(
     broker: &Broker,
@@ -23,7 +24,10 @@ pub(crate) async fn handle(
 }
 
 async fn delete(broker: &Broker, call: &Call, group: &str) -> Result<(), ResponseError> {
+    call.access().check(Operation::Delete, Resource::Group(group))?;
     let shard = shard(call, group)?;
     let waits = shard.ask(|ask| ask.machine.delete(group, ask.table, ask.token, ask.fx))?;
-    stored(broker, waits).await
+    stored(broker, waits).await?;
+    call.access().changed("delete_group", group, "");
+    Ok(())
 }

@@ -1,6 +1,6 @@
 //! DeleteRecords (21), versions 0 to 2: moves the log start of partitions (KIP-107).
 //!
-//! An offset of -1 stands for the high watermark. An offset that is gone already moves nothing.
+//! An offset of -1 stands for the high watermark. An offset that is gone already moves nothing. Needs Delete on the topic.
 
 use std::time::Duration;
 
@@ -18,6 +18,7 @@ use crate::broker::error_codes::partition_code;
 use crate::broker::topics::is_internal;
 use crate::broker::{Broker, Lookup};
 use crate::controller::Topic;
+use crate::security::acl::{Operation, Resource};
 
 /// Some do not want to wait; what a majority does at once is done then.
 const TIMEOUT_MIN: Duration = Duration::from_secs(1);
@@ -26,17 +27,26 @@ const ALL: i64 = -1;
 
 pub(crate) async fn handle(
     broker: &Broker,
-    _call: &Call,
+    call: &Call,
     request: DeleteRecordsRequest,
 ) -> DeleteRecordsResponse {
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let deadline = Instant::now() + timeout.max(TIMEOUT_MIN);
     let mut topics = Vec::with_capacity(request.topics.len());
     for asked in request.topics {
+        let allowed = call.access().check(Operation::Delete, Resource::Topic(&asked.name));
         let topic = broker.topic(&asked.name);
         let mut partitions = Vec::with_capacity(asked.partitions.len());
         for partition in &asked.partitions {
-            let deleted = delete(broker, topic.as_deref(), partition, deadline).await;
+            let deleted = match allowed {
+                Ok(()) => delete(broker, topic.as_deref(), partition, deadline).await,
+                Err(code) => Err(code),
+            };
+            if let Ok(Offset(start)) = deleted {
+                let detail =
+                    format!("partition={}, log_start_offset={start}", partition.partition_index);
+                call.access().changed("delete_records", &asked.name, &detail);
+            }
             let result = DeleteRecordsPartitionResult::default()
                 .with_partition_index(partition.partition_index);
             partitions.push(match deleted {

@@ -1,4 +1,7 @@
 //! DeleteTopics (20), versions 0 to 6: by name, or by id from version 6 on.
+//!
+//! Needs Delete on the cluster or the topic. Without Describe, the response reveals neither whether a name exists nor the
+//! name of an id.
 
 use std::sync::Arc;
 
@@ -12,11 +15,13 @@ use kafka_protocol::protocol::StrBytes;
 use super::topics::each_once;
 use crate::api::kafka::call::{Answer, Call, Refused};
 use crate::broker::Broker;
+use crate::broker::access::Access;
 use crate::broker::error_codes::controller_code;
-use crate::broker::topics::{SCHEMAS_TOPIC, TRANSACTIONS_TOPIC, catch_up};
+use crate::broker::topics::{Refusal, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC, catch_up};
 use crate::protocol::legacy::topics::{
     decode_delete_request_v0 as decode_legacy, encode_delete_response_v0 as encode_legacy,
 };
+use crate::security::acl::{Operation, Resource};
 
 /// Decodes, deletes and answers.
 ///
@@ -27,7 +32,7 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
         0 => decode_legacy(&mut call.body.clone()).map_err(|e| call.malformed(e))?,
         _ => call.decode()?,
     };
-    let response = delete_all(&broker, request).await;
+    let response = delete_all(&broker, call.access(), request).await;
     let response = match call.version {
         0 => {
             let mut body = BytesMut::new();
@@ -39,7 +44,11 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
     Ok(Answer::Now(Some(response)))
 }
 
-async fn delete_all(broker: &Broker, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
+async fn delete_all(
+    broker: &Broker,
+    access: &Access,
+    request: DeleteTopicsRequest,
+) -> DeleteTopicsResponse {
     let named = request
         .topic_names
         .into_iter()
@@ -48,9 +57,10 @@ async fn delete_all(broker: &Broker, request: DeleteTopicsRequest) -> DeleteTopi
     // Another broker may have acknowledged a topic that is not seen here yet.
     catch_up(broker).await;
     let mut responses = Vec::new();
-    // One topic may be named by its name and by its id.
+    // One topic may be named by its name and by its id. Only a caller who may describe it learns that they are the same.
     let meant = |asked: &DeleteTopicState| {
         let name = asked.name.as_ref().filter(|_| asked.topic_id.is_nil());
+        let name = name.filter(|name| may_describe(access, name));
         let known = name.and_then(|name| broker.topic(name));
         known.map_or_else(|| (asked.name.clone(), asked.topic_id), |topic| (None, topic.id))
     };
@@ -59,7 +69,7 @@ async fn delete_all(broker: &Broker, request: DeleteTopicsRequest) -> DeleteTopi
             let result = DeletableTopicResult::default().with_name(topic.name);
             refuse(result.with_topic_id(topic.topic_id), ResponseError::InvalidRequest)
         } else {
-            delete(broker, &topic).await
+            delete(broker, access, &topic).await
         });
     }
     DeleteTopicsResponse::default().with_responses(responses)
@@ -70,11 +80,39 @@ fn refuse(result: DeletableTopicResult, code: ResponseError) -> DeletableTopicRe
     result.with_error_code(code.code()).with_error_message(Some(message))
 }
 
-async fn delete(broker: &Broker, asked: &DeleteTopicState) -> DeletableTopicResult {
+fn deny(result: DeletableTopicResult, code: ResponseError) -> DeletableTopicResult {
+    let message = StrBytes::from_string(Refusal::denied(code).message);
+    result.with_error_code(code.code()).with_error_message(Some(message))
+}
+
+/// Delete on the cluster grants Describe and Delete on every topic in this API.
+fn may_delete_all(access: &Access) -> bool {
+    access.allows(Operation::Delete, Resource::Cluster)
+}
+
+fn may_describe(access: &Access, name: &str) -> bool {
+    may_delete_all(access) || access.allows(Operation::Describe, Resource::Topic(name))
+}
+
+fn authorize(access: &Access, operation: Operation, name: &str) -> Result<(), ResponseError> {
+    if may_delete_all(access) { Ok(()) } else { access.check(operation, Resource::Topic(name)) }
+}
+
+async fn delete(
+    broker: &Broker,
+    access: &Access,
+    asked: &DeleteTopicState,
+) -> DeletableTopicResult {
     let result = DeletableTopicResult::default().with_name(asked.name.clone());
     let topic = match &asked.name {
         Some(_) if !asked.topic_id.is_nil() => {
             return refuse(result, ResponseError::InvalidRequest);
+        }
+        Some(name) if !may_describe(access, name) => {
+            // The audit event names Delete unless only Describe is denied.
+            let allowed = authorize(access, Operation::Delete, name)
+                .and_then(|()| authorize(access, Operation::Describe, name));
+            return deny(result, allowed.err().unwrap_or(ResponseError::TopicAuthorizationFailed));
         }
         Some(name) => broker.topic(name),
         None => broker.topic_by_id(asked.topic_id),
@@ -86,9 +124,12 @@ async fn delete(broker: &Broker, asked: &DeleteTopicState) -> DeletableTopicResu
         };
         return refuse(result.with_topic_id(asked.topic_id), code);
     };
-    let result = result
-        .with_topic_id(topic.id)
-        .with_name(Some(TopicName(StrBytes::from_string(topic.name.clone()))));
+    let name = Some(TopicName(StrBytes::from_string(topic.name.clone())));
+    if let Err(code) = authorize(access, Operation::Delete, &topic.name) {
+        let name = name.filter(|name| may_describe(access, name));
+        return deny(result.with_name(name).with_topic_id(asked.topic_id), code);
+    }
+    let result = result.with_topic_id(topic.id).with_name(name);
     let protected = match topic.name.as_str() {
         SCHEMAS_TOPIC => Some("this topic stores the schema registry and cannot be deleted"),
         TRANSACTIONS_TOPIC => Some("this topic stores transaction state and cannot be deleted"),
@@ -99,7 +140,10 @@ async fn delete(broker: &Broker, asked: &DeleteTopicState) -> DeletableTopicResu
         return refused.with_error_message(Some(StrBytes::from_static_str(text)));
     }
     match broker.controller.delete_topic(topic.id, broker.last_term_of(&topic)).await {
-        Ok(()) => result,
+        Ok(()) => {
+            access.changed("delete_topic", &topic.name, "");
+            result
+        }
         Err(error) => refuse(result, controller_code(&error)),
     }
 }

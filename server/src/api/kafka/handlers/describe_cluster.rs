@@ -10,9 +10,10 @@ use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use super::metadata::{CLUSTER_OPERATIONS, rack};
+use super::metadata::rack;
 use crate::api::kafka::call::Call;
 use crate::broker::Broker;
+use crate::security::acl::{Operation, Resource};
 
 /// Brokers are what a client port tells about; controllers (2) have no port of their own.
 const ENDPOINT_BROKERS: i8 = 1;
@@ -50,18 +51,22 @@ pub(crate) async fn handle(
             entry
         }
     };
-    let brokers = if request.include_fenced_brokers {
+    let brokers: Vec<_> = if request.include_fenced_brokers {
         broker.controller.image().brokers.values().cloned().collect()
     } else {
         broker.live_brokers()
     };
+    let brokers = broker.on_listener(&call.origin.listener, brokers);
     let response = DescribeClusterResponse::default()
         .with_endpoint_type(ENDPOINT_BROKERS)
         .with_cluster_id(StrBytes::from_string(cluster_id))
-        .with_controller_id(broker.controller_id().into())
+        .with_controller_id(broker.controller_on(&call.origin.listener).into())
         .with_brokers(brokers.iter().map(entry).collect());
     if request.include_cluster_authorized_operations {
-        response.with_cluster_authorized_operations(CLUSTER_OPERATIONS)
+        let access = call.access();
+        let may_describe = access.allows(Operation::Describe, Resource::Cluster);
+        let operations = if may_describe { access.operations(Resource::Cluster) } else { 0 };
+        response.with_cluster_authorized_operations(operations)
     } else {
         response
     }

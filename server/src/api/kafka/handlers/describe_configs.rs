@@ -10,18 +10,19 @@ use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use super::config_resources::{
-    RESOURCE_BROKER, RESOURCE_CLIENT_METRICS, RESOURCE_GROUP, RESOURCE_TOPIC, existing_topic,
-    named_broker, named_group, no_configs,
+    RESOURCE_BROKER, RESOURCE_CLIENT_METRICS, RESOURCE_GROUP, RESOURCE_TOPIC, authorize,
+    existing_topic, named_broker, named_group, no_configs,
 };
 use super::topics::each_once;
 use crate::api::kafka::call::Call;
 use crate::broker::Broker;
 use crate::broker::topics::Refusal;
 use crate::config::kafka::{self as configs, Ask};
+use crate::security::acl::Operation;
 
 pub(crate) async fn handle(
     broker: &Broker,
-    _call: &Call,
+    call: &Call,
     request: DescribeConfigsRequest,
 ) -> DescribeConfigsResponse {
     // A number can be written in many ways, and a broker has many configs.
@@ -41,7 +42,9 @@ pub(crate) async fn handle(
             synonyms: request.include_synonyms,
             documentation: request.include_documentation,
         };
-        let rows = describe(broker, &resource, &ask);
+        let (kind, name) = (resource.resource_type, resource.resource_name.as_str());
+        let allowed = authorize(call.access(), Operation::DescribeConfigs, kind, name);
+        let rows = allowed.and_then(|()| describe(broker, &resource, &ask));
         let result = DescribeConfigsResult::default()
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name.clone());

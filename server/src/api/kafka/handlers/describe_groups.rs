@@ -1,15 +1,16 @@
 //! DescribeGroups (15), versions 0 to 6: a classic group's state and members. Groups of the consumer protocol do not exist here,
-//! as in Kafka: tools ask ConsumerGroupDescribe first.
+//! as in Kafka: tools ask ConsumerGroupDescribe first. Needs Describe on the group.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use kafka_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse, GroupId};
 
-use super::groups::{GROUP_OPERATIONS, shard, text};
+use super::groups::{shard, text};
 use super::topics::each_once;
 use crate::api::kafka::call::Call;
 use crate::broker::Broker;
 use crate::coordinator::groups::group::{Group, State};
+use crate::security::acl::{Operation, Resource};
 
 /// A group that does not exist is an error from this version on, and not a dead group (KIP-1043).
 const VERSION_NOT_FOUND: i16 = 6;
@@ -21,11 +22,11 @@ pub(crate) async fn handle(
 ) -> DescribeGroupsResponse {
     let operations = request.include_authorized_operations;
     let describe = |group: GroupId| {
-        let described = describe(call, group.as_str()).with_group_id(group);
-        match operations && described.error_code == 0 {
-            true => described.with_authorized_operations(GROUP_OPERATIONS),
-            false => described,
+        let mut described = describe(call, group.as_str());
+        if operations && described.error_code == 0 {
+            described.authorized_operations = call.access().operations(Resource::Group(&group));
         }
+        described.with_group_id(group)
     };
     let groups = each_once(request.groups, GroupId::clone).into_iter();
     DescribeGroupsResponse::default()
@@ -34,7 +35,8 @@ pub(crate) async fn handle(
 
 fn describe(call: &Call, group: &str) -> DescribedGroup {
     let version = call.version;
-    let described = shard(call, group).and_then(|shard| {
+    let allowed = call.access().check(Operation::Describe, Resource::Group(group));
+    let described = allowed.and_then(|()| shard(call, group)).and_then(|shard| {
         shard.act(|ask| (ask.machine.get(group).map(entry), ask.machine.consumer(group).is_some()))
     });
     match described {

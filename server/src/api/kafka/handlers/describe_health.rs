@@ -1,6 +1,6 @@
 //! DescribeHealth (10001), version 0, a jangbu extension: the state of the cluster, for `jangbu cluster health`.
 //!
-//! The request has no body. The response is a `Snapshot` of `server/proto/health.proto`.
+//! The request has no body. The response is a `Snapshot` of `server/proto/health.proto`. Needs Describe on the cluster.
 //!
 //! Not here: the same request to a node that is still starting (`api/kafka/starting.rs`).
 
@@ -12,6 +12,8 @@ use prost::Message;
 use crate::api::kafka::call::{Answer, Call, Refused};
 use crate::broker::Broker;
 use crate::broker::survey::Observer;
+use crate::protocol::proto::health::Snapshot;
+use crate::security::acl::{Operation, Resource};
 
 /// A response below this size does not wait for response memory.
 const SMALL_BYTES: usize = 16 << 10;
@@ -21,12 +23,18 @@ const SMALL_BYTES: usize = 16 << 10;
 /// # Errors
 /// [`Refused::Answer`].
 pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Refused> {
+    if let Err(denied) = call.access().check(Operation::Describe, Resource::Cluster) {
+        let body =
+            Snapshot { error_code: denied.code().into(), ..Snapshot::default() }.encode_to_vec();
+        return Ok(Answer::Now(Some(call.respond_raw([body.into()], call.version)?)));
+    }
     let _turn = broker.surveys.turns.acquire().await;
     let observer = Observer {
         peers: &broker.peers,
         controller: Some(&broker.controller),
         broker: Some(&broker),
         addresses: BTreeMap::new(),
+        view: broker.view(&call.origin.listener),
     };
     let body = observer.survey().await.encode_to_vec();
     let bytes = body.len();

@@ -3,6 +3,8 @@
 //! A partition's size is the bytes of its batches from the log start on. From version 2 on tagged fields
 //! that are jangbu's own tell what they take until their buckets go, and that the partition's move makes no headway;
 //! clients that do not know them pass them over.
+//!
+//! Needs Describe on the cluster. Before version 3 a denial has no error code, only an empty list.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,6 +20,7 @@ use crate::api::kafka::call::{Answer, Call, Refused};
 use crate::broker::{Broker, Lookup};
 use crate::controller::Topic;
 use crate::protocol::layouts;
+use crate::security::acl::{Operation, Resource};
 
 /// The last version kafka-protocol knows; the next adds one field to a directory's result.
 const VERSION_KNOWN: i16 = 4;
@@ -39,10 +42,13 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
     let known = call.version.min(VERSION_KNOWN);
     let request = DescribeLogDirsRequest::decode(&mut call.body.clone(), known)
         .map_err(|e| call.malformed(e))?;
-    let response = describe(&broker, call.version, request).await;
+    let response = match call.access().check(Operation::Describe, Resource::Cluster) {
+        Ok(()) => describe(&broker, call.version, request).await,
+        Err(denied) => DescribeLogDirsResponse::default().with_error_code(denied.code()),
+    };
     let mut body = BytesMut::new();
     response.encode(&mut body, known).map_err(|e| call.malformed(e))?;
-    if call.version > VERSION_KNOWN {
+    if call.version > VERSION_KNOWN && !response.results.is_empty() {
         // There is one directory, and it is not cordoned: the byte stands before the empty tagged fields
         // of the directory and of the response.
         let tags = body.split_off(body.len() - 2);

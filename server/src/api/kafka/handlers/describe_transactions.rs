@@ -1,9 +1,12 @@
 //! DescribeTransactions (65), version 0: the state of transactional ids that this node coordinates (KIP-664).
 //!
 //! An id that is named more than once is described once, which bounds the response by the coordinator's state.
+//!
+//! Needs Describe on the transactional id. Topics that the caller may not describe are left out.
 
 use std::collections::BTreeSet;
 
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_transactions_response::{TopicData, TransactionState};
 use kafka_protocol::messages::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, TopicName, TransactionalId,
@@ -12,7 +15,9 @@ use kafka_protocol::messages::{
 use super::groups::text;
 use crate::api::kafka::call::Call;
 use crate::broker::Broker;
+use crate::broker::access::Access;
 use crate::coordinator::transactions::Transaction;
+use crate::security::acl::{Operation, Resource};
 
 pub(crate) async fn handle(
     _broker: &Broker,
@@ -22,10 +27,18 @@ pub(crate) async fn handle(
     let mut seen = BTreeSet::new();
     let mut ids: Vec<&str> = request.transactional_ids.iter().map(|id| id.as_str()).collect();
     ids.retain(|id| seen.insert(*id));
-    let described = call.transactions().describe(&ids).await;
-    let states = ids.iter().zip(described).map(|(id, described)| {
-        let state = match described {
-            Ok(transaction) => state_of(&transaction),
+    let access = call.access();
+    let verdicts: Vec<_> = ids
+        .iter()
+        .map(|id| access.check(Operation::Describe, Resource::TransactionalId(id)))
+        .collect();
+    let allowed = ids.iter().zip(&verdicts).filter(|(_, verdict)| verdict.is_ok());
+    let allowed: Vec<&str> = allowed.map(|(id, _)| *id).collect();
+    let mut described = call.transactions().describe(&allowed).await.into_iter();
+    let states = ids.iter().zip(verdicts).map(|(id, verdict)| {
+        let next = |()| described.next().unwrap_or(Err(ResponseError::UnknownServerError));
+        let state = match verdict.and_then(next) {
+            Ok(transaction) => state_of(access, &transaction),
             Err(error) => TransactionState::default().with_error_code(error.code()),
         };
         state.with_transactional_id(TransactionalId(text(*id)))
@@ -33,8 +46,11 @@ pub(crate) async fn handle(
     DescribeTransactionsResponse::default().with_transaction_states(states.collect())
 }
 
-fn state_of(transaction: &Transaction) -> TransactionState {
-    let topics = transaction.partitions.topics().iter().map(|(topic, indexes)| {
+fn state_of(access: &Access, transaction: &Transaction) -> TransactionState {
+    let topics = transaction.partitions.topics().iter();
+    let topics = topics
+        .filter(|(topic, _)| access.allows(Operation::Describe, Resource::Topic(topic.as_str())));
+    let topics = topics.map(|(topic, indexes)| {
         TopicData::default()
             .with_topic(TopicName(text(topic.as_str())))
             .with_partitions(indexes.iter().copied().collect())

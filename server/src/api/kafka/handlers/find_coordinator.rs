@@ -2,6 +2,7 @@
 //! version 4 on.
 //!
 //! The first request creates the coordinator's topic. Share groups are refused with an error that clients do not retry.
+//! Needs Describe on the group or the transactional id.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
@@ -11,9 +12,11 @@ use kafka_protocol::protocol::StrBytes;
 use super::groups::text;
 use crate::api::kafka::call::Call;
 use crate::broker::Broker;
+use crate::broker::error_codes::denial_message;
 use crate::controller;
 use crate::coordinator::runtime::partition_of;
 use crate::coordinator::{groups, transactions};
+use crate::security::acl::{Operation, Resource};
 
 /// Several keys at a time.
 const VERSION_KEYS: i16 = 4;
@@ -21,6 +24,9 @@ const VERSION_KEYS: i16 = 4;
 const GROUP: i8 = 0;
 /// The type of key that is a transactional id.
 const TRANSACTION: i8 = 1;
+/// The type of key that names a share partition, and the first version that has it.
+const SHARE: i8 = 2;
+const VERSION_SHARE: i16 = 6;
 
 pub(crate) async fn handle(
     broker: &Broker,
@@ -28,7 +34,7 @@ pub(crate) async fn handle(
     request: FindCoordinatorRequest,
 ) -> FindCoordinatorResponse {
     if call.version < VERSION_KEYS {
-        return match find(broker, request.key_type, &request.key).await {
+        return match find(broker, call, request.key_type, &request.key).await {
             Ok(found) => FindCoordinatorResponse::default()
                 .with_error_message(Some(StrBytes::from_static_str("NONE")))
                 .with_node_id(found.id.into())
@@ -43,7 +49,7 @@ pub(crate) async fn handle(
     }
     let mut coordinators = Vec::with_capacity(request.coordinator_keys.len());
     for key in request.coordinator_keys {
-        let coordinator = match find(broker, request.key_type, &key).await {
+        let coordinator = match find(broker, call, request.key_type, &key).await {
             Ok(found) => Coordinator::default()
                 .with_node_id(found.id.into())
                 .with_host(text(found.host))
@@ -59,11 +65,23 @@ pub(crate) async fn handle(
     FindCoordinatorResponse::default().with_coordinators(coordinators)
 }
 
+fn authorize(call: &Call, key_type: i8, key: &str) -> Result<(), (ResponseError, &'static str)> {
+    let (operation, resource) = match key_type {
+        GROUP => (Operation::Describe, Resource::Group(key)),
+        TRANSACTION => (Operation::Describe, Resource::TransactionalId(key)),
+        SHARE if call.version >= VERSION_SHARE => (Operation::ClusterAction, Resource::Cluster),
+        _ => return Ok(()),
+    };
+    call.access().check(operation, resource).map_err(|code| (code, denial_message(code)))
+}
+
 async fn find(
     broker: &Broker,
+    call: &Call,
     key_type: i8,
     key: &str,
 ) -> Result<controller::Broker, (ResponseError, &'static str)> {
+    authorize(call, key_type, key)?;
     let not_available = ResponseError::CoordinatorNotAvailable;
     let topic = match key_type {
         GROUP => {
@@ -83,5 +101,7 @@ async fn find(
     let leader = leader.and_then(|placed| broker.leader_of(placed.group));
     let found =
         leader.and_then(|leader| broker.controller.image().brokers.get(&leader.broker).cloned());
-    found.ok_or((not_available, "the coordinator's partition has no leader; retry"))
+    let found = found.ok_or((not_available, "the coordinator's partition has no leader; retry"))?;
+    let addressed = broker.on_listener(&call.origin.listener, [found]).pop();
+    addressed.ok_or((not_available, "the coordinator's broker does not have this listener"))
 }

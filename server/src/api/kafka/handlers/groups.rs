@@ -9,10 +9,6 @@ use crate::broker::Broker;
 use crate::coordinator::groups::effects::Reply;
 use crate::coordinator::groups::{Caller, Shard};
 
-/// Everything that may be done with a group, as a bit field (KIP-430): read, delete, describe, and its configs' two. There
-/// are no ACLs yet.
-pub(super) const GROUP_OPERATIONS: i32 = (1 << 3) | (1 << 6) | (1 << 8) | (1 << 10) | (1 << 11);
-
 /// The shard of a group whose name may not be empty.
 ///
 /// # Errors

@@ -1,6 +1,8 @@
 //! InitProducerId (22), versions 0 to 5: ids and epochs for idempotent and transactional producers (KIP-98, KIP-360).
 //!
 //! Without a transactional id, every call gets an id that the metadata group has never given out, as in Kafka.
+//!
+//! Needs Write on the transactional id; without one, IdempotentWrite on the cluster or Write on any topic (KIP-679).
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
@@ -8,8 +10,10 @@ use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 use super::transactions::granted;
 use crate::api::kafka::call::Call;
 use crate::broker::Broker;
+use crate::broker::access::Access;
 use crate::broker::error_codes::controller_code;
 use crate::coordinator::transactions::{Operation, Outcome, Producer};
+use crate::security::acl::{self, Resource};
 
 /// The first version with `PRODUCER_FENCED` (KIP-588).
 const VERSION_FENCED: i16 = 4;
@@ -20,9 +24,12 @@ pub(crate) async fn handle(
     request: InitProducerIdRequest,
 ) -> InitProducerIdResponse {
     let given = Producer { id: request.producer_id.0, epoch: request.producer_epoch };
-    let outcome = if (given.id == -1) != (given.epoch == -1) {
+    let transactional_id = request.transactional_id.as_ref().map(|id| id.as_str());
+    let outcome = if let Err(denied) = authorize(call.access(), transactional_id) {
+        Err(denied)
+    } else if (given.id == -1) != (given.epoch == -1) {
         Err(ResponseError::InvalidRequest)
-    } else if let Some(id) = &request.transactional_id {
+    } else if let Some(id) = transactional_id {
         let expected = (given != Producer::NONE).then_some(given);
         let operation = Operation::Init { timeout_ms: request.transaction_timeout_ms, expected };
         call.transactions().call(id, operation).await
@@ -34,6 +41,14 @@ pub(crate) async fn handle(
         .with_error_code(code)
         .with_producer_id(producer.id.into())
         .with_producer_epoch(producer.epoch)
+}
+
+fn authorize(access: &Access, transactional_id: Option<&str>) -> Result<(), ResponseError> {
+    match transactional_id {
+        Some(id) => access.check(acl::Operation::Write, Resource::TransactionalId(id)),
+        None if access.allows_any_topic(acl::Operation::Write) => Ok(()),
+        None => access.check(acl::Operation::IdempotentWrite, Resource::Cluster),
+    }
 }
 
 async fn idempotent(broker: &Broker) -> Result<Outcome, ResponseError> {

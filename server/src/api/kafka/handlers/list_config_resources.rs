@@ -7,13 +7,10 @@ use kafka_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesRe
 use kafka_protocol::protocol::StrBytes;
 
 use super::config_resources::{
-    RESOURCE_BROKER, RESOURCE_CLIENT_METRICS, RESOURCE_GROUP, RESOURCE_TOPIC,
+    RESOURCE_BROKER, RESOURCE_CLIENT_METRICS, RESOURCE_GROUP, RESOURCE_LOGGER, RESOURCE_TOPIC,
 };
 use crate::api::kafka::call::Call;
 use crate::broker::Broker;
-
-/// Kafka's `ConfigResource.Type`: a broker's loggers. Nothing has such configs here.
-const RESOURCE_LOGGER: i8 = 8;
 
 pub(crate) async fn handle(
     broker: &Broker,

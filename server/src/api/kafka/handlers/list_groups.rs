@@ -1,4 +1,6 @@
 //! ListGroups (16), versions 0 to 5: the groups that this node coordinates, by state (KIP-518) and type (KIP-848) if asked.
+//!
+//! Without Describe on the cluster, only the groups that the caller may describe are listed.
 
 use std::collections::BTreeSet;
 
@@ -11,6 +13,7 @@ use super::groups::text;
 use crate::api::kafka::call::Call;
 use crate::broker::Broker;
 use crate::coordinator::groups::group::CONSUMER;
+use crate::security::acl::{Operation, Resource};
 
 /// The types of groups.
 const CLASSIC_TYPE: &str = "classic";
@@ -52,6 +55,10 @@ pub(crate) async fn handle(
             Err(ResponseError::NotCoordinator) => {}
             Err(refused) => return ListGroupsResponse::default().with_error_code(refused.code()),
         }
+    }
+    let access = call.access();
+    if !access.allows(Operation::Describe, Resource::Cluster) {
+        groups.retain(|group| access.allows(Operation::Describe, Resource::Group(&group.group_id)));
     }
     ListGroupsResponse::default().with_groups(groups)
 }

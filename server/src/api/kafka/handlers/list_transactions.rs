@@ -1,6 +1,7 @@
 //! ListTransactions (66), versions 0 to 2: the transactional ids that this node coordinates.
 //!
 //! They can be filtered by state and producer id (KIP-664), by age (KIP-994) and by a pattern in RE2 syntax (KIP-1152).
+//! Ids that the caller may not describe are left out.
 
 use std::collections::BTreeSet;
 
@@ -15,6 +16,7 @@ use super::groups::text;
 use crate::api::kafka::call::Call;
 use crate::broker::{Broker, now_ms};
 use crate::coordinator::transactions::{Listed, State};
+use crate::security::acl::{Operation, Resource};
 
 /// Bytes of a pattern.
 const PATTERN_BYTES_MAX: usize = 16 << 10;
@@ -60,6 +62,8 @@ async fn list(
             && (producers.is_empty() || producers.contains(&transaction.producer.id))
             && (duration_ms < 0 || now_ms.saturating_sub(transaction.started_ms) > duration_ms)
     })?;
+    listed
+        .retain(|(id, _)| call.access().allows(Operation::Describe, Resource::TransactionalId(id)));
     let Some(pattern) = request.transactional_id_pattern.clone().filter(|p| !p.is_empty()) else {
         return Ok(listed);
     };

@@ -2,6 +2,8 @@
 //!
 //! A partition that cannot be committed is refused by itself; who may commit is asked of the whole request. The commits of a
 //! connection reach the log in their order, but one does not wait for the answer to the one before: they share syncs.
+//!
+//! Needs Read on the group and on each topic.
 
 use std::sync::Arc;
 
@@ -25,6 +27,7 @@ use crate::coordinator::groups::{Commit, Committed, Shard};
 use crate::protocol::legacy::offsets::{
     CommitV1, decode_commit_v1, decode_commit_v10, encode_commit_v10,
 };
+use crate::security::acl::{Operation, Resource};
 
 /// The generation may be the epoch of a member of a consumer group from this version on.
 const VERSION_MEMBER_EPOCH: i16 = 9;
@@ -47,8 +50,17 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
         VERSION_TOPIC_IDS => (call.decode_by(decode_commit_v10)?, Vec::new()),
         _ => (call.decode()?, Vec::new()),
     };
-    let shard = call.groups().shard(request.group_id.as_str());
+    if let Err(denied) = call.access().check(Operation::Read, Resource::Group(&request.group_id)) {
+        let count = request.topics.iter().map(|topic| topic.partitions.len()).sum();
+        let response = response(request, vec![None; count], Err(denied));
+        return Ok(Answer::Now(Some(encode(&call, &response)?)));
+    }
     let (offsets, refused) = check_all(&broker, &call, &request, &timestamps);
+    if offsets.is_empty() && refused.contains(&Some(ResponseError::TopicAuthorizationFailed)) {
+        // Nothing is left to commit, and an empty commit would create the group.
+        return Ok(Answer::Now(Some(encode(&call, &response(request, refused, Ok(())))?)));
+    }
+    let shard = call.groups().shard(request.group_id.as_str());
     let waits = shard.clone().and_then(|shard| commit(&shard, &call, &request, offsets));
     let answer = async move {
         let committed = async { stored(&broker, waits?).await }.await;
@@ -91,7 +103,7 @@ fn check_all(
     let mut offsets = Vec::new();
     let mut refused = Vec::new();
     for (t, asked) in request.topics.iter().enumerate() {
-        let topic = find(broker, call.version, asked);
+        let topic = find(broker, call, asked);
         for (p, partition) in asked.partitions.iter().enumerate() {
             let topic = topic.as_ref().map_err(|unknown| *unknown);
             let checked = topic.and_then(|topic| {
@@ -130,15 +142,19 @@ fn response(
     OffsetCommitResponse::default().with_topics(topics)
 }
 
-/// The topic that is asked for, by its name or its id.
+/// The topic that is asked for, by its name or its id, if the caller may read it.
 fn find(
     broker: &Broker,
-    version: i16,
+    call: &Call,
     asked: &OffsetCommitRequestTopic,
 ) -> Result<Arc<Topic>, ResponseError> {
-    if version >= VERSION_TOPIC_IDS {
-        return broker.topic_by_id(asked.topic_id).ok_or(ResponseError::UnknownTopicId);
+    let authorize = |name: &str| call.access().check(Operation::Read, Resource::Topic(name));
+    if call.version >= VERSION_TOPIC_IDS {
+        let topic = broker.topic_by_id(asked.topic_id).ok_or(ResponseError::UnknownTopicId)?;
+        authorize(&topic.name)?;
+        return Ok(topic);
     }
+    authorize(asked.name.as_str())?;
     broker.topic(asked.name.as_str()).ok_or(ResponseError::UnknownTopicOrPartition)
 }
 

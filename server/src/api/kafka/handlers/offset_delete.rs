@@ -1,4 +1,6 @@
 //! OffsetDelete (47), version 0: forgets what a group has committed for topics that it does not read (KIP-496).
+//!
+//! Dispatch checks Delete on the group. Each topic needs Read.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,6 +13,7 @@ use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 use super::groups::{code, shard, stored};
 use crate::api::kafka::call::Call;
 use crate::broker::Broker;
+use crate::security::acl::{Operation, Resource};
 
 /// What each partition is answered, by topic and partition.
 type Verdicts = Vec<Vec<Result<(), ResponseError>>>;
@@ -44,20 +47,27 @@ async fn delete(
 ) -> Result<Verdicts, ResponseError> {
     let group = request.group_id.as_str();
     let shard = shard(call, group)?;
-    let count = |name: &str| broker.topic(name).map_or(0, |topic| topic.partitions.len());
-    let counts: Vec<usize> = request.topics.iter().map(|t| count(t.name.as_str())).collect();
+    let count = |name: &str| {
+        let allowed = call.access().check(Operation::Read, Resource::Topic(name));
+        allowed.map(|()| broker.topic(name).map_or(0, |topic| topic.partitions.len()))
+    };
+    let counts: Vec<Result<usize, ResponseError>> =
+        request.topics.iter().map(|t| count(t.name.as_str())).collect();
     let mut verdicts: Verdicts = Vec::new();
+    let mut chosen: BTreeMap<String, BTreeSet<i32>> = BTreeMap::new();
     let waits = shard.ask(|ask| {
-        let mut chosen: BTreeMap<String, BTreeSet<i32>> = BTreeMap::new();
         for (topic, count) in request.topics.iter().zip(counts) {
             let mut of_topic = Vec::new();
             for partition in &topic.partitions {
                 let index = partition.partition_index;
-                let exists = usize::try_from(index).is_ok_and(|index| index < count);
+                let exists = count.and_then(|count| {
+                    let exists = usize::try_from(index).is_ok_and(|index| index < count);
+                    exists.then_some(()).ok_or(ResponseError::UnknownTopicOrPartition)
+                });
                 // What the group as a whole does not allow is told at the top.
                 let verdict = match ask.machine.may_delete_offsets(group, topic.name.as_str()) {
-                    Ok(()) | Err(ResponseError::GroupSubscribedToTopic) if !exists => {
-                        Err(ResponseError::UnknownTopicOrPartition)
+                    Ok(()) | Err(ResponseError::GroupSubscribedToTopic) if exists.is_err() => {
+                        exists
                     }
                     Err(ResponseError::GroupSubscribedToTopic) => {
                         Err(ResponseError::GroupSubscribedToTopic)
@@ -78,5 +88,9 @@ async fn delete(
         Ok(())
     })?;
     stored(broker, waits).await?;
+    for (topic, partitions) in &chosen {
+        let detail = format!("topic={topic}, partitions={partitions:?}");
+        call.access().changed("delete_offsets", group, &detail);
+    }
     Ok(verdicts)
 }

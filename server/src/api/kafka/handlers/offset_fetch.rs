@@ -6,6 +6,7 @@
 //! - What is answered covers every commit that any node has acknowledged before the request.
 //! - What was committed for a topic is no answer for a later one of the same name.
 //! - With `require_stable`, a partition with a pending transactional offset gets `UNSTABLE_OFFSET_COMMIT` (KIP-447).
+//! - It needs Describe on the group and on each topic. A request for all offsets leaves out the other topics.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,8 +28,10 @@ use super::groups::text;
 use super::topics::each_once;
 use crate::api::kafka::call::{Answer, Call, Refused};
 use crate::broker::Broker;
+use crate::broker::access::Access;
 use crate::coordinator::groups::Committed;
 use crate::protocol::legacy::offsets::{decode_fetch_v10, encode_fetch_v10};
+use crate::security::acl::{Operation, Resource};
 
 /// Several groups, each with its topics.
 const VERSION_GROUPS: i16 = 8;
@@ -198,7 +201,9 @@ async fn fetch(
     asked: Asked,
 ) -> Result<Found, ResponseError> {
     let wants_all = asked.is_none();
+    call.access().check(Operation::Describe, Resource::Group(group))?;
     let mut found = look_up(call, group, reader, asked).await?;
+    hide_denied(call.access(), &mut found, wants_all);
     let is_earlier = |topic: &TopicName, committed: &Committed| {
         broker.topic(topic.as_str()).is_some_and(|topic| !committed.is_of(topic.id))
     };
@@ -212,6 +217,21 @@ async fn fetch(
         leave_out(&mut found, wants_all, is_earlier);
     }
     Ok(found)
+}
+
+/// Removes the offsets of topics that the caller may not describe. Topics that the request names keep their position.
+fn hide_denied(access: &Access, found: &mut Found, wants_all: bool) {
+    if wants_all {
+        found.retain(|(topic, _)| access.allows(Operation::Describe, Resource::Topic(topic)));
+        return;
+    }
+    for (topic, partitions) in found {
+        if let Err(code) = access.check(Operation::Describe, Resource::Topic(topic)) {
+            for (_, value) in partitions {
+                *value = Err(code);
+            }
+        }
+    }
 }
 
 /// Partitions of groups that an answer has already.

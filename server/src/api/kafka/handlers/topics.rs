@@ -7,6 +7,7 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 
 use crate::broker::Broker;
+use crate::broker::access::Access;
 use crate::broker::topics::{
     OFFSETS_TOPIC, Refusal, assign, check_name, create, factor, is_internal, wait_until_ready,
 };
@@ -37,11 +38,16 @@ pub(super) fn each_once<T, K: Ord>(
     found
 }
 
-/// Creates a missing topic because a client asked for it, as `auto.create.topics.enable` says.
+/// Creates a missing topic because a client asked for it, as `auto.create.topics.enable` says. The caller has checked that the
+/// client may create it.
 ///
 /// # Errors
 /// Of the name, or as the controller answers.
-pub(crate) async fn auto_create(broker: &Broker, name: &str) -> Result<Arc<Topic>, Refusal> {
+pub(crate) async fn auto_create(
+    broker: &Broker,
+    access: &Access,
+    name: &str,
+) -> Result<Arc<Topic>, Refusal> {
     if name == OFFSETS_TOPIC {
         return find_or_create(broker).await.map_err(|code| Refusal::new(code, ""));
     }
@@ -56,7 +62,12 @@ pub(crate) async fn auto_create(broker: &Broker, name: &str) -> Result<Arc<Topic
     let replication_factor = factor::resolve_default(broker).map_err(not_yet)?;
     let partitions = assign(broker, replication_factor, &[], count)?;
     match create(broker, name.to_owned(), partitions, BTreeMap::new()).await {
-        Ok(id) => wait_until_ready(broker, id).await,
+        Ok(id) => {
+            let detail =
+                format!("automatic, partitions={count}, replication_factor={replication_factor}");
+            access.changed("create_topic", name, &detail);
+            wait_until_ready(broker, id).await;
+        }
         // Somebody else was faster.
         Err(refusal) if refusal.code == ResponseError::TopicAlreadyExists => {}
         Err(refusal) => return Err(refusal),

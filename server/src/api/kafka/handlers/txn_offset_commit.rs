@@ -3,6 +3,8 @@
 //! The offsets are pending until the transaction's marker reaches the group's partition of `__consumer_offsets`. Before
 //! the transaction's first write there, its coordinator adds that partition (version 5, KIP-890) or verifies that
 //! AddOffsetsToTxn has added it. Otherwise no marker would follow and the transaction would hang.
+//!
+//! Dispatch checks Write on the transactional id and Read on the group. Each topic needs Read.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::txn_offset_commit_request::TxnOffsetCommitRequestTopic;
@@ -19,6 +21,7 @@ use crate::broker::{Broker, now_ms};
 use crate::coordinator::groups::{Commit, Committed};
 use crate::coordinator::runtime::{Transactional, partition_of};
 use crate::coordinator::transactions::Verify;
+use crate::security::acl::{Operation, Resource};
 
 /// Older clients do not retry `COORDINATOR_LOAD_IN_PROGRESS` (KAFKA-7296).
 const VERSION_LOADING: i16 = 2;
@@ -36,8 +39,13 @@ pub(crate) async fn handle(
     request: TxnOffsetCommitRequest,
 ) -> TxnOffsetCommitResponse {
     let (offsets, refused) = check_all(broker, call, &request);
-    let is_unknown = |code: &Option<_>| *code == Some(ResponseError::UnknownTopicOrPartition);
-    let committed = if refused.iter().all(is_unknown) {
+    let is_skipped = |code: &Option<_>| {
+        matches!(
+            code,
+            Some(ResponseError::UnknownTopicOrPartition | ResponseError::TopicAuthorizationFailed)
+        )
+    };
+    let committed = if refused.iter().all(is_skipped) {
         Ok(())
     } else {
         commit(broker, call, &request, offsets)
@@ -63,12 +71,13 @@ fn check_all(
     let (mut offsets, mut refused) = (Vec::new(), Vec::new());
     let committed_ms = now_ms();
     for asked in &request.topics {
+        let allowed = call.access().check(Operation::Read, Resource::Topic(&asked.name));
         let topic = broker.topic(asked.name.as_str());
         for partition in &asked.partitions {
             let index = partition.partition_index;
             let metadata = partition.committed_metadata.as_deref().unwrap_or_default();
             let topic = topic.as_deref().ok_or(ResponseError::UnknownTopicOrPartition);
-            let checked = topic.and_then(|topic| check(call, topic, index, metadata));
+            let checked = allowed.and(topic).and_then(|topic| check(call, topic, index, metadata));
             refused.push(checked.err());
             let Ok(topic) = checked else { continue };
             let committed = Committed {

@@ -14,7 +14,7 @@ use crate::controller;
 
 pub(crate) async fn handle(
     broker: &Broker,
-    _call: &Call,
+    call: &Call,
     request: UnregisterBrokerRequest,
 ) -> UnregisterBrokerResponse {
     let id = request.broker_id.0;
@@ -29,7 +29,10 @@ pub(crate) async fn handle(
         return refuse(ResponseError::InvalidRequest, message);
     }
     match broker.controller.remove_broker(id).await {
-        Ok(()) => UnregisterBrokerResponse::default(),
+        Ok(()) => {
+            call.access().changed("unregister_broker", &id.to_string(), "");
+            UnregisterBrokerResponse::default()
+        }
         Err(error @ controller::Error::InUse) => {
             let message = format!(
                 "broker {id} still holds replicas; run `jangbu cluster drain {id}` to reassign them"

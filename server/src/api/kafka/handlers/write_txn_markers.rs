@@ -12,23 +12,28 @@ use kafka_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use super::groups::code;
 use crate::api::kafka::call::Call;
 use crate::broker::Broker;
+use crate::broker::access::Access;
 use crate::broker::topics::{OFFSETS_TOPIC, is_internal};
 use crate::coordinator::transactions::{append_markers, check_enabled};
 use crate::protocol::proto::peer::TransactionMarker;
 
 pub(crate) async fn handle(
     broker: &Broker,
-    _call: &Call,
+    call: &Call,
     request: WriteTxnMarkersRequest,
 ) -> WriteTxnMarkersResponse {
     let mut results = Vec::with_capacity(request.markers.len());
     for marker in &request.markers {
-        results.push(write(broker, marker).await);
+        results.push(write(broker, call.access(), marker).await);
     }
     WriteTxnMarkersResponse::default().with_markers(results)
 }
 
-async fn write(broker: &Broker, marker: &WritableTxnMarker) -> WritableTxnMarkerResult {
+async fn write(
+    broker: &Broker,
+    access: &Access,
+    marker: &WritableTxnMarker,
+) -> WritableTxnMarkerResult {
     let mut targets = Vec::new();
     for topic in &marker.topics {
         targets.extend(
@@ -53,6 +58,9 @@ async fn write(broker: &Broker, marker: &WritableTxnMarker) -> WritableTxnMarker
                     is_commit,
                     "wrote a client's transaction marker"
                 );
+                let detail =
+                    format!("partition={index}, producer_id={producer_id}, commit={is_commit}");
+                access.changed("write_transaction_marker", topic, &detail);
             }
             WritableTxnMarkerPartitionResult::default()
                 .with_partition_index(*index)

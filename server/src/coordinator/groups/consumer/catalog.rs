@@ -37,6 +37,8 @@ pub(crate) struct Overrides {
 pub(crate) struct Catalog {
     /// Grows with each change.
     pub(crate) layout: u64,
+    /// ACLs are enforced, so a member may not see every topic (`visibility.rs`).
+    pub(crate) is_restricted: bool,
     topics: BTreeMap<String, TopicFacts>,
     names: HashMap<Uuid, String>,
     overrides: BTreeMap<String, Overrides>,
@@ -49,7 +51,7 @@ impl Catalog {
         overrides: BTreeMap<String, Overrides>,
     ) -> Self {
         let names = topics.iter().map(|(name, facts)| (facts.id, name.clone())).collect();
-        Self { layout, topics, names, overrides }
+        Self { layout, is_restricted: false, topics, names, overrides }
     }
 
     pub(super) fn by_id(&self, id: Uuid) -> Option<&TopicFacts> {

@@ -90,6 +90,8 @@ pub(crate) struct Group {
     pub(super) target_made_ms: i64,
     pub(crate) targets: BTreeMap<String, Assignment>,
     pub(super) regexes: BTreeMap<String, RegexValue>,
+    /// With ACLs: the layout for which this coordinator has resolved each expression.
+    pub(super) resolved_for: BTreeMap<String, u64>,
     owners: HashMap<(Uuid, i32), String>,
     /// When its epoch changed last, if that was here.
     pub(super) changed_at: Option<u64>,
@@ -130,6 +132,7 @@ impl Group {
             target_made_ms: 0,
             targets: BTreeMap::new(),
             regexes: BTreeMap::new(),
+            resolved_for: BTreeMap::new(),
             owners: HashMap::new(),
             changed_at: None,
             seen_layout: None,

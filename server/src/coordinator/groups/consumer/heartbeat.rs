@@ -11,7 +11,7 @@ use kafka_protocol::ResponseError;
 use super::group::{Context, Group};
 use super::member::{Current, Member, Progress, Subscription};
 use super::records::Piece;
-use super::{Assignment, Heard, Refusal, is_subset};
+use super::{Assignment, Heard, Refusal, Visibility, is_subset};
 
 /// How many times as often members are heard while something changes.
 const SOONER: i32 = 5;
@@ -35,6 +35,8 @@ pub(crate) struct Beat {
     pub(crate) owned: Option<Assignment>,
     pub(crate) client_id: String,
     pub(crate) client_host: String,
+    /// With ACLs: the topics that its regular expression may match.
+    pub(crate) visibility: Option<Visibility>,
 }
 
 impl Beat {
@@ -94,7 +96,7 @@ impl Group {
         self.check_room(&beat.member_id, beat.instance.as_deref(), context)?;
         let replaced = self.check(beat)?;
         if let Some(regex) = beat.regex.as_deref().filter(|regex| !regex.is_empty()) {
-            self.check_regex(regex, context.topics)?;
+            self.check_regex(regex, beat, context.topics)?;
         }
         if let Some(old) = replaced {
             self.replace(&old, &beat.member_id);
@@ -104,7 +106,8 @@ impl Group {
         let before = known.as_ref().map(|member| member.says.clone()).unwrap_or_default();
         let had = known.as_ref().map(Member::assignment);
         let says = beat.says(&before);
-        let resubscribed = says.topics != before.topics || says.regex != before.regex;
+        let matched = self.resolve_for(&says, beat, context);
+        let resubscribed = matched || says.topics != before.topics || says.regex != before.regex;
         if known.is_none() || says != before {
             self.change(Piece::Member(id.to_owned(), Some(says.clone())));
         }
@@ -130,6 +133,9 @@ impl Group {
         let is_calm =
             self.epoch == self.target_epoch && self.seen_layout == Some(context.topics.layout);
         if !is_calm || !self.is_level() {
+            return None;
+        }
+        if self.stale_regex(&self.members.get(&beat.member_id)?.says, context).is_some() {
             return None;
         }
         let timeout_ms = context.session_timeout_ms(&self.id);

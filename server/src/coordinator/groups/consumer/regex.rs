@@ -21,8 +21,21 @@ const MATCHED_MAX: usize = 512 << 10;
 /// # Errors
 /// `INVALID_REGULAR_EXPRESSION`, with what is wrong with it.
 pub(super) fn resolve(expression: &str, topics: &Catalog) -> Result<BTreeSet<String>, Refusal> {
+    resolve_visible(expression, topics, |_| true)
+}
+
+/// [`resolve`] among the topics for which `is_visible` holds.
+///
+/// # Errors
+/// `INVALID_REGULAR_EXPRESSION`.
+pub(super) fn resolve_visible(
+    expression: &str,
+    topics: &Catalog,
+    is_visible: impl Fn(&str) -> bool,
+) -> Result<BTreeSet<String>, Refusal> {
     let regex = compile(expression)?;
-    let matching = topics.topic_names().filter(|name| regex.is_match(name.as_bytes()));
+    let matching =
+        topics.topic_names().filter(|name| regex.is_match(name.as_bytes()) && is_visible(name));
     let matched: BTreeSet<String> = matching.map(str::to_owned).collect();
     if matched.iter().map(|name| name.len() + 2).sum::<usize>() > MATCHED_MAX {
         return Err(invalid(expression, "it matches too many topics"));

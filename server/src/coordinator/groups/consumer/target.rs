@@ -8,7 +8,7 @@ use super::assignor::{Sharer, Sharing};
 use super::group::{Context, Group};
 use super::member::Progress;
 use super::records::{EpochValue, Piece, RegexValue, TargetValue};
-use super::{Assignment, Catalog, Refusal, regex};
+use super::{Assignment, Beat, Catalog, Refusal, regex};
 use crate::coordinator::groups::Now;
 
 impl Group {
@@ -30,7 +30,7 @@ impl Group {
     }
 
     /// Works out the expressions that nobody has asked for before, and all of them when there are other topics; forgets those
-    /// that nobody asks for any more. True when a member gets other topics by it.
+    /// that nobody asks for any more. True when a member gets other topics by it. With ACLs it only forgets (`visibility.rs`).
     pub(super) fn resolve_regexes(&mut self, context: &Context<'_>) -> bool {
         let asked: BTreeSet<String> =
             self.members.values().filter_map(|member| member.says.regex.clone()).collect();
@@ -41,7 +41,11 @@ impl Group {
             self.regexes.keys().filter(|known| !asked.contains(*known)).cloned().collect();
         for expression in gone {
             self.regexes.remove(&expression);
+            self.resolved_for.remove(&expression);
             self.change(Piece::Regex(expression, None));
+        }
+        if context.topics.is_restricted {
+            return false;
         }
         let anew = self.seen_layout != Some(context.topics.layout);
         let mut changed = false;
@@ -55,26 +59,43 @@ impl Group {
                 Ok(topics) => topics,
                 Err(_) => known.map(|known| known.topics.clone()).unwrap_or_default(),
             };
-            if known.is_some_and(|known| known.topics == topics) {
-                continue;
-            }
-            let version = i64::try_from(context.topics.layout).unwrap_or(i64::MAX);
-            let value = RegexValue { topics, version, resolved_ms: context.now.wall_ms };
-            self.change(Piece::Regex(expression.clone(), Some(value.clone())));
-            self.regexes.insert(expression, value);
-            changed = true;
+            changed |= self.set_matches(expression, topics, context);
         }
         changed
+    }
+
+    /// Stores the topics that an expression matches. True if they have changed.
+    pub(super) fn set_matches(
+        &mut self,
+        expression: String,
+        topics: BTreeSet<String>,
+        context: &Context<'_>,
+    ) -> bool {
+        if self.regexes.get(&expression).is_some_and(|known| known.topics == topics) {
+            return false;
+        }
+        let version = i64::try_from(context.topics.layout).unwrap_or(i64::MAX);
+        let value = RegexValue { topics, version, resolved_ms: context.now.wall_ms };
+        self.change(Piece::Regex(expression.clone(), Some(value.clone())));
+        self.regexes.insert(expression, value);
+        true
     }
 
     /// Checks an expression that a member comes with.
     ///
     /// # Errors
     /// `INVALID_REGULAR_EXPRESSION`.
-    pub(super) fn check_regex(&self, asked: &str, topics: &Catalog) -> Result<(), Refusal> {
+    pub(super) fn check_regex(
+        &self,
+        asked: &str,
+        beat: &Beat,
+        topics: &Catalog,
+    ) -> Result<(), Refusal> {
         match self.regexes.contains_key(asked) {
             true => Ok(()),
-            false => regex::resolve(asked, topics).map(|_| ()),
+            false => {
+                regex::resolve_visible(asked, topics, |name| beat.sees(name, topics)).map(|_| ())
+            }
         }
     }
 

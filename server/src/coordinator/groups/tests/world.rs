@@ -29,7 +29,9 @@ pub(super) struct World {
     topics: BTreeMap<String, TopicFacts>,
     /// What groups have set for themselves, as of the next change of the topics.
     pub(super) overrides: BTreeMap<String, Overrides>,
-    catalog: Arc<Catalog>,
+    /// Whether ACLs are enforced, as of the next change of the topics.
+    pub(super) is_restricted: bool,
+    pub(super) catalog: Arc<Catalog>,
 }
 
 /// A request to join by a member with this id.
@@ -78,6 +80,7 @@ impl World {
             next: 0,
             ids: 0,
             topics: BTreeMap::new(),
+            is_restricted: false,
             overrides: BTreeMap::new(),
             catalog: Arc::default(),
         }
@@ -327,7 +330,9 @@ impl World {
             let facts = TopicFacts { id, partitions, racks: Vec::new() };
             self.topics.insert(name.to_owned(), facts);
         }
-        self.catalog = Arc::new(Catalog::new(layout, self.topics.clone(), self.overrides.clone()));
+        let mut catalog = Catalog::new(layout, self.topics.clone(), self.overrides.clone());
+        catalog.is_restricted = self.is_restricted;
+        self.catalog = Arc::new(catalog);
         self.machine.learn(Arc::clone(&self.catalog));
     }
 
