@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::cluster::Directory;
 use super::error::Error;
 use super::opened::Opened;
-use crate::replication::peer::{Peers, Request, lineage};
+use crate::replication::peer::{self, Peers, Request, lineage};
 
 /// Node value: the surveys of a recovery that has begun; empty once it is complete.
 pub(super) const PENDING: &str = "recovery.pending";
@@ -71,7 +71,8 @@ pub(super) async fn guard<T>(
     error(peers).map_or(started, Err)
 }
 
-/// The other nodes at whose address a member of this node's cluster responds.
+/// The other nodes at whose address a member of this node's cluster responds. A node that demands credentials counts as one,
+/// since it does not say to which cluster it belongs.
 pub(super) async fn running(
     peers: &Peers,
     mut addresses: BTreeMap<i32, String>,
@@ -80,7 +81,13 @@ pub(super) async fn running(
     addresses.remove(&peers.identity().node);
     let pings = addresses.into_iter().map(async |(id, address)| {
         let response = peers.ask(&address, Request::Ping(Default::default()), timeout).await;
-        response.ok().map(|_| (id, address))
+        match response {
+            Ok(_) => Some((id, address)),
+            Err(peer::Error::Refused { reason, .. }) if reason == peer::AUTHENTICATION_REQUIRED => {
+                Some((id, address))
+            }
+            Err(_) => None,
+        }
     });
     join_all(pings).await.into_iter().flatten().collect()
 }

@@ -12,13 +12,12 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use tokio::io::{AsyncRead, AsyncReadExt, Interest};
-use tokio::net::tcp::OwnedReadHalf;
+use tokio::io::{AsyncRead, AsyncReadExt};
 
 /// Bytes read ahead at most when a frame is small.
 const READ_AHEAD_BYTES: usize = 16 << 10;
 /// API key, version and correlation id.
-const FRAME_BYTES_MIN: usize = 8;
+pub(crate) const FRAME_BYTES_MIN: usize = 8;
 
 /// Why a connection cannot go on.
 #[derive(Debug, thiserror::Error)]
@@ -34,6 +33,14 @@ pub(crate) enum Error {
     Io(#[from] io::Error),
 }
 
+/// What a connection can tell about the bytes that have not been read.
+pub(crate) trait Input {
+    /// Whether any have arrived.
+    fn has_input(&self) -> bool;
+    /// Waits until bytes arrive or the stream ends, and returns whether it has ended. Cancel safe.
+    fn is_closed_next(&mut self) -> impl Future<Output = bool> + Send;
+}
+
 /// Cuts a stream into frames.
 #[derive(Debug)]
 pub(crate) struct FrameReader<R> {
@@ -41,12 +48,29 @@ pub(crate) struct FrameReader<R> {
     buffer: BytesMut,
     /// Length of the frame whose body is being read.
     expected: Option<usize>,
+    bytes_min: usize,
     bytes_max: usize,
 }
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
     pub(crate) fn new(stream: R, bytes_max: usize) -> Self {
-        Self { stream, buffer: BytesMut::new(), expected: None, bytes_max }
+        Self {
+            stream,
+            buffer: BytesMut::new(),
+            expected: None,
+            bytes_min: FRAME_BYTES_MIN,
+            bytes_max,
+        }
+    }
+
+    /// Changes the limit for the frames whose length has not been read yet.
+    pub(crate) fn set_bytes_max(&mut self, bytes_max: usize) {
+        self.bytes_max = bytes_max;
+    }
+
+    /// The same for the minimum: a bare SASL token has no request header.
+    pub(crate) fn set_bytes_min(&mut self, bytes_min: usize) {
+        self.bytes_min = bytes_min;
     }
 
     /// The length of the next frame; `None` at the end of the stream.
@@ -64,7 +88,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         }
         let length = i64::from(self.buffer.get_i32());
         match usize::try_from(length) {
-            Ok(bytes) if (FRAME_BYTES_MIN..=self.bytes_max).contains(&bytes) => {
+            Ok(bytes) if (self.bytes_min..=self.bytes_max).contains(&bytes) => {
                 self.expected = Some(bytes);
                 Ok(Some(bytes))
             }
@@ -135,21 +159,19 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 }
 
-impl FrameReader<OwnedReadHalf> {
+impl<R: Input> FrameReader<R> {
     /// Whether any byte of a further frame has arrived.
     pub(crate) fn has_input(&self) -> bool {
-        self.expected.is_some()
-            || !self.buffer.is_empty()
-            || rustix::io::ioctl_fionread(self.stream.as_ref()).is_ok_and(|bytes| bytes > 0)
+        self.expected.is_some() || !self.buffer.is_empty() || self.stream.has_input()
     }
 
     /// Waits until the peer has ended the stream, and then for `grace`: it may have only said all it had to say. Never returns when
     /// it says something more first.
-    pub(crate) async fn lost(&self, grace: Duration) {
-        match self.stream.ready(Interest::READABLE).await {
-            Ok(ready) if ready.is_read_closed() => tokio::time::sleep(grace).await,
-            _ => std::future::pending().await,
+    pub(crate) async fn lost(&mut self, grace: Duration) {
+        if !self.stream.is_closed_next().await {
+            std::future::pending::<()>().await;
         }
+        tokio::time::sleep(grace).await;
     }
 }
 

@@ -4,15 +4,19 @@
 //! requests come over connections of its own. Requests of one lane are answered in any order.
 //!
 //! Invariants:
+//! - If peer authentication is required, mutual TLS precedes every frame.
 //! - Nothing is sent to, or taken from, a node of another cluster or data directory, or without a common version.
 //! - Frames are bounded and checksummed; bytes in flight per lane are bounded.
 //! - Requests of one lane reach [`Service::serve`] in the order in which [`Peers::call`] was first polled.
 //!
 //! Not here: what the messages mean (`consensus`, `controller`).
 
+mod accept;
 mod answers;
 mod book;
 mod caller;
+mod causes;
+mod connect;
 mod dial;
 mod elements;
 mod frame;
@@ -30,6 +34,7 @@ mod writer;
 
 use std::collections::BTreeMap;
 use std::io;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -37,6 +42,7 @@ use bytes::Bytes;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 
+pub(crate) use self::accept::AUTHENTICATION_REQUIRED;
 pub(crate) use self::answers::Reply;
 pub(crate) use self::elements::bounded_keys;
 pub(crate) use self::frame::{BATCH_BYTES_MAX, PAYLOAD_BYTES_MAX};
@@ -46,6 +52,7 @@ pub(crate) use self::routes::is_address;
 pub(crate) use crate::protocol::proto::peer::{
     request::Body as Request, response::Body as Response,
 };
+use crate::security::peer::PeerAuth;
 
 /// Stands for a node without an ID, or for an unknown node, as in Kafka.
 pub(crate) const NO_NODE: i32 = -1;
@@ -112,7 +119,7 @@ pub(crate) struct Settings {
     pub(crate) ping_interval: Duration,
     /// A node that has answered nothing for so long is not alive.
     pub(crate) silence_max: Duration,
-    /// For each of: a name's first resolution, connecting to one address, and the handshake on both sides.
+    /// For each of: a name's first resolution, connecting to one address, and the TLS and the peer handshake on both sides.
     pub(crate) connect_max: Duration,
     pub(crate) resolver: resolver::Resolver,
     /// How long requests wait for a connection that is just being made.
@@ -130,6 +137,8 @@ pub(crate) struct Settings {
     pub(crate) once_max: Duration,
     /// How long requests taken in are still answered when the node stops.
     pub(crate) drain_max: Duration,
+    /// `None` if this node has no peer credentials.
+    pub(crate) auth: Option<Arc<PeerAuth>>,
 }
 
 impl Default for Settings {
@@ -147,6 +156,7 @@ impl Default for Settings {
             connections_max: 256,
             once_max: Duration::from_secs(60),
             drain_max: Duration::from_secs(1),
+            auth: None,
         }
     }
 }
@@ -174,6 +184,8 @@ pub(crate) trait Service: Send + Sync + 'static {
     fn sync_latency(&self) -> Duration {
         Duration::ZERO
     }
+    /// A connection from `host` was refused because it did not authenticate as a node.
+    fn authentication_failed(&self, _host: IpAddr, _reason: &str) {}
 }
 
 /// The ways to the other nodes. Clones share them; the connections are closed with the last one.
@@ -183,9 +195,14 @@ pub(crate) struct Peers {
 }
 
 impl Peers {
-    /// No ways yet.
+    /// No ways yet, and no credentials.
     pub(crate) fn new(identity: Identity) -> Self {
-        Self::with_settings(identity, Settings::default())
+        Self::with_auth(identity, None)
+    }
+
+    /// No ways yet. With `auth`, connections in both directions are authenticated.
+    pub(crate) fn with_auth(identity: Identity, auth: Option<Arc<PeerAuth>>) -> Self {
+        Self::with_settings(identity, Settings { auth, ..Settings::default() })
     }
 
     /// No ways yet, with other bounds and intervals than usual.

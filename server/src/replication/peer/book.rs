@@ -21,6 +21,8 @@ pub(super) type States = Arc<BTreeMap<i32, PeerState>>;
 #[derive(Debug)]
 pub(super) struct Core {
     pub(super) settings: Settings,
+    /// Why connections fell back to plaintext.
+    pub(super) fallbacks: super::causes::Causes,
     pub(super) successor: super::lineage::Successor,
     identity: RwLock<Identity>,
     /// Where this node listens for peers.
@@ -110,6 +112,7 @@ impl Book {
     pub(super) fn new(identity: Identity, settings: Settings) -> Self {
         let core = Arc::new(Core {
             settings,
+            fallbacks: super::causes::Causes::default(),
             successor: Default::default(),
             identity: RwLock::new(identity),
             advertised: OnceLock::new(),

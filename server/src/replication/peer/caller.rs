@@ -15,19 +15,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::net::TcpStream;
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::book::Core;
-use super::dial::Dial;
+use super::connect::{Connection, Failure, connect};
 use super::frame::{self, Reader};
 use super::handshake::{self, Other};
 use super::link::Link;
 use super::{Error, Lane, NO_NODE, Request, Response, writer};
-use crate::protocol::proto::peer::{Hello, Ping, Welcome};
+use crate::protocol::proto::peer::Ping;
+use crate::security::stream::ReadHalf;
 
 /// Connections that end sooner, one after the other, are made anew only after a while.
 const STABLE: Duration = Duration::from_secs(1);
@@ -55,13 +54,6 @@ pub(super) struct Peer {
     heard: Mutex<Instant>,
     /// Why it could not be reached since it last was.
     causes: Mutex<Vec<String>>,
-}
-
-/// A connection after its handshake.
-struct Connection {
-    input: Reader<OwnedReadHalf>,
-    output: OwnedWriteHalf,
-    other: Other,
 }
 
 impl Peer {
@@ -211,9 +203,7 @@ impl Keeper {
         let Self { core, peer, lane } = self;
         let addresses = || core.routes.candidates(peer.node, peer.registered());
         let connected = connect(core, addresses, &peer.redial, peer.node, *lane as u32);
-        connected.await.map_err(|failure| match failure {
-            Failure::Unreachable(reason) | Failure::Refused(reason) => reason,
-        })
+        connected.await.map_err(Failure::into_reason)
     }
 
     fn failed(&self, reason: &str) {
@@ -226,7 +216,7 @@ impl Keeper {
 
     /// Uses a connection until it ends.
     async fn use_up(&self, connection: Connection) {
-        let Connection { mut input, output, other } = connection;
+        let Connection { mut input, mut output, other } = connection;
         let abort = self.link().abort.notified();
         self.link().open(other.version);
         if self.is_heartbeat() {
@@ -234,7 +224,7 @@ impl Keeper {
         }
         let reason = tokio::select! {
             reason = self.read(&mut input) => reason,
-            error = writer::run(&output, self.link()) => format!("write failed: {error}"),
+            error = writer::run(&mut output, self.link()) => format!("write failed: {error}"),
             () = self.listen() => {
                 self.silent();
                 format!("no response for {:?}", self.core.settings.silence_max)
@@ -246,7 +236,7 @@ impl Keeper {
     }
 
     /// Takes answers until the connection ends; why it did.
-    async fn read(&self, input: &mut Reader<OwnedReadHalf>) -> String {
+    async fn read(&self, input: &mut Reader<ReadHalf>) -> String {
         loop {
             match input.response().await {
                 Ok(Some((sequence, answer))) => {
@@ -317,71 +307,6 @@ impl Keeper {
     }
 }
 
-/// Why there is no connection.
-enum Failure {
-    /// Nobody answered.
-    Unreachable(String),
-    /// One of the two will not talk to the other.
-    Refused(String),
-}
-
-impl From<String> for Failure {
-    fn from(reason: String) -> Self {
-        Self::Unreachable(reason)
-    }
-}
-
-/// Tries all `addresses` until a handshake succeeds. `redial` makes it start over with the current ones.
-async fn connect(
-    core: &Core,
-    addresses: impl Fn() -> Vec<String>,
-    redial: &Notify,
-    to: i32,
-    lane: u32,
-) -> Result<Connection, Failure> {
-    let limit = core.settings.connect_max;
-    // A lane retries by itself; a single request has its caller's timeout.
-    let resolve_max = if lane == handshake::ONCE { core.settings.once_max } else { limit };
-    let mut failure = None;
-    'round: loop {
-        let mut redialled = pin!(redial.notified());
-        let mut dial = Dial::new(&core.settings, addresses(), resolve_max);
-        loop {
-            let stream = tokio::select! {
-                biased;
-                stream = dial.next() => stream,
-                () = &mut redialled => continue 'round,
-            };
-            let Some(stream) = stream else {
-                return Err(failure.unwrap_or_else(|| dial.into_error().to_string().into()));
-            };
-            let late = |_| Err(format!("the handshake timed out after {limit:?}").into());
-            match timeout(limit, greet(core, stream, to, lane)).await.unwrap_or_else(late) {
-                Ok(connection) => {
-                    dial.confirm();
-                    return Ok(connection);
-                }
-                Err(failed) => failure = failure.or(Some(failed)),
-            }
-        }
-    }
-}
-
-async fn greet(core: &Core, stream: TcpStream, to: i32, lane: u32) -> Result<Connection, Failure> {
-    let identity = core.identity();
-    stream.set_nodelay(true).map_err(|error| error.to_string())?;
-    let (input, output) = stream.into_split();
-    let mut input = Reader::new(input, frame::HANDSHAKE_BYTES_MAX);
-    let address = core.advertised.get().cloned().unwrap_or_default();
-    handshake::send(&output, &Hello { address, ..handshake::hello(&identity, to, lane) }).await?;
-    let welcome: Welcome = handshake::receive(&mut input).await?;
-    core.successor.observe(&welcome.cluster_id, &identity.cluster_id);
-    let known = welcome.node.and_then(|node| core.known_directory(node));
-    let other = handshake::judge_welcome(&welcome, &identity, to, known);
-    let other = other.map_err(Failure::Refused)?;
-    Ok(Connection { input: input.with_bytes_max(frame::FRAME_BYTES_MAX), output, other })
-}
-
 /// One request over a connection of its own.
 ///
 /// # Errors
@@ -390,14 +315,15 @@ pub(super) async fn ask(core: &Core, address: &str, request: Request) -> Result<
     let unreachable = |reason| Error::Unreachable { node: NO_NODE, reason };
     let (addresses, never) = (|| vec![address.to_owned()], Notify::new());
     let connected = connect(core, addresses, &never, NO_NODE, handshake::ONCE).await;
-    let Connection { mut input, output, other } = connected.map_err(|failure| match failure {
-        Failure::Unreachable(reason) => unreachable(reason),
-        Failure::Refused(reason) => Error::Refused { node: NO_NODE, reason },
-    })?;
+    let Connection { mut input, mut output, other } =
+        connected.map_err(|failure| match failure {
+            Failure::Unreachable(reason) | Failure::Late(reason) => unreachable(reason),
+            Failure::Refused(reason) => Error::Refused { node: NO_NODE, reason },
+        })?;
     let node = other.node;
     let frame = frame::encode_request(1, request, Vec::new())
         .map_err(|reason| Error::Refused { node, reason })?;
-    let sent = writer::write_frame(&output, frame).await;
+    let sent = writer::write_frame(&mut output, frame).await;
     sent.map_err(|error| unreachable(error.to_string()))?;
     match input.response().await {
         Ok(Some((_, answer))) => answer.map_err(|reason| Error::Refused { node, reason }),

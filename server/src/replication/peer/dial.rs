@@ -2,7 +2,7 @@
 //!
 //! Attempts are staggered as in RFC 8305, so an address that drops packets delays the next one by [`STAGGER`] only.
 //!
-//! Not here: the handshake (`caller.rs`). Handshakes must not race, because a lane's newest connection replaces the others.
+//! Not here: the handshake (`connect.rs`). Handshakes must not race, because a lane's newest connection replaces the others.
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind};

@@ -10,15 +10,18 @@ use std::ops::RangeInclusive;
 use bytes::Bytes;
 use prost::Message;
 use tokio::io::AsyncRead;
-use tokio::net::tcp::OwnedWriteHalf;
 
 use super::frame::{self, Reader};
 use super::{Identity, NO_NODE, Request, writer};
 use crate::protocol::proto::peer::{Hello, Welcome};
 use crate::protocol::version;
+use crate::security::stream::WriteHalf;
 
 /// Stands for a lane in the hello of a connection for one request.
 pub(super) const ONCE: u32 = 3;
+
+/// Why a handshake has no second frame.
+pub(super) const CLOSED: &str = "the connection was closed during the handshake";
 
 /// The other end of a connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -216,7 +219,7 @@ fn check(other: &Other, identity: &Identity, known: Option<[u8; 16]>) -> Result<
 ///
 /// # Errors
 /// The socket's.
-pub(super) async fn send(output: &OwnedWriteHalf, message: &impl Message) -> Result<(), String> {
+pub(super) async fn send(output: &mut WriteHalf, message: &impl Message) -> Result<(), String> {
     let frame = frame::encode(message, Vec::new())?;
     writer::write_frame(output, frame).await.map_err(|error| error.to_string())
 }
@@ -230,7 +233,7 @@ pub(super) async fn receive<M: Message + Default>(
 ) -> Result<M, String> {
     match input.message().await {
         Ok(Some(message)) => Ok(message),
-        Ok(None) => Err("the connection was closed during the handshake".to_owned()),
+        Ok(None) => Err(CLOSED.to_owned()),
         Err(error) => Err(error.to_string()),
     }
 }

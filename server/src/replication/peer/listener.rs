@@ -4,33 +4,35 @@
 //! - Requests of one lane reach the service in the order in which they were sent, also over a new connection: it takes
 //!   the place of the former one, and only when that is not read any more.
 //! - Connections, the time of a handshake, and what a connection has taken in are bounded.
+//! - With peer credentials, connections in their handshake hold a bounded share of the slots and give way to new ones.
 //! - Pings are answered here, so that a node is alive as long as its process is.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::accept::{Rejected, authenticate};
 use super::answers::{Answers, Reply};
 use super::book::Core;
+use super::causes::Causes;
 use super::frame::{self, Reader};
 use super::handshake::{self, Other, Terms};
 use super::{Incoming, Peers, Request, Response, Service, writer};
 use crate::protocol::proto::peer::{Hello, Located, Pong};
 use crate::resources::descriptors::Descriptors;
+use crate::resources::slots::Slots;
+use crate::security::stream::{ReadHalf, Stream, WriteHalf};
 
 /// After a failed accept (out of file descriptors, say), wait this long before the next.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// Different refusals remembered, so that each is logged once.
-const REFUSALS_MAX: usize = 256;
+const TIMED_OUT: &str = "the handshake timed out";
 
 /// What the connections of one listener share.
 struct Host {
@@ -39,7 +41,8 @@ struct Host {
     service: Arc<dyn Service>,
     draining: CancellationToken,
     places: Mutex<HashMap<PlaceKey, Tokens>>,
-    refusals: Mutex<HashSet<String>>,
+    slots: Mutex<Slots>,
+    refusals: Causes,
 }
 
 /// A data directory's lane: there is one connection of each.
@@ -81,9 +84,8 @@ pub(crate) async fn serve(
     let core = Arc::clone(peers.core());
     core.serve(&service);
     let count = core.settings.connections_max.min(Descriptors::of_process().peers());
-    let slots = Arc::new(Semaphore::new(count));
-    let (places, refusals) = (Mutex::default(), Mutex::default());
-    let host = Arc::new(Host { core, peers, service, draining, places, refusals });
+    let (places, slots, refusals) = (Mutex::default(), Mutex::default(), Causes::default());
+    let host = Arc::new(Host { core, peers, service, draining, places, slots, refusals });
     let tasks = TaskTracker::new();
     while let Some(accepted) = host.draining.run_until_cancelled(listener.accept()).await {
         let (stream, address) = match accepted {
@@ -94,15 +96,21 @@ pub(crate) async fn serve(
                 continue;
             }
         };
-        let Ok(slot) = Arc::clone(&slots).try_acquire_owned() else {
+        let pending = host.core.settings.auth.as_ref().map(|_| address.ip());
+        let evicted = CancellationToken::new();
+        let Some(slot) = host.slots.lock().admit(count, pending, evicted.clone()) else {
             host.log_once(address, &format!("the limit of {count} peer connections is reached"));
             continue;
         };
         let host = Arc::clone(&host);
         tasks.spawn(async move {
-            host.connection(stream, address).await;
-            drop(slot);
+            evicted.run_until_cancelled(host.connection(stream, address, slot.id)).await;
+            host.slots.lock().release(slot.id);
         });
+        if slot.evicted {
+            // Lets the evicted connection close its descriptor.
+            tokio::task::yield_now().await;
+        }
     }
     drop(listener);
     tasks.close();
@@ -111,33 +119,51 @@ pub(crate) async fn serve(
 
 impl Host {
     fn log_once(&self, address: SocketAddr, cause: &str) {
-        let mut refusals = self.refusals.lock();
-        if refusals.len() >= REFUSALS_MAX {
-            refusals.clear();
-        }
-        if refusals.insert(cause.to_owned()) {
+        if self.refusals.is_new(cause) {
             tracing::warn!(%address, "refused a peer connection: {cause}");
         }
     }
 
-    async fn connection(&self, stream: TcpStream, address: SocketAddr) {
-        if let Err(error) = stream.set_nodelay(true) {
+    /// TLS, if the other node or this one asks for it.
+    async fn secure(&self, socket: TcpStream, address: SocketAddr) -> Option<Stream> {
+        let settings = &self.core.settings;
+        let secured = timeout(settings.connect_max, authenticate(settings.auth.as_deref(), socket));
+        match self.draining.run_until_cancelled(secured).await? {
+            Ok(Ok(stream)) => return Some(stream),
+            Ok(Err(Rejected::Unauthenticated(reason))) => {
+                self.service.authentication_failed(address.ip(), &reason);
+                self.log_once(address, &reason);
+            }
+            Ok(Err(Rejected::Failed(reason))) => self.log_once(address, &reason),
+            Err(_) => self.log_once(address, TIMED_OUT),
+        }
+        None
+    }
+
+    async fn connection(&self, socket: TcpStream, address: SocketAddr, slot: u64) {
+        if let Err(error) = socket.set_nodelay(true) {
             tracing::debug!(%address, %error, "failed to set TCP_NODELAY");
         }
-        let (input, output) = stream.into_split();
+        let Some(stream) = self.secure(socket, address).await else { return };
+        if matches!(stream, Stream::Tls(_)) {
+            self.slots.lock().authenticated(slot);
+        }
+        let (input, mut output) = stream.into_split();
         let mut input = Reader::new(input, frame::HANDSHAKE_BYTES_MAX);
-        let handshake = timeout(self.core.settings.connect_max, self.greet(&mut input, &output));
+        let handshake =
+            timeout(self.core.settings.connect_max, self.greet(&mut input, &mut output));
         let greeted = match self.draining.run_until_cancelled(handshake).await {
             Some(Ok(greeted)) => greeted,
-            Some(Err(_)) => Err("the handshake timed out".to_owned()),
+            Some(Err(_)) => Err(TIMED_OUT.to_owned()),
             None => return,
         };
         let (other, place) = match greeted {
             Ok(greeted) => greeted,
             Err(reason) => return self.log_once(address, &reason),
         };
+        self.slots.lock().authenticated(slot);
         let mut input = input.with_bytes_max(frame::FRAME_BYTES_MAX);
-        let ended = self.converse(&mut input, &output, &other, place).await;
+        let ended = self.converse(&mut input, &mut output, &other, place).await;
         match ended {
             Err(Closed::Refused(reason)) => self.log_once(address, &reason),
             Err(Closed::Frame(error @ frame::Error::Malformed(_))) => {
@@ -150,8 +176,8 @@ impl Host {
     /// The handshake. A connection of a lane has its place afterwards.
     async fn greet(
         &self,
-        input: &mut Reader<OwnedReadHalf>,
-        output: &OwnedWriteHalf,
+        input: &mut Reader<ReadHalf>,
+        output: &mut WriteHalf,
     ) -> Result<(Other, Option<Place<'_>>), String> {
         let hello: Hello = handshake::receive(input).await?;
         let identity = self.core.identity();
@@ -195,8 +221,8 @@ impl Host {
     /// Answers requests until the connection ends.
     async fn converse(
         &self,
-        input: &mut Reader<OwnedReadHalf>,
-        output: &OwnedWriteHalf,
+        input: &mut Reader<ReadHalf>,
+        output: &mut WriteHalf,
         other: &Other,
         place: Option<Place<'_>>,
     ) -> Result<(), Closed> {
@@ -231,7 +257,7 @@ impl Host {
 
     async fn read(
         &self,
-        input: &mut Reader<OwnedReadHalf>,
+        input: &mut Reader<ReadHalf>,
         answers: &Arc<Answers>,
         other: &Other,
     ) -> Result<(), Closed> {

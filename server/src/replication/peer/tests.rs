@@ -3,6 +3,7 @@
 //! No test depends on how long something takes: what happens sooner or later is awaited.
 
 mod addresses;
+mod authentication;
 mod bounds;
 mod liveness;
 mod refusals;
@@ -17,7 +18,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -37,6 +38,8 @@ struct Desk {
     requests: mpsc::UnboundedSender<Incoming>,
     directories: Mutex<BTreeMap<i32, [u8; 16]>>,
     steps_back: AtomicBool,
+    /// Why connections failed to authenticate.
+    failures: watch::Sender<Vec<String>>,
 }
 
 impl Service for Desk {
@@ -50,6 +53,10 @@ impl Service for Desk {
 
     fn steps_back(&self) -> bool {
         self.steps_back.load(Ordering::Acquire)
+    }
+
+    fn authentication_failed(&self, _host: std::net::IpAddr, reason: &str) {
+        self.failures.send_modify(|failures| failures.push(reason.to_owned()));
     }
 }
 
@@ -93,7 +100,12 @@ impl Node {
         let peers = Peers::with_settings(identity, settings);
         let (sender, requests) = mpsc::unbounded_channel();
         let steps_back = AtomicBool::new(false);
-        let desk = Arc::new(Desk { requests: sender, directories: Mutex::default(), steps_back });
+        let desk = Arc::new(Desk {
+            requests: sender,
+            directories: Mutex::default(),
+            steps_back,
+            failures: watch::Sender::default(),
+        });
         let draining = CancellationToken::new();
         let service: Arc<dyn Service> = Arc::clone(&desk) as _;
         let served = serve(listener, peers.clone(), service, draining.clone());

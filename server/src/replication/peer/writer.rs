@@ -1,14 +1,18 @@
 //! Writes frames to a connection: everything that has queued up, with as few system calls as it can.
 
 use std::collections::VecDeque;
+use std::future::poll_fn;
 use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use tokio::net::tcp::OwnedWriteHalf;
+use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::Notify;
 
 use super::frame::Frame;
 use crate::protocol::frame::advance;
+use crate::security::stream::WriteHalf;
 
 /// Pieces of one system call.
 const SLICES_MAX: usize = 256;
@@ -24,7 +28,7 @@ pub(super) trait Source {
 }
 
 /// Writes until the connection fails; why it did.
-pub(super) async fn run(output: &OwnedWriteHalf, source: &impl Source) -> io::Error {
+pub(super) async fn run(output: &mut WriteHalf, source: &impl Source) -> io::Error {
     let mut chunks = VecDeque::new();
     loop {
         source.take(&mut chunks);
@@ -43,34 +47,33 @@ pub(super) async fn run(output: &OwnedWriteHalf, source: &impl Source) -> io::Er
 ///
 /// # Errors
 /// The socket's.
-pub(super) async fn write_frame(output: &OwnedWriteHalf, frame: Frame) -> io::Result<()> {
+pub(super) async fn write_frame(output: &mut WriteHalf, frame: Frame) -> io::Result<()> {
     write(output, &mut frame.into_chunks().collect()).await
 }
 
-async fn write(output: &OwnedWriteHalf, chunks: &mut VecDeque<Bytes>) -> io::Result<()> {
+async fn write(output: &mut WriteHalf, chunks: &mut VecDeque<Bytes>) -> io::Result<()> {
     while !chunks.is_empty() {
-        output.writable().await?;
-        match step(output, chunks) {
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-            done => done?,
-        }
-        tokio::task::consume_budget().await;
+        poll_fn(|context| step(output, context, chunks)).await?;
     }
-    Ok(())
+    output.flush().await
 }
 
 /// One system call.
-fn step(output: &OwnedWriteHalf, chunks: &mut VecDeque<Bytes>) -> io::Result<()> {
+fn step(
+    output: &mut WriteHalf,
+    context: &mut Context<'_>,
+    chunks: &mut VecDeque<Bytes>,
+) -> Poll<io::Result<()>> {
     let mut slices = [IoSlice::new(&[]); SLICES_MAX];
     let mut count = 0;
     for (slice, chunk) in slices.iter_mut().zip(chunks.iter()) {
         *slice = IoSlice::new(chunk);
         count += 1;
     }
-    let written = output.try_write_vectored(&slices[..count])?;
+    let written = ready!(Pin::new(output).poll_write_vectored(context, &slices[..count]))?;
     if written == 0 {
-        return Err(io::ErrorKind::WriteZero.into());
+        return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
     }
     advance(chunks, written);
-    Ok(())
+    Poll::Ready(Ok(()))
 }

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use tokio::net::tcp::OwnedReadHalf;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout_at;
 
@@ -18,13 +17,14 @@ use crate::broker::Broker;
 use crate::protocol::frame::{self, FrameReader};
 use crate::resources::admission::SMALL_FRAME_BYTES;
 use crate::resources::spill::Extent;
+use crate::security::stream::ReadHalf;
 
 /// A large request is given memory once so much of it is here.
 const BEGUN_BYTES: usize = 8 << 10;
 /// The interval at which the pace of a request is checked that could not be spilled.
 const PACE_TIME: Duration = Duration::from_secs(2);
 
-type Frames = FrameReader<OwnedReadHalf>;
+type Frames = FrameReader<ReadHalf>;
 
 /// The body of the frame of `bytes` whose length was just read, and its memory.
 pub(super) async fn receive(

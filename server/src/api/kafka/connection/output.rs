@@ -15,8 +15,6 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use tokio::io::AsyncWriteExt;
-use tokio::net::TcpStream;
-use tokio::net::tcp::OwnedWriteHalf;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{sleep_until, timeout_at};
 
@@ -27,6 +25,7 @@ use crate::protocol::frame::advance;
 use crate::resources::admission::{SMALL_FRAME_BYTES, shrunk};
 use crate::resources::answers::Reserved;
 use crate::resources::spill::Extent;
+use crate::security::stream::WriteHalf;
 
 /// Chunks of one system call; Linux takes no more. Each batch of a fetch response is one.
 const SLICES_MAX: usize = 1024;
@@ -47,7 +46,7 @@ pub(super) struct Output {
 }
 
 struct Socket {
-    half: OwnedWriteHalf,
+    half: WriteHalf,
     /// When a byte was last written, or the queue last ceased to be empty.
     active: Instant,
 }
@@ -75,14 +74,14 @@ struct Large {
 }
 
 impl Output {
-    pub(super) fn new(half: OwnedWriteHalf) -> Self {
+    pub(super) fn new(half: WriteHalf) -> Self {
         let socket = Socket { half, active: Instant::now() };
         Self { socket, queue: VecDeque::new(), hangs_up: false }
     }
 
     /// Whether [`Output::flush`] has nothing to do.
     pub(super) fn is_empty(&self) -> bool {
-        self.queue.is_empty() && !self.hangs_up
+        self.queue.is_empty() && !self.hangs_up && !self.socket.half.has_unsent()
     }
 
     /// Queues a response. `permit` is the memory of its request, of which no more is kept than the response needs.
@@ -131,6 +130,7 @@ impl Output {
             }
             self.queue.pop_front();
         }
+        socket.send_unsent(broker).await?;
         if self.hangs_up { Err(Error::Untold) } else { Ok(()) }
     }
 
@@ -203,17 +203,31 @@ impl Large {
 }
 
 impl Socket {
+    /// Sends the TLS records that earlier writes left behind.
+    async fn send_unsent(&mut self, broker: &Broker) -> Result<(), Error> {
+        while self.half.has_unsent() {
+            let idle_at = self.active + idle_max(broker);
+            match timeout_at(idle_at.into(), self.half.send_unsent()).await {
+                Ok(sent) => sent?,
+                Err(_) => self.half.force_unsent().map_err(overdue)?,
+            }
+            self.active = Instant::now();
+        }
+        Ok(())
+    }
+
     /// Writes some of the chunks with one system call and removes what was written; how many bytes that were.
     async fn write_some(
         &mut self,
         broker: &Broker,
         chunks: &mut VecDeque<Bytes>,
     ) -> Result<usize, Error> {
+        self.send_unsent(broker).await?;
         let slices: Vec<_> = chunks.iter().take(SLICES_MAX).map(|c| IoSlice::new(c)).collect();
         let (slices, idle_at) = (&slices[..], self.active + idle_max(broker));
         let written = match timeout_at(idle_at.into(), self.half.write_vectored(slices)).await {
             Ok(written) => written?,
-            Err(_) => write_overdue(self.half.as_ref(), slices)?,
+            Err(_) => self.half.force_write(slices).map_err(overdue)?,
         };
         if written == 0 {
             return Err(Error::Write(io::ErrorKind::WriteZero.into()));
@@ -231,13 +245,15 @@ impl Socket {
         from: usize,
         to: usize,
     ) -> Result<usize, Error> {
+        self.send_unsent(broker).await?;
         let idle_at = self.active + idle_max(broker);
         let is_overdue = timeout_at(idle_at.into(), self.half.writable()).await.is_err();
         let write = |bytes: Vec<u8>| {
+            let slices = [IoSlice::new(&bytes)];
             if is_overdue {
-                return write_overdue(self.half.as_ref(), &[IoSlice::new(&bytes)]);
+                return self.half.force_write(&slices).map_err(overdue);
             }
-            match self.half.try_write(&bytes) {
+            match self.half.try_write(&slices) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(0),
                 written => Ok(written?),
             }
@@ -251,12 +267,11 @@ impl Socket {
     }
 }
 
-/// Writes to a socket that has not become writable for the idle time. The kernel reports that only when a third of the send
-/// buffer is free, but accepts bytes as soon as the client has read any.
-fn write_overdue(stream: &TcpStream, slices: &[IoSlice<'_>]) -> Result<usize, Error> {
-    match rustix::io::writev(stream, slices) {
-        Err(rustix::io::Errno::AGAIN) => Err(Error::Deaf),
-        written => Ok(written.map_err(io::Error::from)?),
+/// The error of a forced write to a socket that has not become writable for the idle time.
+fn overdue(error: io::Error) -> Error {
+    match error.kind() {
+        io::ErrorKind::WouldBlock => Error::Deaf,
+        _ => Error::Write(error),
     }
 }
 

@@ -5,7 +5,8 @@
 //! partition elect a new leader, and clients should find it soon. A silent node counts as stalled until one of these holds:
 //!
 //! - Its host does not accept a TCP connection to the peer port, which the kernel does even for a stopped process.
-//! - Asked on its client port, it names a newer leader for a partition that this node leads (`stalls/metadata.rs`).
+//! - Asked on its client port, it names a newer leader for a partition that this node leads (`stalls/metadata.rs`). This needs a
+//!   PLAINTEXT listener and no ACLs: a node has no client credentials.
 //! - It has been silent for [`STALL_MAX`].
 //!
 //! Raft's safety does not depend on any of this.
@@ -21,6 +22,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::sleep;
 
 use crate::broker::{Broker, Lookup};
+use crate::config::security::Protocol;
 use crate::controller;
 use crate::replication::consensus::ReplicaId;
 use crate::replication::partition::Partition;
@@ -116,10 +118,18 @@ async fn unreachable(peers: &Peers, address: &str) -> &'static str {
 
 /// Returns once `other` names a newer leader for a partition that this node leads without a majority.
 async fn names_newer_leader(broker: &Broker, other: &controller::Broker) {
+    let plaintext =
+        other.listeners.iter().find(|listener| listener.protocol == Protocol::Plaintext);
+    let (host, port) = match plaintext {
+        _ if broker.security.config.authorize => return std::future::pending().await,
+        Some(listener) => (&listener.host, listener.port),
+        None if other.listeners.is_empty() => (&other.host, other.port),
+        None => return std::future::pending().await,
+    };
     loop {
         let topics = topics_without_majority(broker, other.id);
         if !topics.is_empty() {
-            match metadata::ask(&broker.peers, &other.host, other.port, &topics).await {
+            match metadata::ask(&broker.peers, host, port, &topics).await {
                 Ok(answer) if has_newer_leader(broker, &answer) => return,
                 Ok(_) => {}
                 Err(error) => tracing::debug!(%error, node = other.id, "Metadata probe failed"),

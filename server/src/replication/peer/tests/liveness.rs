@@ -7,6 +7,7 @@ use crate::protocol::proto::peer::Hello;
 use crate::replication::peer::PeerState;
 use crate::replication::peer::frame::{HANDSHAKE_BYTES_MAX, Reader};
 use crate::replication::peer::handshake;
+use crate::security::stream::Stream;
 
 #[tokio::test]
 async fn a_node_that_ends_fails_what_waits_for_it_and_is_not_alive() {
@@ -86,11 +87,12 @@ async fn a_node_that_answers_no_pings_is_not_alive() {
     let mute = tokio::spawn(async move {
         let mut connections = Vec::new();
         for _ in 0..3 {
-            let (input, output) = listener.accept().await.unwrap().0.into_split();
+            let socket = listener.accept().await.unwrap().0;
+            let (input, mut output) = Stream::Plain(socket).into_split();
             let mut input = Reader::new(input, HANDSHAKE_BYTES_MAX);
             handshake::receive::<Hello>(&mut input).await.unwrap();
             let welcome = handshake::welcome(&identity(2), String::new());
-            handshake::send(&output, &welcome).await.unwrap();
+            handshake::send(&mut output, &welcome).await.unwrap();
             connections.push((input, output));
         }
         // From now on it takes no connection, and keeps those it has.

@@ -2,7 +2,6 @@
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
 use super::{Node, identity, pair, settings, *};
 use crate::protocol::proto::peer::{Form, Formed, Hello, Response as WireResponse, Welcome};
@@ -10,18 +9,20 @@ use crate::protocol::version::CURRENT;
 use crate::replication::peer::frame::{self, HANDSHAKE_BYTES_MAX, Reader};
 use crate::replication::peer::handshake::{self, ONCE};
 use crate::replication::peer::writer::write_frame;
+use crate::security::stream::{ReadHalf, Stream, WriteHalf};
 
 /// A connection whose hello the test has written itself.
 struct Raw {
-    input: Reader<OwnedReadHalf>,
-    output: OwnedWriteHalf,
+    input: Reader<ReadHalf>,
+    output: WriteHalf,
     welcome: Welcome,
 }
 
 async fn connect(node: &Node, hello: &Hello) -> Raw {
-    let (input, output) = TcpStream::connect(&node.address).await.unwrap().into_split();
+    let socket = TcpStream::connect(&node.address).await.unwrap();
+    let (input, mut output) = Stream::Plain(socket).into_split();
     let mut input = Reader::new(input, HANDSHAKE_BYTES_MAX);
-    handshake::send(&output, hello).await.unwrap();
+    handshake::send(&mut output, hello).await.unwrap();
     let welcome = handshake::receive(&mut input).await.unwrap();
     Raw { input, output, welcome }
 }
@@ -164,7 +165,7 @@ async fn a_connection_takes_the_place_of_the_former_one_of_its_lane() {
     for mut alive in [other_lane, second] {
         let ping = Request::Ping(crate::protocol::proto::peer::Ping {});
         let ping = frame::encode_request(3, ping, Vec::new()).unwrap();
-        write_frame(&alive.output, ping).await.unwrap();
+        write_frame(&mut alive.output, ping).await.unwrap();
         let pong = alive.input.response().await.unwrap().unwrap();
         assert_eq!(pong, (3, Ok(Response::Pong(crate::protocol::proto::peer::Pong::default()))));
     }
