@@ -2,6 +2,8 @@
 //!
 //! On a secured port, a connection that has not authenticated yet loses its slot when a new one needs it. The oldest one of the
 //! address that holds the most goes first, so idle strangers cannot lock out probes and users.
+//!
+//! Unlike in `resources/slots.rs`, new connections may fill all slots, because HTTP clients open them in bursts.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
@@ -12,6 +14,7 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
+use crate::resources::slots::source;
 use crate::security::principal::Principal;
 
 /// The name of the HTTP port in audit events.
@@ -102,10 +105,10 @@ impl Slots {
         let all: Vec<_> = all.filter(|each| each.is_evictable()).collect();
         let mut held = HashMap::<IpAddr, usize>::new();
         for each in &all {
-            *held.entry(each.host()).or_default() += 1;
+            *held.entry(source(each.host())).or_default() += 1;
         }
         let most = held.values().max();
-        all.into_iter().find(|each| held.get(&each.host()) == most)
+        all.into_iter().find(|each| held.get(&source(each.host())) == most)
     }
 }
 
