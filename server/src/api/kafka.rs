@@ -1,5 +1,6 @@
 //! The Kafka port: `listener` accepts, `connection` reads and writes, `dispatch` picks one of the `handlers`.
 
+mod access;
 pub(crate) mod call;
 pub(crate) mod connection;
 pub(crate) mod dispatch;

@@ -1,15 +1,13 @@
-//! Incremental fetch sessions (KIP-227): the broker remembers which partitions a client fetches, so
-//! that request and response name only what changed.
+//! Incremental fetch sessions (KIP-227): the broker remembers a client's partitions, so that messages name only what changed.
 //!
-//! A fetch calls [`FetchSessions::begin`], reads the planned partitions for as long as it likes, and
-//! calls [`FetchSessions::finish`] once. No I/O and no clock; the time is an argument.
+//! A fetch calls [`FetchSessions::begin`], reads the planned partitions, and calls [`FetchSessions::finish`] once. No I/O and no clock.
 //!
 //! Invariants:
 //! - A session's epoch moves in `begin`, so of two racing requests one gets the epoch error.
+//! - A session belongs to the principal that opened it; to any other it does not exist.
 //! - The cache's lock may be held when a session's lock is taken, never the other way round.
 //!
-//! Not here: whether a topic id belongs to a topic (the handler), the order inside (`session.rs`),
-//! who is evicted (`cache.rs`).
+//! Not here: topic ids and ACLs (the handler), the order inside (`session.rs`), who is evicted (`cache.rs`).
 
 mod cache;
 mod session;
@@ -29,6 +27,7 @@ use kafka_protocol::{
 use parking_lot::Mutex;
 use uuid::Uuid;
 
+use crate::security::principal::Principal;
 use cache::Cache;
 use session::Session;
 
@@ -162,7 +161,7 @@ pub(crate) struct Plan {
 enum Answer {
     Sessionless,
     /// Full, and the beginning of a session if there is room.
-    Opening,
+    Opening(Principal),
     Incremental {
         id: i32,
         session: Arc<Mutex<Session>>,
@@ -237,30 +236,32 @@ impl FetchSessions {
     /// other way.
     pub(crate) fn begin(
         &self,
+        owner: &Principal,
         request: &FetchRequest,
         version: i16,
         now_ms: i64,
     ) -> Result<Plan, SessionError> {
         let naming = Naming::of(version);
         let answer = match request.session_epoch {
-            EPOCH_INITIAL => Answer::Opening,
+            EPOCH_INITIAL => Answer::Opening(owner.clone()),
             EPOCH_FINAL => Answer::Sessionless,
-            _ => return self.resume(request, naming, now_ms),
+            _ => return self.resume(owner, request, naming, now_ms),
         };
         if request.session_id != NO_SESSION {
-            self.cache.lock().remove(request.session_id);
+            self.cache.lock().close(request.session_id, owner);
         }
         Ok(Plan::of_request(request, naming, answer))
     }
 
     fn resume(
         &self,
+        owner: &Principal,
         request: &FetchRequest,
         naming: Naming,
         now_ms: i64,
     ) -> Result<Plan, SessionError> {
         let id = request.session_id;
-        let session = self.cache.lock().get(id).ok_or(SessionError::NotFound(id))?;
+        let session = self.cache.lock().get(id, owner).ok_or(SessionError::NotFound(id))?;
         let mut locked = session.lock();
         locked.update(request, naming)?;
         if locked.is_empty() {
@@ -290,10 +291,10 @@ impl FetchSessions {
     ) -> Result<i32, SessionError> {
         match plan.answer {
             Answer::Sessionless => Ok(NO_SESSION),
-            Answer::Opening => {
+            Answer::Opening(owner) => {
                 let size = plan.partitions.len();
                 let open = || Session::open(plan.partitions, plan.naming, responses);
-                Ok(self.cache.lock().create(size, now_ms, open).unwrap_or(NO_SESSION))
+                Ok(self.cache.lock().create(owner, size, now_ms, open).unwrap_or(NO_SESSION))
             }
             Answer::Incremental { id, session, epoch } => {
                 let answered = session.lock().retain_news(epoch, responses);

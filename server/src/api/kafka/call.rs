@@ -3,6 +3,7 @@
 //! Not here: which APIs and versions are served (`dispatch.rs`).
 
 use std::collections::VecDeque;
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,11 +14,14 @@ use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 
 use super::order::ProduceOrder;
 use super::origin::Origin;
+use crate::broker::Broker;
+use crate::broker::access::Access;
 use crate::coordinator::{Coordinators, groups, schemas, transactions};
 use crate::protocol::codes::ErrorCodes;
 use crate::protocol::{Key, layouts};
 use crate::resources::answers::Reserved;
 use crate::resources::quotas;
+use crate::security::principal::Caller;
 
 /// What most answers fit into.
 const SMALL_BODY_BYTES: usize = 128;
@@ -44,7 +48,6 @@ pub(super) struct Format {
 }
 
 /// One request, its header decoded.
-#[derive(Debug)]
 pub(crate) struct Call {
     pub(crate) key: Key,
     pub(crate) version: i16,
@@ -61,6 +64,15 @@ pub(crate) struct Call {
     /// Of a Produce request: the state of its connection.
     pub(crate) order: Option<Arc<ProduceOrder>>,
     coordinators: Arc<Coordinators>,
+    access: Access,
+}
+
+/// Leaves out the body, which may hold a password.
+impl fmt::Debug for Call {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut call = formatter.debug_struct("Call");
+        call.field("key", &self.key).field("version", &self.version).finish_non_exhaustive()
+    }
 }
 
 /// A response as the chunks to write: its frame is not copied together.
@@ -104,6 +116,14 @@ impl Response {
     pub(crate) fn silent(pause: Duration) -> Self {
         let (chunks, errors, room) = (VecDeque::new(), Vec::new(), Reserved::default());
         Self { chunks, format: None, errors, room, pause, hangs_up: false }
+    }
+
+    /// A SASL token after SaslHandshake version 0: a frame without a response header.
+    pub(crate) fn bare(token: Bytes) -> Self {
+        let length = u32::try_from(token.len()).unwrap_or(u32::MAX).to_be_bytes();
+        let chunks = [Bytes::copy_from_slice(&length), token].into_iter();
+        let chunks = chunks.filter(|chunk| !chunk.is_empty()).collect();
+        Self { chunks, ..Self::silent(Duration::ZERO) }
     }
 
     /// No response, where the client expects none although something went wrong: the end of its connection tells it.
@@ -175,6 +195,7 @@ impl Call {
     /// # Errors
     /// [`Refused::Header`].
     pub(super) fn parse(
+        broker: &Broker,
         mut frame: Bytes,
         Format { key, version, header_version }: Format,
         client_host: StrBytes,
@@ -185,6 +206,7 @@ impl Call {
         let RequestHeader { correlation_id, client_id, .. } =
             take_header(&mut frame, header_version)?;
         let (body, order) = (frame, None);
+        let caller = Caller { principal: origin.principal.clone(), host: origin.address.ip() };
         Ok(Self {
             key,
             version,
@@ -196,7 +218,23 @@ impl Call {
             body,
             order,
             coordinators,
+            access: broker.access(&caller),
         })
+    }
+
+    /// What the caller was allowed to do when the request arrived.
+    pub(crate) fn access(&self) -> &Access {
+        &self.access
+    }
+
+    /// Who sent the request.
+    pub(crate) fn caller(&self) -> &Caller {
+        self.access.caller()
+    }
+
+    /// The user and client id whose quotas the request counts against.
+    pub(crate) fn quota_client(&self) -> quotas::Client<'_> {
+        quotas::Client { user: self.caller().principal.name(), id: self.client() }
     }
 
     /// The group coordinator of this node.

@@ -1,4 +1,4 @@
-//! The one table of what this node answers: API key, versions, handler.
+//! The one table of what this node answers: API key, versions, authorization rule, handler.
 //!
 //! ApiVersions' answer and the table of `docs/protocol.md` are made from it. To add an API: a file in
 //! `handlers`, a line in [`APIS`], its layout in `protocol/layouts`, a test.
@@ -9,11 +9,16 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
+use kafka_protocol::protocol::Decodable;
 
+use super::access::Rule;
 use super::call::{Answer, Call, Format, Refused};
 use super::handlers;
 use crate::broker::Broker;
 use crate::protocol::Key;
+use crate::security::acl::Operation::{
+    Alter, AlterConfigs, ClusterAction, Delete, Describe, DescribeConfigs, Read,
+};
 
 /// One API this node answers.
 #[derive(Debug)]
@@ -24,108 +29,170 @@ pub(crate) struct Api {
     pub(crate) max: i16,
     /// The smallest version that ApiVersions tells; see `handlers::produce` for the one difference.
     pub(crate) advertised_min: i16,
+    rule: Rule,
     handler: Handler,
 }
 
-type Handler = fn(Arc<Broker>, Call) -> BoxFuture<'static, Result<Answer, Refused>>;
+type Handler = fn(Arc<Broker>, Call, Rule) -> BoxFuture<'static, Result<Answer, Refused>>;
 
-/// One line of the table. A handler takes and gives kafka-protocol's types; a `raw` one takes the
-/// call and makes its answer itself. A number after the versions is the smallest one advertised.
+/// One line of the table: key, versions, [`Rule`] and handler. A handler takes and gives kafka-protocol's types; a `raw` one
+/// takes the call and makes its answer itself. A number after the versions is the smallest one advertised.
 macro_rules! api {
-    (own $key:ident, $min:literal ..= $max:literal, raw $handler:path) => {
-        Api {
-            key: Key::$key,
-            min: $min,
-            max: $max,
-            advertised_min: $min,
-            handler: |broker, call| Box::pin($handler(broker, call)),
-        }
+    (own $key:ident, $min:literal ..= $max:literal, $($rest:tt)+) => {
+        api!(@row Key::$key, $min, $max, $min, $($rest)+)
     };
-    ($key:ident, $min:literal ..= $max:literal, advertised $advertised:literal, raw $handler:path) => {
+    ($key:ident, $min:literal ..= $max:literal, advertised $advertised:literal, $($rest:tt)+) => {
+        api!(@row Key::Kafka(ApiKey::$key), $min, $max, $advertised, $($rest)+)
+    };
+    ($key:ident, $min:literal ..= $max:literal, $($rest:tt)+) => {
+        api!(@row Key::Kafka(ApiKey::$key), $min, $max, $min, $($rest)+)
+    };
+    (
+        @row $key:expr, $min:literal, $max:literal, $advertised:literal,
+        $rule:ident $(($($needs:expr),+))? => $($handler:tt)+
+    ) => {
         Api {
-            key: Key::Kafka(ApiKey::$key),
+            key: $key,
             min: $min,
             max: $max,
             advertised_min: $advertised,
-            handler: |broker, call| Box::pin($handler(broker, call)),
+            rule: Rule::$rule $(($($needs),+))?,
+            handler: handler!($rule, $($handler)+),
         }
     };
-    ($key:ident, $min:literal ..= $max:literal, raw $handler:path) => {
-        api!($key, $min ..= $max, advertised $min, raw $handler)
+}
+
+/// The [`Handler`] for a kind of rule. Every rule but `Open` and `Handler` is enforced before the handler is called, which needs
+/// the decoded request: such a rule does not compile with a `raw` handler.
+macro_rules! handler {
+    (Handler, raw $handler:path) => {
+        |broker, call, _| Box::pin($handler(broker, call))
     };
-    ($key:ident, $min:literal ..= $max:literal, $handler:path) => {
-        Api {
-            key: Key::Kafka(ApiKey::$key),
-            min: $min,
-            max: $max,
-            advertised_min: $min,
-            handler: |broker, mut call| {
-                Box::pin(async move {
-                    let request = call.decode()?;
-                    call.body = Bytes::new(); // What of it is kept is up to the handler.
-                    let response = $handler(&broker, &call, request).await;
-                    call.answer(&response)
-                })
-            },
+    (Open, $handler:path) => {
+        handler!(Handler, $handler)
+    };
+    (Handler, $handler:path) => {
+        |broker, mut call, _| {
+            Box::pin(async move {
+                let request = take_request(&mut call)?;
+                let response = $handler(&broker, &call, request).await;
+                call.answer(&response)
+            })
         }
     };
+    ($enforced:ident, $handler:path) => {
+        |broker, mut call, rule| {
+            Box::pin(async move {
+                let request = take_request(&mut call)?;
+                let response = match rule.admit(call.access(), call.version, request) {
+                    Ok(request) => $handler(&broker, &call, request).await,
+                    Err(denied) => denied,
+                };
+                call.answer(&response)
+            })
+        }
+    };
+}
+
+/// Decodes the body and releases it: what of it is kept is up to the handler.
+fn take_request<T: Decodable>(call: &mut Call) -> Result<T, Refused> {
+    let request = call.decode()?;
+    call.body = Bytes::new();
+    Ok(request)
 }
 
 /// What this node answers, by API key.
 pub(crate) static APIS: &[Api] = &[
-    api!(Produce, 3..=13, advertised 0, raw handlers::produce::begin),
-    api!(Fetch, 4..=18, raw handlers::fetch::handle),
-    api!(ListOffsets, 0..=11, raw handlers::list_offsets::handle),
-    api!(Metadata, 0..=13, handlers::metadata::handle),
-    api!(OffsetCommit, 1..=10, raw handlers::offset_commit::handle),
-    api!(OffsetFetch, 1..=10, raw handlers::offset_fetch::handle),
-    api!(FindCoordinator, 0..=6, handlers::find_coordinator::handle),
-    api!(JoinGroup, 0..=9, handlers::join_group::handle),
-    api!(Heartbeat, 0..=4, handlers::heartbeat::handle),
-    api!(LeaveGroup, 0..=5, handlers::leave_group::handle),
-    api!(SyncGroup, 0..=5, handlers::sync_group::handle),
-    api!(DescribeGroups, 0..=6, handlers::describe_groups::handle),
-    api!(ListGroups, 0..=5, handlers::list_groups::handle),
-    api!(ApiVersions, 0..=4, api_versions),
-    api!(CreateTopics, 0..=7, raw handlers::create_topics::handle),
-    api!(DeleteTopics, 0..=6, raw handlers::delete_topics::handle),
-    api!(DeleteRecords, 0..=2, handlers::delete_records::handle),
-    api!(InitProducerId, 0..=5, handlers::init_producer_id::handle),
-    api!(OffsetForLeaderEpoch, 2..=4, handlers::offset_for_leader_epoch::handle),
-    api!(AddPartitionsToTxn, 0..=5, handlers::add_partitions_to_txn::handle),
-    api!(AddOffsetsToTxn, 0..=4, handlers::add_offsets_to_txn::handle),
-    api!(EndTxn, 0..=5, handlers::end_txn::handle),
-    api!(WriteTxnMarkers, 1..=1, handlers::write_txn_markers::handle),
-    api!(TxnOffsetCommit, 0..=5, handlers::txn_offset_commit::handle),
-    api!(DescribeConfigs, 1..=4, handlers::describe_configs::handle),
-    api!(AlterConfigs, 0..=2, handlers::alter_configs::handle),
-    api!(AlterReplicaLogDirs, 1..=2, handlers::alter_replica_log_dirs::handle),
-    api!(DescribeLogDirs, 1..=5, raw handlers::describe_log_dirs::handle),
-    api!(CreatePartitions, 0..=3, handlers::create_partitions::handle),
-    api!(DeleteGroups, 0..=2, handlers::delete_groups::handle),
-    api!(OffsetDelete, 0..=0, handlers::offset_delete::handle),
-    api!(ElectLeaders, 0..=2, handlers::elect_leaders::handle),
-    api!(IncrementalAlterConfigs, 0..=1, handlers::incremental_alter_configs::handle),
-    api!(AlterPartitionReassignments, 0..=1, handlers::alter_partition_reassignments::handle),
-    api!(ListPartitionReassignments, 0..=0, handlers::list_partition_reassignments::handle),
-    api!(DescribeClientQuotas, 0..=1, handlers::describe_client_quotas::handle),
-    api!(AlterClientQuotas, 0..=1, handlers::alter_client_quotas::handle),
-    api!(DescribeUserScramCredentials, 0..=0, handlers::describe_user_scram_credentials::handle),
-    api!(DescribeQuorum, 0..=2, handlers::describe_quorum::handle),
-    api!(UpdateFeatures, 0..=2, handlers::update_features::handle),
-    api!(DescribeProducers, 0..=0, handlers::describe_producers::handle),
-    api!(ListConfigResources, 0..=1, handlers::list_config_resources::handle),
-    api!(DescribeCluster, 0..=2, handlers::describe_cluster::handle),
-    api!(UnregisterBroker, 0..=0, handlers::unregister_broker::handle),
-    api!(DescribeTransactions, 0..=0, handlers::describe_transactions::handle),
-    api!(ListTransactions, 0..=2, handlers::list_transactions::handle),
-    api!(ConsumerGroupHeartbeat, 0..=1, handlers::consumer_group_heartbeat::handle),
-    api!(ConsumerGroupDescribe, 0..=1, handlers::consumer_group_describe::handle),
-    api!(GetTelemetrySubscriptions, 0..=0, handlers::get_telemetry_subscriptions::handle),
-    api!(PushTelemetry, 0..=0, handlers::push_telemetry::handle),
-    api!(DescribeTopicPartitions, 0..=0, handlers::describe_topic_partitions::handle),
-    api!(own GetKeys, 0..=0, raw handlers::get_keys::handle),
-    api!(own DescribeHealth, 0..=0, raw handlers::describe_health::handle),
+    api!(Produce, 3..=13, advertised 0, Handler("Write on each topic and on the transactional id")
+        => raw handlers::produce::begin),
+    api!(Fetch, 4..=18, Handler("Read on each topic") => raw handlers::fetch::handle),
+    api!(ListOffsets, 0..=11, Handler("Describe on each topic")
+        => raw handlers::list_offsets::handle),
+    api!(Metadata, 0..=13, Handler("Describe on each topic; Create to auto-create it")
+        => handlers::metadata::handle),
+    api!(OffsetCommit, 1..=10, Handler("Read on the group and on each topic")
+        => raw handlers::offset_commit::handle),
+    api!(OffsetFetch, 1..=10, Handler("Describe on each group and topic")
+        => raw handlers::offset_fetch::handle),
+    api!(FindCoordinator, 0..=6, Handler("Describe on each group or transactional id")
+        => handlers::find_coordinator::handle),
+    api!(JoinGroup, 0..=9, Group(Read) => handlers::join_group::handle),
+    api!(Heartbeat, 0..=4, Group(Read) => handlers::heartbeat::handle),
+    api!(LeaveGroup, 0..=5, Group(Read) => handlers::leave_group::handle),
+    api!(SyncGroup, 0..=5, Group(Read) => handlers::sync_group::handle),
+    api!(DescribeGroups, 0..=6, Handler("Describe on each group")
+        => handlers::describe_groups::handle),
+    api!(ListGroups, 0..=5, Handler("Describe on the cluster or on each group")
+        => handlers::list_groups::handle),
+    api!(SaslHandshake, 0..=1, Open => handlers::sasl_handshake::handle),
+    api!(ApiVersions, 0..=4, Open => api_versions),
+    api!(CreateTopics, 0..=7, Handler("Create on the cluster or on each topic")
+        => raw handlers::create_topics::handle),
+    api!(DeleteTopics, 0..=6, Handler("Delete on the cluster or on each topic")
+        => raw handlers::delete_topics::handle),
+    api!(DeleteRecords, 0..=2, Handler("Delete on each topic") => handlers::delete_records::handle),
+    api!(InitProducerId, 0..=5, Handler("Write on the transactional id; without one, Write on any topic or IdempotentWrite")
+        => handlers::init_producer_id::handle),
+    api!(OffsetForLeaderEpoch, 2..=4, Handler("ClusterAction, or Describe on each topic")
+        => handlers::offset_for_leader_epoch::handle),
+    api!(AddPartitionsToTxn, 0..=5, Handler("Write on the transactional id and on each topic; from version 4 ClusterAction")
+        => handlers::add_partitions_to_txn::handle),
+    api!(AddOffsetsToTxn, 0..=4, Transaction => handlers::add_offsets_to_txn::handle),
+    api!(EndTxn, 0..=5, Transaction => handlers::end_txn::handle),
+    api!(WriteTxnMarkers, 1..=1, ClusterEither(Alter, ClusterAction)
+        => handlers::write_txn_markers::handle),
+    api!(TxnOffsetCommit, 0..=5, Transaction => handlers::txn_offset_commit::handle),
+    api!(DescribeAcls, 1..=3, Cluster(Describe) => handlers::describe_acls::handle),
+    api!(CreateAcls, 1..=3, Cluster(Alter) => handlers::create_acls::handle),
+    api!(DeleteAcls, 1..=3, Cluster(Alter) => handlers::delete_acls::handle),
+    api!(DescribeConfigs, 1..=4, Handler("DescribeConfigs on each resource")
+        => handlers::describe_configs::handle),
+    api!(AlterConfigs, 0..=2, Handler("AlterConfigs on each resource")
+        => handlers::alter_configs::handle),
+    api!(AlterReplicaLogDirs, 1..=2, Cluster(Alter) => handlers::alter_replica_log_dirs::handle),
+    api!(DescribeLogDirs, 1..=5, Handler("Describe on the cluster")
+        => raw handlers::describe_log_dirs::handle),
+    api!(SaslAuthenticate, 0..=2, Open => handlers::sasl_authenticate::handle),
+    api!(CreatePartitions, 0..=3, Handler("Alter on each topic")
+        => handlers::create_partitions::handle),
+    api!(DeleteGroups, 0..=2, Handler("Delete on each group") => handlers::delete_groups::handle),
+    api!(OffsetDelete, 0..=0, Group(Delete) => handlers::offset_delete::handle),
+    api!(ElectLeaders, 0..=2, Cluster(Alter) => handlers::elect_leaders::handle),
+    api!(IncrementalAlterConfigs, 0..=1, Handler("AlterConfigs on each resource")
+        => handlers::incremental_alter_configs::handle),
+    api!(AlterPartitionReassignments, 0..=1, Cluster(Alter)
+        => handlers::alter_partition_reassignments::handle),
+    api!(ListPartitionReassignments, 0..=0, Cluster(Describe)
+        => handlers::list_partition_reassignments::handle),
+    api!(DescribeClientQuotas, 0..=1, Cluster(DescribeConfigs)
+        => handlers::describe_client_quotas::handle),
+    api!(AlterClientQuotas, 0..=1, Cluster(AlterConfigs) => handlers::alter_client_quotas::handle),
+    api!(DescribeUserScramCredentials, 0..=0, Cluster(Describe)
+        => handlers::describe_user_scram_credentials::handle),
+    api!(AlterUserScramCredentials, 0..=0, Cluster(Alter)
+        => handlers::alter_user_scram_credentials::handle),
+    api!(DescribeQuorum, 0..=2, Cluster(Describe) => handlers::describe_quorum::handle),
+    api!(UpdateFeatures, 0..=2, Cluster(Alter) => handlers::update_features::handle),
+    api!(DescribeProducers, 0..=0, Handler("Read on each topic")
+        => handlers::describe_producers::handle),
+    api!(ListConfigResources, 0..=1, Cluster(DescribeConfigs)
+        => handlers::list_config_resources::handle),
+    api!(DescribeCluster, 0..=2, Open => handlers::describe_cluster::handle),
+    api!(UnregisterBroker, 0..=0, Cluster(Alter) => handlers::unregister_broker::handle),
+    api!(DescribeTransactions, 0..=0, Handler("Describe on each transactional id")
+        => handlers::describe_transactions::handle),
+    api!(ListTransactions, 0..=2, Handler("Describe on each transactional id")
+        => handlers::list_transactions::handle),
+    api!(ConsumerGroupHeartbeat, 0..=1, Group(Read) => handlers::consumer_group_heartbeat::handle),
+    api!(ConsumerGroupDescribe, 0..=1, Handler("Describe on each group and on its topics")
+        => handlers::consumer_group_describe::handle),
+    api!(GetTelemetrySubscriptions, 0..=0, Open => handlers::get_telemetry_subscriptions::handle),
+    api!(PushTelemetry, 0..=0, Open => handlers::push_telemetry::handle),
+    api!(DescribeTopicPartitions, 0..=0, Handler("Describe on each topic")
+        => handlers::describe_topic_partitions::handle),
+    api!(own GetKeys, 0..=0, Handler("Read on the topic") => raw handlers::get_keys::handle),
+    api!(own DescribeHealth, 0..=0, Handler("Describe on the cluster")
+        => raw handlers::describe_health::handle),
 ];
 
 /// Looks up the API and version that a request frame names.
@@ -183,7 +250,7 @@ pub(crate) async fn begin(broker: &Arc<Broker>, call: Call) -> Result<Answer, Re
     if call.version < api.min || call.version > api.max {
         return handlers::api_versions::unsupported(&call, advertised());
     }
-    (api.handler)(Arc::clone(broker), call).await
+    (api.handler)(Arc::clone(broker), call, api.rule).await
 }
 
 #[cfg(test)]
@@ -232,6 +299,13 @@ mod tests {
         keys.sort_unstable();
         keys.dedup();
         assert_eq!(keys.len(), APIS.len());
+    }
+
+    /// `server/tests/node/authorization_rules.rs` sends every other API as a user without ACLs.
+    #[test]
+    fn only_the_apis_that_kafka_leaves_open_need_no_acl() {
+        let open = APIS.iter().filter(|api| api.rule == Rule::Open);
+        assert_eq!(open.map(|api| api.key.number()).collect::<Vec<_>>(), [17, 18, 36, 60, 71, 72]);
     }
 
     #[test]

@@ -16,9 +16,11 @@ use std::{
 use parking_lot::Mutex;
 
 use super::{Limits, NO_SESSION, Session, Stats};
+use crate::security::principal::Principal;
 
 #[derive(Debug)]
 struct Slot {
+    owner: Principal,
     session: Arc<Mutex<Session>>,
     created_ms: i64,
     last_used_ms: i64,
@@ -60,16 +62,24 @@ impl Cache {
         Stats { sessions: self.slots.len(), partitions, evictions }
     }
 
-    pub(super) fn get(&self, id: i32) -> Option<Arc<Mutex<Session>>> {
-        self.slots.get(&id).map(|slot| Arc::clone(&slot.session))
+    pub(super) fn get(&self, id: i32, owner: &Principal) -> Option<Arc<Mutex<Session>>> {
+        let slot = self.slots.get(&id).filter(|slot| slot.owner == *owner)?;
+        Some(Arc::clone(&slot.session))
     }
 
-    /// Closes a session, if it is there.
-    pub(super) fn remove(&mut self, id: i32) {
-        let Some(slot) = self.slots.remove(&id) else { return };
+    /// Closes a session, if `owner` has one with this id.
+    pub(super) fn close(&mut self, id: i32, owner: &Principal) {
+        if self.get(id, owner).is_some() {
+            self.remove(id);
+        }
+    }
+
+    fn remove(&mut self, id: i32) -> Option<Slot> {
+        let slot = self.slots.remove(&id)?;
         self.last_used.remove(&(slot.last_used_ms, id));
         self.evictable.remove(&(slot.size, id));
         self.partitions -= slot.size;
+        Some(slot)
     }
 
     /// Closes this session, but not another one that has its id by now.
@@ -82,6 +92,7 @@ impl Cache {
     /// Opens a session of `size` partitions unless none gives way to it.
     pub(super) fn create(
         &mut self,
+        owner: Principal,
         size: usize,
         now_ms: i64,
         open: impl FnOnce() -> Session,
@@ -91,7 +102,7 @@ impl Cache {
         }
         let id = self.unused_id();
         let session = Arc::new(Mutex::new(open()));
-        let slot = Slot { session, created_ms: now_ms, last_used_ms: now_ms, size };
+        let slot = Slot { owner, session, created_ms: now_ms, last_used_ms: now_ms, size };
         self.insert(id, slot);
         Some(id)
     }
@@ -102,14 +113,12 @@ impl Cache {
         if !self.holds(id, session) {
             return false;
         }
-        let created_ms = self.slots.get(&id).map_or(now_ms, |slot| slot.created_ms);
         let size = session.lock().len();
-        self.remove(id);
+        let Some(slot) = self.remove(id) else { return false };
         if !self.fit(size, now_ms) {
             return false;
         }
-        let session = Arc::clone(session);
-        self.insert(id, Slot { session, created_ms, last_used_ms: now_ms, size });
+        self.insert(id, Slot { last_used_ms: now_ms, size, ..slot });
         true
     }
 

@@ -16,10 +16,15 @@ use kafka_protocol::{
 use uuid::Uuid;
 
 use super::{FetchSessions, Limits, NO_SESSION, Plan, SessionError, Stats, Topic};
+use crate::security::principal::Principal;
 
 const BY_NAME: i16 = 12;
 const BY_ID: i16 = 13;
 const MINUTE_MS: i64 = 60_000;
+
+fn owner() -> Principal {
+    Principal::user("alice")
+}
 
 fn name(topic: &str) -> TopicName {
     TopicName(StrBytes::from_string(topic.to_owned()))
@@ -80,7 +85,7 @@ fn sessions_of(sessions_max: usize, partitions_max: usize) -> FetchSessions {
 /// Opens a session of the quiet partitions 0..count and returns its id.
 fn open(sessions: &FetchSessions, count: i32, now_ms: i64) -> i32 {
     let wanted: Vec<_> = (0..count).map(|partition| (partition, 0)).collect();
-    let plan = sessions.begin(&request(0, 0, &wanted), BY_NAME, now_ms).unwrap();
+    let plan = sessions.begin(&owner(), &request(0, 0, &wanted), BY_NAME, now_ms).unwrap();
     let mut all = responses((0..count).map(quiet).collect());
     sessions.finish(plan, &mut all, now_ms).unwrap()
 }
@@ -91,11 +96,25 @@ fn go_on(
     (id, epoch): (i32, i32),
     data: Vec<PartitionData>,
 ) -> (Vec<i32>, Vec<i32>) {
-    let plan = sessions.begin(&request(id, epoch, &[]), BY_NAME, 0).unwrap();
+    let plan = sessions.begin(&owner(), &request(id, epoch, &[]), BY_NAME, 0).unwrap();
     let order = plan.partitions().iter().map(|p| p.partition).collect();
     let mut all = responses(data);
     assert_eq!(sessions.finish(plan, &mut all, 0), Ok(id));
     (order, answered(&all))
+}
+
+#[test]
+fn another_principal_can_neither_continue_nor_close_a_session() {
+    let sessions = FetchSessions::new(Limits::default());
+    let (id, other) = (open(&sessions, 2, 0), Principal::user("bob"));
+    for epoch in [1, 7] {
+        let error = sessions.begin(&other, &request(id, epoch, &[]), BY_NAME, 0).unwrap_err();
+        assert_eq!(error, SessionError::NotFound(id));
+    }
+    for epoch in [0, -1] {
+        sessions.begin(&other, &request(id, epoch, &[(0, 0)]), BY_NAME, 0).unwrap();
+    }
+    assert_eq!(go_on(&sessions, (id, 1), vec![quiet(0), quiet(1)]).0, [0, 1]);
 }
 
 #[test]
@@ -110,7 +129,7 @@ fn a_new_last_stable_offset_is_reported_once() {
 #[test]
 fn a_full_fetch_opens_a_session_and_is_answered_in_full() {
     let sessions = FetchSessions::new(Limits::default());
-    let plan = sessions.begin(&request(0, 0, &[(1, 5), (0, 6)]), BY_NAME, 0).unwrap();
+    let plan = sessions.begin(&owner(), &request(0, 0, &[(1, 5), (0, 6)]), BY_NAME, 0).unwrap();
     assert!(!plan.is_incremental());
     assert_eq!(planned(&plan), [(1, 5), (0, 6)]);
     let mut all = responses(vec![quiet(1), quiet(0)]);
@@ -124,7 +143,7 @@ fn a_full_fetch_opens_a_session_and_is_answered_in_full() {
 fn a_fetch_without_a_session_is_answered_in_full_and_leaves_nothing_behind() {
     let sessions = FetchSessions::new(Limits::default());
     for request in [request(0, -1, &[(0, 5)]), FetchRequest::default()] {
-        let plan = sessions.begin(&request, BY_NAME, 0).unwrap();
+        let plan = sessions.begin(&owner(), &request, BY_NAME, 0).unwrap();
         let mut all = responses(vec![quiet(0)]);
         assert_eq!(sessions.finish(plan, &mut all, 0), Ok(NO_SESSION));
         assert_eq!(answered(&all), [0]);
@@ -137,8 +156,8 @@ fn a_full_fetch_closes_the_session_it_names() {
     for epoch in [0, -1] {
         let sessions = FetchSessions::new(Limits::default());
         let id = open(&sessions, 2, 0);
-        sessions.begin(&request(id, epoch, &[(0, 0)]), BY_NAME, 0).unwrap();
-        let error = sessions.begin(&request(id, 1, &[]), BY_NAME, 0).unwrap_err();
+        sessions.begin(&owner(), &request(id, epoch, &[(0, 0)]), BY_NAME, 0).unwrap();
+        let error = sessions.begin(&owner(), &request(id, 1, &[]), BY_NAME, 0).unwrap_err();
         assert_eq!((error, error.code()), (SessionError::NotFound(id), 70));
         assert_eq!(sessions.stats(), Stats::default());
     }
@@ -181,7 +200,7 @@ fn what_was_told_is_not_told_again() {
 #[test]
 fn an_error_is_told_until_it_ends_and_then_its_end_once() {
     let sessions = FetchSessions::new(Limits::default());
-    let plan = sessions.begin(&request(0, 0, &[(0, 0)]), BY_NAME, 0).unwrap();
+    let plan = sessions.begin(&owner(), &request(0, 0, &[(0, 0)]), BY_NAME, 0).unwrap();
     let failed = || vec![quiet(0).with_error_code(6)];
     let id = sessions.finish(plan, &mut responses(failed()), 0).unwrap();
     assert_eq!(go_on(&sessions, (id, 1), failed()).1, [0]);
@@ -205,7 +224,7 @@ fn an_incremental_fetch_adds_changes_and_forgets_partitions() {
     let sessions = FetchSessions::new(Limits::default());
     let id = open(&sessions, 3, 0);
     let change = forgetting(request(id, 1, &[(1, 50), (7, 70)]), &[0, 99]);
-    let plan = sessions.begin(&change, BY_NAME, 0).unwrap();
+    let plan = sessions.begin(&owner(), &change, BY_NAME, 0).unwrap();
     assert!(plan.is_incremental());
     assert_eq!(planned(&plan), [(1, 50), (2, 0), (7, 70)]);
     let mut all = responses(vec![quiet(1), quiet(2), quiet(7)]);
@@ -219,14 +238,15 @@ fn a_partition_both_named_and_forgotten_is_forgotten() {
     let sessions = FetchSessions::new(Limits::default());
     let id = open(&sessions, 1, 0);
     let change = forgetting(request(id, 1, &[(5, 0)]), &[5]);
-    assert_eq!(planned(&sessions.begin(&change, BY_NAME, 0).unwrap()), [(0, 0)]);
+    assert_eq!(planned(&sessions.begin(&owner(), &change, BY_NAME, 0).unwrap()), [(0, 0)]);
 }
 
 #[test]
 fn forgetting_everything_closes_the_session() {
     let sessions = FetchSessions::new(Limits::default());
     let id = open(&sessions, 2, 0);
-    let plan = sessions.begin(&forgetting(request(id, 1, &[]), &[0, 1]), BY_NAME, 0).unwrap();
+    let plan =
+        sessions.begin(&owner(), &forgetting(request(id, 1, &[]), &[0, 1]), BY_NAME, 0).unwrap();
     assert!(!plan.is_incremental() && plan.partitions().is_empty());
     assert_eq!(sessions.finish(plan, &mut Vec::new(), 0), Ok(NO_SESSION));
     assert_eq!(sessions.stats(), Stats::default());
@@ -237,7 +257,7 @@ fn a_partition_named_twice_is_fetched_once_with_the_later_values() {
     let sessions = FetchSessions::new(Limits::default());
     for epoch in [0, -1] {
         let twice = request(0, epoch, &[(0, 1), (1, 2), (0, 3)]);
-        let plan = sessions.begin(&twice, BY_NAME, 0).unwrap();
+        let plan = sessions.begin(&owner(), &twice, BY_NAME, 0).unwrap();
         assert_eq!(planned(&plan), [(0, 3), (1, 2)]);
     }
 }
@@ -247,7 +267,8 @@ fn a_wrong_epoch_is_refused_and_changes_nothing() {
     let sessions = FetchSessions::new(Limits::default());
     let id = open(&sessions, 1, 0);
     for given in [2, -2, i32::MAX, i32::MIN] {
-        let error = sessions.begin(&request(id, given, &[(9, 0)]), BY_NAME, 0).unwrap_err();
+        let error =
+            sessions.begin(&owner(), &request(id, given, &[(9, 0)]), BY_NAME, 0).unwrap_err();
         assert_eq!((error, error.code()), (SessionError::Epoch { expected: 1, given }, 71));
     }
     assert_eq!(go_on(&sessions, (id, 1), vec![quiet(0)]), (vec![0], vec![]));
@@ -257,8 +278,8 @@ fn a_wrong_epoch_is_refused_and_changes_nothing() {
 fn of_two_requests_with_one_epoch_one_is_refused() {
     let sessions = FetchSessions::new(Limits::default());
     let id = open(&sessions, 1, 0);
-    let first = sessions.begin(&request(id, 1, &[]), BY_NAME, 0).unwrap();
-    let error = sessions.begin(&request(id, 1, &[]), BY_NAME, 0).unwrap_err();
+    let first = sessions.begin(&owner(), &request(id, 1, &[]), BY_NAME, 0).unwrap();
+    let error = sessions.begin(&owner(), &request(id, 1, &[]), BY_NAME, 0).unwrap_err();
     assert_eq!(error, SessionError::Epoch { expected: 2, given: 1 });
     assert_eq!(sessions.finish(first, &mut responses(vec![quiet(0)]), 0), Ok(id));
 }
@@ -268,7 +289,7 @@ fn of_many_racing_requests_with_one_epoch_exactly_one_goes_on() {
     let sessions = sessions_of(2, 100);
     let id = open(&sessions, 10, 0);
     for epoch in 1..200 {
-        let begin = || sessions.begin(&request(id, epoch, &[(3, 1)]), BY_NAME, 0).is_ok();
+        let begin = || sessions.begin(&owner(), &request(id, epoch, &[(3, 1)]), BY_NAME, 0).is_ok();
         let went_on: usize = std::thread::scope(|scope| {
             let racers: Vec<_> = (0..4).map(|_| scope.spawn(begin)).collect();
             racers.into_iter().map(|racer| usize::from(racer.join().unwrap())).sum()
@@ -281,8 +302,8 @@ fn of_many_racing_requests_with_one_epoch_exactly_one_goes_on() {
 fn a_fetch_that_was_overtaken_answers_the_epoch_error_alone() {
     let sessions = FetchSessions::new(Limits::default());
     let id = open(&sessions, 1, 0);
-    let slow = sessions.begin(&request(id, 1, &[]), BY_NAME, 0).unwrap();
-    let fast = sessions.begin(&request(id, 2, &[]), BY_NAME, 0).unwrap();
+    let slow = sessions.begin(&owner(), &request(id, 1, &[]), BY_NAME, 0).unwrap();
+    let fast = sessions.begin(&owner(), &request(id, 2, &[]), BY_NAME, 0).unwrap();
     let mut all = responses(vec![with_data(0)]);
     assert_eq!(sessions.finish(slow, &mut all, 0).unwrap_err().code(), 71);
     assert!(all.is_empty());
@@ -293,11 +314,11 @@ fn a_fetch_that_was_overtaken_answers_the_epoch_error_alone() {
 fn a_session_keeps_to_names_or_to_ids() {
     for (opened, continued) in [(BY_NAME, BY_ID), (BY_ID, BY_NAME)] {
         let sessions = FetchSessions::new(Limits::default());
-        let plan = sessions.begin(&request(0, 0, &[(0, 0)]), opened, 0).unwrap();
+        let plan = sessions.begin(&owner(), &request(0, 0, &[(0, 0)]), opened, 0).unwrap();
         let id = sessions.finish(plan, &mut responses(vec![quiet(0)]), 0).unwrap();
-        let error = sessions.begin(&request(id, 1, &[]), continued, 0).unwrap_err();
+        let error = sessions.begin(&owner(), &request(id, 1, &[]), continued, 0).unwrap_err();
         assert_eq!((error, error.code()), (SessionError::TopicIds, 106));
-        let plan = sessions.begin(&request(id, 1, &[]), opened, 0).unwrap();
+        let plan = sessions.begin(&owner(), &request(id, 1, &[]), opened, 0).unwrap();
         let expected =
             if opened == BY_ID { Topic::Id(Uuid::from_u128(7)) } else { Topic::Name(name("t")) };
         assert_eq!(plan.partitions()[0].topic, expected);
@@ -314,9 +335,9 @@ fn the_epoch_after_the_last_is_one() {
 fn a_session_does_not_keep_the_requests_memory_alive() {
     let sessions = FetchSessions::new(Limits::default());
     let full = request(0, 0, &[(0, 0)]);
-    let plan = sessions.begin(&full, BY_NAME, 0).unwrap();
+    let plan = sessions.begin(&owner(), &full, BY_NAME, 0).unwrap();
     let id = sessions.finish(plan, &mut responses(vec![quiet(0)]), 0).unwrap();
-    let plan = sessions.begin(&request(id, 1, &[]), BY_NAME, 0).unwrap();
+    let plan = sessions.begin(&owner(), &request(id, 1, &[]), BY_NAME, 0).unwrap();
     let Topic::Name(kept) = &plan.partitions()[0].topic else { panic!("a name was given") };
     assert_eq!(*kept, full.topics[0].topic);
     assert_ne!(kept.as_ptr(), full.topics[0].topic.as_ptr());
@@ -336,7 +357,7 @@ fn a_session_unused_for_more_than_two_minutes_gives_way_to_any() {
     let (old, _) = (open(&sessions, 5, 0), open(&sessions, 5, 1));
     assert_ne!(open(&sessions, 1, 2 * MINUTE_MS + 1), NO_SESSION);
     assert_eq!(sessions.stats(), Stats { sessions: 2, partitions: 6, evictions: 1 });
-    let error = sessions.begin(&request(old, 1, &[]), BY_NAME, 0).unwrap_err();
+    let error = sessions.begin(&owner(), &request(old, 1, &[]), BY_NAME, 0).unwrap_err();
     assert_eq!(error, SessionError::NotFound(old));
 }
 
@@ -345,7 +366,7 @@ fn an_old_session_in_use_gives_way_to_a_larger_one_only() {
     let sessions = sessions_of(1, 100);
     let id = open(&sessions, 5, 0);
     for (epoch, minute) in [(1, 1), (2, 2), (3, 3)] {
-        sessions.begin(&request(id, epoch, &[]), BY_NAME, minute * MINUTE_MS).unwrap();
+        sessions.begin(&owner(), &request(id, epoch, &[]), BY_NAME, minute * MINUTE_MS).unwrap();
     }
     assert_eq!(open(&sessions, 5, 3 * MINUTE_MS), NO_SESSION);
     assert_ne!(open(&sessions, 6, 3 * MINUTE_MS), NO_SESSION);
@@ -359,7 +380,7 @@ fn all_sessions_together_are_bounded_in_partitions() {
     let id = open(&sessions, 5, 0);
     assert_eq!(open(&sessions, 4, 0), NO_SESSION);
     assert_ne!(open(&sessions, 3, 0), NO_SESSION);
-    let growing = sessions.begin(&request(id, 1, &[(100, 0)]), BY_NAME, 0).unwrap_err();
+    let growing = sessions.begin(&owner(), &request(id, 1, &[(100, 0)]), BY_NAME, 0).unwrap_err();
     assert_eq!(growing, SessionError::NotFound(id), "the one that outgrows the limit closes");
     assert_eq!(sessions.stats().partitions, 3);
     assert_ne!(open(&sessions, 8, 3 * MINUTE_MS), NO_SESSION, "the unused one gives way");

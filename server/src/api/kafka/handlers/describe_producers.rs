@@ -13,21 +13,23 @@ use crate::broker::error_codes::partition_code;
 use crate::broker::{Broker, Lookup};
 use crate::controller::Topic;
 use crate::replication::producers::Described;
+use crate::security::acl::Operation;
 
 /// The epoch of a client that does not say which one it knows.
 const ANY_EPOCH: i32 = -1;
 
 pub(crate) async fn handle(
     broker: &Broker,
-    _call: &Call,
+    call: &Call,
     request: DescribeProducersRequest,
 ) -> DescribeProducersResponse {
     let mut seen = BTreeSet::new();
     let topics = request.topics.into_iter().map(|mut asked| {
-        let topic = broker.topic(&asked.name);
+        let topic = broker.authorized_topic(call.access(), Operation::Read, &asked.name);
+        let topic = topic.as_deref().map_err(|code| *code);
         // A partition may have far more producers than its number has bytes.
         asked.partition_indexes.retain(|index| seen.insert((asked.name.clone(), *index)));
-        let of = |index: &i32| match producers(broker, topic.as_deref(), *index) {
+        let of = |index: &i32| match producers(broker, topic, *index) {
             Ok(known) => PartitionResponse::default()
                 .with_partition_index(*index)
                 .with_active_producers(known.into_iter().map(entry).collect()),
@@ -43,17 +45,17 @@ pub(crate) async fn handle(
 
 fn producers(
     broker: &Broker,
-    topic: Option<&Topic>,
+    topic: Result<&Topic, ResponseError>,
     index: i32,
 ) -> Result<Vec<Described>, ResponseError> {
-    match topic.map(|topic| broker.partition(topic, index)) {
-        Some(Lookup::Here(partition)) => {
+    match broker.partition(topic?, index) {
+        Lookup::Here(partition) => {
             partition.check_leader(ANY_EPOCH).map_err(|error| partition_code(&error))?;
             Ok(partition.described_producers())
         }
-        Some(Lookup::Fenced) => Err(ResponseError::KafkaStorageError),
-        Some(Lookup::Elsewhere) => Err(ResponseError::NotLeaderOrFollower),
-        Some(Lookup::Unknown) | None => Err(ResponseError::UnknownTopicOrPartition),
+        Lookup::Fenced => Err(ResponseError::KafkaStorageError),
+        Lookup::Elsewhere => Err(ResponseError::NotLeaderOrFollower),
+        Lookup::Unknown => Err(ResponseError::UnknownTopicOrPartition),
     }
 }
 

@@ -12,23 +12,26 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::metadata::{TOPIC_OPERATIONS, ids, leader};
+use super::metadata::{add_offline, ids, leader};
 use crate::api::kafka::call::Call;
 use crate::broker::Broker;
 use crate::broker::topics::is_valid_name;
 use crate::controller::Topic;
+use crate::security::acl::{Operation, Resource};
 
 /// Partitions in one answer at most, as Kafka's `max.request.partition.size.limit`.
 const PARTITIONS_MAX: i32 = 2000;
 
 pub(crate) async fn handle(
     broker: &Broker,
-    _call: &Call,
+    call: &Call,
     request: DescribeTopicPartitionsRequest,
 ) -> DescribeTopicPartitionsResponse {
+    let access = call.access();
     let mut names: Vec<String> = request.topics.iter().map(|t| t.name.to_string()).collect();
     if names.is_empty() {
         names = broker.controller.image().topics().map(|t| t.name.clone()).collect();
+        names.retain(|name| access.allows(Operation::Describe, Resource::Topic(name)));
     }
     names.sort();
     names.dedup();
@@ -40,18 +43,25 @@ pub(crate) async fn handle(
     let mut response = DescribeTopicPartitionsResponse::default();
     for name in names.into_iter().filter(|name| *name >= first_topic) {
         let start = if name == first_topic { std::mem::take(&mut first_partition) } else { 0 };
-        let topic = broker.topic(&name);
-        let count = topic.as_ref().map_or(0, |t| i32::try_from(t.partitions.len()).unwrap_or(0));
         if left == 0 {
             response.next_cursor = Some(cursor(&name, start));
             break;
         }
+        let topic = broker.authorized_topic(access, Operation::Describe, &name);
+        let count = topic.as_ref().map_or(0, |t| i32::try_from(t.partitions.len()).unwrap_or(0));
         let end = count.min(start.saturating_add(left));
-        response.topics.push(entry(broker, &name, topic, start..end));
+        response.topics.push(entry(broker, call, &name, topic, start..end));
         left -= (end - start).max(0);
         if end < count {
             response.next_cursor = Some(cursor(&name, end));
             break;
+        }
+    }
+    let lacking = broker.without_listener(&call.origin.listener);
+    for partition in response.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+        add_offline(&mut partition.offline_replicas, &partition.replica_nodes, &lacking);
+        if lacking.contains(&partition.leader_id.0) {
+            partition.leader_id = (-1).into();
         }
     }
     response
@@ -67,24 +77,24 @@ fn topic_name(name: &str) -> TopicName {
 
 fn entry(
     broker: &Broker,
+    call: &Call,
     name: &str,
-    topic: Option<Arc<Topic>>,
+    topic: Result<Arc<Topic>, ResponseError>,
     range: std::ops::Range<i32>,
 ) -> TopicEntry {
     let entry = TopicEntry::default().with_name(Some(topic_name(name)));
-    let Some(topic) = topic else {
-        let code = if is_valid_name(name) {
-            ResponseError::UnknownTopicOrPartition
-        } else {
-            ResponseError::InvalidTopicException
-        };
-        return entry.with_error_code(code.code());
+    let topic = match topic {
+        Ok(topic) => topic,
+        Err(ResponseError::UnknownTopicOrPartition) if !is_valid_name(name) => {
+            return entry.with_error_code(ResponseError::InvalidTopicException.code());
+        }
+        Err(code) => return entry.with_error_code(code.code()),
     };
     entry
         .with_topic_id(topic.id)
         .with_is_internal(crate::broker::topics::is_internal(&topic.name))
         .with_partitions(range.map(|index| partition(broker, &topic, index)).collect())
-        .with_topic_authorized_operations(TOPIC_OPERATIONS)
+        .with_topic_authorized_operations(call.access().operations(Resource::Topic(name)))
 }
 
 fn partition(broker: &Broker, topic: &Topic, index: i32) -> Partition {

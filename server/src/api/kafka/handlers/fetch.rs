@@ -32,6 +32,7 @@ use tokio::time::Instant;
 use super::leaders::Leaders;
 use super::metadata::rack;
 use crate::api::kafka::call::{Answer, Call, Refused};
+use crate::broker::access::Access;
 use crate::broker::error_codes::partition_code;
 use crate::broker::fetch_sessions::{PartitionFetch, Topic};
 use crate::broker::isolation::Isolation;
@@ -40,6 +41,7 @@ use crate::controller;
 use crate::replication::partition::{Error, Partition};
 use crate::resources::answers::Reserved;
 use crate::resources::quotas::{Kind, Quotas, as_number, at_most};
+use crate::security::acl::Operation;
 use source::Source;
 use window::{WINDOW_MAX, asked, window};
 
@@ -62,20 +64,23 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
     let mut request: FetchRequest = call.decode()?;
     let quotas = broker.quotas_set();
     if let Some(table) = &quotas {
-        let burst = Quotas::burst(table, Kind::Fetch, call.client());
+        let burst = Quotas::burst(table, Kind::Fetch, call.quota_client());
         request.max_bytes =
             burst.map_or(request.max_bytes, |most| at_most(request.max_bytes, most));
     }
-    let plan = match broker.sessions.begin(&request, call.version, now_ms()) {
-        Ok(plan) => plan,
-        Err(error) => return refuse(&call, error.code()),
-    };
-    let mut sources = find_sources(&broker, plan.partitions(), &request);
+    let plan =
+        match broker.sessions.begin(&call.caller().principal, &request, call.version, now_ms()) {
+            Ok(plan) => plan,
+            Err(error) => return refuse(&call, error.code()),
+        };
+    let mut sources = find_sources(&broker, call.access(), plan.partitions(), &request);
     let pressed = broker.admission.wanted_of(call.bytes);
     let mut read = read_or_wait(&broker, &request, plan.partitions(), &sources, pressed).await;
-    if read.failed && read.waited {
-        // A partition was deleted or has moved meanwhile.
-        sources = find_sources(&broker, plan.partitions(), &request);
+    let changed = broker.access_if_changed(call.access());
+    if (read.failed && read.waited) || changed.is_some() {
+        // Meanwhile a partition was deleted or has moved, or an ACL may have been revoked.
+        let access = changed.as_ref().unwrap_or(call.access());
+        sources = find_sources(&broker, access, plan.partitions(), &request);
         drop(read);
         read = read_all(&broker, &request, plan.partitions(), &sources).await;
     }
@@ -89,7 +94,7 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
         .fetched(read.records.iter().map(Vec::len).sum(), read.bytes - read.aborted_bytes);
     count_by_topic(&broker, &read);
     let pause = quotas.map_or(Duration::ZERO, |table| {
-        broker.quotas.charge(&table, Kind::Fetch, call.client(), as_number(read.bytes))
+        broker.quotas.charge(&table, Kind::Fetch, call.quota_client(), as_number(read.bytes))
     });
     if call.version < VERSION_STORAGE_ERROR {
         let partitions = read.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
@@ -98,7 +103,7 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
             partition.error_code = ResponseError::NotLeaderOrFollower.code();
         }
     }
-    let endpoints = tell_leaders(&broker, &mut read.topics);
+    let endpoints = tell_leaders(&broker, &call, &mut read.topics);
     let response = FetchResponse::default()
         .with_session_id(session)
         .with_responses(read.topics)
@@ -129,13 +134,34 @@ fn count_by_topic(broker: &Broker, read: &Read) {
     }
 }
 
-fn find_sources(broker: &Broker, wanted: &[PartitionFetch], request: &FetchRequest) -> Vec<Source> {
+/// Authorizes every partition, including those that only the session remembers.
+fn find_sources(
+    broker: &Broker,
+    access: &Access,
+    wanted: &[PartitionFetch],
+    request: &FetchRequest,
+) -> Vec<Source> {
     let (rack, isolation) = (request.rack_id.as_str(), Isolation::of(request.isolation_level));
-    wanted.iter().map(|wanted| Source::find(broker, wanted, rack, isolation)).collect()
+    let mut sources = Vec::with_capacity(wanted.len());
+    for run in wanted.chunk_by(|one, next| one.topic == next.topic) {
+        let topic = match &run[0].topic {
+            Topic::Name(name) => broker.authorized_topic(access, Operation::Read, name),
+            Topic::Id(id) => broker.authorized_topic_by_id(access, Operation::Read, *id),
+        };
+        sources.extend(run.iter().map(|wanted| match &topic {
+            Ok(topic) => Source::find(broker, topic, wanted, rack, isolation),
+            Err(code) => Source::Error(*code),
+        }));
+    }
+    sources
 }
 
 /// Names the leaders of partitions that are led elsewhere, and where those are.
-fn tell_leaders(broker: &Broker, topics: &mut [FetchableTopicResponse]) -> Vec<NodeEndpoint> {
+fn tell_leaders(
+    broker: &Broker,
+    call: &Call,
+    topics: &mut [FetchableTopicResponse],
+) -> Vec<NodeEndpoint> {
     let mut leaders = Leaders::default();
     for entry in topics {
         if entry.partitions.iter().all(|partition| partition.error_code == 0) {
@@ -159,7 +185,7 @@ fn tell_leaders(broker: &Broker, topics: &mut [FetchableTopicResponse]) -> Vec<N
             .with_port(i32::from(broker.port))
             .with_host(StrBytes::from_string(broker.host))
     };
-    leaders.brokers(broker).into_iter().map(endpoint).collect()
+    leaders.brokers(broker, &call.origin.listener).into_iter().map(endpoint).collect()
 }
 
 fn refuse(call: &Call, code: i16) -> Result<Answer, Refused> {

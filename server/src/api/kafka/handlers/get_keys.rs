@@ -12,6 +12,7 @@ use crate::broker::Broker;
 use crate::broker::lookup;
 use crate::protocol::codes::ErrorCodes;
 use crate::protocol::proto::get::{GetRequest, GetResponse};
+use crate::security::acl::{Operation, Resource};
 
 /// An answer below this size takes no room of others.
 const SMALL_BYTES: usize = 16 << 10;
@@ -28,7 +29,13 @@ impl ErrorCodes for GetResponse {
 /// [`Refused`] when it does not decode.
 pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Refused> {
     let request = GetRequest::decode(call.body.clone()).map_err(|e| call.malformed(e))?;
-    let found = lookup::answer(&broker, request).await;
+    let found = match call.access().check(Operation::Read, Resource::Topic(&request.topic)) {
+        Ok(()) => lookup::answer(&broker, request).await,
+        Err(code) => {
+            let message = "not authorized: the request needs Read on the topic".to_owned();
+            GetResponse { error: code.code().into(), message, ..GetResponse::default() }
+        }
+    };
     let body = found.encode_to_vec();
     let bytes = body.len();
     let response = call.respond_raw([body.into()], call.version)?.with_errors_of(&found);

@@ -22,12 +22,14 @@ use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 
 use super::topics::named_twice;
 use crate::api::kafka::call::{Answer, Call, Refused};
+use crate::broker::access::Access;
 use crate::broker::error_codes::partition_code;
 use crate::broker::isolation::Isolation;
 use crate::broker::{Broker, Lookup, now_ms};
 use crate::controller::Topic;
 use crate::protocol::legacy::list_offsets::{self as legacy, PartitionV0, Segment, TopicV0};
 use crate::replication::partition::{Error, Partition};
+use crate::security::acl::Operation;
 
 /// Leader epochs came with this version (KIP-320).
 const VERSION_EPOCHS: i16 = 4;
@@ -49,40 +51,40 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
         0 => {
             let request =
                 legacy::decode_request_v0(&mut call.body.clone()).map_err(|e| call.malformed(e))?;
-            let topics = answer_v0(&broker, request).await;
+            let topics = answer_v0(&broker, call.access(), request).await;
             legacy::encode_response_v0(&topics, &mut body).map_err(|e| call.malformed(e))?;
             call.respond_raw([body.freeze()], 0)?.with_errors_of(&topics)
         }
         11 => {
             let request = legacy::decode_request_v11(&mut call.body.clone())
                 .map_err(|e| call.malformed(e))?;
-            let response = answer(&broker, call.version, request).await;
+            let response = answer(&broker, &call, request).await;
             legacy::encode_response_v11(&response, &mut body).map_err(|e| call.malformed(e))?;
             call.respond_raw([body.freeze()], 11)?.with_errors_of(&response)
         }
-        version => {
-            let response = answer(&broker, version, call.decode()?).await;
+        _ => {
+            let response = answer(&broker, &call, call.decode()?).await;
             call.respond(&response)?
         }
     };
     Ok(Answer::Now(Some(response)))
 }
 
-async fn answer(broker: &Broker, version: i16, request: ListOffsetsRequest) -> ListOffsetsResponse {
+async fn answer(broker: &Broker, call: &Call, request: ListOffsetsRequest) -> ListOffsetsResponse {
     let twice = named_twice(request.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|partition| (topic.name.clone(), partition.partition_index))
     }));
     let isolation = Isolation::of(request.isolation_level);
     let mut topics = Vec::with_capacity(request.topics.len());
     for asked in request.topics {
-        let topic = broker.topic(&asked.name);
-        let (found, name, twice) = (topic.as_deref(), &asked.name, &twice);
+        let topic = broker.authorized_topic(call.access(), Operation::Describe, &asked.name);
+        let (found, name, twice) = (topic.as_deref().map_err(|code| *code), &asked.name, &twice);
         let answers = asked.partitions.into_iter().map(|partition| async move {
             let index = partition.partition_index;
             if twice.contains(&(name.clone(), index)) {
                 nothing_at(index).with_error_code(ResponseError::InvalidRequest.code())
             } else {
-                answer_partition(broker, version, isolation, found, partition).await
+                answer_partition(broker, call.version, isolation, found, partition).await
             }
         });
         let partitions = stream::iter(answers).buffered(TOGETHER_MAX).collect().await;
@@ -107,14 +109,14 @@ const NOTHING: Found = Found { offset: -1, timestamp: -1, epoch: -1 };
 
 fn find(
     broker: &Broker,
-    topic: Option<&Topic>,
+    topic: Result<&Topic, ResponseError>,
     index: i32,
 ) -> Result<Arc<Partition>, ResponseError> {
-    match topic.map(|topic| broker.partition(topic, index)) {
-        Some(Lookup::Here(partition)) => Ok(partition),
-        Some(Lookup::Fenced) => Err(ResponseError::KafkaStorageError),
-        Some(Lookup::Elsewhere) => Err(ResponseError::NotLeaderOrFollower),
-        Some(Lookup::Unknown) | None => Err(ResponseError::UnknownTopicOrPartition),
+    match broker.partition(topic?, index) {
+        Lookup::Here(partition) => Ok(partition),
+        Lookup::Fenced => Err(ResponseError::KafkaStorageError),
+        Lookup::Elsewhere => Err(ResponseError::NotLeaderOrFollower),
+        Lookup::Unknown => Err(ResponseError::UnknownTopicOrPartition),
     }
 }
 
@@ -130,7 +132,7 @@ async fn answer_partition(
     broker: &Broker,
     version: i16,
     isolation: Isolation,
-    topic: Option<&Topic>,
+    topic: Result<&Topic, ResponseError>,
     asked: ListOffsetsPartition,
 ) -> ListOffsetsPartitionResponse {
     let response = nothing_at(asked.partition_index);
@@ -231,11 +233,11 @@ fn found(entry: &Entry, record: Option<RecordAt>) -> Found {
     Found { offset: offset.0, timestamp, epoch }
 }
 
-async fn answer_v0(broker: &Broker, request: legacy::RequestV0) -> Vec<TopicV0> {
+async fn answer_v0(broker: &Broker, access: &Access, request: legacy::RequestV0) -> Vec<TopicV0> {
     let mut topics = Vec::with_capacity(request.request.topics.len());
     for (asked, limits) in request.request.topics.into_iter().zip(request.max_num_offsets) {
-        let topic = broker.topic(&asked.name);
-        let found = topic.as_deref();
+        let topic = broker.authorized_topic(access, Operation::Describe, &asked.name);
+        let found = topic.as_deref().map_err(|code| *code);
         let answers = asked.partitions.into_iter().zip(limits);
         let answers = answers.map(|(partition, limit)| async move {
             answer_partition_v0(broker, found, &partition, limit).await
@@ -248,7 +250,7 @@ async fn answer_v0(broker: &Broker, request: legacy::RequestV0) -> Vec<TopicV0> 
 
 async fn answer_partition_v0(
     broker: &Broker,
-    topic: Option<&Topic>,
+    topic: Result<&Topic, ResponseError>,
     asked: &ListOffsetsPartition,
     limit: i32,
 ) -> PartitionV0 {

@@ -2,6 +2,8 @@
 //!
 //! Rules that clients depend on: null topics are all, an empty list is none (from version 1); a
 //! leader that is named is among the brokers; LEADER_NOT_AVAILABLE while a partition has none, or only a dead one.
+//!
+//! A topic that may not be described is left out of all topics; by name it is denied whether or not it exists.
 
 mod settled;
 
@@ -18,21 +20,20 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::topics::{auto_create, each_once};
 use crate::api::kafka::call::Call;
-use crate::broker::topics::is_internal;
-use crate::broker::topics::{self, Refusal};
+use crate::broker::topics::{self, is_internal};
 use crate::broker::{Broker, Leader};
 use crate::controller::{Topic, TopicPartition};
+use crate::security::acl::{Operation, Resource};
 
-/// Everything that may be done with a topic, as a bit field (KIP-430). There are no ACLs yet.
-pub(crate) const TOPIC_OPERATIONS: i32 = 0x0df8;
-/// Everything that may be done with the cluster.
-pub(crate) const CLUSTER_OPERATIONS: i32 = 0x1fa0;
+/// The first version that has the error LISTENER_NOT_FOUND.
+const VERSION_LISTENER_ERROR: i16 = 6;
 
 pub(crate) async fn handle(
     broker: &Broker,
     call: &Call,
     request: MetadataRequest,
 ) -> MetadataResponse {
+    let access = call.access();
     let may_create =
         (call.version < 4 || request.allow_auto_topic_creation) && broker.config.auto_create_topics;
     let topics: Vec<MetadataResponseTopic> = match request.topics {
@@ -47,29 +48,67 @@ pub(crate) async fn handle(
             found.into_iter().map(|topic| topic.map_or_else(|refused| *refused, describe)).collect()
         }
         _ => {
-            let topics: Vec<Arc<Topic>> = broker.controller.image().topics().cloned().collect();
+            let mut topics: Vec<Arc<Topic>> = broker.controller.image().topics().cloned().collect();
+            topics.retain(|topic| access.allows(Operation::Describe, Resource::Topic(&topic.name)));
             let lost = settled::lost_leaders(broker, &topics).await;
             topics.iter().map(|topic| describe(broker, topic, &lost)).collect()
         }
     };
     let with_operations = |topic: MetadataResponseTopic| {
         if request.include_topic_authorized_operations && topic.error_code == 0 {
-            topic.with_topic_authorized_operations(TOPIC_OPERATIONS)
+            let name = topic.name.as_ref().map_or("", |name| name.as_str());
+            let operations = access.operations(Resource::Topic(name));
+            topic.with_topic_authorized_operations(operations)
         } else {
             topic
         }
     };
-    let topics = topics.into_iter().map(with_operations).collect();
+    let mut topics: Vec<_> = topics.into_iter().map(with_operations).collect();
+    hide_unreachable(broker, call, &mut topics);
+    let brokers = broker.on_listener(&call.origin.listener, broker.listed_brokers());
     let cluster_id = broker.controller.image().cluster_id.clone();
     let response = MetadataResponse::default()
-        .with_brokers(broker.listed_brokers().iter().map(broker_entry).collect())
+        .with_brokers(brokers.iter().map(broker_entry).collect())
         .with_cluster_id(Some(StrBytes::from_string(cluster_id)))
-        .with_controller_id(broker.controller_id().into())
+        .with_controller_id(broker.controller_on(&call.origin.listener).into())
         .with_topics(topics);
     if request.include_cluster_authorized_operations {
-        response.with_cluster_authorized_operations(CLUSTER_OPERATIONS)
+        let may_describe = access.check(Operation::Describe, Resource::Cluster).is_ok();
+        let operations = if may_describe { access.operations(Resource::Cluster) } else { 0 };
+        response.with_cluster_authorized_operations(operations)
     } else {
         response
+    }
+}
+
+/// Reports the replicas on brokers that lack the caller's listener as offline, and their partitions as leaderless.
+fn hide_unreachable(broker: &Broker, call: &Call, topics: &mut [MetadataResponseTopic]) {
+    let lacking = broker.without_listener(&call.origin.listener);
+    if lacking.is_empty() {
+        return;
+    }
+    let error = match call.version {
+        VERSION_LISTENER_ERROR.. => ResponseError::ListenerNotFound,
+        _ => ResponseError::LeaderNotAvailable,
+    };
+    for partition in topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+        add_offline(&mut partition.offline_replicas, &partition.replica_nodes, &lacking);
+        if lacking.contains(&partition.leader_id.0) {
+            (partition.error_code, partition.leader_id) = (error.code(), BrokerId(-1));
+        }
+    }
+}
+
+/// Adds those of `replicas` that are on the `lacking` brokers to `offline`.
+pub(crate) fn add_offline(
+    offline: &mut Vec<BrokerId>,
+    replicas: &[BrokerId],
+    lacking: &BTreeSet<i32>,
+) {
+    for replica in replicas.iter().filter(|replica| lacking.contains(&replica.0)) {
+        if !offline.contains(replica) {
+            offline.push(*replica);
+        }
     }
 }
 
@@ -114,24 +153,41 @@ async fn find(
         |code: ResponseError| MetadataResponseTopic::default().with_error_code(code.code());
     // Versions 10 and 11 carry the id field but must not use it (KIP-516). Java's consumer says an empty name with an id.
     if call.version >= 12 && (asked.name.is_none() || !asked.topic_id.is_nil()) {
-        let unknown = || {
-            let refused = refused(ResponseError::UnknownTopicId).with_name(None);
-            Box::new(refused.with_topic_id(asked.topic_id))
-        };
-        return broker.topic_by_id(asked.topic_id).ok_or_else(unknown);
+        let found =
+            broker.authorized_topic_by_id(call.access(), Operation::Describe, asked.topic_id);
+        return found
+            .map_err(|code| Box::new(refused(code).with_name(None).with_topic_id(asked.topic_id)));
     }
     let Some(name) = asked.name else {
         return Err(Box::new(refused(ResponseError::InvalidTopicException)));
     };
-    let found = match broker.topic(&name) {
-        Some(topic) => Ok(topic),
-        None if !topics::is_valid_name(&name) => {
-            Err(Refusal::new(ResponseError::InvalidTopicException, ""))
+    let found = match broker.authorized_topic(call.access(), Operation::Describe, &name) {
+        Err(ResponseError::UnknownTopicOrPartition) => {
+            missing(broker, call, &name, may_create).await
         }
-        None if may_create => auto_create(broker, &name).await,
-        None => Err(Refusal::new(ResponseError::UnknownTopicOrPartition, "")),
+        found => found,
     };
-    found.map_err(|refusal| Box::new(refused(refusal.code).with_name(Some(name))))
+    found.map_err(|code| Box::new(refused(code).with_name(Some(name))))
+}
+
+/// Creates a topic that does not exist, or says why not.
+async fn missing(
+    broker: &Broker,
+    call: &Call,
+    name: &str,
+    may_create: bool,
+) -> Result<Arc<Topic>, ResponseError> {
+    let access = call.access();
+    if may_create && !access.allows(Operation::Create, Resource::Cluster) {
+        access.check(Operation::Create, Resource::Topic(name))?;
+    }
+    if !topics::is_valid_name(name) {
+        return Err(ResponseError::InvalidTopicException);
+    }
+    if !may_create {
+        return Err(ResponseError::UnknownTopicOrPartition);
+    }
+    auto_create(broker, access, name).await.map_err(|refusal| refusal.code)
 }
 
 fn describe(broker: &Broker, topic: &Topic, lost: &BTreeSet<i32>) -> MetadataResponseTopic {

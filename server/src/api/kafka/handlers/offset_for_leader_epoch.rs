@@ -12,15 +12,22 @@ use crate::api::kafka::call::Call;
 use crate::broker::error_codes::partition_code;
 use crate::broker::{Broker, Lookup};
 use crate::controller::Topic;
+use crate::security::acl::{Operation, Resource};
 
 pub(crate) async fn handle(
     broker: &Broker,
-    _call: &Call,
+    call: &Call,
     request: OffsetForLeaderEpochRequest,
 ) -> OffsetForLeaderEpochResponse {
+    let is_broker = call.access().allows(Operation::ClusterAction, Resource::Cluster);
     let topics = request.topics.into_iter().map(|asked| {
-        let topic = broker.topic(&asked.topic);
-        let partitions = asked.partitions.iter().map(|p| answer(broker, topic.as_deref(), p));
+        let topic = if is_broker {
+            broker.topic(&asked.topic).ok_or(ResponseError::UnknownTopicOrPartition)
+        } else {
+            broker.authorized_topic(call.access(), Operation::Describe, &asked.topic)
+        };
+        let topic = topic.as_deref().map_err(|code| *code);
+        let partitions = asked.partitions.iter().map(|p| answer(broker, topic, p));
         OffsetForLeaderTopicResult::default()
             .with_topic(asked.topic.clone())
             .with_partitions(partitions.collect())
@@ -30,7 +37,7 @@ pub(crate) async fn handle(
 
 fn answer(
     broker: &Broker,
-    topic: Option<&Topic>,
+    topic: Result<&Topic, ResponseError>,
     asked: &OffsetForLeaderPartition,
 ) -> EpochEndOffset {
     let result = EpochEndOffset::default()
@@ -39,14 +46,15 @@ fn answer(
         .with_end_offset(-1);
     let found = topic.map(|topic| broker.partition(topic, asked.partition));
     let partition = match found {
-        Some(Lookup::Here(partition)) => partition,
-        Some(Lookup::Fenced) => {
+        Ok(Lookup::Here(partition)) => partition,
+        Ok(Lookup::Fenced) => {
             return result.with_error_code(ResponseError::KafkaStorageError.code());
         }
-        Some(Lookup::Elsewhere) => {
+        Ok(Lookup::Elsewhere) => {
             return result.with_error_code(ResponseError::NotLeaderOrFollower.code());
         }
-        Some(Lookup::Unknown) | None => {
+        Err(code) => return result.with_error_code(code.code()),
+        Ok(Lookup::Unknown) => {
             return result.with_error_code(ResponseError::UnknownTopicOrPartition.code());
         }
     };

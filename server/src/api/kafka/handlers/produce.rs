@@ -42,10 +42,12 @@ use verify::{Producer, Verdicts};
 
 use crate::api::kafka::call::{Answer, Call, Refused, Response};
 use crate::api::kafka::order::Target;
+use crate::broker::access::Access;
 use crate::broker::topics::is_internal;
 use crate::broker::{Broker, Lookup, now_ms};
 use crate::controller::{self, Topic};
 use crate::resources::quotas::{Kind, as_number};
+use crate::security::acl::{Operation, Resource};
 
 /// A topic is named by id from this version on (KIP-516).
 const VERSION_TOPIC_IDS: i16 = 13;
@@ -91,7 +93,7 @@ pub(crate) async fn begin(broker: Arc<Broker>, mut call: Call) -> Result<Answer,
     let deadline = tokio::time::Instant::now() + timeout;
     let order = call.order.take().unwrap_or_default();
     let context = Context { broker: &broker, order: &order, acks, deadline };
-    let verdicts = match check_request(&request) {
+    let verdicts = match check_request(&request, call.access()) {
         // Boxed, so that plain requests do not pay for the size of this future.
         Ok(Some(producer)) => {
             Ok(Box::pin(verify::verify(context, &call, &request, producer)).await)
@@ -107,9 +109,9 @@ pub(crate) async fn begin(broker: Arc<Broker>, mut call: Call) -> Result<Answer,
         // Batches that had to wait before they were proposed still get time to commit.
         let deadline = tokio::time::Instant::now() + timeout;
         let context = Context { broker: &broker, order: &order, acks, deadline };
-        let response = finish(context, topics).await;
+        let response = finish(context, &call, topics).await;
         let pause = quotas.map_or(Duration::ZERO, |table| {
-            broker.quotas.charge(&table, Kind::Produce, call.client(), bytes)
+            broker.quotas.charge(&table, Kind::Produce, call.quota_client(), bytes)
         });
         if acks == 0 {
             let mut answered = response.responses.iter().flat_map(|t| &t.partition_responses);
@@ -126,22 +128,29 @@ pub(crate) async fn begin(broker: Arc<Broker>, mut call: Call) -> Result<Answer,
 }
 
 /// The request's transactional producer, if any. An error applies to every partition.
-fn check_request(request: &ProduceRequest) -> Result<Option<Producer>, Refusal> {
+fn check_request(request: &ProduceRequest, access: &Access) -> Result<Option<Producer>, Refusal> {
     if !matches!(request.acks, -1..=1) {
         return Err(Refusal::new(ResponseError::InvalidRequiredAcks, "acks must be 0, 1 or -1"));
     }
-    verify::producer_of(request)
+    let producer = verify::producer_of(request)?;
+    if producer.is_some() {
+        let id = request.transactional_id.as_ref().map_or("", |id| id.as_str());
+        let allowed = access.check(Operation::Write, Resource::TransactionalId(id));
+        allowed.map_err(|code| Refusal::new(code, ""))?;
+    }
+    Ok(producer)
 }
 
+/// The topic that `data` is for, if the caller may write to it.
 fn find_topic(
     broker: &Broker,
+    call: &Call,
     data: &TopicProduceData,
-    version: i16,
 ) -> Result<Arc<Topic>, ResponseError> {
-    if version >= VERSION_TOPIC_IDS {
-        broker.topic_by_id(data.topic_id).ok_or(ResponseError::UnknownTopicId)
+    if call.version >= VERSION_TOPIC_IDS {
+        broker.authorized_topic_by_id(call.access(), Operation::Write, data.topic_id)
     } else {
-        broker.topic(&data.name).ok_or(ResponseError::UnknownTopicOrPartition)
+        broker.authorized_topic(call.access(), Operation::Write, &data.name)
     }
 }
 
@@ -151,7 +160,7 @@ async fn begin_topic(
     data: TopicProduceData,
     verdicts: Result<&Verdicts, &Refusal>,
 ) -> BegunTopic {
-    let topic = find_topic(context.broker, &data, call.version);
+    let topic = find_topic(context.broker, call, &data);
     let (found, name, id) = (topic.as_ref(), data.name.as_str(), data.topic_id);
     let begun = data.partition_data.into_iter().map(|part| async move {
         let target = Target::new(name, id, part.index);
@@ -208,7 +217,7 @@ async fn begin_partition(
     Ok(Proposed { batch, proposal, append_time })
 }
 
-async fn finish(context: Context<'_>, topics: Vec<BegunTopic>) -> ProduceResponse {
+async fn finish(context: Context<'_>, call: &Call, topics: Vec<BegunTopic>) -> ProduceResponse {
     let broker = context.broker;
     let mut responses = Vec::with_capacity(topics.len());
     let mut leaders = Leaders::default();
@@ -234,7 +243,8 @@ async fn finish(context: Context<'_>, topics: Vec<BegunTopic>) -> ProduceRespons
             .with_port(i32::from(broker.port))
             .with_host(StrBytes::from_string(broker.host))
     };
-    let endpoints = leaders.brokers(broker).into_iter().map(endpoint).collect();
+    let endpoints =
+        leaders.brokers(broker, &call.origin.listener).into_iter().map(endpoint).collect();
     ProduceResponse::default().with_responses(responses).with_node_endpoints(endpoints)
 }
 

@@ -13,7 +13,9 @@ use proptest::{
 };
 use uuid::Uuid;
 
-use super::{BY_ID, BY_NAME, FetchSessions, Limits, MINUTE_MS, NO_SESSION, Plan, Topic, name};
+use super::{
+    BY_ID, BY_NAME, FetchSessions, Limits, MINUTE_MS, NO_SESSION, Plan, Topic, name, owner,
+};
 
 /// A topic's number and a partition.
 type Key = (u8, i32);
@@ -177,10 +179,12 @@ impl World {
     /// Fetches until there is an answer; a refused session leads to a full fetch.
     fn fetch(&mut self) {
         self.now_ms += 1;
-        let plan = self.sessions.begin(&self.client.request(), self.version, self.now_ms);
+        let plan = self.sessions.begin(&owner(), &self.client.request(), self.version, self.now_ms);
         let plan = plan.unwrap_or_else(|_| {
             self.client.session = (NO_SESSION, 0);
-            self.sessions.begin(&self.client.request(), self.version, self.now_ms).unwrap()
+            self.sessions
+                .begin(&owner(), &self.client.request(), self.version, self.now_ms)
+                .unwrap()
         });
         let planned: BTreeMap<Key, i64> = plan
             .partitions()

@@ -12,9 +12,10 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_response::{EpochEndOffset, PartitionData};
 
 use super::{Found, Plan, committed, failed, failed_here, partition_bytes_max};
-use crate::broker::fetch_sessions::{PartitionFetch, Topic};
+use crate::broker::fetch_sessions::PartitionFetch;
 use crate::broker::isolation::Isolation;
 use crate::broker::{Broker, Lookup};
+use crate::controller::Topic;
 use crate::replication::consensus::ReplicaId;
 use crate::replication::partition::{Bounds, Error, Partition};
 
@@ -40,16 +41,12 @@ pub(super) enum Role {
 impl Source {
     pub(super) fn find(
         broker: &Broker,
+        topic: &Topic,
         wanted: &PartitionFetch,
         rack: &str,
         isolation: Isolation,
     ) -> Self {
-        let (topic, missing) = match &wanted.topic {
-            Topic::Name(name) => (broker.topic(name), ResponseError::UnknownTopicOrPartition),
-            Topic::Id(id) => (broker.topic_by_id(*id), ResponseError::UnknownTopicId),
-        };
-        let Some(topic) = topic else { return Self::Error(missing) };
-        match broker.partition(&topic, wanted.partition) {
+        match broker.partition(topic, wanted.partition) {
             Lookup::Here(partition) if !broker.hears_majority(&partition) && partition.leads() => {
                 Self::Error(ResponseError::NotLeaderOrFollower)
             }

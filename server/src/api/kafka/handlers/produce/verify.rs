@@ -17,14 +17,16 @@ use kafka_protocol::messages::ProduceRequest;
 use kafka_protocol::messages::produce_request::PartitionProduceData;
 use tokio::time::timeout_at;
 
+use super::VERSION_TOPIC_IDS;
 use super::append::{Context, rejection};
 use super::check::Rejection;
-use super::find_topic;
 use crate::api::kafka::call::Call;
 use crate::broker::Lookup;
 use crate::broker::topics::{Refusal, is_internal};
+use crate::controller::Topic;
 use crate::coordinator::transactions::Verify;
 use crate::replication::partition::{Guard, Partition};
+use crate::security::acl::{Operation, Resource};
 
 /// Clients know TRANSACTION_ABORTABLE from this version on.
 const VERSION_ABORTABLE: i16 = 11;
@@ -91,8 +93,12 @@ pub(super) async fn verify(
     let adds = call.version >= VERSION_ADDS;
     let (mut verdicts, mut unverified, mut partitions) = (BTreeMap::new(), Vec::new(), Vec::new());
     for data in &request.topic_data {
-        let topic = find_topic(context.broker, data, call.version).ok();
-        let Some(topic) = topic.filter(|topic| !is_internal(&topic.name)) else { continue };
+        let topic = if call.version >= VERSION_TOPIC_IDS {
+            context.broker.topic_by_id(data.topic_id)
+        } else {
+            context.broker.topic(&data.name)
+        };
+        let Some(topic) = topic.filter(|topic| is_writable(call, topic)) else { continue };
         for part in data.partition_data.iter().filter(|part| transactional_header(part).is_some()) {
             if let Lookup::Here(partition) = context.broker.partition(&topic, part.index)
                 && let Entry::Vacant(vacant) = verdicts.entry(partition.id())
@@ -125,6 +131,12 @@ pub(super) async fn verify(
         }
     }
     Verdicts(verdicts)
+}
+
+/// Whether the topic may become part of the transaction. A denial is audited when its batches are refused.
+fn is_writable(call: &Call, topic: &Topic) -> bool {
+    !is_internal(&topic.name)
+        && call.access().allows(Operation::Write, Resource::Topic(&topic.name))
 }
 
 /// What the partition says before the coordinator is asked.
