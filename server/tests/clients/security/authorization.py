@@ -47,12 +47,13 @@ def tools(world: World) -> None:
         login = Login(bootstrap, "SASL_PLAINTEXT", "PLAIN", "admin", ADMIN_PASSWORD, world.pki)
         code, output = world.tool(login, *step)
         # Error texts differ, and so does the order of sets.
-        lines = [line.strip() for line in output.splitlines() if not NOISE.search(line) and not code]
+        lines = [line for line in output.splitlines() if not NOISE.search(line) and not code]
+        lines = [" ".join(sorted(line.replace(",", " ").split())) for line in lines]
         return [f"exit {code}", *sorted(lines)]
 
     def agree(step: tuple[str, ...]) -> bool:
         ours, theirs = result(world.node.addresses["SASL_PLAINTEXT"], step), result(world.kafka, step)
-        print(*difflib.unified_diff(theirs, ours, "kafka", "jangbu", lineterm=""), sep="\n", end="", file=sys.stderr)
+        print(*difflib.unified_diff(theirs, ours, "kafka", "jangbu", lineterm=""), sep="\n", file=sys.stderr)
         return ours == theirs
 
     for step in TOOL_STEPS:
