@@ -21,6 +21,7 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::SingleCertAndKey;
 use rustls::{CipherSuite, ServerConfig, ServerConnection, SupportedProtocolVersion};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
@@ -35,6 +36,8 @@ use crate::config::security::{ClientAuth, SecurityConfig};
 
 /// The content type of a TLS handshake record.
 const HANDSHAKE: u8 = 22;
+/// A record with the fatal alert `unexpected_message`.
+const UNEXPECTED_MESSAGE: [u8; 7] = [21, 3, 3, 0, 2, 2, 10];
 
 /// The certificate, client CAs and principal mapping of the Kafka and HTTP ports.
 #[derive(Debug)]
@@ -101,6 +104,7 @@ impl ServerTls {
         client_auth: ClientAuth,
     ) -> Result<(TcpStream, ServerConnection), Error> {
         if !begins_handshake(&socket).await? {
+            alert_plaintext(socket).await;
             return Err(Error::Plaintext);
         }
         let loaded = self.loaded.current();
@@ -157,6 +161,13 @@ pub(crate) async fn begins_handshake(socket: &TcpStream) -> Result<bool, Error> 
         0 => Err(Error::Lost(std::io::ErrorKind::UnexpectedEof.into())),
         bytes => Ok(is_handshake(&first[..bytes])),
     }
+}
+
+/// Responds with an alert, as Kafka does: by it, clients recognize a TLS port and say so.
+async fn alert_plaintext(mut socket: TcpStream) {
+    // Closing with the request unread would reset the connection, which may discard the alert.
+    let _ = socket.read(&mut vec![0; 4 << 10]).await;
+    let _ = socket.write_all(&UNEXPECTED_MESSAGE).await;
 }
 
 pub(super) async fn accept(

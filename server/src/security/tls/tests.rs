@@ -5,7 +5,6 @@ use proptest::prelude::{any, proptest};
 use rcgen::{KeyPair, date_time_ymd};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, RootCertStore};
-use tokio::io::AsyncWriteExt;
 use tokio_rustls::TlsConnector;
 
 use super::testing::{Ca, params, sockets};
@@ -178,6 +177,11 @@ async fn a_plaintext_client_is_told_from_one_that_leaves() {
         let error = server.accept(socket, ClientAuth::None).await.unwrap_err();
         assert_eq!(matches!(error, Error::Plaintext), request.len() > 3, "{error}");
         assert_eq!(error.is_lost(), request.len() <= 3, "{error}");
+        if matches!(error, Error::Plaintext) {
+            let mut response = Vec::new();
+            client.read_to_end(&mut response).await.unwrap();
+            assert_eq!(response, UNEXPECTED_MESSAGE);
+        }
     }
 }
 
