@@ -27,7 +27,7 @@ use crate::secret::variable;
 /// Where a node without arguments listens.
 const LOCAL: &str = "127.0.0.1:9092";
 
-/// Where a cluster is, and how to connect to it. Not `Debug`, because a registry's URL can hold a password.
+/// Where a cluster is, and how to connect to it. `Debug` only in tests, because a registry's URL can hold a password.
 #[cfg_attr(test, derive(Debug))]
 pub(crate) struct Cluster {
     /// `host:port` of brokers to start from, separated by commas.
@@ -132,6 +132,9 @@ pub(crate) fn meant(flags: &Brokers) -> anyhow::Result<Cluster> {
     });
     let cluster = match brokers {
         Some(brokers) => Cluster::at(brokers),
+        None if properties.is_some() && flags.cluster.is_none() => bail!(BadUsage(
+            "the file of --command-config has no bootstrap.servers; specify --brokers HOST:PORT"
+        )),
         None => stored(flags.cluster.as_deref())?,
     };
     let base = properties.map_or(cluster.settings, |properties| properties.settings);

@@ -63,10 +63,11 @@ fn decode(from: impl Read) -> io::Result<String> {
         .unwrap_or_else(|error| error.into_bytes().into_iter().map(char::from).collect()))
 }
 
+/// Spaces within the line are kept: they may be part of a password.
 fn line(text: &str) -> anyhow::Result<String> {
-    let line = text.trim_matches(['\r', '\n']);
-    ensure!(!line.is_empty(), "it is empty");
-    ensure!(!line.contains(['\r', '\n']), "it must have a single line");
+    let mut lines = text.split(['\r', '\n']).filter(|line| !line.trim().is_empty());
+    let line = lines.next().context("it is empty")?;
+    ensure!(lines.next().is_none(), "it must have a single line");
     ensure!(!line.contains('\0'), "it is not text");
     Ok(line.to_owned())
 }
@@ -138,7 +139,7 @@ mod tests {
     fn a_password_is_the_same_however_its_file_was_saved() {
         let utf16: Vec<u8> =
             "\u{feff} pä ss\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
-        let texts = [" pä ss", " pä ss\n", "\u{feff} pä ss\r\n\r\n"].map(str::as_bytes);
+        let texts = [" pä ss", " pä ss\n", "\u{feff} pä ss\r\n \r\n"].map(str::as_bytes);
         for bytes in texts.into_iter().chain([&utf16[..], b" p\xe4 ss\n"]) {
             assert_eq!(line(&decode(bytes).unwrap()).unwrap(), " pä ss", "{bytes:?}");
         }

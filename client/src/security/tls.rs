@@ -186,8 +186,8 @@ fn certified_key(
         Err(rustls::Error::InconsistentKeys(_)) => {
             Err(format!("the private key in {key} does not match the first certificate in {cert}"))
         }
-        Err(rustls::Error::InvalidCertificate(error)) => {
-            Err(format!("{cert}: not a valid X.509 version 3 certificate: {error}"))
+        Err(rustls::Error::InvalidCertificate(_)) => {
+            Err(format!("{cert}: not a valid X.509 version 3 certificate"))
         }
         Err(error) => Err(format!("{key}: {error}")),
     }

@@ -169,6 +169,8 @@ fn client_properties_are_used_and_imported() {
         "client.properties",
         "bootstrap.servers=a:1\nsecurity.protocol=SSL\nssl.ca.pem=a\nssl.key.pem=b",
     );
+    site.write("nowhere.properties", "acks=all");
+    site.run("topic list --command-config nowhere.properties").ends(2, "no bootstrap.servers");
     site.write("config/taken.key.pem", "mine");
     site.run("cluster import taken client.properties").ends(1, "taken.key.pem");
     site.run("cluster import ../up client.properties").ends(2, "cluster name");
