@@ -1,6 +1,6 @@
 //! Rejects security settings that are incomplete or contradict each other, and names those without effect.
 //!
-//! Not here: the contents of files, and the peer credentials, which the `security` layer checks as it loads them.
+//! Not here: the contents of files, which the `security` layer checks as it loads them.
 
 use super::{ClientAuth, ListenerConfig, MECHANISMS, Protocol, SecurityConfig};
 
@@ -15,6 +15,7 @@ impl SecurityConfig {
     pub(crate) fn validate(&self, listeners: &[ListenerConfig]) -> Result<(), String> {
         self.validate_tls(listeners)?;
         self.validate_sasl()?;
+        self.validate_peers()?;
         if self.bootstrap_user.is_some() && self.bootstrap_user_file.is_some() {
             let text = "JANGBU_BOOTSTRAP_USER and --bootstrap-user-file are mutually exclusive";
             return Err(text.to_owned());
@@ -28,6 +29,8 @@ impl SecurityConfig {
             needs(true, &format!("listener {}", listener.name), has_cert, "--tls-cert")?;
         }
         needs(self.http_tls, "--http-tls", has_cert, "--tls-cert")?;
+        needs(self.tls_key.is_some(), "--tls-key", has_cert, "--tls-cert")?;
+        needs(self.tls_ca.is_some(), "--tls-ca", has_cert, "--tls-cert")?;
         let asks = self.client_auth_modes()?.values().any(|mode| *mode != ClientAuth::None);
         needs(asks, "--tls-client-auth", self.tls_ca.is_some(), "--tls-ca")?;
         self.http_client_auth().map(drop)
@@ -54,6 +57,16 @@ impl SecurityConfig {
             ("--oauth-ca", self.oauth_ca.is_some()),
         ];
         users_of_jwks.iter().try_for_each(|(flag, set)| needs(*set, flag, has_jwks, "--oauth-jwks"))
+    }
+
+    /// Without these checks, a node that lacks one setting would accept any peer.
+    fn validate_peers(&self) -> Result<(), String> {
+        let credentials = "--peer-cert, --peer-secret-file or JANGBU_PEER_SECRET";
+        needs(self.peer_auth.is_some(), "--peer-auth", self.has_peer_credentials(), credentials)?;
+        let has_cert = self.peer_cert.is_some();
+        needs(self.peer_key.is_some(), "--peer-key", has_cert, "--peer-cert")?;
+        needs(self.peer_ca.is_some(), "--peer-ca", has_cert, "--peer-cert")?;
+        needs(!self.peer_names.is_empty(), "--peer-names", has_cert, "--peer-cert")
     }
 
     /// Warnings about settings that protect nothing, although they seem to.
