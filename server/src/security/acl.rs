@@ -7,6 +7,7 @@
 mod binding;
 mod codes;
 mod set;
+mod shared;
 #[cfg(test)]
 mod tests;
 

@@ -4,12 +4,13 @@
 //! - A decision does not allocate. It looks up the name, the wildcard, and the name's prefix of each length that a prefixed
 //!   ACL has, so its cost is bounded by the length of the name and not by the number of ACLs.
 //! - The index has no empty entry: a pattern is in it exactly while it has an ACL.
-//! - A clone shares the ACLs and each pattern's entries with its original, so changing a set that requests still hold is cheap.
+//! - A clone shares its contents with its original (`shared.rs`), so changing a set that requests still hold is cheap.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use super::shared::{SharedMap, SharedSet};
 use super::{Acl, Operation, PatternType, Permission, Resource, ResourceType, WILDCARD};
 use crate::security::principal::Caller;
 
@@ -56,17 +57,17 @@ type ByHost = HashMap<Host, Vec<(Permission, Operation)>>;
 
 /// The ACLs of one resource pattern, by principal.
 #[derive(Debug, Clone, Default)]
-struct Entries(HashMap<String, ByHost>);
+struct Entries(SharedMap<Arc<ByHost>>);
 
 impl Entries {
     fn insert(&mut self, acl: &Acl) {
-        let hosts = self.0.entry(acl.principal.clone()).or_default();
+        let hosts = Arc::make_mut(self.0.or_default(&acl.principal));
         hosts.entry(Host::parse(&acl.host)).or_default().push((acl.permission, acl.operation));
     }
 
     fn remove(&mut self, acl: &Acl) {
         let host = Host::parse(&acl.host);
-        let Some(hosts) = self.0.get_mut(&acl.principal) else { return };
+        let Some(hosts) = self.0.get_mut(&acl.principal).map(Arc::make_mut) else { return };
         let Some(entries) = hosts.get_mut(&host) else { return };
         if let Some(at) = entries.iter().position(|entry| *entry == (acl.permission, acl.operation))
         {
@@ -96,7 +97,7 @@ impl Entries {
     }
 }
 
-type ByName = HashMap<Arc<str>, Arc<Entries>>;
+type ByName = SharedMap<Arc<Entries>>;
 
 /// The patterns of one resource type.
 #[derive(Debug, Clone, Default)]
@@ -116,7 +117,7 @@ impl Patterns {
     }
 
     fn insert(&mut self, acl: &Acl) {
-        let entries = self.by_name(acl.pattern_type).entry(acl.name.as_str().into()).or_default();
+        let entries = self.by_name(acl.pattern_type).or_default(&acl.name);
         Arc::make_mut(entries).insert(acl);
         if acl.pattern_type == PatternType::Prefixed {
             *self.prefix_lengths.entry(acl.name.len()).or_default() += 1;
@@ -159,13 +160,13 @@ impl Patterns {
 /// A set of ACLs. Whoever inserts keeps it within [`ACLS_MAX`].
 #[derive(Debug, Clone, Default)]
 pub(crate) struct AclSet {
-    acls: BTreeSet<Arc<Acl>>,
+    acls: SharedSet<Acl>,
     index: BTreeMap<ResourceType, Patterns>,
 }
 
 impl PartialEq for AclSet {
     fn eq(&self, other: &Self) -> bool {
-        self.acls == other.acls
+        self.iter().eq(other.iter())
     }
 }
 
@@ -186,7 +187,7 @@ impl AclSet {
             return false;
         }
         self.index.entry(acl.resource_type).or_default().insert(&acl);
-        self.acls.insert(Arc::new(acl))
+        self.acls.insert(acl)
     }
 
     /// Returns whether the ACL was in the set.
@@ -204,7 +205,7 @@ impl AclSet {
 
     /// All ACLs, ordered by principal.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Acl> {
-        self.acls.iter().map(Arc::as_ref)
+        self.acls.iter()
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -243,7 +244,7 @@ impl AclSet {
             operation: Operation::All,
             permission: Permission::Deny,
         };
-        let following = self.acls.range::<Acl, _>(first..).map(Arc::as_ref);
+        let following = self.acls.starting_at(&first);
         following.take_while(move |acl| {
             acl.principal == principal && acl.resource_type == ResourceType::Topic
         })
