@@ -37,6 +37,8 @@ pub(crate) enum Error {
 pub(crate) trait Input {
     /// Whether any have arrived.
     fn has_input(&self) -> bool;
+    /// Asks for the rest of a frame, if its sender may be holding it back.
+    fn expect_more(&self);
     /// Waits until bytes arrive or the stream ends, and returns whether it has ended. Cancel safe.
     fn is_closed_next(&mut self) -> impl Future<Output = bool> + Send;
 }
@@ -163,6 +165,11 @@ impl<R: Input> FrameReader<R> {
     /// Whether any byte of a further frame has arrived.
     pub(crate) fn has_input(&self) -> bool {
         self.expected.is_some() || !self.buffer.is_empty() || self.stream.has_input()
+    }
+
+    /// To be called before waiting for the rest of a frame; see [`Input::expect_more`].
+    pub(crate) fn expect_more(&self) {
+        self.stream.expect_more();
     }
 
     /// Waits until the peer has ended the stream, and then for `grace`: it may have only said all it had to say. Never returns when

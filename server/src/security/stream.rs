@@ -144,6 +144,16 @@ impl Input for ReadHalf {
             || rustix::io::ioctl_fionread(self.socket.as_ref()).is_ok_and(|bytes| bytes > 0)
     }
 
+    /// With TLS, librdkafka writes a request in pieces, and Nagle's algorithm holds back all but the first until that is
+    /// acknowledged. The kernel would delay the acknowledgement by 40 ms.
+    fn expect_more(&self) {
+        #[cfg(target_os = "linux")]
+        if self.tls.is_some() {
+            // A socket that fails here also fails the next read.
+            let _ = self.socket.as_ref().set_quickack(true);
+        }
+    }
+
     async fn is_closed_next(&mut self) -> bool {
         let Self { socket, tls } = self;
         // `close_notify` arrives as data, so only decrypting tells it from a request.

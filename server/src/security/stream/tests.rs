@@ -115,3 +115,14 @@ async fn a_corrupt_record_is_an_error_after_the_bytes_before_it() {
     let error = server.read_to_end(&mut received).await.unwrap_err();
     assert_eq!((&received[..], error.kind()), (&b"intact"[..], ErrorKind::InvalidData));
 }
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn waiting_for_the_rest_of_a_frame_ends_delayed_acknowledgements() {
+    let (_client, server) = pair().await;
+    let (input, _output) = server.into_split();
+    input.socket.as_ref().set_quickack(false).unwrap();
+    assert!(!input.socket.as_ref().quickack().unwrap());
+    input.expect_more();
+    assert!(input.socket.as_ref().quickack().unwrap());
+}

@@ -77,6 +77,7 @@ impl Arrival {
 
     /// Reads until `upto` bytes are buffered.
     async fn fill(self, frames: &mut Frames, upto: usize) -> Result<(), Error> {
+        frames.expect_more();
         let filled = timeout_at((self.begun + self.allowed).into(), frames.fill(upto)).await;
         Ok(filled.map_err(|_| Error::Slow { bytes: self.bytes })??)
     }
