@@ -32,7 +32,7 @@ pub(crate) const SASL_FRAME_BYTES_MAX: usize = 64 << 10;
 #[non_exhaustive]
 pub struct SecurityConfig {
     /// Kafka listeners as `[NAME://][HOST]:PORT`, at most 16. Default: `Config::listen`, as PLAINTEXT.
-    #[serde(deserialize_with = "file::commas")]
+    #[serde(deserialize_with = "file::listeners")]
     pub listen: Vec<String>,
     /// Advertised addresses as `[NAME://]HOST:PORT`. Default: `Config::advertise`, else the listen addresses.
     #[serde(deserialize_with = "file::commas")]

@@ -90,6 +90,12 @@ pub(super) fn commas<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, 
     Ok(List::deserialize(from)?.split(','))
 }
 
+/// An empty list would stand for the default listener, which is plaintext.
+pub(super) fn listeners<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
+    let listeners = Some(commas(from)?).filter(|listeners| !listeners.is_empty());
+    listeners.ok_or_else(|| serde::de::Error::custom("expected at least one listener"))
+}
+
 /// For principals, whose distinguished names contain commas.
 pub(super) fn semicolons<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
     Ok(List::deserialize(from)?.split(';'))

@@ -196,3 +196,10 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_file_without_any_listener_is_refused() {
+    for text in ["listen = ''", "listen = []"] {
+        assert!(from_toml(text).unwrap_err().to_string().contains("at least one listener"));
+    }
+}
