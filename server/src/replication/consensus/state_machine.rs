@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
-use jangbu_engine::{Index, LogId as EngineLogId, Offset, Term};
+use jangbu_engine::{EntryKind, Index, LogId as EngineLogId, Offset, Term};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
 use parking_lot::Mutex;
@@ -152,7 +152,7 @@ impl<M: StateMachine> State<M> {
             }
             EntryPayload::Normal(payload) => {
                 self.next_offset = payload.next_offset;
-                let bytes = batch_bytes(&payload.bytes);
+                let bytes = entry_bytes(payload.kind, &payload.bytes);
                 self.bytes_since_checkpoint += bytes;
                 self.applied_bytes += u64::try_from(bytes).unwrap_or(0);
                 let base_offset = payload.base_offset;
@@ -209,9 +209,12 @@ pub(super) fn next_offset(snapshot: &[u8]) -> Result<Offset, String> {
     Ok(Offset(held.next_offset))
 }
 
-/// Bytes of the batch that `header` begins, from its length field.
-fn batch_bytes(header: &[u8]) -> i64 {
-    header.get(8..12).map_or(0, |length| {
+/// The size of an entry. The payload of a batch may be only its header, so its length field counts; other entries have none.
+fn entry_bytes(kind: EntryKind, payload: &[u8]) -> i64 {
+    if kind != EntryKind::Batch {
+        return i64::try_from(payload.len()).unwrap_or(i64::MAX);
+    }
+    payload.get(8..12).map_or(0, |length| {
         i64::from(i32::from_be_bytes([length[0], length[1], length[2], length[3]]))
     })
 }
@@ -465,5 +468,16 @@ impl<M: StateMachine> RaftSnapshotBuilder<Types> for Applier<M> {
             self.shared.lock().snapshot = Some((meta, bytes));
         }
         Ok(snapshot)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{EntryKind, entry_bytes};
+
+    #[test]
+    fn the_text_of_a_command_is_not_taken_for_a_batch_length() {
+        assert_eq!(entry_bytes(EntryKind::Command, b"a name of a topic"), 17);
+        assert_eq!(entry_bytes(EntryKind::Batch, b"\0\0\0\0\0\0\0\0\0\0\x01\0"), 256);
     }
 }
