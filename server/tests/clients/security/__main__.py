@@ -3,46 +3,27 @@
 Usage: python -m security JANGBU [PATTERN]
 """
 
-import shutil
 import sys
 import tempfile
-import time
-import traceback
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 
+from named import exit_code, passes, select
+
 from security import authorization, flood, mechanisms, rolling
-from security.harness import Test, World
+from security.harness import World
 
 TESTS = [*mechanisms.TESTS, *authorization.TESTS, *flood.TESTS, *rolling.TESTS]
 
 
-def passes(name: str, test: Test, world: World) -> bool:
-    started = time.monotonic()
-    try:
-        test(world)
-    except Exception as error:
-        traceback.print_exc()
-        print(f"FAIL {name}: {type(error).__name__}: {error}".replace("\n", " ")[:600], flush=True)
-        return False
-    print(f"ok {name}", flush=True)
-    print(f"{name}: {time.monotonic() - started:.1f} s", file=sys.stderr)
-    return True
-
-
 def main(binary: str, pattern: str = "") -> int:
-    selected = [(name, test) for name, test in TESTS if pattern in name]
-    if not selected:
-        sys.exit(f"error: no test name contains {pattern!r}")
+    selected = select(TESTS, pattern)
     home = Path(tempfile.mkdtemp(prefix="jangbu-security-"))
     with ExitStack() as running:
         world = World(binary, home, running)
-        passed = all([passes(name, test, world) for name, test in selected])
-    if passed:
-        shutil.rmtree(home)
-    else:
-        print(f"# data and logs of the nodes: {home}")
-    return int(not passed)
+        passed = all([passes(name, partial(test, world)) for name, test in selected])
+    return exit_code(passed, home)
 
 
 if __name__ == "__main__":

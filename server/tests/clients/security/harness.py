@@ -200,6 +200,3 @@ class World:
     def alice(self, node: Node, protocol: str, mechanism: str) -> Login:
         secret = self.pki.token("alice") if mechanism == "OAUTHBEARER" else PASSWORD
         return Login(node.addresses[protocol], protocol, mechanism, "alice" if mechanism else "carol", secret, self.pki)
-
-
-Test = Callable[[World], None]
