@@ -40,8 +40,8 @@ CREATE_ACLS, TOPIC, GROUP, LITERAL, PREFIXED, ALL, DENY, ALLOW = 30, 2, 3, 3, 4,
 
 @dataclass(frozen=True)
 class Settings:
-    rounds: int = 6
-    seconds: float = 3
+    rounds: int = 10
+    seconds: float = 2
     warm_up_s: float = 30
 
 
