@@ -111,6 +111,19 @@ impl Client {
         Ok(self.cluster.topics())
     }
 
+    /// All topics as the controller has them. Another broker may still show the replicas of a reassignment that
+    /// [`Client::moving`] no longer lists.
+    ///
+    /// # Errors
+    /// Those of the connection.
+    pub async fn list_topics_at_controller(&self) -> Result<Vec<Arc<Topic>>> {
+        let cluster = &self.cluster;
+        let refresh =
+            async || cluster.refresh_from(&*cluster.controller().await?, Scope::All).await;
+        self.retry(|| "list topics", refresh).await?;
+        Ok(cluster.topics())
+    }
+
     /// One topic as it is now.
     ///
     /// # Errors

@@ -211,7 +211,15 @@ impl Cluster {
     /// # Errors
     /// Those of the connection, and the error code of the one topic asked for.
     pub(crate) async fn refresh(&self, scope: Scope<'_>) -> Result<()> {
-        let connection = self.any().await?;
+        self.refresh_from(&*self.any().await?, scope).await
+    }
+
+    /// The same, from a particular broker.
+    pub(crate) async fn refresh_from(
+        &self,
+        connection: &Connection,
+        scope: Scope<'_>,
+    ) -> Result<()> {
         let is_first = self.state().addresses.is_empty();
         match connection.call(&metadata_request(scope)).await {
             Ok(answer) => self.remember(answer, scope),

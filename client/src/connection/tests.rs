@@ -3,8 +3,12 @@
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use kafka_protocol::messages::metadata_response::{
+    MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
+};
 use kafka_protocol::messages::{
-    ApiVersionsResponse, MetadataRequest, MetadataResponse, api_versions_response::ApiVersion,
+    ApiVersionsResponse, BrokerId, MetadataRequest, MetadataResponse, TopicName,
+    api_versions_response::ApiVersion,
 };
 use kafka_protocol::protocol::{Encodable, HeaderVersion, Request};
 use proptest::prelude::{any, proptest};
@@ -14,7 +18,7 @@ use tokio::net::{TcpListener, TcpStream};
 use super::{Api, Connection, decode_api_versions};
 use crate::config::Config;
 use crate::frame::Frames;
-use crate::{Error, Security};
+use crate::{Client, Error, Security};
 
 /// The peer's side of a connection.
 struct Peer(TcpStream);
@@ -158,5 +162,41 @@ proptest! {
         bytes.put_i16(code);
         bytes.put_slice(&rest);
         let _ = decode_api_versions(bytes.freeze(), 3);
+    }
+}
+
+#[tokio::test]
+async fn topics_can_be_listed_at_the_controller_whichever_connections_are_open() {
+    let bind = || TcpListener::bind("127.0.0.1:0");
+    let listeners = [bind().await.unwrap(), bind().await.unwrap()];
+    let ports = listeners.each_ref().map(|listener| listener.local_addr().unwrap().port());
+    let brokers = (1..).zip(ports).map(|(id, port)| {
+        let broker = MetadataResponseBroker::default().with_node_id(BrokerId(id));
+        broker.with_host("127.0.0.1".into()).with_port(port.into())
+    });
+    let response =
+        MetadataResponse::default().with_brokers(brokers.collect()).with_controller_id(2.into());
+    for (listener, name) in listeners.into_iter().zip(["stale", "current"]) {
+        let topic = MetadataResponseTopic::default().with_name(Some(TopicName(name.into())));
+        let topic = topic.with_partitions(vec![MetadataResponsePartition::default()]);
+        let mut body = BytesMut::new();
+        response.clone().with_topics(vec![topic]).encode(&mut body, 4).unwrap();
+        tokio::spawn(async move {
+            loop {
+                let (mut peer, body) = (Peer(listener.accept().await.unwrap().0), body.clone());
+                tokio::spawn(async move {
+                    peer.negotiate().await;
+                    while let Some((_, id)) = peer.request().await {
+                        peer.send(id, &body).await;
+                    }
+                });
+            }
+        });
+    }
+    let bootstrap = vec![format!("127.0.0.1:{}", ports[0])];
+    let client = Client::connect(Config { bootstrap, ..Config::default() }).await.unwrap();
+    assert_eq!(client.list_topics().await.unwrap()[0].name, "stale");
+    for _ in 0..3 {
+        assert_eq!(client.list_topics_at_controller().await.unwrap()[0].name, "current");
     }
 }

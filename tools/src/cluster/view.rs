@@ -25,9 +25,10 @@ pub(super) struct View {
 impl View {
     pub(super) async fn of(client: &Client) -> anyhow::Result<Self> {
         let cluster = client.describe_cluster().await?;
-        // In this order: what ends to move in between counts as moving, and is looked at again.
-        let moving = client.moving().await?;
-        let topics = client.list_topics().await?;
+        // A moving partition lists both its old and its new replicas, so it must not be taken for one at rest.
+        let before = client.moving().await?;
+        let topics = client.list_topics_at_controller().await?;
+        let moving = either(before, client.moving().await?);
         let mut view = Self {
             cluster,
             placed: Vec::new(),
@@ -90,5 +91,27 @@ impl View {
 
     pub(super) fn led_by(&self, id: BrokerId) -> usize {
         self.leaders.values().filter(|leader| **leader == id).count()
+    }
+}
+
+/// The partitions that are in either list, with their later targets.
+fn either(mut before: Vec<Moving>, mut after: Vec<Moving>) -> Vec<Moving> {
+    let later: BTreeSet<_> =
+        after.iter().map(|each| (each.topic.as_str(), each.partition)).collect();
+    before.retain(|each| !later.contains(&(each.topic.as_str(), each.partition)));
+    after.append(&mut before);
+    after
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_move_that_begins_or_ends_during_the_look_counts_once() {
+        let moving =
+            |partition, to| Moving { partition, to: vec![BrokerId(to)], ..Moving::default() };
+        let all = either(vec![moving(0, 1), moving(1, 1)], vec![moving(1, 2), moving(2, 2)]);
+        assert_eq!(all, [moving(1, 2), moving(2, 2), moving(0, 1)]);
     }
 }
