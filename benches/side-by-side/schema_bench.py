@@ -5,14 +5,12 @@ Measures produce throughput with enforcement relative to the same requests witho
 start time and memory that many subjects add. Progress goes to stderr. See README.md.
 """
 
-import argparse
 import http.client
 import itertools
 import json
 import os
 import random
 import statistics
-import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -23,6 +21,7 @@ from functools import partial
 from typing import Any
 
 import schema_load as load
+from command_line import arguments, or_exit, progress
 from schema_load import Failed
 from schema_records import FORMATS, order
 from sides import JangbuWithHttp as Node
@@ -54,10 +53,6 @@ class Settings:
 
 
 SMOKE = Settings(seconds=0.1, rounds=2, subjects=100, batches=2, batch_records=100)
-
-
-def progress(message: str) -> None:
-    print(message, file=sys.stderr, flush=True)
 
 
 def medians(samples: Sequence[Figures]) -> Figures:
@@ -288,21 +283,9 @@ def report(results: dict[str, Any]) -> Iterator[str]:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("jangbu", help="path of the binary")
-    output = parser.add_mutually_exclusive_group()
-    output.add_argument("--json", action="store_true", help="print the results as one JSON object")
-    output.add_argument("--smoke", action="store_true", help="only check that the benchmark works, in a few seconds")
-    parser.add_argument("--data", help="where the nodes store their data (default: the temporary directory)")
-    options = parser.parse_args()
-    if not os.path.isfile(options.jangbu) or not os.access(options.jangbu, os.X_OK):
-        parser.error(f"{options.jangbu} is not an executable file; build it with `make build`")
-    try:
-        results = measure(os.path.abspath(options.jangbu), options.data, SMOKE if options.smoke else Settings())
-    except (Failed, OSError, RuntimeError, http.client.HTTPException) as error:
-        sys.exit(f"error: {error}")
-    except KeyboardInterrupt:
-        sys.exit(130)
+    options = arguments(__doc__)
+    settings = SMOKE if options.smoke else Settings()
+    results = or_exit(lambda: measure(options.jangbu, options.data, settings), Failed, http.client.HTTPException)
     print(json.dumps(results) if options.json else "\n".join(report(results)))
     if options.smoke:
         print("ok the schema benchmark runs")

@@ -22,10 +22,10 @@ from typing import Any
 
 import disk
 import warmup
+from command_line import arguments, or_exit, progress
 from harness import build_load
 from sides import Jangbu, Kafka, Side
 from transaction_bench import FSYNC, Sample, alternate, compare, ratio
-from transaction_load import arguments, or_exit, progress
 
 # isort: split
 # sides has added the client suites to the module path.

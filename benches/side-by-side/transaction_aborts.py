@@ -14,8 +14,9 @@ import time
 from collections.abc import Iterator
 from dataclasses import asdict, dataclass
 
+from command_line import arguments, or_exit, progress
 from sides import Jangbu
-from transaction_load import Generator, arguments, or_exit, progress
+from transaction_load import Generator
 
 TOPIC, PARTITIONS, PRODUCERS = "aborted", 2, 64
 STEPS = 20

@@ -19,8 +19,9 @@ from typing import Any
 
 import disk
 import warmup
+from command_line import arguments, or_exit, progress
 from sides import Jangbu, Kafka, Side
-from transaction_load import Generator, arguments, or_exit, progress
+from transaction_load import Generator
 
 STREAM_PARTITIONS, COMMIT_MS = 4, 100
 STREAM_BYTES_PER_MS_MAX = 1_000_000
