@@ -1,116 +1,51 @@
-//! Rows of CSV as JSON objects, by the names in the first row.
+//! Rows of a table as JSON objects, by the names in its header.
 //!
-//! Files come from spreadsheets: with semicolons, titles above the header, empty rows below the last one. What means the same is read the
-//! same, and what may be misread is refused with what to do about it.
+//! Invariants:
+//! - A file whose delimiter or header is in doubt is refused before its first row is returned.
+//! - No value is dropped without an error, and no line above the header without a warning.
+//!
+//! Not here: splitting text into cells (`tokenizer.rs`), finding the delimiter (`dialect.rs`) and the header
+//! (`layout.rs`), reading spreadsheets (`workbook.rs`).
 
-use std::io::Read;
+mod dialect;
+mod layout;
+#[cfg(test)]
+pub(super) mod tests;
+mod tokenizer;
 
-use anyhow::{Context, bail};
+use std::collections::HashSet;
+use std::io::{BufRead, Chain, Cursor, Read};
+
+use anyhow::bail;
 use bytes::Bytes;
 use jangbu_client::Record;
-use serde::Serializer;
 
-use super::input::{Bad, Row};
+use super::encode::Encoder;
+use super::input::{Bad, ENCODING_HINT, Options, Reader, Row, Text};
 use super::records;
+use tokenizer::{Cells, Tokenizer};
 
-/// What divides columns where it is not a comma.
-const OTHER_DELIMITERS: [char; 3] = [';', '\t', '|'];
+/// Columns that a message lists.
+const LISTED_MAX: usize = 100;
 
-pub(super) struct CsvRows<R> {
-    from: csv::Reader<R>,
-    /// Those of the row that was read last.
-    cells: csv::StringRecord,
-    columns: Vec<String>,
-    key: Option<usize>,
-    /// Whether the rows are exported records.
-    pub(super) are_records: bool,
+/// First cells that mark the last row as a sum of the others.
+const TOTALS: [&str; 5] = ["total", "totals", "total:", "grand total", "sum"];
+
+/// Opens delimited text and reads its header.
+pub(super) fn open(text: Text, options: &Options) -> anyhow::Result<Box<dyn Reader>> {
+    let source = if text.is_live() { Source::Pipe } else { Source::File };
+    Ok(Box::new(CsvRows::open(text, source, options)?))
 }
 
-impl<R: Read> CsvRows<R> {
-    /// Reads the header.
-    pub(super) fn open(
-        from: R,
-        file: &str,
-        key: Option<&str>,
-        delimiter: Option<char>,
-    ) -> anyhow::Result<Self> {
-        let byte =
-            u8::try_from(delimiter.unwrap_or(',')).context("--delimiter must be a single byte")?;
-        let mut from = csv::ReaderBuilder::new()
-            .delimiter(byte)
-            .flexible(true)
-            .trim(csv::Trim::Headers)
-            .buffer_capacity(1 << 16)
-            .from_reader(from);
-        let header = from.headers().with_context(|| format!("cannot read the header of {file}"))?;
-        let columns: Vec<String> = header.iter().map(str::to_owned).collect();
-        check(file, &columns, delimiter)?;
-        let key = match key {
-            None => None,
-            Some(name) => {
-                Some(columns.iter().position(|column| column == name).with_context(|| {
-                    format!(
-                        "{file} has no column {name:?}; available columns: {}",
-                        columns.join(", ")
-                    )
-                })?)
-            }
-        };
-        let are_records = key.is_none() && records::are_in(&columns);
-        Ok(Self { from, cells: csv::StringRecord::new(), columns, key, are_records })
-    }
-
-    pub(super) fn next(&mut self) -> Result<Option<Row>, Bad> {
-        loop {
-            let before = self.from.position().line();
-            let read = self.from.read_record(&mut self.cells).map_err(|error| {
-                let line = error.position().map_or(before, csv::Position::line);
-                (line, reason(&error))
-            })?;
-            if !read {
-                return Ok(None);
-            }
-            // Of one column, an empty cell is a value like any other.
-            if self.columns.len() == 1 || self.cells.iter().any(|cell| !cell.trim().is_empty()) {
-                let line = self.cells.position().map_or(before, csv::Position::line);
-                return self.row(line).map(Some).map_err(|reason| (line, reason));
-            }
-        }
-    }
-
-    fn row(&self, line: u64) -> Result<Row, String> {
-        let cells = &self.cells;
-        if cells.len() != self.columns.len() {
-            return Err(format!(
-                "row has {} columns but the header has {}",
-                cells.len(),
-                self.columns.len()
-            ));
-        }
-        let cells_of = || self.columns.iter().zip(cells);
-        // The header and all rows may end with a delimiter.
-        let nameless = cells_of().position(|(column, cell)| column.is_empty() && !cell.is_empty());
-        if let Some(number) = nameless {
-            return Err(format!("column {} has no name in the header", number + 1));
-        }
-        if self.are_records {
-            return records::row(line, |name| {
-                cells_of()
-                    .find(|(column, _)| *column == name)
-                    .map_or(Ok(None), |(_, cell)| bytes(cell))
-            });
-        }
-        let mut value = Vec::with_capacity(2 * cells.as_slice().len());
-        serde_json::Serializer::new(&mut value)
-            .collect_map(cells_of().filter(|(column, _)| !column.is_empty()))
-            .map_err(|error| error.to_string())?;
-        let key = self.key.and_then(|index| cells.get(index));
-        let key = key.map(|cell| Bytes::from(cell.to_owned()));
-        Ok(Row { record: Record::new(key, value), partition: None, line })
-    }
+/// Opens a worksheet that was converted to CSV. Its rows may be shorter than the header.
+pub(super) fn open_sheet(
+    from: impl BufRead + 'static,
+    options: &Options,
+) -> anyhow::Result<Box<dyn Reader>> {
+    Ok(Box::new(CsvRows::open(from, Source::Sheet, options)?))
 }
 
-/// What a cell of a record stands for, as `consume` writes it.
+/// The bytes that a cell of an exported record stands for.
 pub(super) fn bytes(cell: &str) -> Result<Option<Bytes>, String> {
     match cell.strip_prefix("base64:") {
         None if cell.is_empty() => Ok(None),
@@ -119,108 +54,230 @@ pub(super) fn bytes(cell: &str) -> Result<Option<Bytes>, String> {
     }
 }
 
-/// Whether the names are such that no value is misread or lost.
-fn check(file: &str, columns: &[String], delimiter: Option<char>) -> anyhow::Result<()> {
-    if let ([only], None) = (columns, delimiter)
-        && let Some(other) = OTHER_DELIMITERS.iter().find(|other| only.contains(**other))
-    {
-        bail!(
-            "{file} has a single column, {only:?}; set the delimiter with --delimiter {:?}, or pass --delimiter , if \
-             one column is intended",
-            other.to_string()
-        );
-    }
-    for (at, column) in columns.iter().enumerate() {
-        if !column.is_empty() && columns[..at].contains(column) {
-            bail!("{file} has a duplicate column {column:?}");
-        }
-    }
-    Ok(())
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Source {
+    File,
+    /// Reading ahead may block for any length of time.
+    Pipe,
+    Sheet,
 }
 
-/// The reason without the place, which is printed in front.
-fn reason(error: &csv::Error) -> String {
-    match error.kind() {
-        csv::ErrorKind::Utf8 { err, .. } => format!("invalid UTF-8: {err}"),
-        _ => error.to_string(),
+enum Key {
+    None,
+    Column(usize),
+    /// The value of a partition directory.
+    Constant(Option<Bytes>),
+}
+
+struct CsvRows<R> {
+    /// The sample that detection consumed, then the rest.
+    from: Tokenizer<Chain<Cursor<Vec<u8>>, R>>,
+    source: Source,
+    cells: Cells,
+    columns: Vec<String>,
+    /// For each column, the JSON text before its value; empty if it has no name.
+    prefixes: Vec<Vec<u8>>,
+    /// The JSON text after the last value, with the partition columns.
+    suffix: Vec<u8>,
+    /// Scratch space for the object, so that each value is allocated once, at its size.
+    object: Vec<u8>,
+    key: Key,
+    /// Whether the rows are exported records.
+    are_records: bool,
+    /// The line of the latest row, if that row looks like a sum.
+    total_line: Option<u64>,
+    options: Options,
+}
+
+impl<R: BufRead> CsvRows<R> {
+    fn open(mut from: R, source: Source, options: &Options) -> anyhow::Result<Self> {
+        let bad = |(line, reason): Bad| options.bad(line, reason);
+        let start = dialect::detect(&mut from, source, options).map_err(bad)?;
+        let from = Cursor::new(start.sample).chain(from);
+        let mut from = Tokenizer::new(from, start.dialect, start.line, options.row_bytes_max);
+        let mut cells = Cells::default();
+        let mut columns = Vec::new();
+        while from.read(&mut cells).map_err(|error| bad(error.explain(options)))? {
+            if cells.line >= start.header_line && !cells.is_blank() {
+                columns = names(&cells).map_err(|reason| bad((cells.line, reason)))?;
+                break;
+            }
+        }
+        let key = find_key(&columns, options)?;
+        let are_records = options.key().is_none()
+            && records::are_in(&columns)
+            && options.encoder.as_deref().is_none_or(Encoder::takes_exports);
+        Ok(Self {
+            from,
+            source,
+            cells,
+            prefixes: prefixes(&columns),
+            suffix: suffix(&columns, options),
+            columns,
+            object: Vec::new(),
+            key,
+            are_records,
+            total_line: None,
+            options: options.clone(),
+        })
+    }
+
+    fn row(&mut self) -> Result<Row, String> {
+        let (cells, width) = (&mut self.cells, self.columns.len());
+        if self.source == Source::Sheet {
+            cells.pad(width);
+        } else if cells.len() != width {
+            return Err(wrong_width(cells.len(), width));
+        }
+        let (line, text) = (cells.line, cells.text().map_err(|at| not_utf8(&self.columns, at))?);
+        self.object.clear();
+        for (index, cell) in text.iter().enumerate() {
+            match self.prefixes.get(index).filter(|prefix| !prefix.is_empty()) {
+                Some(_) if self.are_records => {}
+                Some(prefix) => {
+                    self.object.extend_from_slice(prefix);
+                    push_json(&mut self.object, Some(cell));
+                }
+                None if cell.trim().is_empty() => {}
+                None => return Err(nameless(index)),
+            }
+        }
+        if self.are_records {
+            return records::row(line, |name| {
+                let index = self.columns.iter().position(|column| column == name);
+                index.map_or(Ok(None), |index| bytes(text.get(index)))
+            });
+        }
+        self.object.extend_from_slice(&self.suffix);
+        let is_total = TOTALS.iter().any(|word| word.eq_ignore_ascii_case(text.get(0)));
+        self.total_line = is_total.then_some(line);
+        let key = match &self.key {
+            Key::None => None,
+            Key::Column(index) => Some(Bytes::copy_from_slice(text.get(*index).as_bytes())),
+            Key::Constant(key) => key.clone(),
+        };
+        let record = Record::new(key, Bytes::copy_from_slice(&self.object));
+        Ok(Row { record, partition: None, line })
+    }
+
+    fn encoded(&self, row: Row) -> Result<Row, String> {
+        match &self.options.encoder {
+            None => Ok(row),
+            Some(encoder) if self.are_records => encoder.exported(row),
+            Some(encoder) => encoder.csv(row),
+        }
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn read(text: &str, key: Option<&str>, delimiter: Option<char>) -> anyhow::Result<Vec<String>> {
-        let mut rows = CsvRows::open(text.as_bytes(), "file", key, delimiter)?;
-        let mut values = Vec::new();
-        while let Some(row) =
-            rows.next().map_err(|(line, reason)| anyhow::anyhow!("{line}: {reason}"))?
-        {
-            let text = |bytes: Bytes| String::from_utf8_lossy(&bytes).into_owned();
-            let key = row.record.key.map(|key| text(key) + "=");
-            let value = row.record.value.map_or("null".to_owned(), text);
-            values.push(format!("{} {}{value}", row.line, key.unwrap_or_default()));
+impl<R: BufRead> Reader for CsvRows<R> {
+    fn next(&mut self) -> Result<Option<Row>, Bad> {
+        // In a file of one column, `""` is a value like any other.
+        let keeps_blanks = self.columns.len() == 1 && self.source != Source::Sheet;
+        while self.from.read(&mut self.cells).map_err(|error| error.explain(&self.options))? {
+            if keeps_blanks || !self.cells.is_blank() {
+                let row = self.row().and_then(|row| self.encoded(row));
+                return row.map(Some).map_err(|reason| (self.cells.line, reason));
+            }
         }
-        Ok(values)
-    }
-
-    fn refused(text: &str) -> String {
-        read(text, None, None).unwrap_err().to_string()
-    }
-
-    #[test]
-    fn a_row_becomes_an_object_in_the_order_of_the_columns() {
-        let rows = read("b,a\n1,\"x\ny\"\n2,z\n", Some("a"), None).unwrap();
-        assert_eq!(
-            rows,
-            [
-                r#"2 x"#.to_owned() + "\ny=" + r#"{"b":"1","a":"x\ny"}"#,
-                r#"4 z={"b":"2","a":"z"}"#.to_owned()
-            ]
-        );
-    }
-
-    #[test]
-    fn what_spreadsheets_add_changes_nothing() {
-        let wanted = [r#"2 {"a":"1","b":""}"#];
-        for text in ["a,b\n1,\n", "a , b\n1,\n", "a,b\n1,\n,\n   \n", "a,b,\n1,,\n,,\n"] {
-            assert_eq!(read(text, None, None).unwrap(), wanted, "{text:?}");
+        if let Some(line) = self.total_line.take() {
+            self.options.warn(&format!(
+                "line {line} looks like a row of totals, but is loaded like any other row"
+            ));
         }
-        assert_eq!(read("a;b\n1;\n", None, Some(';')).unwrap(), wanted);
+        Ok(None)
     }
 
-    #[test]
-    fn of_one_column_no_value_is_taken_for_an_empty_row() {
-        let rows = read("a\n1\n\"\"\n  \n", None, None).unwrap();
-        assert_eq!(rows, [r#"2 {"a":"1"}"#, r#"3 {"a":""}"#, r#"4 {"a":"  "}"#]);
+    fn is_at_hand(&self) -> bool {
+        self.source != Source::Pipe
     }
+}
 
-    #[test]
-    fn what_could_be_misread_is_refused() {
-        assert_eq!(
-            refused("a;b\n1;2\n"),
-            "file has a single column, \"a;b\"; set the delimiter with --delimiter \";\", or pass --delimiter , if one column is intended"
-        );
-        assert_eq!(read("a;b\n1\n", None, Some(',')).unwrap(), [r#"2 {"a;b":"1"}"#]);
-        assert_eq!(refused("a,a\n1,2\n"), "file has a duplicate column \"a\"");
-        assert_eq!(refused("Report,\na,b\n1,2\n"), "2: column 2 has no name in the header");
+/// The names in a header, each of which must be unique or empty.
+fn names(header: &Cells) -> Result<Vec<String>, String> {
+    let text = header.text().map_err(|index| {
+        format!("the name of column {} is not valid UTF-8; {ENCODING_HINT}", index + 1)
+    })?;
+    let mut seen = HashSet::with_capacity(header.len());
+    let names = text.iter().map(str::trim);
+    if let Some(name) = names.clone().find(|name| !name.is_empty() && !seen.insert(*name)) {
+        return Err(format!(
+            "the header has a duplicate column {name:?}; rename one, or use --skip-lines N if the \
+             header is further down"
+        ));
     }
+    Ok(names.map(str::to_owned).collect())
+}
 
-    #[test]
-    fn rows_with_headers_are_records() {
-        let text = "key,value,headers\na,,\n,base64:,\nbase64:Yg==,c,\"{\"\"h\"\":1}\"\n";
-        assert_eq!(read(text, None, None).unwrap(), ["2 a=null", "3 ", "4 b=c"]);
-        assert_eq!(refused("value,headers\nbase64:?,\n"), "2: \"?\" is not valid base64");
-        assert_eq!(
-            read("value,headers\n1,\n", Some("value"), None).unwrap(),
-            [r#"2 1={"value":"1","headers":""}"#]
-        );
+fn find_key(columns: &[String], options: &Options) -> anyhow::Result<Key> {
+    let Some(name) = options.key() else { return Ok(Key::None) };
+    if let Some(index) = columns.iter().position(|column| column == name) {
+        return Ok(Key::Column(index));
     }
+    if let Some(value) = options.columns.get(name) {
+        return Ok(Key::Constant(value.map(|value| Bytes::from(value.to_owned()))));
+    }
+    let listed = columns[..columns.len().min(LISTED_MAX)].join(", ");
+    let more = if columns.len() > LISTED_MAX { ", ..." } else { "" };
+    bail!(
+        "{} has no column {name:?}; available columns: {}{more}",
+        options.name,
+        crate::output::visible(&listed)
+    )
+}
 
-    #[test]
-    fn a_row_of_the_wrong_width_names_its_line() {
-        assert_eq!(refused("a,b\n1,2\n3\n"), "3: row has 1 columns but the header has 2");
-        let error = read("a,b\n", Some("c"), None).err().unwrap();
-        assert_eq!(error.to_string(), "file has no column \"c\"; available columns: a, b");
+fn prefixes(columns: &[String]) -> Vec<Vec<u8>> {
+    let mut opener = b'{';
+    let prefix = |column: &String| {
+        let mut prefix = Vec::new();
+        if !column.is_empty() {
+            push_name(&mut prefix, std::mem::replace(&mut opener, b','), column);
+        }
+        prefix
+    };
+    columns.iter().map(prefix).collect()
+}
+
+fn suffix(columns: &[String], options: &Options) -> Vec<u8> {
+    let mut suffix = Vec::new();
+    for (name, value) in options.columns.iter() {
+        if !columns.iter().any(|column| column == name) {
+            push_name(&mut suffix, b',', name);
+            push_json(&mut suffix, value);
+        }
+    }
+    suffix.push(b'}');
+    suffix
+}
+
+fn push_name(to: &mut Vec<u8>, opener: u8, name: &str) {
+    to.push(opener);
+    push_json(to, Some(name));
+    to.push(b':');
+}
+
+fn push_json(to: &mut Vec<u8>, text: Option<&str>) {
+    serde_json::to_writer(to, &text).expect("writing a string to a vector cannot fail");
+}
+
+fn wrong_width(found: usize, wanted: usize) -> String {
+    let hint = match found > wanted {
+        true => "; quote values that contain the delimiter, or set another with --delimiter",
+        false => "",
+    };
+    format!("row has {found} columns but the header has {wanted}{hint}")
+}
+
+fn nameless(index: usize) -> String {
+    format!(
+        "column {} has no name in the header; name it, or use --skip-lines N if the header is \
+         further down",
+        index + 1
+    )
+}
+
+fn not_utf8(columns: &[String], index: usize) -> String {
+    match columns.get(index).filter(|name| !name.is_empty()) {
+        Some(name) => format!("column {name:?} is not valid UTF-8; {ENCODING_HINT}"),
+        None => nameless(index),
     }
 }
