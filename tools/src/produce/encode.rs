@@ -74,9 +74,19 @@ impl Encoder {
         self.value.is_some()
     }
 
+    /// Whether the value schema declares top-level fields.
+    pub(super) fn has_record_schema(&self) -> bool {
+        self.value.as_ref().is_some_and(|target| !target.columns().is_empty())
+    }
+
     /// Whether values are XML documents.
     pub(super) fn is_xml(&self) -> bool {
         self.value.as_ref().is_some_and(|target| target.kind() == SchemaType::Xml)
+    }
+
+    /// Whether values are written as JSON text.
+    pub(super) fn writes_json(&self) -> bool {
+        self.value.as_ref().is_none_or(|target| target.kind() == SchemaType::Json)
     }
 
     /// Whether a binary column goes to a string field. Older Parquet writers do not mark their strings.

@@ -1,234 +1,198 @@
-//! Rows of a Parquet file as JSON objects.
+//! Rows of a Parquet file as records.
+//!
+//! ```text
+//! pages.rs ──pages──> batches.rs ──Arrow arrays──> shape.rs, leaf.rs ──values──> plain.rs (JSON text)
+//!                                                                            └─> typed.rs (for a schema)
+//! ```
+//!
+//! Invariant: a value is loaded exactly or its row is refused. A row's number stands in for a line number.
+
+mod batches;
+mod leaf;
+mod pages;
+mod plain;
+mod shape;
+mod typed;
 
 use std::fs::File;
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::Path;
-use std::sync::Arc;
 
-use anyhow::Context;
+use anyhow::bail;
+use arrow_array::RecordBatch;
 use bytes::Bytes;
 use jangbu_client::Record;
-use parquet::file::reader::{FileReader, SerializedFileReader};
-use parquet::record::reader::RowIter;
-use parquet::record::{Field, Row as Fields};
-use parquet::schema::types::TypePtr;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
-use super::encode::Encoder;
-use super::input::{Bad, Counter, Row};
-use super::{records, typed_parquet};
+use super::encode::{Encoder, Fields};
+use super::input::{Bad, Options, Reader, Row};
+use super::records;
+use batches::Batches;
+use leaf::Scalar;
+use plain::Plain;
+use shape::{Cell, Group, Member, Node};
+use typed::Typed;
 
-pub(super) struct ParquetRows {
-    rows: RowIter<'static>,
-    root: TypePtr,
-    encoder: Option<Arc<Encoder>>,
-    key: Option<String>,
+/// Why a value cannot be loaded.
+#[derive(Debug, PartialEq, Eq)]
+enum Fault {
+    /// The row exceeds [`Options::row_bytes_max`].
+    TooLong,
+    Invalid(String),
+}
+
+impl Fault {
+    fn in_column(self, name: &str) -> Self {
+        match self {
+            Self::TooLong => Self::TooLong,
+            Self::Invalid(reason) => Self::Invalid(format!("column {name:?}: {reason}")),
+        }
+    }
+}
+
+impl From<String> for Fault {
+    fn from(reason: String) -> Self {
+        Self::Invalid(reason)
+    }
+}
+
+struct ParquetRows {
+    options: Options,
+    batches: Batches,
+    members: Vec<Member>,
+    /// The Hive partition columns that the file does not have itself.
+    constants: Vec<(String, Value)>,
     are_records: bool,
-    counter: Counter,
-    /// Bytes of the file, counted as its rows are read, to each its share.
-    bytes: u64,
-    counted: u64,
+    batch: Option<RecordBatch>,
+    /// The next row of `batch`.
+    index: usize,
+    /// The number of the last row, from 1.
     number: u64,
-    count: u64,
+    /// Reused for the JSON text of each row.
+    text: Vec<u8>,
+}
+
+/// Reads the footer and checks that the key column exists.
+pub(super) fn open(file: File, options: &Options) -> anyhow::Result<Box<dyn Reader>> {
+    let (batches, members) = Batches::open(file, options.row_bytes_max, options.counter.clone())?;
+    if let Some(name) = shape::repeated_name(&members) {
+        return Err(options.bad(0, format!("two columns are named {name:?}; rename one of them")));
+    }
+    let mut names: Vec<_> = members.iter().map(|member| member.name.as_str()).collect();
+    let are_records = options.key().is_none()
+        && records::are_in(&names)
+        && options.encoder.as_deref().is_none_or(Encoder::takes_exports);
+    let constants = options.columns.iter().filter(|(name, _)| !names.contains(name));
+    let constants: Vec<(String, Value)> =
+        constants.map(|(name, text)| (name.to_owned(), text.into())).collect();
+    names.extend(constants.iter().map(|(name, _)| name.as_str()));
+    if let Some(key) = options.key().filter(|key| !names.contains(key)) {
+        bail!("column {key:?} not found; available columns: {}", names.join(", "));
+    }
+    Ok(Box::new(ParquetRows {
+        options: options.clone(),
+        batches,
+        members,
+        constants,
+        are_records,
+        batch: None,
+        index: 0,
+        number: 0,
+        text: Vec::new(),
+    }))
+}
+
+impl Reader for ParquetRows {
+    fn next(&mut self) -> Result<Option<Row>, Bad> {
+        self.number += 1;
+        if self.batch.as_ref().is_none_or(|batch| self.index >= batch.num_rows()) {
+            // The old batch's pages are freed before the next ones are read.
+            (self.batch, self.index) = (None, 0);
+            self.batch = self.batches.next().map_err(|reason| (self.number, reason))?;
+        }
+        let Some(batch) = &self.batch else { return Ok(None) };
+        let group = Group { members: &self.members, arrays: batch.columns(), index: self.index };
+        let mut text = std::mem::take(&mut self.text);
+        let row = match self.options.encoder.as_deref() {
+            _ if self.are_records => self.exported(group),
+            Some(encoder) => self.encoded(group, encoder),
+            None => self.plain(group, &mut text),
+        };
+        (self.text, self.index) = (text, self.index + 1);
+        row.map(Some).map_err(|fault| (self.number, self.reason(fault)))
+    }
 }
 
 impl ParquetRows {
-    pub(super) fn open(path: &Path, key: Option<&str>, counter: &Counter) -> anyhow::Result<Self> {
-        let file = File::open(path)?;
-        let bytes = file.metadata()?.len();
-        let reader = SerializedFileReader::new(file)?;
-        let metadata = reader.metadata().file_metadata();
-        let fields = metadata.schema().get_fields();
-        let names: Vec<_> = fields.iter().map(|field| field.name()).collect();
-        let are_records = key.is_none() && records::are_in(&names);
-        if let Some(key) = key {
-            let known = names.contains(&key);
-            known.then_some(()).with_context(|| {
-                format!("column {key:?} not found; available columns: {}", names.join(", "))
-            })?;
+    fn reason(&self, fault: Fault) -> String {
+        match fault {
+            Fault::TooLong => self.options.too_long(),
+            Fault::Invalid(reason) => reason,
         }
-        let count = u64::try_from(metadata.num_rows()).unwrap_or(0);
-        let (key, counter) = (key.map(str::to_owned), counter.clone());
-        let root = metadata.schema_descr().root_schema_ptr();
-        let rows = reader.into_iter();
-        Ok(Self {
-            rows,
-            root,
-            encoder: None,
-            key,
-            are_records,
-            counter,
-            bytes,
-            counted: 0,
-            number: 0,
-            count,
-        })
     }
 
-    /// Encodes all rows of the file at `path`, of which none has been read yet.
-    pub(super) fn encoded(
-        mut self,
-        path: &Path,
-        encoder: Option<Arc<Encoder>>,
-    ) -> anyhow::Result<Self> {
-        if let Some(encoder) = &encoder {
-            self.are_records &= encoder.takes_exports();
-            if !self.are_records {
-                self.rows = typed_parquet::open(path, &self.root)?;
-            }
-        }
-        Ok(Self { encoder, ..self })
-    }
-
-    /// The next row. The `parquet` crate panics on some values, such as intervals and timestamps out of range.
-    pub(super) fn next(&mut self) -> Result<Option<Row>, Bad> {
-        catch_unwind(AssertUnwindSafe(|| self.decode_next())).unwrap_or_else(|_| {
-            Err((
-                self.number,
-                "the row has a Parquet value that is corrupt or not supported".into(),
-            ))
-        })
-    }
-
-    fn decode_next(&mut self) -> Result<Option<Row>, Bad> {
-        self.number += 1;
-        let row = match self.rows.next() {
-            None => return Ok(None),
-            Some(Err(error)) => return Err((self.number, error.to_string())),
-            Some(Ok(row)) => row,
+    fn plain(&self, group: Group<'_>, text: &mut Vec<u8>) -> Result<Row, Fault> {
+        text.clear();
+        Plain::new(text, self.options.row_bytes_max).row(group, &self.constants)?;
+        let key = match self.options.key() {
+            None => None,
+            Some(name) => match group.get(name) {
+                Some(cell) => plain::bytes(cell, self.options.row_bytes_max)?,
+                None => self.constant(name),
+            },
         };
-        self.count_bytes();
-        if self.are_records {
-            let record = records::row(self.number, |name| {
-                Ok(match field(&row, name) {
-                    Some(Field::TimestampMillis(ms)) => Some(Bytes::from(ms.to_string())),
-                    other => other.and_then(bytes),
-                })
-            });
-            let record = match &self.encoder {
-                Some(encoder) => record.and_then(|record| encoder.exported(record)),
-                None => record,
+        let record = Record::new(key, Bytes::copy_from_slice(text));
+        Ok(Row { record, partition: None, line: self.number })
+    }
+
+    fn constant(&self, name: &str) -> Option<Bytes> {
+        let (_, value) = self.constants.iter().find(|(column, _)| column == name)?;
+        typed::bytes(value)
+    }
+
+    fn encoded(&self, group: Group<'_>, encoder: &Encoder) -> Result<Row, Fault> {
+        let mut typed = Typed::new(self.options.row_bytes_max, encoder.writes_json());
+        let (mut object, mut record) = (Map::new(), Record::default());
+        for (Member { name, .. }, cell) in group.iter() {
+            let value = typed.column(cell, || encoder.wants_text(name));
+            object.insert(name.clone(), value.map_err(|fault| fault.in_column(name))?);
+        }
+        for (name, value) in &self.constants {
+            object.insert(name.clone(), typed.constant(value));
+        }
+        if let Some(name) = self.options.key() {
+            record.key = match group.get(name).map(Cell::node).transpose()? {
+                Some(Node::Scalar(Scalar::Binary(bytes))) => Some(Bytes::copy_from_slice(bytes)),
+                _ => object.get(name).and_then(typed::bytes),
             };
-            return record.map(Some).map_err(|reason| (self.number, reason));
         }
-        if let Some(encoder) = &self.encoder {
-            let (key, wants_text) = (self.key.as_deref(), |name: &str| encoder.wants_text(name));
-            let typed = typed_parquet::row(&row, &self.root, key, wants_text, self.number);
-            let encoded = typed.and_then(|(row, fields)| encoder.table(row, fields));
-            return encoded.map(Some).map_err(|reason| (self.number, reason));
-        }
-        let value = serde_json::to_vec(&row.to_json_value());
-        let value = value.map_err(|error| (self.number, error.to_string()))?;
-        let key = self.key.as_deref().and_then(|name| bytes(field(&row, name)?));
-        Ok(Some(Row { record: Record::new(key, value), partition: None, line: self.number }))
+        let (value, alternatives) = (Value::Object(object), typed.alternatives);
+        let row = Row { record, partition: None, line: self.number };
+        Ok(encoder.table(row, Fields { value, is_text: false, alternatives })?)
     }
 
-    fn count_bytes(&mut self) {
-        let share =
-            u128::from(self.bytes) * u128::from(self.number) / u128::from(self.count.max(1));
-        let share = u64::try_from(share).unwrap_or(self.bytes).min(self.bytes);
-        self.counter.add(share.saturating_sub(self.counted));
-        self.counted = share.max(self.counted);
-    }
-}
-
-fn field<'a>(row: &'a Fields, name: &str) -> Option<&'a Field> {
-    row.get_column_iter().find(|(column, _)| *column == name).map(|(_, field)| field)
-}
-
-/// The bytes of a field: text and bytes as they are, anything else as JSON writes it.
-fn bytes(field: &Field) -> Option<Bytes> {
-    match field {
-        Field::Null => None,
-        Field::Str(text) => Some(Bytes::from(text.clone())),
-        Field::Bytes(bytes) => Some(Bytes::copy_from_slice(bytes.data())),
-        field => match field.to_json_value() {
-            Value::String(text) => Some(Bytes::from(text)),
-            other => Some(Bytes::from(other.to_string())),
-        },
+    /// A record as `jangbu consume` exports it, also after another tool has saved the file again.
+    fn exported(&self, group: Group<'_>) -> Result<Row, Fault> {
+        let bytes_max = self.options.row_bytes_max;
+        let field = |name: &str, cell: Cell<'_>| -> Result<Option<Bytes>, Fault> {
+            match (name, cell.node()?) {
+                ("timestamp", Node::Scalar(Scalar::Timestamp(stamp))) => {
+                    Ok(Some(stamp.time.and_utc().timestamp_millis().to_string().into()))
+                }
+                ("headers", Node::List(_) | Node::Map(..) | Node::Group(_)) => {
+                    plain::headers(cell, bytes_max).map(Some)
+                }
+                _ => plain::bytes(cell, bytes_max),
+            }
+        };
+        let row = records::row(self.number, |name| match group.get(name) {
+            Some(cell) => field(name, cell).map_err(|fault| self.reason(fault.in_column(name))),
+            None => Ok(None),
+        })?;
+        match &self.options.encoder {
+            Some(encoder) => Ok(encoder.exported(row)?),
+            None => Ok(row),
+        }
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use std::fs::File;
-    use std::sync::Arc;
-
-    use parquet::data_type::{ByteArray, ByteArrayType, DoubleType, Int32Type};
-    use parquet::file::properties::WriterProperties;
-    use parquet::file::writer::SerializedFileWriter;
-    use parquet::schema::parser::parse_message_type;
-    use tempfile::TempDir;
-
-    use super::{Counter, ParquetRows, Row};
-
-    /// Two rows: a name, a number, and bytes that the second row has not.
-    fn file() -> (TempDir, std::path::PathBuf) {
-        let schema = "message m { REQUIRED BYTE_ARRAY name (UTF8); REQUIRED DOUBLE n; OPTIONAL BYTE_ARRAY raw; REQUIRED INT32 day (DATE); }";
-        let schema = Arc::new(parse_message_type(schema).unwrap());
-        let dir = TempDir::new().unwrap();
-        let path = dir.path().join("rows.parquet");
-        let file = File::create(&path).unwrap();
-        let properties = Arc::new(WriterProperties::default());
-        let mut writer = SerializedFileWriter::new(file, schema, properties).unwrap();
-        let mut group = writer.next_row_group().unwrap();
-        let mut column = group.next_column().unwrap().unwrap();
-        let names = [ByteArray::from("é"), ByteArray::from("b")];
-        column.typed::<ByteArrayType>().write_batch(&names, None, None).unwrap();
-        column.close().unwrap();
-        let mut column = group.next_column().unwrap().unwrap();
-        column.typed::<DoubleType>().write_batch(&[1.5, -2.0], None, None).unwrap();
-        column.close().unwrap();
-        let mut column = group.next_column().unwrap().unwrap();
-        let raw = [ByteArray::from(vec![0xff])];
-        column.typed::<ByteArrayType>().write_batch(&raw, Some(&[1, 0]), None).unwrap();
-        column.close().unwrap();
-        let mut column = group.next_column().unwrap().unwrap();
-        column.typed::<Int32Type>().write_batch(&[0, 1], None, None).unwrap();
-        column.close().unwrap();
-        group.close().unwrap();
-        writer.close().unwrap();
-        (dir, path)
-    }
-
-    fn rows(key: Option<&str>) -> Vec<Row> {
-        let (_dir, path) = file();
-        let counter = Counter::default();
-        let mut rows = ParquetRows::open(&path, key, &counter).unwrap();
-        let read = std::iter::from_fn(|| rows.next().unwrap()).collect();
-        assert_eq!(counter.get(), path.metadata().unwrap().len());
-        read
-    }
-
-    #[test]
-    fn rows_are_objects_with_types() {
-        let read = rows(None);
-        let values: Vec<_> = read.iter().map(|row| row.record.value.as_deref().unwrap()).collect();
-        let first = r#"{"name":"é","n":1.5,"raw":"/w==","day":"1970-01-01"}"#;
-        let second = r#"{"name":"b","n":-2.0,"raw":null,"day":"1970-01-02"}"#;
-        assert_eq!(values, [first.as_bytes(), second.as_bytes()]);
-        assert_eq!(read[1].line, 2);
-    }
-
-    #[test]
-    fn keys_are_the_bytes_of_a_column() {
-        let keys =
-            |name| rows(Some(name)).into_iter().map(|row| row.record.key).collect::<Vec<_>>();
-        assert_eq!(keys("name"), [Some("é".into()), Some("b".into())]);
-        assert_eq!(keys("raw"), [Some(vec![0xff].into()), None]);
-        assert_eq!(keys("n"), [Some("1.5".into()), Some("-2.0".into())]);
-        assert_eq!(keys("day"), [Some("1970-01-01".into()), Some("1970-01-02".into())]);
-    }
-
-    #[test]
-    fn a_key_column_that_is_not_there_is_refused() {
-        let (_dir, path) = file();
-        let error = ParquetRows::open(&path, Some("x"), &Counter::default()).err().unwrap();
-        assert_eq!(
-            error.to_string(),
-            "column \"x\" not found; available columns: name, n, raw, day"
-        );
-        std::fs::write(&path, "no Parquet").unwrap();
-        assert!(ParquetRows::open(&path, None, &Counter::default()).is_err());
-    }
-}
+mod tests;
