@@ -5,6 +5,7 @@
 //! Beside it in this layer: Kafka's topic, broker and group configs (`config/kafka.rs`), the memory budget (`config/memory.rs`),
 //! listeners and security (`config/security.rs`).
 
+mod cgroup;
 mod cluster;
 pub mod kafka;
 pub(crate) mod memory;
@@ -22,7 +23,8 @@ pub use units::{parse_bytes, parse_duration_ms};
 /// A topic may not have more partitions than this on one node: each is a Raft group.
 pub(crate) const PARTITIONS_MAX: u32 = 10_000;
 
-/// A node's configuration. Unknown keys are refused.
+/// A node's configuration. Unknown keys are refused. In a file, a size or a duration is a number of bytes or
+/// milliseconds, or a string with a unit as the flags take it.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
@@ -54,22 +56,28 @@ pub struct Config {
     pub connections_max: usize,
     /// A connection over which nothing was asked for so long is closed, in ms. Default 600,000 as in Kafka
     /// (`connections.max.idle.ms`).
+    #[serde(deserialize_with = "units::duration_ms")]
     pub connection_idle_ms: u64,
     /// Largest request in bytes. Default 100 MiB as in Kafka (`socket.request.max.bytes`).
+    #[serde(deserialize_with = "units::bytes")]
     pub request_bytes_max: usize,
     /// Memory for memtables, queue, newest batches, requests and blocks, in bytes, at least 32 MiB. Default:
     /// one percent of the machine, at least 256 MiB unless that is more than an eighth of it.
+    #[serde(deserialize_with = "units::optional_bytes")]
     pub memory: Option<usize>,
     /// Bytes of produce requests taken in and not yet answered, over all connections; above it
     /// connections are not read from. Default: an eighth of `memory`.
+    #[serde(deserialize_with = "units::optional_bytes")]
     pub produce_bytes_max: Option<usize>,
     /// How long a request above 16 KiB may take to arrive, in ms, beside one second for each MiB; the
     /// connection is closed then. Until it has arrived it takes up room of `produce_bytes_max`. In the
     /// same time, at most 5 s, a client must take a mebibyte of an answer while others wait for its room.
     /// Default 30,000.
+    #[serde(deserialize_with = "units::duration_ms")]
     pub request_arrival_ms: u64,
     /// A partition that nobody writes to for this long goes to sleep, and a node that nobody writes to gives
     /// back its memory, in ms. Default 60,000.
+    #[serde(deserialize_with = "units::duration_ms")]
     pub idle_ms: u64,
     /// Partitions of a topic that is created without saying how many. Default 1.
     pub num_partitions: u32,
@@ -78,23 +86,30 @@ pub struct Config {
     pub default_replication_factor: u32,
     /// Whether producing to, or asking for, a missing topic creates it. Default true as in Kafka.
     pub auto_create_topics: bool,
-    /// Memory for recently written batches, in bytes. Default: an eighth of `memory`.
+    /// Memory for recently written batches, in bytes. Default: a quarter of `memory`.
+    #[serde(deserialize_with = "units::optional_bytes")]
     pub cache_bytes: Option<usize>,
     /// Memory for what look-ups by key have read of key indexes, beside `memory`, in bytes. Default: an eighth of `memory` if
     /// that is configured, else an eighth of the machine's.
+    #[serde(deserialize_with = "units::optional_bytes")]
     pub key_cache_bytes: Option<usize>,
     /// How often retention is applied and space given back, in ms. Default 30,000.
+    #[serde(deserialize_with = "units::duration_ms")]
     pub retention_check_ms: u64,
     /// Bytes of the file system that stay free: below it new records are refused until room comes back.
     /// Default: 5 %, at most 5 GiB, and at least what the engine may still have to write.
+    #[serde(deserialize_with = "units::optional_bytes")]
     pub disk_reserve_bytes: Option<u64>,
     /// A broker that stays dead for this long has its replicas rebuilt on others, in ms; 0 rebuilds nothing. The same on
     /// every node, since any of them may come to lead the metadata. Default 600,000.
+    #[serde(deserialize_with = "units::duration_ms")]
     pub heal_after_ms: u64,
     /// A replica that has not caught up with its leader for this long is not in sync, in ms. Default 30,000 as in Kafka.
+    #[serde(deserialize_with = "units::duration_ms")]
     pub replica_lag_max_ms: u64,
     /// Bytes a second that this node sends, as a leader, to replicas that are being added, over all partitions. Replicas
     /// that vote are sent what they lack at full speed. Default 64 MiB.
+    #[serde(deserialize_with = "units::bytes")]
     pub catch_up_rate_bytes: u64,
     /// Start although acknowledged records are missing from the data directory. Not a key of the file: it is
     /// for one start.

@@ -6,7 +6,7 @@
 
 use std::fs;
 
-use crate::config::Config;
+use crate::config::{Config, cgroup};
 
 const MIB: usize = 1 << 20;
 /// The least that works, and the most that is taken without being told to.
@@ -121,11 +121,8 @@ fn default_memory(machine: Option<usize>) -> usize {
 
 /// The memory of the machine, or of the control group that this process lives in when that is less.
 fn machine_bytes() -> Option<usize> {
-    let read = |path: &str| fs::read_to_string(path).ok();
-    let limits = ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"];
-    let limits = limits.iter().filter_map(|path| read(path)?.trim().parse().ok());
-    let total = read("/proc/meminfo").and_then(|text| total_bytes(&text));
-    limits.chain(total).min()
+    let total = fs::read_to_string("/proc/meminfo").ok().and_then(|text| total_bytes(&text));
+    cgroup::memory_limit().into_iter().chain(total).min()
 }
 
 /// `MemTotal` of `/proc/meminfo`.

@@ -55,6 +55,7 @@ pub struct SecurityConfig {
     #[serde(deserialize_with = "file::commas")]
     pub sasl_mechanisms: Vec<String>,
     /// Maximum lifetime of a SASL session in ms, as Kafka's `connections.max.reauth.ms`. Default 0: no limit.
+    #[serde(deserialize_with = "super::units::duration_ms")]
     pub sasl_reauth_ms: u64,
     /// File or URL of the JSON Web Key Set that verifies bearer tokens.
     pub oauth_jwks: Option<String>,
