@@ -9,6 +9,8 @@ mod cluster;
 mod clusters;
 mod config;
 mod consume;
+#[cfg(all(target_arch = "x86_64", target_os = "linux"))]
+mod cpu;
 mod explain;
 mod get;
 mod group;

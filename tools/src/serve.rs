@@ -3,6 +3,7 @@
 //! The banner goes to standard output, where scripts read the bound ports from it; the log goes to
 //! standard error.
 
+mod checksums;
 mod security;
 
 use std::time::Duration;
@@ -44,6 +45,7 @@ pub(crate) async fn run(args: &ServeArgs, json: bool) -> anyhow::Result<()> {
     let Some(node) = Node::start_with_until(config, security, signalled()).await? else {
         return Ok(());
     };
+    checksums::warn_if_slow(&data);
     banner(&node, &data, http_scheme, json)?;
     tokio::select! {
         () = signalled() => {}
