@@ -124,6 +124,8 @@ def delivery_suites() -> list[Step]:
         process("aborted transactions smoke test", "benches/side-by-side/transaction_aborts.py", JANGBU, "--smoke"),
         process("security benchmark smoke test", "benches/side-by-side/security_bench.py", JANGBU, "--smoke"),
         process("Debian package", "scripts/test-deb", JANGBU),
+        process("Compose file and StatefulSet", "scripts/test-deploy", JANGBU),
+        process("older CPUs", "scripts/test-cpu", JANGBU),
         process("commands in the docs", "scripts/test-docs", JANGBU),
     ]
 
