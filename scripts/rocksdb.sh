@@ -5,7 +5,7 @@
 # the user's cache. If none of them can install it, or it does not load, cargo compiles the bundled source.
 # JANGBU_ROCKSDB=bundled always compiles it. A ROCKSDB_LIB_DIR that is already set is used as it is.
 #
-# Such a binary needs the library in that cache, so releases and benchmarks do not source this file.
+# Such a binary needs the library in that cache and computes CRC32C in software, so releases and benchmarks do not source this file.
 
 # rocksdb_loads PREFIX: whether a program linked against the library there starts.
 rocksdb_loads() {
@@ -49,5 +49,6 @@ if [ -z "${ROCKSDB_LIB_DIR:-}" ] && [ "${JANGBU_ROCKSDB:-}" != bundled ]; then
     export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-$PWD/target}/prebuilt-rocksdb"
   else
     echo "no prebuilt RocksDB $rocksdb_version is available; compiling the bundled one (15 to 50 minutes on two cores)"
+    echo "  hint: with micromamba, mamba or conda in PATH, conda-forge's build is used instead"
   fi
 fi
