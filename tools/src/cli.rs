@@ -31,7 +31,7 @@ pub(crate) use consume::{ConsumeArgs, IsolationLevel, MemberProtocol, OutputForm
 pub(crate) use get::GetArgs;
 pub(crate) use init::InitArgs;
 pub(crate) use inspect::{DumpArgs, InspectCommand};
-pub(crate) use produce::{InputFormat, ProduceArgs};
+pub(crate) use produce::{InputEncoding, InputFormat, ProduceArgs};
 pub(crate) use recover::RecoverArgs;
 pub(crate) use security::{ClientSecurityArgs, SaslMechanism};
 pub(crate) use serve::{LogStyle, ServeArgs};

@@ -1,39 +1,48 @@
-//! `jangbu produce`: writes lines, CSV rows, JSON lines or rows of Parquet, and says what became of them.
+//! `jangbu produce`: loads files or standard input into a topic, and reports what the broker acknowledged.
 //!
 //! ```text
-//! files.rs ──inputs──> input.rs, csv_rows.rs, json.rs, parquet.rs ──rows──> batches.rs (a thread) ──batches──> the producer
+//! files.rs ──inputs──> open.rs ──a reader per file──> batches.rs (a thread) ──batches──> writer.rs, or dry_run.rs
 //! ```
 //!
-//! With a schema, each row passes through `encode.rs` as it is read.
+//! Invariants:
+//! - Every regular file is opened, and its header checked, before the first record is written.
+//! - The run succeeds only if all input was read and every record was acknowledged.
 
+mod archive;
 mod batches;
 mod csv_rows;
+mod decode;
+mod detect;
+mod dry_run;
 mod encode;
 mod files;
 mod input;
 mod json;
+mod limits;
+mod lines;
+mod open;
 mod pace;
 mod parquet;
 mod records;
+mod source;
 mod summary;
 mod transaction;
-mod typed_parquet;
+mod workbook;
 mod writer;
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::Context;
-use bytes::Bytes;
-use jangbu_client::{BatchDelivery, Client, ConfigResource, Error, ProducerConfig, Record};
-use tokio::sync::mpsc::Receiver;
+use anyhow::ensure;
+use jangbu_client::{BatchDelivery, Client, Error, ProducerConfig, Record};
 
-use batches::Batch;
+use batches::{Batch, Batches};
 use encode::Encoder;
 pub(crate) use encode::Target;
+use files::Input;
 pub(crate) use input::BadRow;
-use input::{Counter, Row, Rows, fits};
+use input::{Counter, Options, Row};
+use limits::{SizeLimit, TopicConfigs};
 use pace::Pace;
 pub(crate) use records::from_base64;
 use summary::Summary;
@@ -41,6 +50,7 @@ use transaction::Transaction;
 use writer::Writer;
 
 use crate::cli::ProduceArgs;
+use crate::output;
 use crate::progress::{Progress, Unit};
 use crate::topic::connect;
 
@@ -49,6 +59,9 @@ const DELIVERIES_MAX: usize = 1 << 12;
 
 /// Ctrl-C also ends the process that feeds a pipe. A transaction waits this long for the signal before it trusts the end of input.
 const SIGNAL_WAIT: Duration = Duration::from_millis(100);
+
+/// How long the summary waits for the configs that decide on the retention warning.
+const CONFIGS_WAIT: Duration = Duration::from_secs(5);
 
 /// Where a record goes, and where it is from.
 struct Place {
@@ -64,29 +77,20 @@ struct Run<'a> {
     progress: Option<Progress>,
     /// None when records go out as fast as they come.
     pace: Option<Pace>,
+    limit: SizeLimit,
+    /// The oldest timestamp that the input specified.
+    oldest_ms: Option<i64>,
 }
 
 /// Writes all rows. A bad row ends the run, after everything before it is written, or with the transaction aborted.
 pub(crate) async fn run(args: &ProduceArgs, json: bool) -> anyhow::Result<()> {
-    let encoder = Encoder::load(args).await?.map(Arc::new);
-    let inputs = match encoder.as_deref().filter(|encoder| encoder.has_value_schema()) {
-        Some(encoder) => files::inputs_for_schema(args, encoder.is_xml())?,
-        None => files::inputs(&args.file, args.format)?,
-    };
-    // What is wrong with any file is told before anything is sent.
-    for input in &inputs {
-        fits(input.format, args.key.as_deref(), args.key_separator.as_deref())?;
-        if input.bytes.is_some() {
-            Rows::open(input, args, encoder.clone(), &Counter::default())?;
-        }
+    let mut options = Options::new(args, Encoder::load(args).await?);
+    let inputs = files::inputs(&args.file, &options)?;
+    if args.dry_run {
+        return dry_run::run(inputs, options, json).await;
     }
+    let (client, config) = check_and_connect(&inputs, &mut options).await?;
     let total = inputs.iter().map(|input| input.bytes).sum::<Option<u64>>();
-    let client = connect(&args.brokers).await?;
-    let mut config = ProducerConfig { compression: args.compression, ..ProducerConfig::default() };
-    if let Some(largest) = batch_bytes_max(&client, &args.topic).await {
-        config.record_bytes_max = config.record_bytes_max.max(largest);
-        config.batch_bytes_max = config.batch_bytes_max.min(largest);
-    }
     let writer = if args.transactional {
         let transaction = Transaction::begin(&client, args, &inputs, config, json).await?;
         Writer::Transactional(Box::new(transaction))
@@ -100,9 +104,11 @@ pub(crate) async fn run(args: &ProduceArgs, json: bool) -> anyhow::Result<()> {
         deliveries: VecDeque::new(),
         progress: total.map(|total| Progress::new(total, Unit::Bytes)),
         pace: args.rate.map(|rate| Pace::new(rate, started)),
+        limit: options.limit,
+        oldest_ms: None,
     };
-    let read = Counter::default();
-    let loaded = run.load(batches::read(inputs, args, encoder, &read), &read).await;
+    let read = options.counter.clone();
+    let loaded = run.load(batches::read(inputs, options)?, &read).await;
     if let Some(progress) = &run.progress {
         progress.finish();
     }
@@ -120,24 +126,51 @@ pub(crate) async fn run(args: &ProduceArgs, json: bool) -> anyhow::Result<()> {
         elapsed: started.elapsed(),
         transaction: ended.as_ref().map(|(id, outcome)| (id.as_str(), *outcome)),
     };
-    // Nobody may be left to read the summary. What went wrong before is told all the same.
+    if let Some(oldest_ms) = run.oldest_ms.filter(|_| summary.stats.records > 0) {
+        // The first record may have created the topic, so its configs are fetched again.
+        let fetching = TopicConfigs::fetch(&client, &args.topic);
+        let configs = tokio::time::timeout(CONFIGS_WAIT, fetching).await.unwrap_or_default();
+        if let Some(warning) = configs.retention_warning(&args.topic, oldest_ms) {
+            output::note(&warning);
+        }
+    }
+    // An earlier error takes precedence over a closed standard output.
     done.and(summary.print(json))
 }
 
-/// The largest batch that the topic takes, if it is there and says so.
-async fn batch_bytes_max(client: &Client, topic: &str) -> Option<usize> {
-    let configs = client.configs(&ConfigResource::Topic(topic.to_owned())).await;
-    let found = configs.into_iter().flatten().find(|config| config.name == "max.message.bytes");
-    found.and_then(|config| config.value?.parse().ok())
+/// Checks the inputs, connects, and adopts the topic's size limit. Faults of the input are reported even without a broker.
+async fn check_and_connect(
+    inputs: &[Input],
+    options: &mut Options,
+) -> anyhow::Result<(Client, ProducerConfig)> {
+    let (args, checked_bytes_max) = (options.args.clone(), options.row_bytes_max);
+    let (client, refusal) = match open::check(inputs, options) {
+        Ok(()) => (connect(&args.brokers).await?, None),
+        // A row that was too large may be within the topic's own limit.
+        Err(error) if error.to_string().contains(&options.too_long()) => {
+            let Ok(client) = connect(&args.brokers).await else { return Err(error) };
+            (client, Some(error))
+        }
+        Err(error) => return Err(error),
+    };
+    let largest = TopicConfigs::fetch(&client, &args.topic).await.message_bytes_max();
+    options.set_limit(SizeLimit::new(largest, &args));
+    match refusal {
+        Some(_) if options.row_bytes_max > checked_bytes_max => open::check(inputs, options)?,
+        Some(error) => return Err(error),
+        None => {}
+    }
+    let mut config = ProducerConfig { compression: args.compression, ..ProducerConfig::default() };
+    if let Some(largest) = largest {
+        config.record_bytes_max = config.record_bytes_max.max(largest);
+        config.batch_bytes_max = config.batch_bytes_max.min(largest);
+    }
+    Ok((client, config))
 }
 
 impl Run<'_> {
     /// Sends all rows and waits until they are acknowledged. A transaction stops at the first reason not to commit.
-    async fn load(
-        &mut self,
-        batches: Receiver<anyhow::Result<Batch>>,
-        read: &Counter,
-    ) -> anyhow::Result<()> {
+    async fn load(&mut self, batches: Batches, read: &Counter) -> anyhow::Result<()> {
         let Writer::Transactional(transaction) = &self.producer else {
             let sent = self.send_all(batches, read).await;
             return sent.and(self.flush().await);
@@ -159,11 +192,7 @@ impl Run<'_> {
         }
     }
 
-    async fn send_all(
-        &mut self,
-        mut batches: Receiver<anyhow::Result<Batch>>,
-        read: &Counter,
-    ) -> anyhow::Result<()> {
+    async fn send_all(&mut self, mut batches: Batches, read: &Counter) -> anyhow::Result<()> {
         while let Some(batch) = batches.recv().await {
             self.send(batch?, read).await?;
         }
@@ -172,12 +201,15 @@ impl Run<'_> {
 
     async fn flush(&mut self) -> anyhow::Result<()> {
         self.producer.flush().await?;
-        self.settle(0).await
+        self.settle(0).await?;
+        let failed = self.producer.stats().failed;
+        ensure!(failed == 0, "{failed} records were not acknowledged");
+        Ok(())
     }
 
     async fn send(&mut self, batch: Batch, read: &Counter) -> anyhow::Result<()> {
         self.keep_rate(batch.rows.len()).await;
-        let (records, places) = self.as_asked(batch.rows);
+        let (records, places) = self.split(batch.rows);
         let mut rest = &*records;
         for places in places.chunk_by(|a, b| a.partition == b.partition) {
             let (records, others) = rest.split_at(places.len());
@@ -192,17 +224,15 @@ impl Run<'_> {
         self.settle(keep).await
     }
 
-    /// The records of rows, with what the flags say of all.
-    fn as_asked(&self, rows: Vec<Row>) -> (Vec<Record>, Vec<Place>) {
+    /// Separates the records from their places, and notes the oldest timestamp.
+    fn split(&mut self, rows: Vec<Row>) -> (Vec<Record>, Vec<Place>) {
         let mut records = Vec::with_capacity(rows.len());
         let mut places = Vec::with_capacity(rows.len());
-        for Row { mut record, partition, line } in rows {
-            if self.args.tombstones && record.value.as_ref().is_some_and(Bytes::is_empty) {
-                record.value = None;
+        for Row { record, partition, line } in rows {
+            if let Some(timestamp_ms) = record.timestamp_ms.filter(|it| *it >= 0) {
+                self.oldest_ms = Some(self.oldest_ms.unwrap_or(i64::MAX).min(timestamp_ms));
             }
-            record.headers.extend_from_slice(&self.args.headers);
             records.push(record);
-            let partition = if self.args.keep_partitions { partition } else { self.args.partition };
             places.push(Place { partition, line });
         }
         (records, places)
@@ -222,9 +252,12 @@ impl Run<'_> {
             Err(Error::RecordTooLarge { .. }) => {
                 for (place, record) in places.iter().zip(records) {
                     let one = std::slice::from_ref(record);
-                    let sending = self.producer.send_batch(topic, partition, one).await;
-                    let at_fault = || format!("{input}:{}", place.line);
-                    self.deliveries.push_back(sending.with_context(at_fault)?);
+                    match self.producer.send_batch(topic, partition, one).await {
+                        Err(Error::RecordTooLarge { .. }) => {
+                            return Err(BadRow::new(input, place.line, self.limit.reason()).into());
+                        }
+                        sending => self.deliveries.push_back(sending?),
+                    }
                 }
             }
             Err(error) => return Err(error.into()),

@@ -2,6 +2,7 @@
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum};
+use encoding_rs::Encoding;
 use jangbu_client::{Compression, Header};
 
 use super::{Brokers, positive_duration_ms};
@@ -12,8 +13,11 @@ Formats:
   lines    each line is a value; with --key-separator, the text before the separator is the key
   csv      the first row names the columns; each row becomes a JSON object of strings
   json     each line is a JSON object, sent unchanged
-  parquet  each row becomes a JSON object; binary values that are not text are base64-encoded
+  parquet  each row becomes a JSON object; binary columns that are not annotated as strings are always base64-encoded
+  workbook a sheet of an .xlsx, .xls or .ods file, read like csv
   xml      the file is one value
+
+gzip, zstd and zip are unpacked, except with --format lines. A byte-order mark selects UTF-8, UTF-16 or UTF-32.
 
 With --schema, each row is encoded with the subject's Avro, JSON, Protobuf or XML schema and prefixed with the schema id.
 Lines are then JSON values or XML documents, and CSV cells are converted to the types of their fields. The first row that
@@ -23,7 +27,8 @@ does not match stops the command with exit code 4, after all earlier rows are wr
 Rows that have `value` and `headers`, and otherwise only fields that `jangbu consume` exports (topic, partition, offset,
 timestamp, key), are imported as the original records. With --key they are treated as ordinary rows.
 
-For a directory, all files are read in name order, and each file's extension selects its format.
+A directory or zip archive is read recursively in name order, and each file's extension selects its format. Subdirectories
+named like year=2026 add a column to their rows.
 
 Records with the same key go to the same partition, in order and exactly once, even if brokers restart.
 
@@ -34,6 +39,7 @@ are loaded again, or until `jangbu txn abort`.
 Examples:
   echo hello | jangbu produce greetings
   jangbu produce flights flights.csv --key tailnum --compression lz4
+  jangbu produce flights flights.csv.gz --encoding windows-1252 --dry-run
   jangbu produce events events.jsonl --key user --rate 1000
   jangbu produce trips trips.parquet --key id
   jangbu produce trips trips.parquet --transactional --transaction-timeout 10m
@@ -57,10 +63,11 @@ pub(crate) struct ProduceArgs {
     /// File or directory to read, or `-` for standard input
     #[arg(default_value = "-", value_name = "FILE|DIR|-")]
     pub file: String,
-    /// Input format [default: by file extension (.csv, .json, .jsonl, .ndjson, .parquet; .xml with --schema), otherwise lines]
+    /// Input format [default: by file extension (.csv, .tsv, .json, .jsonl, .ndjson, .parquet, .xlsx, .xls, .ods; .xml with
+    /// --schema), otherwise lines]
     #[arg(long, value_enum)]
     pub format: Option<InputFormat>,
-    /// Column to use as the record key (csv, json and parquet)
+    /// Column to use as the record key (csv, workbook, json and parquet)
     #[arg(long, value_name = "COLUMN", conflicts_with = "key_separator")]
     pub key: Option<String>,
     /// Separator between key and value (lines)
@@ -69,9 +76,25 @@ pub(crate) struct ProduceArgs {
     /// Send empty values as tombstones, which delete their keys from a compacted topic (lines)
     #[arg(long)]
     pub tombstones: bool,
-    /// Column delimiter, `\t` for a tab (csv) [default: comma]
+    /// Column delimiter, `\t` for a tab (csv) [default: comma, semicolon, tab or bar, whichever the file uses]
     #[arg(long, value_name = "CHARACTER", value_parser = delimiter)]
     pub delimiter: Option<char>,
+    /// Treat quotes as ordinary characters (csv)
+    #[arg(long)]
+    pub no_quotes: bool,
+    /// Sheet to read, by name or by position from 1 (workbook) [default: the only visible sheet with data]
+    #[arg(long, value_name = "NAME")]
+    pub sheet: Option<String>,
+    /// Lines to skip at the start of each file, such as titles above the header (csv, workbook and lines)
+    #[arg(long, value_name = "N")]
+    pub skip_lines: Option<u64>,
+    /// Encoding of text without a byte-order mark, such as windows-1252, euc-kr or utf-16le; `binary` turns off decoding and
+    /// unpacking [default: utf-8]
+    #[arg(long, value_name = "NAME", value_parser = encoding)]
+    pub encoding: Option<InputEncoding>,
+    /// Print the first 10 records and check the others, without writing any
+    #[arg(long)]
+    pub dry_run: bool,
     /// Header to add to every record; may be repeated
     #[arg(long = "header", short = 'H', value_name = "NAME=VALUE", value_parser = header)]
     pub headers: Vec<Header>,
@@ -148,8 +171,45 @@ pub(crate) enum InputFormat {
     Json,
     /// Rows of a Parquet file.
     Parquet,
+    /// Rows of a spreadsheet: xlsx, xls or ods.
+    #[value(alias = "xlsx", alias = "xls", alias = "ods")]
+    Workbook,
     /// One XML document.
     Xml,
+}
+
+/// The character encoding of the input of `produce`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum InputEncoding {
+    /// The bytes are neither unpacked nor decoded.
+    Binary,
+    Utf32Le,
+    Utf32Be,
+    /// An encoding of the WHATWG Encoding Standard.
+    Named(&'static Encoding),
+}
+
+fn encoding(text: &str) -> Result<InputEncoding, String> {
+    let name = text.to_ascii_lowercase();
+    // Names that Python and Windows use, but the standard lacks.
+    let label = match name.replace(['-', '_'], "").as_str() {
+        "binary" => return Ok(InputEncoding::Binary),
+        "utf32" | "utf32le" => return Ok(InputEncoding::Utf32Le),
+        "utf32be" => return Ok(InputEncoding::Utf32Be),
+        "utf8sig" => "utf-8",
+        "utf16" | "utf16le" => "utf-16le",
+        "utf16be" => "utf-16be",
+        "latin1" => "latin1",
+        "macroman" => "macintosh",
+        "cp932" | "shiftjis" => "shift_jis",
+        "cp936" => "gbk",
+        "cp949" | "euckr" => "euc-kr",
+        "cp950" => "big5",
+        _ => &name,
+    };
+    Encoding::for_label_no_replacement(label.as_bytes()).map(InputEncoding::Named).ok_or_else(|| {
+        "expected an encoding such as utf-8, utf-16le, windows-1252, shift_jis or euc-kr, or binary".to_owned()
+    })
 }
 
 fn header(text: &str) -> Result<Header, String> {

@@ -1,101 +1,136 @@
-//! Which files are read, in which order, and what each is.
+//! Finds the inputs of a run: standard input, one file, or the files of a directory tree in the order of their paths.
 
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 
-use crate::cli::{InputFormat, ProduceArgs};
+use super::detect;
+use super::input::{Columns, Options};
+
+/// Bounds on a directory tree.
+const FILES_MAX: usize = 1_000_000;
+const DEPTH_MAX: usize = 64;
 
 /// A file, or standard input.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Input {
-    /// None for standard input.
+    /// `None` for standard input.
     pub(super) path: Option<PathBuf>,
     pub(super) name: String,
-    pub(super) format: InputFormat,
-    /// None where that is not known before the end.
+    /// `None` for a pipe, which can be read only once.
     pub(super) bytes: Option<u64>,
+    pub(super) columns: Columns,
+    /// Whether the command line names it, rather than its directory.
+    pub(super) is_alone: bool,
 }
 
-/// The inputs that `file` stands for: standard input for `-`, all files of a directory, else a file.
-pub(super) fn inputs(file: &str, format: Option<InputFormat>) -> anyhow::Result<Vec<Input>> {
-    list(file, format, InputFormat::Lines, told_by)
-}
-
-/// As [`inputs`] for values that have a schema: text is JSON or XML by default.
-pub(super) fn inputs_for_schema(args: &ProduceArgs, is_xml: bool) -> anyhow::Result<Vec<Input>> {
-    let are_lines = is_xml || args.key_separator.is_some() || args.tombstones;
-    let default = if are_lines { InputFormat::Lines } else { InputFormat::Json };
-    let is_xml_file =
-        |path: &Path| path.extension().is_some_and(|it| it.eq_ignore_ascii_case("xml"));
-    list(&args.file, args.format, default, |path| match told_by(path) {
-        Some(InputFormat::Lines) => Some(default),
-        None if is_xml_file(path) && args.key_separator.is_none() => Some(InputFormat::Xml),
-        told => told,
-    })
-}
-
-fn list(
-    file: &str,
-    format: Option<InputFormat>,
-    default: InputFormat,
-    told_by: impl Fn(&Path) -> Option<InputFormat>,
-) -> anyhow::Result<Vec<Input>> {
+/// The inputs that `file` stands for.
+pub(super) fn inputs(file: &str, options: &Options) -> anyhow::Result<Vec<Input>> {
+    let columns = Columns::default();
     if file == "-" {
-        let (name, format) = ("standard input".to_owned(), format.unwrap_or(default));
-        return Ok(vec![Input { path: None, name, format, bytes: None }]);
+        let name = "standard input".to_owned();
+        return Ok(vec![Input { path: None, name, bytes: None, columns, is_alone: true }]);
     }
     let path = Path::new(file);
-    let cannot = || format!("cannot open {file}");
-    if !path.metadata().with_context(cannot)?.is_dir() {
-        let format = format.or_else(|| told_by(path)).unwrap_or(default);
-        return Ok(vec![input(path, format)?]);
+    let metadata = path.metadata().with_context(|| cannot_open(path))?;
+    if !metadata.is_dir() {
+        let (path, bytes) = (Some(path.to_owned()), metadata.is_file().then_some(metadata.len()));
+        return Ok(vec![Input { path, name: file.to_owned(), bytes, columns, is_alone: true }]);
     }
-    let mut paths = Vec::new();
-    for entry in path.read_dir().with_context(cannot)? {
-        let entry = entry.with_context(cannot)?;
-        // Not data are .gitignore, _SUCCESS, _offsets.json, what `consume --to` keeps beside a file, and what it had not
-        // finished when it was killed.
-        let name = entry.file_name().to_string_lossy().into_owned();
-        let is_beside = name.ends_with(".offsets") || name.ends_with(".new");
-        let is_data = !name.starts_with(['.', '_']) && !is_beside;
-        if is_data && entry.path().is_file() {
-            paths.push(entry.path());
-        }
-    }
-    paths.sort();
-    if paths.is_empty() {
+    let mut walk = Walk { options, inputs: Vec::new(), ancestors: Vec::new() };
+    walk.directory(path, &columns)?;
+    if walk.inputs.is_empty() {
         bail!("no input files in {file}");
     }
-    let told = |path: &PathBuf| {
-        let format = format.or_else(|| told_by(path)).with_context(|| {
-            format!(
-                "cannot infer the format of {} from its extension; add --format",
-                path.display()
-            )
-        })?;
-        input(path, format)
+    Ok(walk.inputs)
+}
+
+/// Whether a file or directory of this name may hold data. Hidden files, markers such as `_SUCCESS`, the checkpoints and
+/// unfinished files of `consume --to`, and what desktops leave behind do not.
+pub(super) fn is_data(name: &str) -> bool {
+    let is_marker = name.starts_with('_') && !name.contains('=');
+    let is_beside_export = name.ends_with(".offsets") || name.ends_with(".new");
+    let is_desktop = name.starts_with("~$") || matches!(name, "Thumbs.db" | "desktop.ini");
+    !(name.starts_with('.') || is_marker || is_beside_export || is_desktop)
+}
+
+/// Warns if the user may expect an entry to count although it is not [`is_data`].
+pub(super) fn warn_of_skipped(name: &str, path: &str, options: &Options) {
+    let warning = match name {
+        "_delta_log" => "the Delta Lake log is not applied, so deleted rows are loaded too",
+        "_offsets.json" => return,
+        _ if name.starts_with('_') && detect::by_extension(name).is_some() => {
+            "skipped, because its name begins with an underscore"
+        }
+        _ => return,
     };
-    paths.iter().map(told).collect()
+    options.for_file(path.to_owned(), Columns::default()).warn(warning);
 }
 
-fn input(path: &Path, format: InputFormat) -> anyhow::Result<Input> {
-    let name = path.display().to_string();
-    let metadata = path.metadata().with_context(|| format!("cannot open {name}"))?;
-    let bytes = metadata.is_file().then_some(metadata.len());
-    Ok(Input { path: Some(path.to_owned()), name, format, bytes })
+fn cannot_open(path: &Path) -> String {
+    format!("cannot open {}", path.display())
 }
 
-/// What a file's ending says.
-fn told_by(path: &Path) -> Option<InputFormat> {
-    let ending = path.extension()?.to_str()?.to_ascii_lowercase();
-    Some(match ending.as_str() {
-        "csv" => InputFormat::Csv,
-        "json" | "jsonl" | "ndjson" => InputFormat::Json,
-        "parquet" => InputFormat::Parquet,
-        "txt" | "log" => InputFormat::Lines,
-        _ => return None,
-    })
+struct Walk<'a> {
+    options: &'a Options,
+    inputs: Vec<Input>,
+    /// The canonical paths of the open directories, which reveal a loop of symbolic links.
+    ancestors: Vec<PathBuf>,
+}
+
+impl Walk<'_> {
+    fn directory(&mut self, path: &Path, columns: &Columns) -> anyhow::Result<()> {
+        let canonical = path.canonicalize().with_context(|| cannot_open(path))?;
+        if self.ancestors.contains(&canonical) {
+            self.warn(path, "skipped, because it links to a directory that contains it");
+            return Ok(());
+        }
+        if self.ancestors.len() == DEPTH_MAX {
+            bail!("{} is more than {DEPTH_MAX} directories deep", path.display());
+        }
+        let entries = path.read_dir().and_then(|entries| {
+            let paths = entries.take(FILES_MAX + 1).map(|entry| entry.map(|entry| entry.path()));
+            paths.collect::<Result<Vec<_>, _>>()
+        });
+        let mut entries = entries.with_context(|| cannot_open(path))?;
+        if self.inputs.len() + entries.len() > FILES_MAX {
+            bail!("the input has more than {FILES_MAX} files; load its directories one by one");
+        }
+        entries.sort();
+        self.ancestors.push(canonical);
+        for entry in entries {
+            self.entry(entry, columns)?;
+        }
+        self.ancestors.pop();
+        Ok(())
+    }
+
+    fn entry(&mut self, path: PathBuf, columns: &Columns) -> anyhow::Result<()> {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        if !is_data(&name) {
+            warn_of_skipped(&name, &path.display().to_string(), self.options);
+            return Ok(());
+        }
+        match path.metadata() {
+            Ok(metadata) if metadata.is_dir() => self.directory(&path, &columns.below(&name))?,
+            Ok(metadata) if metadata.is_file() => self.inputs.push(Input {
+                name: path.display().to_string(),
+                bytes: Some(metadata.len()),
+                columns: columns.clone(),
+                is_alone: false,
+                path: Some(path),
+            }),
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                return Err(error).with_context(|| cannot_open(&path));
+            }
+            _ => self.warn(&path, "skipped, because it is not a regular file"),
+        }
+        Ok(())
+    }
+
+    fn warn(&self, path: &Path, text: &str) {
+        self.options.for_file(path.display().to_string(), Columns::default()).warn(text);
+    }
 }
 
 #[cfg(test)]
@@ -104,41 +139,32 @@ mod tests {
 
     use tempfile::TempDir;
 
-    use super::inputs;
-    use crate::cli::InputFormat;
+    use super::{Columns, Options, inputs};
 
     #[test]
-    fn files_of_a_directory_come_in_the_order_of_their_names() {
-        let dir = TempDir::new().unwrap();
-        let others = ["_offsets.json", "b.csv.offsets", "part-00001.parquet.new", ".hidden"];
-        for name in ["b.csv", "a.jsonl", "c.PARQUET"].into_iter().chain(others) {
-            fs::write(dir.path().join(name), "x").unwrap();
+    fn a_tree_is_read_in_path_order_without_its_markers() {
+        let (dir, options) = (TempDir::new().unwrap(), Options::for_test(&[]));
+        let data = ["2026/b.jsonl", "a.jsonl", "y=1/m=2/c.csv"];
+        let others =
+            ["_offsets.json", "b.csv.offsets", "p.parquet.new", ".git/a", "~$a.xlsx", "_x.csv"];
+        for name in others.into_iter().chain(data).rev() {
+            let path = dir.path().join(name);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, "x").unwrap();
         }
-        fs::create_dir(dir.path().join("d.csv")).unwrap();
-        let found = inputs(dir.path().to_str().unwrap(), None).unwrap();
-        let formats: Vec<_> = found.iter().map(|input| (input.format, input.bytes)).collect();
-        let one = Some(1);
-        let expected =
-            [(InputFormat::Json, one), (InputFormat::Csv, one), (InputFormat::Parquet, one)];
-        assert_eq!(formats, expected);
+        std::os::unix::fs::symlink(dir.path(), dir.path().join("2026/loop")).unwrap();
+        let found = inputs(dir.path().to_str().unwrap(), &options).unwrap();
+        let paths: Vec<_> = found.iter().map(|input| input.path.clone().unwrap()).collect();
+        assert_eq!(paths, data.map(|name| dir.path().join(name)));
+        assert_eq!(found[2].columns, Columns::of(&[("y", Some("1")), ("m", Some("2"))]));
+        let warnings = options.warnings();
+        assert!(matches!(&warnings[..], [a, b] if a.contains("loop") && b.contains("_x.csv")));
     }
 
     #[test]
-    fn a_directory_that_cannot_be_read_as_it_is_says_why() {
+    fn an_empty_directory_is_an_error() {
         let dir = TempDir::new().unwrap();
-        let path = dir.path().to_str().unwrap();
-        assert!(inputs(path, None).unwrap_err().to_string().contains("no input files in"));
-        fs::write(dir.path().join("data.bin"), "x").unwrap();
-        assert!(inputs(path, None).unwrap_err().to_string().contains("add --format"));
-        let lines = inputs(path, Some(InputFormat::Lines)).unwrap();
-        assert_eq!(lines[0].format, InputFormat::Lines);
-    }
-
-    #[test]
-    fn a_file_without_an_ending_has_lines() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        let found = inputs(file.path().to_str().unwrap(), None).unwrap();
-        assert_eq!(found[0].format, InputFormat::Lines);
-        assert_eq!(inputs("-", None).unwrap()[0].bytes, None);
+        let error = inputs(dir.path().to_str().unwrap(), &Options::for_test(&[])).unwrap_err();
+        assert!(error.to_string().contains("no input files in"));
     }
 }

@@ -8,8 +8,11 @@
 
 mod bench;
 mod cluster;
+mod exports;
 mod files;
 mod groups;
+mod import_files;
+mod json_files;
 mod records;
 mod settings;
 mod topics;

@@ -106,7 +106,7 @@ fn a_record_that_is_too_large_is_named_and_those_before_it_are_written() {
     let file = dir.path().join("rows.txt");
     std::fs::write(&file, format!("first\nsecond\n{}\nfourth\n", "x".repeat(2 << 20))).unwrap();
     let refused = broker.run(&["produce", topic, &file.display().to_string()]);
-    assert_eq!(refused.status.code(), Some(1));
+    assert_eq!(refused.status.code(), Some(4));
     assert!(error(&refused).contains("rows.txt:3: "), "{}", error(&refused));
     assert_eq!(broker.ok(&["consume", topic, "--from-beginning"]), "first\nsecond\n");
 }

@@ -1,0 +1,116 @@
+//! What `jangbu produce` does before and after a format's reader: directories, pipes, size limits, dry runs and warnings.
+
+use std::io::Write;
+
+use flate2::write::GzEncoder;
+use serde_json::json;
+use tempfile::TempDir;
+
+use super::{Broker, assert_ended, error, lines};
+
+/// Writes a file and returns its path.
+fn file(dir: &TempDir, name: &str, bytes: impl AsRef<[u8]>) -> String {
+    let path = dir.path().join(name);
+    std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+    std::fs::write(&path, bytes).unwrap();
+    path.display().to_string()
+}
+
+fn gzip(text: &str) -> Vec<u8> {
+    let mut encoder = GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    encoder.write_all(text.as_bytes()).unwrap();
+    encoder.finish().unwrap()
+}
+
+fn records(broker: &Broker) -> String {
+    broker.ok(&["consume", &broker.name, "--from-beginning", "-f", "%k %s\\n"])
+}
+
+#[test]
+fn a_hive_directory_adds_its_columns_and_one_can_be_the_key() {
+    let (broker, dir) = (Broker::get(), TempDir::new().unwrap());
+    file(&dir, "day=1/a.csv.gz", gzip("n\nx\n"));
+    file(&dir, "day=2/b.jsonl", "{\"n\":\"y\"}\n");
+    broker.ok(&["produce", broker.topic(1), dir.path().to_str().unwrap(), "--key", "day"]);
+    assert_eq!(records(&broker), "1 {\"n\":\"x\",\"day\":\"1\"}\n2 {\"n\":\"y\",\"day\":\"2\"}\n");
+}
+
+#[test]
+fn a_file_of_unknown_format_in_a_directory_stops_the_load_before_it_begins() {
+    let (broker, dir) = (Broker::get(), TempDir::new().unwrap());
+    file(&dir, "a.jsonl", "{}\n");
+    file(&dir, "z/notes.md", "hello\n");
+    let output = broker.run(&["produce", broker.topic(1), dir.path().to_str().unwrap()]);
+    assert_ended(&output, 4, "notes.md: cannot infer the format");
+    assert_eq!(records(&broker), "");
+}
+
+#[test]
+fn standard_input_is_unpacked_and_decoded_like_a_file() {
+    let broker = Broker::get();
+    let mut child = broker.spawn(&["produce", broker.topic(1), "--key-separator", ":"]);
+    child.stdin.take().unwrap().write_all(&gzip("\u{feff}en:hi\rko:안녕\r\r")).unwrap();
+    let output = child.wait_with_output().unwrap();
+    assert!(output.status.success(), "{}", error(&output));
+    assert_eq!(records(&broker), "en hi\nko 안녕\n");
+}
+
+#[test]
+fn a_truncated_archive_fails_and_the_summary_counts_the_whole_rows_before_the_cut() {
+    let (broker, dir) = (Broker::get(), TempDir::new().unwrap());
+    let text: String = (0..50_000).map(|row| format!("row {row} ends\n")).collect();
+    let packed = gzip(&text);
+    let path = file(&dir, "rows.log.gz", &packed[..packed.len() / 2]);
+    let output = broker.run(&["produce", broker.topic(1), &path, "--json"]);
+    assert_eq!(output.status.code(), Some(4), "{}", error(&output));
+    assert!(error(&output).contains("gzip data is truncated"), "{}", error(&output));
+    let written = broker.ok(&["consume", &broker.name, "--from-beginning"]);
+    assert!(!written.is_empty() && text.starts_with(&written));
+    let summary = lines(&String::from_utf8(output.stdout).unwrap());
+    assert_eq!(summary[0]["records"], written.lines().count());
+}
+
+#[test]
+fn the_size_limit_is_that_of_the_topic() {
+    let (broker, dir) = (Broker::get(), TempDir::new().unwrap());
+    let load = |limit: usize, bytes: usize| {
+        let (topic, config) =
+            (format!("{}-{bytes}", broker.name), format!("max.message.bytes={limit}"));
+        broker.ok(&["topic", "create", &topic, "--config", &config]);
+        broker.run(&["produce", &topic, &file(&dir, "a.txt", "x".repeat(bytes))])
+    };
+    assert!(load(100, 32).status.success());
+    assert_ended(&load(100, 33), 4, "a.txt:1: the row exceeds the limit of 100 bytes");
+    assert!(load(3 << 20, 2 << 20).status.success());
+}
+
+#[test]
+fn a_dry_run_shows_the_first_records_checks_the_others_and_creates_no_topic() {
+    let (broker, dir) = (Broker::get(), TempDir::new().unwrap());
+    let rows: String = (0..30).map(|row| format!("k{row}:v{row}\n")).collect();
+    let path = file(&dir, "a.txt", &rows);
+    let args = ["produce", &broker.name, &path, "--key-separator", ":", "--dry-run", "--json"];
+    let printed = lines(&broker.ok(&args));
+    assert_eq!((printed.len(), &printed[9]["key"]), (11, &json!("k9")));
+    assert_eq!((&printed[10]["checked"], &printed[10]["records"]), (&json!(30), &json!(0)));
+    file(&dir, "a.txt", rows + "bad\n");
+    let output = broker.run(&args);
+    assert_eq!(output.status.code(), Some(4));
+    assert!(error(&output).contains("a.txt:31: "), "{}", error(&output));
+    assert!(!broker.ok(&["topic", "list"]).contains(&broker.name));
+}
+
+#[test]
+fn timestamps_past_the_retention_get_a_warning() {
+    let broker = Broker::get();
+    let load = |topic: &str| {
+        let record = r#"{"timestamp":1000,"value":"old","headers":[]}"#;
+        let output = broker.feed(&["produce", topic, "--format", "json"], record);
+        assert!(output.status.success(), "{}", error(&output));
+        error(&output).contains("retention.ms")
+    };
+    assert!(load(&broker.name), "the topic is created with the default retention");
+    let kept = format!("{}-kept", broker.name);
+    broker.ok(&["topic", "create", &kept, "--config", "retention.ms=-1"]);
+    assert!(!load(&kept));
+}
