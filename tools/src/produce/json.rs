@@ -1,31 +1,76 @@
-//! A line that is a JSON object: a record, or else sent as it is, with one of its fields as the key.
+//! The JSON reader. Each object is an exported record, or else the value of a record, with one of its fields as the key.
+//!
+//! Strings and numbers are never re-encoded. Not here: where a document ends (`json/documents.rs`).
+
+mod documents;
+mod envelope;
+mod scan;
 
 use std::fmt;
 
 use bytes::Bytes;
 use jangbu_client::Record;
-use jangbu_schemas::frame::{KEY_HEADER, VALUE_HEADER};
 use serde::de::{DeserializeSeed, Error, IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
-use super::input::{Bad, Row};
+use self::documents::{Documents, Rules};
+use super::encode::Encoder;
+use super::input::{Bad, ENCODING_HINT, Options, Reader, Row, Text};
 use super::records;
 
-pub(super) fn row(text: Vec<u8>, key: Option<&str>, line: u64) -> Result<Row, Bad> {
-    parsed(text, key, line).map(|(row, _)| row).map_err(|reason| (line, reason))
+struct JsonRows {
+    documents: Documents<Text>,
+    is_live: bool,
+    options: Options,
 }
 
-/// The row, and whether it is an exported record.
+/// Reads JSON Lines, arrays of objects, and indented or concatenated objects.
+pub(super) fn open(text: Text, options: &Options) -> anyhow::Result<Box<dyn Reader>> {
+    // Under any other schema, an array may be a value itself.
+    let splits_arrays = options.encoder.as_deref().is_none_or(|encoder| {
+        !encoder.has_value_schema() || (encoder.has_record_schema() && !encoder.accepts(b"[]"))
+    });
+    let rules =
+        Rules { splits_arrays, bytes_max: options.row_bytes_max, too_long: options.too_long() };
+    let is_live = text.is_live();
+    let documents = Documents::new(text, rules);
+    Ok(Box::new(JsonRows { documents, is_live, options: options.clone() }))
+}
+
+impl Reader for JsonRows {
+    fn next(&mut self) -> Result<Option<Row>, Bad> {
+        self.documents.next(|text, line| row(text, line, &self.options))
+    }
+
+    fn is_at_hand(&self) -> bool {
+        !self.is_live || self.documents.is_buffered()
+    }
+}
+
+fn row(mut text: Vec<u8>, line: u64, options: &Options) -> Result<Row, String> {
+    let encoder = options.encoder.as_deref();
+    if !options.columns.is_empty() && text.trim_ascii_start().starts_with(b"{") {
+        let may_be_export = options.key().is_none() && encoder.is_none_or(Encoder::takes_exports);
+        if !(may_be_export && envelope::record(utf8(&text)?, line)?.is_some()) {
+            options.columns.append_to(&mut text)?;
+        }
+    }
+    match encoder {
+        Some(encoder) => encoder.json_line(text, line),
+        None => parsed(text, options.key(), line).map(|(row, _)| row),
+    }
+}
+
+/// The row of an object, and whether it is an exported record.
 pub(super) fn parsed(text: Vec<u8>, key: Option<&str>, line: u64) -> Result<(Row, bool), String> {
-    let object = std::str::from_utf8(&text).map_err(no_object)?;
-    // Most lines are no records: only those with headers are looked at twice.
-    let ([found], _) = fields(object, [key.unwrap_or("headers")])?;
-    let key = match (key, found) {
-        (Some(_), Some(value)) => bytes(value)?,
-        (Some(column), None) => return Err(format!("missing field {column:?}")),
-        (None, None) => None,
-        (None, Some(_)) => match record(object, line)? {
+    let object = utf8(&text)?;
+    let key = match key {
+        Some(name) => match fields(object, &[name], true)? {
+            Some([Some(value)]) => bytes(value)?,
+            _ => return Err(format!("missing field {name:?}")),
+        },
+        None => match envelope::record(object, line)? {
             Some(record) => return Ok((record, true)),
             None => None,
         },
@@ -34,36 +79,19 @@ pub(super) fn parsed(text: Vec<u8>, key: Option<&str>, line: u64) -> Result<(Row
     Ok((Row { record, partition: None, line }, false))
 }
 
-/// The record that an object with headers is, if it is one.
-fn record(object: &str, line: u64) -> Result<Option<Row>, String> {
-    let (found, has_others) = fields(object, records::FIELDS)?;
-    let field = |wanted: &str| {
-        let mut named = records::FIELDS.iter().zip(found);
-        named.find_map(|(name, value)| value.filter(|_| *name == wanted))
-    };
-    if has_others || field("value").is_none() {
-        return Ok(None);
-    }
-    // What `consume --decode` has decoded is JSON, even if it is a string or null.
-    let is_decoded = |name: &str| match name {
-        "key" => field("key_schema_id").is_some(),
-        "value" => field("value_schema_id").is_some(),
-        _ => false,
-    };
-    let mut row = records::row(line, |name| match field(name) {
-        Some(json) if is_decoded(name) => Ok(Some(Bytes::copy_from_slice(json.get().as_bytes()))),
-        other => other.map_or(Ok(None), bytes),
-    })?;
-    for (name, header) in [("key", KEY_HEADER), ("value", VALUE_HEADER)] {
-        if is_decoded(name) {
-            records::drop_header(&mut row.record, header);
-        }
-    }
-    Ok(Some(row))
+fn utf8(text: &[u8]) -> Result<&str, String> {
+    std::str::from_utf8(text)
+        .map_err(|_| format!("invalid JSON object: the text is not UTF-8; {ENCODING_HINT}"))
 }
 
-fn no_object(error: impl fmt::Display) -> String {
-    format!("invalid JSON object: {error}")
+fn no_object(error: serde_json::Error) -> String {
+    // The parser counts lines from the start of the object.
+    let cause = error.to_string().replace(" at line 1 column ", " at column ");
+    let hint = match error.is_data() {
+        true => "; to send other values, use --format lines with one value per line",
+        false => "",
+    };
+    format!("invalid JSON object: {cause}{hint}")
 }
 
 /// What a value stands for: nothing, text, bytes that `consume` wrote, and else what is written there. Numbers, too: they may have
@@ -90,38 +118,44 @@ pub(super) fn bytes(value: &RawValue) -> Result<Option<Bytes>, String> {
     Ok(Some(Bytes::copy_from_slice(text.as_bytes())))
 }
 
-/// The values of some fields of an object, and whether it has others.
+/// Validates an object, and returns the values of the named fields. `None` if it has others and they are not allowed.
 fn fields<'de, const N: usize>(
     object: &'de str,
-    names: [&str; N],
-) -> Result<([Option<&'de RawValue>; N], bool), String> {
+    names: &[&str; N],
+    allows_others: bool,
+) -> Result<Option<[Option<&'de RawValue>; N]>, String> {
     let mut object = serde_json::Deserializer::from_str(object);
-    let found = object.deserialize_map(FieldsOf(names)).map_err(no_object)?;
+    let found = object.deserialize_map(FieldsOf { names, allows_others }).map_err(no_object)?;
     object.end().map_err(no_object)?;
     Ok(found)
 }
 
-/// Takes the values of the fields with these names. Others are only looked at for whether they are JSON.
-struct FieldsOf<'a, const N: usize>([&'a str; N]);
+struct FieldsOf<'a, const N: usize> {
+    names: &'a [&'a str; N],
+    allows_others: bool,
+}
 
 impl<'de, const N: usize> Visitor<'de> for FieldsOf<'_, N> {
-    type Value = ([Option<&'de RawValue>; N], bool);
+    type Value = Option<[Option<&'de RawValue>; N]>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("an object")
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<Self::Value, A::Error> {
-        let (mut found, mut has_others) = ([None; N], false);
-        while let Some(place) = fields.next_key_seed(PlaceIn(&self.0))? {
+        let mut found = [None; N];
+        while let Some(place) = fields.next_key_seed(PlaceIn(self.names))? {
             if let Some(place) = place {
                 found[place] = Some(fields.next_value()?);
-            } else {
-                has_others = true;
-                fields.next_value::<IgnoredAny>()?;
+                continue;
+            }
+            fields.next_value::<IgnoredAny>()?;
+            if !self.allows_others {
+                while fields.next_entry::<IgnoredAny, IgnoredAny>()?.is_some() {}
+                return Ok(None);
             }
         }
-        Ok((found, has_others))
+        Ok(Some(found))
     }
 }
 
@@ -150,7 +184,24 @@ impl<const N: usize> Visitor<'_> for PlaceIn<'_, N> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Record, Row, row};
+    use super::{Bad, Options, Record, Row, Text, open, parsed};
+    use crate::produce::input::Columns;
+
+    fn row(text: Vec<u8>, key: Option<&str>, line: u64) -> Result<Row, Bad> {
+        parsed(text, key, line).map(|(row, _)| row).map_err(|reason| (line, reason))
+    }
+
+    #[test]
+    fn partition_columns_are_added_to_data_but_not_to_exported_records() {
+        let mut options = Options::for_test(&[]);
+        options.columns = Columns::of(&[("year", Some("2026"))]);
+        let text = Text::of(r#"[{"id": 1}, {"value": "v", "headers": []}]"#);
+        let mut rows = open(text, &options).unwrap();
+        for expected in [r#"{"id":1,"year":"2026"}"#, "v"] {
+            assert_eq!(rows.next().unwrap().unwrap().record.value, Some(expected.into()));
+        }
+        assert_eq!(rows.next(), Ok(None));
+    }
 
     fn key_of(text: &str, key: Option<&str>) -> Result<Option<String>, String> {
         let row = row(text.into(), key, 1).map_err(|(_, reason)| reason)?;
@@ -187,7 +238,7 @@ mod tests {
         let key = Some(vec![0xff].into());
         let record = Record { key, timestamp_ms: Some(5), ..Record::default() };
         assert_eq!(read, Row { record, partition: Some(3), line: 1 });
-        let others = [line.replace("offset", "n"), line.replace(r#","headers":[]"#, "")];
+        let others = [line.replace("offset", "n"), line.replace("headers", "h")];
         for other in others {
             assert_eq!(key_of(&other, None), Ok(None));
         }
@@ -197,7 +248,7 @@ mod tests {
             "with --key it is a value"
         );
         let wrong = row(line.replace("5", "\"now\"").into(), None, 1).unwrap_err();
-        assert_eq!(wrong, (1, "timestamp \"now\" is not a number".to_owned()));
+        assert_eq!(wrong, (1, "timestamp \"now\" is not a number or an RFC 3339 time".to_owned()));
     }
 
     #[test]

@@ -7,10 +7,12 @@ use std::str::FromStr;
 
 use bytes::Bytes;
 use jangbu_client::{Header, Record};
+use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::input::Row;
 use super::json;
+use crate::timestamp::Timestamp;
 
 /// What `consume` writes of a record.
 pub(super) const FIELDS: [&str; 10] = [
@@ -42,7 +44,7 @@ pub(super) fn row(
         key: field("key")?,
         value: field("value")?,
         headers: field("headers")?.map_or(Ok(Vec::new()), |text| headers(&text))?,
-        timestamp_ms: number("timestamp", field("timestamp")?)?,
+        timestamp_ms: field("timestamp")?.map(|text| timestamp_ms(&text)).transpose()?,
     };
     Ok(Row { record, partition: number("partition", field("partition")?)?, line })
 }
@@ -58,18 +60,36 @@ fn number<T: FromStr>(name: &str, text: Option<Bytes>) -> Result<Option<T>, Stri
     text.parse().map(Some).map_err(|_| format!("{name} {text:?} is not a number"))
 }
 
-/// Headers are pairs of name and value, or an object where no name occurs twice.
+fn timestamp_ms(text: &[u8]) -> Result<i64, String> {
+    let text = String::from_utf8_lossy(text);
+    let parsed = text.parse().or_else(|_| text.parse().map(|Timestamp(ms)| ms));
+    parsed.map_err(|_| format!("timestamp {text:?} is not a number or an RFC 3339 time"))
+}
+
+/// A header as rpk writes it. The derived parser also takes `[name, value]`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Pair<'a> {
+    key: String,
+    #[serde(borrow)]
+    value: Option<&'a RawValue>,
+}
+
+/// Headers are a list of pairs, or an object where no name occurs twice.
 fn headers(text: &[u8]) -> Result<Vec<Header>, String> {
-    let pairs: serde_json::Result<Vec<(String, &RawValue)>> = match text.first() {
-        Some(b'{') => {
-            serde_json::from_slice(text).map(|object: BTreeMap<_, _>| object.into_iter().collect())
-        }
+    let pairs: serde_json::Result<Vec<Pair<'_>>> = match text.first() {
+        Some(b'{') => serde_json::from_slice(text).map(|object: BTreeMap<_, _>| {
+            object.into_iter().map(|(key, value)| Pair { key, value }).collect()
+        }),
         _ => serde_json::from_slice(text),
     };
     let pairs = pairs.map_err(|error| {
         format!("headers must be {{\"name\": \"value\"}} or [[\"name\", \"value\"]]: {error}")
     })?;
-    pairs.into_iter().map(|(name, value)| Ok(Header { name, value: json::bytes(value)? })).collect()
+    let header = |pair: Pair<'_>| {
+        Ok(Header { name: pair.key, value: pair.value.map_or(Ok(None), json::bytes)? })
+    };
+    pairs.into_iter().map(header).collect()
 }
 
 /// The bytes that `consume` writes as this text, in base64.
@@ -123,6 +143,14 @@ mod tests {
         for wrong in ["Zg", "Zg=", "Z===", "====", "Zm9v=", "Zm 9", "Zm9-"] {
             assert!(from_base64(wrong).is_err(), "{wrong}");
         }
+    }
+
+    #[test]
+    fn a_timestamp_is_milliseconds_or_a_time() {
+        for text in ["1769860800123", "2026-01-31T12:00:00.123456Z"] {
+            assert_eq!(super::timestamp_ms(text.as_bytes()), Ok(1_769_860_800_123));
+        }
+        assert!(super::timestamp_ms(b"2026-01-31").is_err());
     }
 
     #[test]

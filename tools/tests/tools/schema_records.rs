@@ -257,3 +257,14 @@ fn a_terminal_gets_one_hint() {
     };
     assert_eq!((hints(""), hints("--decode")), (1, 0));
 }
+
+#[test]
+fn an_array_is_a_list_of_records_unless_the_schema_is_an_array() {
+    let Some(topic) = Topic::new(&[]) else { return };
+    topic.register("value", "avro", TRIP);
+    topic.register("list", "avro", r#"{"type": "array", "items": "int"}"#);
+    let trips = [json!({"id": 1, "city": "a"}), json!({"id": 2, "city": null})];
+    topic.ok("produce @ --schema @-value", &format!("{:#}", json!(trips)));
+    topic.ok("produce @ --schema @-list", "[1, 2]\n[\n3\n]\n");
+    assert_eq!(topic.decoded(), [trips, [json!([1, 2]), json!([3])]].concat());
+}
