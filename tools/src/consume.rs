@@ -5,6 +5,7 @@ mod export;
 mod group;
 pub(crate) mod print;
 pub(crate) mod template;
+pub(crate) mod terminal;
 
 use std::collections::BTreeMap;
 use std::fs;

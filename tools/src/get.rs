@@ -3,7 +3,7 @@
 mod encoded;
 mod spread;
 
-use std::io::{self, BufWriter, IsTerminal, Write};
+use std::io::{self, IsTerminal, Write};
 
 use bytes::Bytes;
 use jangbu_client::{Client, KeyAnswer, KeyQuery, KeySearch, Received};
@@ -11,6 +11,7 @@ use jangbu_client::{Client, KeyAnswer, KeyQuery, KeySearch, Received};
 use crate::cli::GetArgs;
 use crate::consume::decode::{self, Decoded, Decoder};
 use crate::consume::print::write_json;
+use crate::consume::terminal;
 use crate::output;
 use crate::topic::connect;
 use spread::Spread;
@@ -75,7 +76,7 @@ async fn look_up(
         return Err(missing(args, &search).into());
     }
     warn(search.warning(), json);
-    let mut out = BufWriter::new(io::stdout().lock());
+    let mut out = terminal::stdout();
     if args.history.is_some() {
         for found in &answer.records {
             history_line(&mut out, found, &decoder.decode(found).await?, json)?;
@@ -172,7 +173,7 @@ async fn list(
             topic.partitions.iter().map(|partition| partition.number).collect()
         }
     };
-    let mut out = BufWriter::new(io::stdout().lock());
+    let mut out = terminal::stdout();
     let (mut left, mut printed) = (args.count.unwrap_or(u64::MAX), 0_u64);
     let mut spread = (partitions.len() > 1).then(Spread::default);
     for partition in partitions {

@@ -21,9 +21,11 @@ Formats:
   hex        key, tab, value, newline, with the bytes in hexadecimal; - for a null key or value
   json       one object per line: topic, partition, offset, timestamp, key, value, headers;
              keys and values that are not UTF-8 are {\"base64\": \"...\"}, absent ones are null
+On a terminal, control characters in records are shown as escapes, except with raw.
 
 Files (--to):
-  .csv                      partition,offset,timestamp,key,value,headers; bytes that are not UTF-8 as base64:...
+  .csv                      partition,offset,timestamp,key,value,headers; bytes that are not UTF-8, and text that a
+                            spreadsheet would run as a formula, as base64:...
   .json .jsonl .ndjson      same as --format json
   .parquet                  a directory of Parquet files with the same columns; keys and values are binary
 

@@ -13,7 +13,8 @@ The topic must be compacted (cleanup.policy=compact) or have jangbu.key.index=tr
 producer's partitioner does not matter. If the key exists in several partitions, the record with the latest timestamp is
 printed, with a warning on standard error. --partitioner or --partition queries a single partition, which is faster.
 
-The value is printed unchanged, followed by a newline on a terminal. The exit code is 5 if the key is absent or deleted.
+The value is printed unchanged; a terminal gets control characters as escapes, and a newline at the end.
+The exit code is 5 if the key is absent or deleted.
 --history prints one line per record: offset, timestamp (ms), value. --prefix prints one line per key: key, value.
 
 With --key-schema, KEY is JSON and is encoded with that subject's schema. A string needs no quotes, and a record with one

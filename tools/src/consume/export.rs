@@ -8,6 +8,7 @@
 //!   wanted.
 //! - One run at a time writes a file: it holds a lock on it.
 
+mod csv;
 mod parquet;
 mod table;
 mod text;
@@ -48,6 +49,9 @@ struct Kept {
     end: u64,
     /// The offset that comes next, by partition.
     next: BTreeMap<i32, i64>,
+    /// The offset at which the export began, for the partitions where that is not 0.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    first: BTreeMap<i32, i64>,
     /// Whether the records are decoded.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     decoded: bool,
@@ -134,6 +138,45 @@ impl Kept {
         }
         Ok(())
     }
+
+    /// Moves the start of each span to where the export continues.
+    ///
+    /// # Errors
+    /// If a flag asks for records before the start of an export that has records already.
+    fn place(
+        &mut self,
+        args: &ConsumeArgs,
+        to: &Path,
+        style: Option<Style>,
+        spans: &mut Spans,
+    ) -> anyhow::Result<()> {
+        let names_start = args.from_beginning || args.offset.is_some() || args.timestamp.is_some();
+        let has_header = style == Some(Style::Csv) && !self.decoded;
+        let has_records = self.end > if has_header { text::header_bytes() } else { 0 };
+        for (&partition, span) in spans {
+            let next = self.next.get(&partition).copied();
+            match next.filter(|next| has_records || !names_start || *next <= span.start) {
+                Some(next) => {
+                    let first = self.first.get(&partition).copied().unwrap_or(0);
+                    if names_start && span.start < first {
+                        bail!(
+                            "{} begins at offset {first} of partition {partition}, so it cannot be resumed from offset {}; \
+                             export to another file, or resume without --from-beginning, --offset and --timestamp",
+                            to.display(),
+                            span.start
+                        );
+                    }
+                    span.start = next;
+                }
+                None => {
+                    self.next.insert(partition, span.start);
+                    self.first.insert(partition, span.start);
+                }
+            }
+        }
+        self.first.retain(|_, first| *first > 0);
+        Ok(())
+    }
 }
 
 impl Export {
@@ -179,14 +222,13 @@ impl Export {
                 id: topic.id(),
                 end: 0,
                 next: BTreeMap::new(),
+                first: BTreeMap::new(),
                 decoded: args.decode,
                 read_committed: args.isolation == IsolationLevel::ReadCommitted,
                 columns: None,
             },
         };
-        for (partition, span) in spans {
-            span.start = *kept.next.entry(*partition).or_insert(span.start);
-        }
+        kept.place(args, to, style, spans)?;
         let cannot = || format!("cannot write {}", to.display());
         let file = Out::open(file, to, style, &kept, json).with_context(cannot)?;
         let export =

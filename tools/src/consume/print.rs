@@ -10,11 +10,12 @@ use serde_json::{Value, json};
 
 use super::decode::Decoded;
 use super::template::Template;
+use super::terminal::{self, Escaping};
 use crate::cli::{ConsumeArgs, OutputFormat};
 
 /// Prints records, buffered.
 pub(crate) struct Printer {
-    out: BufWriter<Stdout>,
+    out: Escaping<BufWriter<Stdout>>,
     how: How,
 }
 
@@ -31,7 +32,7 @@ impl Printer {
             Some(template) => How::Template(template.clone()),
             None => How::Format(args.format.unwrap_or(default)),
         };
-        Self { out: BufWriter::with_capacity(1 << 16, io::stdout()), how }
+        Self { out: terminal::stdout(), how }
     }
 
     /// Prints one record.
@@ -50,7 +51,7 @@ impl Printer {
                 self.out.write_all(record.value.as_deref().unwrap_or_default())?
             }
             OutputFormat::Raw => {
-                return self.out.write_all(record.value.as_deref().unwrap_or_default());
+                return self.out.raw().write_all(record.value.as_deref().unwrap_or_default());
             }
             OutputFormat::Hex => {
                 hex(&mut self.out, record.key.as_deref())?;

@@ -6,6 +6,8 @@ use std::str::FromStr;
 use bytes::Bytes;
 use jangbu_client::Received;
 
+use super::terminal::Escaping;
+
 /// What is printed, piece by piece.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Template(Vec<Piece>);
@@ -102,11 +104,11 @@ impl Piece {
         })
     }
 
-    fn write(&self, out: &mut impl Write, received: &Received) -> io::Result<()> {
+    fn write(&self, out: &mut Escaping<impl Write>, received: &Received) -> io::Result<()> {
         let record = &received.record;
         let bytes = |field: &Option<Bytes>| field.clone().unwrap_or_default();
         match self {
-            Self::Text(text) => out.write_all(text),
+            Self::Text(text) => out.raw().write_all(text),
             Self::Topic => write!(out, "{}", received.topic),
             Self::Partition => write!(out, "{}", received.partition),
             Self::Offset => write!(out, "{}", received.offset),
@@ -123,7 +125,7 @@ impl Piece {
             Self::KeyLength => write!(out, "{}", length(&record.key)),
             Self::Value => out.write_all(&bytes(&record.value)),
             Self::ValueLength => write!(out, "{}", length(&record.value)),
-            Self::ValueLengthBytes => out.write_all(&length(&record.value).to_be_bytes()),
+            Self::ValueLengthBytes => out.raw().write_all(&length(&record.value).to_be_bytes()),
         }
     }
 }
@@ -138,7 +140,11 @@ impl Template {
     ///
     /// # Errors
     /// When `out` cannot be written.
-    pub(crate) fn write(&self, out: &mut impl Write, received: &Received) -> io::Result<()> {
+    pub(crate) fn write(
+        &self,
+        out: &mut Escaping<impl Write>,
+        received: &Received,
+    ) -> io::Result<()> {
         self.0.iter().try_for_each(|piece| piece.write(out, received))
     }
 }
@@ -147,13 +153,13 @@ impl Template {
 mod tests {
     use jangbu_client::{Header, Received, Record};
 
-    use super::Template;
+    use super::{Escaping, Template};
 
     fn printed(template: &str, record: Record) -> Vec<u8> {
         let received = Received { topic: "t".into(), partition: 3, offset: 42, record };
-        let mut out = Vec::new();
+        let mut out = Escaping::new(Vec::new(), true);
         template.parse::<Template>().unwrap().write(&mut out, &received).unwrap();
-        out
+        out.raw().clone()
     }
 
     #[test]
@@ -179,6 +185,12 @@ mod tests {
             assert_eq!(printed(template, record()), expected, "{template}");
         }
         assert_eq!(printed("%k%K|%s%S|%T", Record::default()), b"-1|-1|-1");
+    }
+
+    #[test]
+    fn on_a_terminal_the_record_is_escaped_but_the_template_is_not() {
+        let record = Record { value: Some("\x1b".into()), ..Record::default() };
+        assert_eq!(printed("\\x1b[1m%s %S", record), b"\x1b[1m\\u001b 1");
     }
 
     #[test]

@@ -176,6 +176,7 @@ impl Table {
                 Some(index) if index < self.written.unwrap_or(0) => {}
                 Some(index) => self.fields[index].kind = widen(self.fields[index].kind, kind),
                 None if COLUMNS.contains(&&*name) || name.is_empty() => {}
+                None if !self.is_parquet() && !csv::is_safe_name(&name) => {}
                 None if can_grow && self.fields.len() < FIELDS_MAX => {
                     self.fields.push(Field { name, kind });
                 }

@@ -7,6 +7,7 @@ use jangbu_client::Received;
 use jangbu_server::bytes_in_json::{base64, text_or_base64};
 use serde_json::Value;
 
+use super::csv;
 use crate::consume::decode::Decoded;
 use crate::consume::print::write_json;
 
@@ -55,11 +56,7 @@ impl Text {
                 write_json(&mut self.out, received, decoded)?;
                 self.out.write_all(b"\n")
             }
-            Style::Csv => {
-                let mut line = csv::WriterBuilder::new().from_writer(&mut self.out);
-                line.write_record(cells(received))?;
-                line.flush()
-            }
+            Style::Csv => csv::line(&mut self.out, cells(received).iter().map(Option::as_deref)),
         }
     }
 
@@ -71,20 +68,22 @@ impl Text {
     }
 }
 
-fn cells(received: &Received) -> [String; 6] {
+fn cells(received: &Received) -> [Option<String>; 6] {
     let record = &received.record;
-    let headers = match record.headers.is_empty() {
-        true => String::new(),
-        false => headers(received).to_string(),
-    };
+    let content = |bytes: &bytes::Bytes| csv::inert(cell(Some(bytes)));
     [
-        received.partition.to_string(),
-        received.offset.to_string(),
-        record.timestamp_ms.map_or(String::new(), |ms| ms.to_string()),
-        cell(record.key.as_ref()),
-        cell(record.value.as_ref()),
-        headers,
+        Some(received.partition.to_string()),
+        Some(received.offset.to_string()),
+        record.timestamp_ms.map(|ms| ms.to_string()),
+        record.key.as_ref().map(content),
+        record.value.as_ref().map(content),
+        (!record.headers.is_empty()).then(|| headers(received).to_string()),
     ]
+}
+
+/// The length of a CSV export of stored records that has only its header.
+pub(super) fn header_bytes() -> u64 {
+    HEADER.iter().map(|name| name.len() as u64 + 1).sum()
 }
 
 /// Headers as pairs of name and value.

@@ -109,3 +109,25 @@ fn no_field_of_any_version_is_lost() {
     let raw = topic.run("consume @ --resume --to %/out.csv", "");
     assert!(stderr(&raw).contains("was exported with --decode"), "{}", stderr(&raw));
 }
+
+#[test]
+fn a_decoded_csv_export_has_no_formula_and_is_restored_exactly() {
+    let Some(topic) = Topic::new(&[]) else { return };
+    let properties =
+        json!({"@type": {"type": "string"}, "=A1": {"type": "string"}, "n": {"type": "integer"}});
+    let schema = json!({"type": "object", "properties": properties});
+    topic.register("value", "json", &schema.to_string());
+    let value = json!({"@type": "=1+1", "=A1": "+x", "n": -5});
+    topic.ok("produce @ --schema @-value --key =A1", &value.to_string());
+    topic.ok("consume @ --from-beginning --decode --to %/out.csv", "");
+
+    let mut file = csv::Reader::from_path(topic.files.path().join("out.csv")).unwrap();
+    let names = file.headers().unwrap().clone();
+    let cells = file.records().next().unwrap().unwrap();
+    let cell = |wanted| names.iter().position(|name| name == wanted).map(|index| &cells[index]);
+    let expected = [Some("base64:K3g="), Some("'=1+1"), None, Some("-5")];
+    assert_eq!(["_key", "@type", "=A1", "n"].map(cell), expected);
+
+    topic.ok("produce @ %/out.csv --schema @-value", "");
+    assert_eq!(topic.decoded(), [value.clone(), value]);
+}

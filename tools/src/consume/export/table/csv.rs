@@ -1,8 +1,17 @@
-//! Rows of a table as CSV. Null is an empty cell and an empty string is `""`, as PostgreSQL writes them.
+//! Rows of a table as CSV.
+//!
+//! A field that a spreadsheet would evaluate gets an apostrophe in its column, and its exact value goes to `_extra`.
 
 use std::io::{self, Write};
 
-use super::{COLUMNS, Extras, Field, LEADING, Row, cell};
+use super::{COLUMNS, Extras, Field, LEADING, Members, Row, cell};
+use crate::consume::export::csv::{inert, is_formula, line};
+
+/// Whether a field's name can be a cell of the header. A name like `@timestamp` calls no function.
+pub(super) fn is_safe_name(name: &str) -> bool {
+    let is_word = |rest: &str| rest.chars().all(|letter| letter.is_alphanumeric() || letter == '_');
+    !is_formula(name) || name.strip_prefix('@').is_some_and(is_word)
+}
 
 pub(super) fn write(
     out: &mut impl Write,
@@ -22,29 +31,23 @@ pub(super) fn write(
             Some(row.partition.to_string()),
             Some(row.offset.to_string()),
             row.timestamp_ms.map(|ms| ms.to_string()),
-            row.key.clone(),
+            row.key.clone().map(inert),
         ];
-        let values = fields.iter().map(|field| members.remove(&field.name));
-        cells.extend(values.map(|value| value.filter(|json| json.get() != "null").map(cell::text)));
-        let extra = extras.cell(&members)?;
-        let trailing = [&row.key_schema_id, &row.schema_id, &row.headers, &row.value, &extra];
+        cells.extend(fields.iter().map(|field| take(&mut members, &field.name)));
+        let (value, extra) = (row.value.clone().map(inert), extras.cell(&members)?);
+        let trailing = [&row.key_schema_id, &row.schema_id, &row.headers, &value, &extra];
         line(out, cells.iter().chain(trailing).map(Option::as_deref))?;
     }
     Ok(())
 }
 
-fn line<'a>(out: &mut impl Write, cells: impl Iterator<Item = Option<&'a str>>) -> io::Result<()> {
-    for (index, cell) in cells.enumerate() {
-        if index > 0 {
-            out.write_all(b",")?;
-        }
-        match cell {
-            None => {}
-            Some(text) if text.is_empty() || text.contains([',', '"', '\r', '\n']) => {
-                write!(out, "\"{}\"", text.replace('"', "\"\""))?;
-            }
-            Some(text) => out.write_all(text.as_bytes())?,
-        }
+/// The cell of a member, which is removed if the cell holds it exactly.
+fn take(members: &mut Members<'_>, name: &str) -> Option<String> {
+    let (name, json) = members.remove_entry(name).filter(|(_, json)| json.get() != "null")?;
+    let text = cell::text(json);
+    if !is_formula(&text) {
+        return Some(text);
     }
-    out.write_all(b"\n")
+    members.insert(name, json);
+    Some(format!("'{text}"))
 }
