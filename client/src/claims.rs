@@ -41,12 +41,14 @@ enum Fault {
     TooManyTags,
 }
 
-/// Checks a response from its header on.
+/// Checks a response from its header on. Returns its `throttle_time_ms`, or 0 if it has none.
 ///
 /// # Errors
 /// [`Malformed`] when kafka-protocol must not see `bytes`.
-pub(crate) fn check(response: &Response, version: i16, bytes: &[u8]) -> Result<(), Malformed> {
-    Walker::new(bytes, version, response.is_flexible(version)).response(response)
+pub(crate) fn check(response: &Response, version: i16, bytes: &[u8]) -> Result<i32, Malformed> {
+    let mut walker = Walker::new(bytes, version, response.is_flexible(version));
+    walker.response(response)?;
+    Ok(walker.throttle_time_ms)
 }
 
 /// How a length or a count is written.
@@ -66,6 +68,7 @@ struct Walker<'a> {
     /// Lengths are variable-length integers, and structures end with tagged fields (KIP-482).
     flexible: bool,
     tags: usize,
+    throttle_time_ms: i32,
     /// The field being walked, for errors.
     field: &'static str,
     /// Where lengths and counts stand, for tests to forge.
@@ -81,6 +84,7 @@ impl<'a> Walker<'a> {
             version,
             flexible,
             tags: 0,
+            throttle_time_ms: 0,
             field: "header",
             #[cfg(test)]
             lengths: Vec::new(),
@@ -108,6 +112,10 @@ impl<'a> Walker<'a> {
         }
         self.field = field.name;
         match field.kind {
+            Kind::Fixed(4) if field.name == "throttle_time_ms" => {
+                self.throttle_time_ms = i32::from_be_bytes(self.array()?);
+                Ok(())
+            }
             Kind::Fixed(bytes) => self.take(bytes),
             Kind::Text => {
                 let length = self.length(Width::Two)?;

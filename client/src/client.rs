@@ -235,15 +235,10 @@ impl Client {
         isolation: Isolation,
     ) -> Result<i64> {
         let (topic, partition) = (&place.topic, place.partition);
-        let known = self.cluster.topic(Scope::Existing(topic)).await?;
-        let leader = match usize::try_from(partition).ok().and_then(|at| known.partitions.get(at)) {
-            Some(known) => known.leader,
-            None => {
-                let (topic, count) = (topic.to_string(), known.partitions.len());
-                return Err(Error::UnknownPartition { topic, partition, count });
-            }
-        };
-        let leader = leader
+        self.cluster.topic_with(topic, partition).await?;
+        let leader = self
+            .cluster
+            .leader(topic, partition)
             .ok_or_else(|| Error::refused(offsets_of(place), ErrorCode::LeaderNotAvailable))?;
         let connection = self.cluster.connection(leader).await?;
         let answer = connection.call(&offsets_request(topic, partition, at, isolation)).await?;

@@ -4,9 +4,13 @@
 //! - What is cached may be old. Whoever is told so by a broker calls [`Cluster::refresh`].
 //! - No lock is held while waiting for the network.
 //!
-//! Not here: trying again over and over (`retry` in `client.rs`, and the producer's and consumer's loops).
+//! Not here: choosing a connection (`connections.rs`), lagging brokers (`lag.rs`), and retries (`retry` in `client.rs`, and the
+//! producer's and consumer's loops).
 
-use std::collections::{HashMap, HashSet};
+mod connections;
+mod lag;
+
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -15,10 +19,14 @@ use kafka_protocol::messages::{MetadataRequest, MetadataResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
+use self::lag::Wanted;
 use crate::config::{Config, LONGEST};
 use crate::connection::Connection;
 use crate::error::About;
 use crate::{Error, ErrorCode, Result, Security};
+
+/// Deleted topics whose ids are remembered.
+const DELETED_MAX: usize = 256;
 
 /// The number of a broker in its cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -136,9 +144,20 @@ struct State {
     topics: HashMap<String, Arc<Topic>>,
     /// The names of `topics` by id.
     names: HashMap<Uuid, Arc<str>>,
+    /// The ids of the topics that this client deleted last, which a lagging broker may still list.
+    deleted: VecDeque<Uuid>,
 }
 
 impl State {
+    /// Takes new addresses, and closes connections whose address now belongs to another broker.
+    fn learn_addresses(&mut self, addresses: HashMap<BrokerId, String>) {
+        self.connections.retain(|(broker, _), connection| {
+            let is_at = |address: &String| address == connection.address();
+            addresses.get(broker).is_some_and(is_at) || !addresses.values().any(is_at)
+        });
+        self.addresses = addresses;
+    }
+
     fn learn(&mut self, mut topic: Topic) {
         if let Some(known) = self.topics.get(&topic.name) {
             topic.keep_newer(known);
@@ -211,10 +230,20 @@ impl Cluster {
     /// # Errors
     /// Those of the connection, and the error code of the one topic asked for.
     pub(crate) async fn refresh(&self, scope: Scope<'_>) -> Result<()> {
+        self.refresh_for(scope, 0).await
+    }
+
+    /// The same; other brokers are asked too if the one topic is unknown or has fewer than `partitions`.
+    async fn refresh_for(&self, scope: Scope<'_>, partitions: usize) -> Result<()> {
         let connection = self.any().await?;
         let is_first = self.state().addresses.is_empty();
         match connection.call(&metadata_request(scope)).await {
-            Ok(answer) => self.remember(answer, scope),
+            Ok(mut answer) => {
+                if let Scope::OrCreate(topic) | Scope::Existing(topic) = scope {
+                    answer = self.verify(answer, &connection, Wanted { topic, partitions }).await;
+                }
+                self.remember(answer, scope)
+            }
             Err(error) if is_first => {
                 Err(connection.diagnose(error, &self.config, &self.security).await)
             }
@@ -224,11 +253,12 @@ impl Cluster {
 
     fn remember(&self, answer: MetadataResponse, scope: Scope<'_>) -> Result<()> {
         let mut state = self.state();
-        state.addresses = answer
+        let addresses = answer
             .brokers
             .iter()
             .map(|broker| (BrokerId(broker.node_id.0), format_address(&broker.host, broker.port)))
             .collect();
+        state.learn_addresses(addresses);
         state.controller = Some(BrokerId(answer.controller_id.0));
         let (mut outcome, mut told) = (Ok(()), HashSet::new());
         for topic in answer.topics {
@@ -260,109 +290,17 @@ impl Cluster {
 
     /// Forgets a topic that was deleted.
     pub(crate) fn forget(&self, topic: &str) {
-        self.state().forget(topic);
+        let mut state = self.state();
+        if let Some(id) = state.topics.get(topic).map(|known| known.id).filter(|id| !id.is_nil()) {
+            state.deleted.truncate(DELETED_MAX - 1);
+            state.deleted.push_front(id);
+        }
+        state.forget(topic);
     }
 
     /// Whether the broker was among those that are there, when last asked.
     pub(crate) fn lists(&self, broker: BrokerId) -> bool {
         self.state().addresses.contains_key(&broker)
-    }
-
-    /// The open connection to a broker, if there is one.
-    pub(crate) fn open_connection(&self, broker: BrokerId, lane: Lane) -> Option<Arc<Connection>> {
-        let state = self.state();
-        state.connections.get(&(broker, lane)).filter(|found| found.is_alive()).cloned()
-    }
-
-    /// A connection to a broker for requests that are answered at once, opened if need be.
-    pub(crate) async fn connection(&self, broker: BrokerId) -> Result<Arc<Connection>> {
-        self.connection_for(broker, Lane::Quick).await
-    }
-
-    /// A connection to a broker, opened if need be.
-    pub(crate) async fn connection_for(
-        &self,
-        broker: BrokerId,
-        lane: Lane,
-    ) -> Result<Arc<Connection>> {
-        if let Some(connection) = self.open_connection(broker, lane) {
-            return Ok(connection);
-        }
-        let opened = Arc::new(self.open_own(broker).await?);
-        let mut state = self.state();
-        let known = state.connections.get(&(broker, lane)).filter(|known| known.is_alive());
-        Ok(known.cloned().unwrap_or_else(|| {
-            state.connections.insert((broker, lane), Arc::clone(&opened));
-            opened
-        }))
-    }
-
-    /// A connection that is shared with nobody.
-    pub(crate) async fn open_own(&self, broker: BrokerId) -> Result<Connection> {
-        let address = self.state().addresses.get(&broker).cloned();
-        let address = address.ok_or_else(|| Error::Unreachable {
-            about: None,
-            brokers: format!("broker {}", broker.0),
-            reason: "not in the cluster metadata".into(),
-        })?;
-        Connection::open(&address, &self.config, &self.security).await
-    }
-
-    /// A connection to the broker that changes topics, or to any if none is named.
-    pub(crate) async fn controller(&self) -> Result<Arc<Connection>> {
-        let controller = self.state().controller;
-        match controller.filter(|broker| broker.0 >= 0) {
-            Some(broker) => self.connection(broker).await,
-            None => self.any().await,
-        }
-    }
-
-    /// A connection to any broker: an open one, else a known one, else one of the bootstrap list.
-    pub(crate) async fn any(&self) -> Result<Arc<Connection>> {
-        if let Some(open) = self.any_open() {
-            return Ok(open);
-        }
-        let known: Vec<BrokerId> = self.state().addresses.keys().copied().collect();
-        for broker in known {
-            if let Ok(connection) = self.connection(broker).await {
-                return Ok(connection);
-            }
-        }
-        self.bootstrap().await
-    }
-
-    /// One of the open connections after the other: what one broker says may be old for long.
-    fn any_open(&self) -> Option<Arc<Connection>> {
-        let mut state = self.state();
-        state.turn = state.turn.wrapping_add(1);
-        let quick = state.connections.iter().filter(|((_, lane), _)| *lane == Lane::Quick);
-        let all = quick.map(|(_, connection)| connection).chain(&state.bootstrap);
-        let alive: Vec<_> = all.filter(|connection| connection.is_alive()).collect();
-        let turn = state.turn.checked_rem(alive.len())?;
-        alive.get(turn).map(|connection| Arc::clone(connection))
-    }
-
-    async fn bootstrap(&self) -> Result<Arc<Connection>> {
-        let mut reason = "no bootstrap address configured".to_owned();
-        let mut refused = None;
-        for address in &self.config.bootstrap {
-            match Connection::open(address, &self.config, &self.security).await {
-                Ok(connection) => {
-                    let connection = Arc::new(connection);
-                    self.state().bootstrap = Some(Arc::clone(&connection));
-                    return Ok(connection);
-                }
-                // It rejects the client, or is not a broker.
-                Err(error) if !error.is_retriable() => refused = Some(error),
-                Err(Error::Unreachable { reason: why, .. }) => reason = why,
-                Err(error) => reason = error.to_string(),
-            }
-        }
-        if let Some(error) = refused {
-            return Err(error);
-        }
-        let brokers = self.config.bootstrap.join(", ");
-        Err(Error::Unreachable { about: None, brokers, reason })
     }
 }
 

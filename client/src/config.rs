@@ -13,10 +13,10 @@ pub struct Config {
     pub bootstrap: Vec<String>,
     /// The name brokers log for this client. Default: `jangbu-client`.
     pub client_id: String,
-    /// Time for a connection, with its TLS handshake, version negotiation and login. Resolving the name may take `request_timeout` before
-    /// that. Default: 5 s.
+    /// Time for a connection to one address, with its TLS handshake, version negotiation and login. Resolving the name may take
+    /// `request_timeout` before that. Default: 5 s.
     pub connect_timeout: Duration,
-    /// Time for one request; a connection that exceeds it is given up. Default: 30 s.
+    /// Time for one request, counted from the end of any quota throttle; a connection that exceeds it is given up. Default: 30 s.
     pub request_timeout: Duration,
     /// Largest response that is read. A frame that claims more ends its connection. Default: 128 MiB.
     pub frame_bytes_max: usize,

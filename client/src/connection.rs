@@ -6,14 +6,16 @@
 //! - Once anything went wrong the connection is dead for good: every waiter and every later caller is
 //!   told the same reason. A request that timed out kills it too, since answers behind it are stuck.
 //!
-//! Not here: which broker to ask and when to try again (`cluster.rs`); TLS (`stream.rs`) and SASL (`login.rs`).
+//! Not here: which broker to ask and when to try again (`cluster.rs`); TLS (`stream.rs`), SASL (`login.rs`) and quotas (`throttle.rs`).
 
 mod dial;
 mod login;
 mod stream;
+mod throttle;
 mod writer;
 
 use std::collections::HashMap;
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
@@ -23,13 +25,14 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout_at;
 use tracing::Instrument;
 
 use self::login::Session;
 use self::stream::{ReadHalf, WriteHalf};
 use self::writer::Writer;
 use crate::claims::{self, layouts};
-use crate::config::Config;
+use crate::config::{Config, LONGEST};
 use crate::frame::Frames;
 use crate::metrics::{Count, Metrics};
 use crate::{Error, Result, Security};
@@ -73,6 +76,8 @@ struct State {
     death: Option<Arc<str>>,
     /// Whether TLS caused the death. With TLS 1.3, a rejected client certificate fails only the first read.
     is_tls_failure: bool,
+    /// When the last throttle ends or has ended.
+    throttle_end: Option<tokio::time::Instant>,
 }
 
 /// A request as it is written, in pieces, so that large ones are not copied together.
@@ -115,24 +120,45 @@ impl Connection {
         let limit = config.request_timeout.max(config.connect_timeout);
         let resolved = dial::resolve(address, limit).await;
         let resolved = resolved.map_err(|error| Error::unreachable(address, error))?;
-        let opening = async {
-            let halves = stream::open(address, resolved, security).await?;
+        // Boxed, so that the handshakes do not enlarge the future of every request.
+        Box::pin(Self::connect_to(address, resolved, config, security)).await
+    }
+
+    /// Logs in at the first of the `resolved` addresses that responds to ApiVersions. Each has the whole connect timeout.
+    async fn connect_to(
+        address: &str,
+        resolved: Vec<SocketAddr>,
+        config: &Config,
+        security: &Security,
+    ) -> Result<Self> {
+        let attempts: Vec<_> =
+            resolved.into_iter().map(|at| Self::greet(address, at, config, security)).collect();
+        let (mut connection, mut writer, deadline) = dial::first(address, attempts).await?;
+        let mut session = None;
+        if let Some(sasl) = &security.sasl {
+            let login = timeout_at(deadline, Session::open(&connection, &mut writer, sasl)).await;
+            session = Some(login.map_err(|_| no_response(address, config))??);
+        }
+        connection.tasks.push(tokio::spawn(writer.run(session)).abort_handle());
+        Ok(connection)
+    }
+
+    /// Connects to one address and negotiates versions. Also returns when its connect timeout ends.
+    async fn greet(
+        address: &str,
+        at: SocketAddr,
+        config: &Config,
+        security: &Security,
+    ) -> Result<(Self, Writer, tokio::time::Instant)> {
+        let deadline = tokio::time::Instant::now() + config.connect_timeout.min(LONGEST);
+        let greeting = async {
+            let halves = stream::open(address, vec![at], security).await?;
             let (mut connection, mut writer) = Self::start(halves, address, config);
             let negotiated = connection.negotiate(&mut writer).await;
             negotiated.map_err(|error| connection.shared.tls_failure().unwrap_or(error))?;
-            let session = match &security.sasl {
-                Some(sasl) => Some(Session::open(&connection, &mut writer, sasl).await?),
-                None => None,
-            };
-            connection.tasks.push(tokio::spawn(writer.run(session)).abort_handle());
-            Ok(connection)
+            Ok((connection, writer, deadline))
         };
-        // Boxed, so that the handshakes do not enlarge the future of every request.
-        let opened = tokio::time::timeout(config.connect_timeout, Box::pin(opening)).await;
-        let ms = config.connect_timeout.as_millis();
-        opened.unwrap_or_else(|_| {
-            Err(Error::unreachable(address, format!("no response within {ms} ms")))
-        })
+        timeout_at(deadline, greeting).await.unwrap_or_else(|_| Err(no_response(address, config)))
     }
 
     /// Connects without version negotiation and login, for the one request of jangbu's own that a starting broker serves.
@@ -167,6 +193,7 @@ impl Connection {
             outgoing: Some(outgoing),
             death: None,
             is_tls_failure: false,
+            throttle_end: None,
         };
         let shared = Arc::new(Shared {
             broker: address.to_owned(),
@@ -272,6 +299,11 @@ impl Connection {
         self.submit(request, Duration::ZERO)?.answer().await
     }
 
+    /// The `host:port` that it was opened for.
+    pub(crate) fn address(&self) -> &str {
+        &self.shared.broker
+    }
+
     /// Whether requests can still be sent.
     pub(crate) fn is_alive(&self) -> bool {
         self.shared.lock().death.is_none()
@@ -294,7 +326,7 @@ impl Connection {
         let answer =
             self.enqueue(|id| encode_own(key, id, client_id, body).map(|all| vec![all]))?;
         let shared = Arc::clone(&self.shared);
-        let pending: Pending<()> = Pending {
+        let mut pending: Pending<()> = Pending {
             answer,
             shared,
             version: 0,
@@ -446,13 +478,14 @@ impl<R: Api> Pending<R> {
     ///
     /// # Errors
     /// [`Error::Disconnected`], [`Error::Timeout`] (and the connection is given up), [`Error::Malformed`].
-    pub(crate) async fn answer(self) -> Result<R::Response> {
+    pub(crate) async fn answer(mut self) -> Result<R::Response> {
         let (version, what) = (self.version, self.what);
         let span =
             tracing::debug_span!("request", api = what, version, broker = %self.shared.broker);
         let mut bytes = self.bytes().instrument(span).await?;
-        claims::check(R::RESPONSE, version, &bytes)
+        let throttle_time_ms = claims::check(R::RESPONSE, version, &bytes)
             .map_err(|error| Error::malformed("a response", format!("{what}: {error}")))?;
+        self.shared.throttle(throttle_time_ms);
         decode_header(&mut bytes, R::Response::header_version(version))?;
         let answer = R::Response::decode(&mut bytes, version);
         answer.map_err(|error| Error::malformed("a response", format!("{what}: {error:#}")))
@@ -464,27 +497,32 @@ impl<R> Pending<R> {
     ///
     /// # Errors
     /// [`Error::Disconnected`], [`Error::Timeout`] (and the connection is given up).
-    pub(crate) async fn written(self) -> Result<()> {
+    pub(crate) async fn written(mut self) -> Result<()> {
         self.bytes().await.map(|_| ())
     }
 
-    async fn bytes(self) -> Result<Bytes> {
-        let answered = tokio::time::timeout(self.timeout, self.answer).await;
+    async fn bytes(&mut self) -> Result<Bytes> {
+        let answered = self.shared.within(self.timeout, &mut self.answer).await;
         let metrics = &self.shared.metrics;
         match &answered {
-            Ok(Ok(Ok(_))) => metrics.answered(self.what, self.sent.elapsed()),
+            Some(Ok(Ok(_))) => metrics.answered(self.what, self.sent.elapsed()),
             _ => metrics.count(Count::RequestsFailed, 1),
         }
         match answered {
-            Ok(Ok(answer)) => answer,
-            Ok(Err(_)) => Err(self.shared.disconnected(&self.shared.lock())),
-            Err(_) => {
+            Some(Ok(answer)) => answer,
+            Some(Err(_)) => Err(self.shared.disconnected(&self.shared.lock())),
+            None => {
                 let after = self.timeout;
                 self.shared.lose(&format!("no response within {} ms", after.as_millis()));
                 Err(Error::Timeout { about: None, what: self.what, after })
             }
         }
     }
+}
+
+fn no_response(address: &str, config: &Config) -> Error {
+    let ms = config.connect_timeout.as_millis();
+    Error::unreachable(address, format!("no response within {ms} ms"))
 }
 
 async fn read_answers(reader: ReadHalf, shared: Arc<Shared>, frame_bytes_max: usize) {

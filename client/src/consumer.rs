@@ -65,7 +65,8 @@ pub struct ConsumerConfig {
     /// top. Default: 32 MiB.
     pub prefetch_bytes_max: usize,
     /// Where to go on when the group has committed nothing, or the offset asked for is not there. Default:
-    /// [`OffsetReset::Error`]; a group without commits then begins with the latest.
+    /// [`OffsetReset::Error`]; a group without commits then begins with the latest. Partitions that are created after
+    /// [`Consumer::subscribe`] always begin with the earliest.
     pub offset_reset: OffsetReset,
     /// What is read of transactions. Default: [`Isolation::Uncommitted`].
     pub isolation: Isolation,

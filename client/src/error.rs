@@ -144,8 +144,8 @@ pub enum Error {
         /// The configured limit.
         limit: usize,
     },
-    /// The record was not acknowledged in the time allowed. It may or may not be in the log if `in_doubt`; otherwise it is not,
-    /// and can be sent again.
+    /// The record was not acknowledged in the time allowed, or a retry of it was rejected. It may or may not be in the log if
+    /// `in_doubt`; otherwise it is not, and can be sent again.
     #[error(
         "record for {topic}-{partition} was not acknowledged within {} s{}: {last}",
         after.as_secs(),
@@ -156,9 +156,9 @@ pub enum Error {
         topic: String,
         /// The partition.
         partition: i32,
-        /// The delivery timeout.
+        /// The delivery timeout, or the time until the rejection.
         after: Duration,
-        /// Whether an attempt ended without an answer.
+        /// Whether an attempt may have been appended: it got no response, or an error that can follow an append.
         in_doubt: bool,
         /// Why the last attempt failed. The message has it too, so it is no `source`, which would be printed beside it.
         last: Arc<Error>,

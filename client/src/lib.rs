@@ -51,11 +51,10 @@
 //!
 //! [`Client::connect_with`] takes a [`Security`] for TLS, SASL or both.
 
-/// The examples of the pages are compiled.
+/// Compiles the examples in the docs. `doctests/` has symbolic links to pages outside the crate, which `cargo package` copies.
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
-#[doc = include_str!("../../docs/compaction.md")]
-#[doc = include_str!("../../docs/key-lookups.md")]
+#[doc = include_str!("../doctests/key-lookups")]
 struct Pages;
 
 mod admin;
@@ -69,13 +68,18 @@ mod config;
 mod connection;
 mod consumer;
 mod error;
+#[cfg(test)]
+mod faults;
 mod frame;
 mod health;
 mod keys;
 mod metrics;
+#[cfg(test)]
+mod mock;
 mod partitioner;
 mod producer;
 mod protobuf;
+mod race;
 mod record;
 #[cfg(feature = "schema")]
 pub mod schema;

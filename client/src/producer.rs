@@ -28,7 +28,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit, TryAcquireError};
 
 use crate::batch::encoded_bytes_max;
-use crate::cluster::{Cluster, Scope};
+use crate::cluster::{Cluster, Scope, Topic};
 use crate::config::LONGEST;
 use crate::error::About;
 use crate::setters::setters;
@@ -332,23 +332,15 @@ impl Producer {
             return Ok(());
         }
         let cluster = &self.shared.cluster;
-        if is_known {
-            let asked = cluster.refresh(Scope::Existing(topic)).await;
-            asked.map_err(|error| error.asking(|| About::of("produce to", topic, partition)))?;
-            if let Some(known) = cluster.cached(topic) {
-                self.shared.queues().learn(&known);
-            }
-            return Ok(());
-        }
         let asked = tokio::time::Instant::now();
         let mut failures = 0;
         let known = loop {
-            let error = match cluster.topic(Scope::OrCreate(topic)).await {
+            let error = match self.describe(topic, partition, is_known).await {
                 Ok(known) => break known,
                 Err(error) => error.asking(|| About::of("produce to", topic, partition)),
             };
             let patience = match error {
-                Error::UnknownTopic { .. } => CREATION_WAIT,
+                Error::UnknownTopic { .. } if !is_known => CREATION_WAIT,
                 _ if error.is_retriable() => cluster.config.request_timeout,
                 _ => return Err(error),
             };
@@ -360,6 +352,22 @@ impl Producer {
         };
         self.shared.queues().learn(&known);
         Ok(())
+    }
+
+    /// The topic's metadata, with `partition` if one is named. Only a topic that is new to the producer may be created.
+    async fn describe(
+        &self,
+        topic: &str,
+        partition: Option<i32>,
+        is_known: bool,
+    ) -> Result<Arc<Topic>> {
+        let cluster = &self.shared.cluster;
+        let scope = if is_known { Scope::Existing(topic) } else { Scope::OrCreate(topic) };
+        let known = cluster.topic(scope).await?;
+        match partition {
+            Some(partition) => cluster.topic_with(topic, partition).await,
+            None => Ok(known),
+        }
     }
 
     /// Waits until every record taken before this call is acknowledged or given up.

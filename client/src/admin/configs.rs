@@ -10,7 +10,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use std::sync::Arc;
 
-use crate::cluster::BrokerId;
+use crate::cluster::{BrokerId, Scope};
 use crate::connection::Connection;
 use crate::error::About;
 use crate::{Client, Error, ErrorCode, Result};
@@ -166,7 +166,18 @@ impl Client {
             .with_resource_name(name)
             .with_configuration_keys(None);
         let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-        let ask = async || self.holder(of).await?.call(&request).await;
+        let ask = async || {
+            let answer = self.holder(of).await?.call(&request).await?;
+            let unknown = ErrorCode::UnknownTopicOrPartition;
+            if let ConfigResource::Topic(topic) = of
+                && answer.results.iter().any(|result| result.error_code == unknown.code())
+                && self.cluster().refresh(Scope::Existing(topic)).await.is_ok()
+            {
+                // Another broker knows the topic, so this one lags and the request is retried.
+                return Err(Error::refused(of.about(), unknown));
+            }
+            Ok(answer)
+        };
         let answer = self.retry(|| of.about(), ask).await?;
         let mut configs = Vec::new();
         for result in answer.results {

@@ -162,8 +162,7 @@ impl Client {
         Error::check(answer.error_code, message, || {
             About::from(format!("coordinator of group {group}")).group(group)
         })?;
-        let broker = BrokerId(answer.node_id.0);
-        Ok((broker, self.cluster().connection(broker).await?))
+        Ok((BrokerId(answer.node_id.0), self.cluster().coordinator(&answer).await?))
     }
 }
 

@@ -13,7 +13,7 @@ use kafka_protocol::messages::write_txn_markers_request::{
 use kafka_protocol::messages::{DescribeProducersRequest, WriteTxnMarkersRequest};
 
 use crate::client::topic_name;
-use crate::cluster::{BrokerId, Scope};
+use crate::cluster::BrokerId;
 use crate::error::About;
 use crate::{Client, Error, ErrorCode, Result, TopicPartition, TransactionDescription};
 
@@ -97,14 +97,11 @@ impl Client {
     }
 
     async fn leader_of(&self, place: &TopicPartition) -> Result<BrokerId> {
-        let topic = self.cluster().topic(Scope::Existing(&place.topic)).await?;
-        let (partition, count) = (place.partition, topic.partitions.len());
-        let Some(known) = usize::try_from(partition).ok().and_then(|at| topic.partitions.get(at))
-        else {
-            return Err(Error::UnknownPartition { topic: topic.name.clone(), partition, count });
-        };
+        let (cluster, partition) = (self.cluster(), place.partition);
+        cluster.topic_with(&place.topic, partition).await?;
         let about = || About::of("find the leader of", &place.topic, Some(partition));
-        known.leader.ok_or_else(|| Error::refused(about(), ErrorCode::LeaderNotAvailable))
+        let leader = cluster.leader(&place.topic, partition);
+        leader.ok_or_else(|| Error::refused(about(), ErrorCode::LeaderNotAvailable))
     }
 
     /// The transactions that are open in these partitions, by partition and start offset, and whether each is hanging.

@@ -4,9 +4,11 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::net::{TcpStream, lookup_host};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
+
+use crate::race::race;
+use crate::{Error, Result};
 
 /// Between the starts of two attempts, unless the first one fails sooner (RFC 8305).
 const STAGGER: Duration = Duration::from_millis(250);
@@ -21,24 +23,25 @@ pub(super) async fn resolve(name: &str, limit: Duration) -> io::Result<Vec<Socke
     Ok(found?.take(ADDRESSES_MAX).collect())
 }
 
-/// The first connection that is established, or the last error.
-pub(super) async fn connect(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
-    let mut addresses = addresses.into_iter();
-    let mut attempts = FuturesUnordered::new();
-    let mut error = io::Error::other("the name has no address");
-    loop {
-        if let Some(address) = addresses.next() {
-            attempts.push(TcpStream::connect(address));
-        }
-        tokio::select! {
-            attempt = attempts.next() => match attempt {
-                Some(Ok(stream)) => return Ok(stream),
-                Some(Err(failed)) => error = failed,
-                None => return Err(error),
-            },
-            () = sleep(STAGGER), if addresses.len() > 0 => {}
-        }
-    }
+/// The first of the attempts, one for each address of `name`, that succeeds.
+pub(super) async fn first<T, F: Future<Output = Result<T>>>(
+    name: &str,
+    attempts: Vec<F>,
+) -> Result<T> {
+    let raced = race(attempts, STAGGER).await;
+    raced.map_err(|error| {
+        error.unwrap_or_else(|| Error::unreachable(name, "the name has no address"))
+    })
+}
+
+/// The first TCP connection that is established.
+pub(super) async fn connect(name: &str, addresses: Vec<SocketAddr>) -> Result<TcpStream> {
+    let attempts: Vec<_> = addresses.into_iter().map(|at| connect_to(name, at)).collect();
+    first(name, attempts).await
+}
+
+async fn connect_to(name: &str, address: SocketAddr) -> Result<TcpStream> {
+    TcpStream::connect(address).await.map_err(|error| Error::unreachable(name, error))
 }
 
 #[cfg(test)]
@@ -56,7 +59,8 @@ mod tests {
         let _queued = TcpStream::connect(full.local_addr().unwrap()).await.unwrap();
         let open = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let addresses = vec![full.local_addr().unwrap(), open.local_addr().unwrap()];
-        let stream = timeout(Duration::from_secs(60), connect(addresses)).await.unwrap().unwrap();
+        let stream =
+            timeout(Duration::from_secs(60), connect("broker", addresses)).await.unwrap().unwrap();
         assert_eq!(stream.peer_addr().unwrap(), open.local_addr().unwrap());
     }
 }

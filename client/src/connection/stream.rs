@@ -43,7 +43,7 @@ pub(super) async fn open(
     resolved: Vec<SocketAddr>,
     security: &Security,
 ) -> Result<(ReadHalf, WriteHalf)> {
-    let tcp = dial::connect(resolved).await.map_err(|error| Error::unreachable(address, error))?;
+    let tcp = dial::connect(address, resolved).await?;
     let _ = tcp.set_nodelay(true);
     let Some(config) = &security.tls else {
         let (reader, writer) = tcp.into_split();

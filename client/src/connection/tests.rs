@@ -1,5 +1,6 @@
 //! A connection against a scripted peer: order, bounds, and what the waiters are told when it dies.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -10,10 +11,12 @@ use kafka_protocol::protocol::{Encodable, HeaderVersion, Request};
 use proptest::prelude::{any, proptest};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
+use tokio::time::timeout;
 
 use super::{Api, Connection, decode_api_versions};
 use crate::config::Config;
 use crate::frame::Frames;
+use crate::mock::Mock;
 use crate::{Error, Security};
 
 /// The peer's side of a connection.
@@ -126,6 +129,44 @@ async fn a_request_that_is_not_answered_in_time_gives_the_connection_up() {
     let error = connection.call(&MetadataRequest::default()).await.unwrap_err();
     assert!(matches!(error, Error::Timeout { what: "Metadata", .. }), "{error}");
     assert!(!connection.is_alive());
+}
+
+#[tokio::test]
+async fn a_throttle_delays_the_next_request_and_extends_its_timeout() {
+    let (connection, mut peer) = pair(Config::default()).await;
+    let request = MetadataRequest::default();
+    let first = connection.submit(&request, Duration::ZERO).unwrap();
+    let (_, id) = peer.request().await.unwrap();
+    let mut body = BytesMut::new();
+    MetadataResponse::default().with_throttle_time_ms(300_000).encode(&mut body, 4).unwrap();
+    peer.send(id, &body).await;
+    first.answer().await.unwrap();
+
+    tokio::time::pause();
+    let mut second = pin!(connection.call(&request));
+    assert!(timeout(Duration::from_secs(200), &mut second).await.is_err(), "it still waits");
+    assert!(peer.0.try_read(&mut [0]).is_err(), "nothing is written during the throttle");
+    tokio::time::advance(Duration::from_secs(100)).await;
+    tokio::time::resume();
+    let (_, id) = peer.request().await.unwrap();
+    peer.send(id, &metadata_answer(3)).await;
+    assert_eq!(second.await.unwrap().controller_id.0, 3);
+
+    tokio::time::pause();
+    let error = connection.call(&request).await.unwrap_err();
+    assert!(matches!(error, Error::Timeout { .. }), "timeouts apply again: {error}");
+}
+
+#[tokio::test]
+async fn an_address_that_accepts_but_never_responds_does_not_hide_the_next_one() {
+    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let [mock] = Mock::cluster().await;
+    let addresses = vec![silent.local_addr().unwrap(), mock.address().parse().unwrap()];
+    let config = Config::default().with_connect_timeout(Duration::from_secs(60));
+    let security = Security::default();
+    let opened = Connection::connect_to("broker:9092", addresses, &config, &security).await;
+    let metadata = opened.unwrap().call(&MetadataRequest::default()).await.unwrap();
+    assert_eq!(metadata.brokers[0].port, i32::from(mock.port));
 }
 
 #[tokio::test]

@@ -48,6 +48,7 @@ impl Writer {
         self.timeout = LONGEST;
         let (mut together, mut told) = (Vec::new(), Vec::new());
         while let Some(first) = self.requests.recv().await {
+            self.shared.wait_out_throttle().await;
             if let Some(session) = session.as_mut().filter(|session| session.is_due())
                 && let Err(error) = session.renew(&mut self).await
             {

@@ -24,6 +24,8 @@ mod metadata;
 mod offsets;
 mod protocol;
 mod rebalance;
+mod resolve;
+mod topics;
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -96,6 +98,7 @@ impl Membership {
             config: Arc::new(config),
             topics: Arc::new(BTreeSet::new()),
             pattern: None,
+            baseline: topics::Baseline::default(),
             rack,
             polled: Arc::new(Mutex::new(Instant::now())),
         };
@@ -117,6 +120,11 @@ impl Membership {
 
     fn is_modern(&self) -> bool {
         self.link.config.protocol == GroupProtocol::Consumer
+    }
+
+    /// Whether the member is reading its partitions, so that automatic commits continue.
+    fn is_reading(&self) -> bool {
+        matches!(self.phase, Phase::Stable | Phase::Resolving(..))
     }
 
     fn stop_heartbeat(&mut self) {
@@ -160,7 +168,7 @@ pub(super) async fn signalled(group: &mut Option<Membership>) {
 
 impl Consumer {
     /// Reads the group's share of these topics from now on, instead of what was subscribed to before. Partitions are
-    /// assigned by polling.
+    /// assigned by polling. A topic need not exist yet: partitions that are created after this call are read from their start.
     ///
     /// # Errors
     /// [`Error::Invalid`] without [`super::ConsumerConfig::group`].
@@ -198,7 +206,13 @@ impl Consumer {
 
     fn want(&mut self, topics: BTreeSet<String>, pattern: Option<Arc<str>>) -> Result<()> {
         let group = self.group.as_mut().ok_or_else(no_group)?;
+        // The coordinator keeps a pattern until a heartbeat with an empty one succeeds.
+        let pattern = pattern.or_else(|| group.link.pattern.as_ref().map(|_| Arc::from("")));
+        group.link.baseline.subscribe(&self.client, &topics);
         (group.link.topics, group.link.pattern) = (Arc::new(topics), pattern);
+        if let Phase::Resolving(_, task) = &group.phase {
+            task.abort();
+        }
         match group.phase {
             // It is joining for others than these, and joins once more when that is done.
             Phase::Joining(_) => group.pending = Some(Signal::Rebalance),

@@ -34,7 +34,7 @@ pub(super) struct Batch {
     /// The sequence of its first record, once it has been sent.
     pub(super) sequence: Option<i32>,
     pub(super) attempts: u32,
-    /// Whether an attempt ended without an answer.
+    /// Whether an attempt may have been appended.
     pub(super) in_doubt: bool,
     /// Whether those who wait were told that it is given up, while it was in flight.
     pub(super) is_abandoned: bool,

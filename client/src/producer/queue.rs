@@ -63,8 +63,8 @@ pub(super) struct Lease {
 /// A batch was given up, so the sequence has a gap.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Gap {
-    /// The broker has refused it, so it has refused all that came after it too.
-    Refused,
+    /// The broker has refused the batch with this id, and so all after it. Earlier ones may be in the log.
+    Refused(u64),
     /// It may be in the log, and so may those after it.
     InDoubt,
 }
@@ -275,7 +275,8 @@ impl Queue {
             }
             Answer::TooLarge(error) | Answer::Refused(error) if batch.is_split() => {
                 // What was sent behind it counts on its records.
-                self.leave_gap(Gap::Refused);
+                self.leave_gap(&batch);
+                let error = self.rejected(&batch, error, limits);
                 self.go_on(batch, Err(error), outcome);
             }
             Answer::Acknowledged(base) => {
@@ -297,12 +298,27 @@ impl Queue {
             Answer::OutOfOrder(error)
                 if !batch.in_doubt && self.acknowledged.is_none_or(|id| id < batch.id) =>
             {
-                self.leave_gap(Gap::Refused);
+                self.leave_gap(&batch);
                 self.try_again(batch, &error, limits, outcome);
             }
             Answer::OutOfOrder(error) | Answer::TooLarge(error) | Answer::Refused(error) => {
+                let error = self.rejected(&batch, error, limits);
                 self.give_up(batch, &error, outcome);
             }
+        }
+    }
+
+    /// What the waiters are told of a final `error`: it rejects only the last attempt, and an earlier one may be in the log.
+    fn rejected(&self, batch: &Batch, error: Error, limits: &Limits) -> Error {
+        if !batch.in_doubt {
+            return error;
+        }
+        Error::Undelivered {
+            topic: self.topic.to_string(),
+            partition: self.partition,
+            after: limits.now.saturating_duration_since(batch.created),
+            in_doubt: true,
+            last: Arc::new(error),
         }
     }
 
@@ -340,16 +356,21 @@ impl Queue {
 
     fn give_up(&mut self, batch: Batch, error: &Error, outcome: &mut Outcome) {
         if batch.sequence.is_some() {
-            self.leave_gap(if batch.in_doubt { Gap::InDoubt } else { Gap::Refused });
+            self.leave_gap(&batch);
         }
         self.ended.push(batch.id);
         batch.fail(error, outcome);
     }
 
-    /// Notes that a sequence is missing. Batches without an identity have none.
-    fn leave_gap(&mut self, gap: Gap) {
+    /// Notes that the sequence of `batch` is missing. Batches without an identity have none.
+    fn leave_gap(&mut self, batch: &Batch) {
         if self.identity.is_some_and(|lease| lease.identity != Identity::NONE) {
-            self.gap = Some(if self.gap == Some(Gap::InDoubt) { Gap::InDoubt } else { gap });
+            self.gap = Some(match self.gap {
+                _ if batch.in_doubt => Gap::InDoubt,
+                Some(Gap::InDoubt) => Gap::InDoubt,
+                Some(Gap::Refused(first)) => Gap::Refused(first.min(batch.id)),
+                None => Gap::Refused(batch.id),
+            });
         }
     }
 
@@ -398,9 +419,10 @@ impl Queue {
     pub(super) fn close_gap(&mut self, after: Duration, outcome: &mut Outcome) {
         let Some(gap) = self.gap.take() else { return };
         self.settle();
-        let lost = Error::Invalid("an earlier batch for this partition failed".into());
+        let lost = Error::Invalid("another batch for this partition failed".into());
         for mut batch in std::mem::take(&mut self.ready) {
-            if batch.in_doubt && gap == Gap::InDoubt {
+            let is_behind_refusal = matches!(gap, Gap::Refused(first) if first <= batch.id);
+            if batch.in_doubt && !is_behind_refusal {
                 let error = self.undelivered(&batch, true, after, &lost);
                 self.ended.push(batch.id);
                 batch.fail(&error, outcome);

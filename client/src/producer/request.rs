@@ -213,14 +213,22 @@ fn judge(answer: &PartitionProduceResponse, topic: &str) -> Answer {
         ErrorCode::OutOfOrderSequenceNumber
         | ErrorCode::UnknownProducerId
         | ErrorCode::InvalidProducerEpoch => Answer::OutOfOrder(error),
-        ErrorCode::RequestTimedOut
-        | ErrorCode::NotEnoughReplicasAfterAppend
-        | ErrorCode::NetworkException
-        | ErrorCode::KafkaStorageError => Answer::TryAgain { error, in_doubt: true },
-        ErrorCode::UnknownServerError => Answer::TryAgain { error, in_doubt: true },
         ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => Answer::TooLarge(error),
-        ErrorCode::ConcurrentTransactions => Answer::TryAgain { error, in_doubt: false },
-        code if code.is_retriable() => Answer::TryAgain { error, in_doubt: false },
+        // Returned only before an append, or when the log itself has been deleted.
+        ErrorCode::NotEnoughReplicas
+        | ErrorCode::CorruptMessage
+        | ErrorCode::UnknownTopicOrPartition
+        | ErrorCode::UnknownTopicId
+        | ErrorCode::ThrottlingQuotaExceeded
+        | ErrorCode::ConcurrentTransactions
+        | ErrorCode::CoordinatorLoadInProgress
+        | ErrorCode::CoordinatorNotAvailable
+        | ErrorCode::NotCoordinator => Answer::TryAgain { error, in_doubt: false },
+        // Any other may follow an append. A leader that is deposed while it waits for replication returns
+        // NOT_LEADER_OR_FOLLOWER, and its successor may have the batch.
+        code if code.is_retriable() || code == ErrorCode::UnknownServerError => {
+            Answer::TryAgain { error, in_doubt: true }
+        }
         _ => Answer::Refused(error),
     }
 }

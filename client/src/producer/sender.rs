@@ -310,6 +310,11 @@ impl Sender {
                 }
                 return None;
             };
+            // Batches that wait here can grow, and are not in doubt if they expire.
+            if let Some(until) = connection.throttled_until() {
+                sooner(wake, until.into_std());
+                return None;
+            }
             vacant.insert(Load::new(connection));
         }
         loads.get_mut(&id)

@@ -12,7 +12,7 @@ use kafka_protocol::messages::FindCoordinatorRequest;
 use kafka_protocol::protocol::StrBytes;
 
 use super::error::is_transient;
-use crate::cluster::{BrokerId, Cluster, Scope};
+use crate::cluster::{BrokerId, Cluster};
 use crate::connection::{Api, Connection};
 use crate::error::About;
 use crate::{Config, Error, ErrorCode, Result};
@@ -130,10 +130,7 @@ impl Coordinator {
         let message = found.error_message.as_deref();
         Error::check(found.error_code, message, || self.about("find the coordinator of"))?;
         let broker = BrokerId(found.node_id.0);
-        if !self.cluster.lists(broker) {
-            self.cluster.refresh(Scope::All).await?;
-        }
-        let opened = (broker, Arc::new(self.cluster.open_own(broker).await?));
+        let opened = (broker, Arc::new(self.cluster.open_coordinator(&found).await?));
         *self.open() = Some(opened.clone());
         Ok(opened)
     }

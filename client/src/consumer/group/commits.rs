@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use super::Phase;
 use crate::Result;
 use crate::consumer::{Consumer, Start, TopicPartition};
 
@@ -61,7 +60,7 @@ impl Consumer {
         let Some(interval) = group.link.config.auto_commit else { return };
         let now = Instant::now();
         let is_running = group.committing.as_ref().is_some_and(|running| !running.is_finished());
-        if !matches!(group.phase, Phase::Stable) || now < group.next_commit || is_running {
+        if !group.is_reading() || now < group.next_commit || is_running {
             return;
         }
         self.await_commit().await;
@@ -80,8 +79,7 @@ impl Consumer {
     pub(in crate::consumer) fn next_turn(&self, now: Instant) -> Option<Instant> {
         let group = self.group.as_ref()?;
         let seen = now + group.link.config.rebalance_timeout / 3;
-        let commits =
-            matches!(group.phase, Phase::Stable) && group.link.config.auto_commit.is_some();
+        let commits = group.is_reading() && group.link.config.auto_commit.is_some();
         Some(if commits { seen.min(group.next_commit.max(now + COMMIT_PAUSE)) } else { seen })
     }
 
@@ -102,7 +100,7 @@ impl Consumer {
 mod tests {
     use std::time::{Duration, Instant};
 
-    use super::Phase;
+    use super::super::Phase;
     use crate::batch::{Builder, Identity, next_batch};
     use crate::consumer::RecordBatch;
     use crate::{

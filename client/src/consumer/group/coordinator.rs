@@ -6,10 +6,10 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use kafka_protocol::messages::{FindCoordinatorRequest, GroupId};
+use kafka_protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse, GroupId};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::cluster::{BrokerId, Cluster, Scope};
+use crate::cluster::Cluster;
 use crate::connection::{Api, Connection};
 use crate::error::About;
 use crate::{Error, ErrorCode, Result};
@@ -101,16 +101,13 @@ impl Coordinator {
         if let Some(open) = known.filter(|open| open.is_alive()) {
             return Ok(open);
         }
-        let broker = self.find().await?;
-        if !self.cluster.lists(broker) {
-            self.cluster.refresh(Scope::All).await?;
-        }
-        let opened = Arc::new(self.cluster.open_own(broker).await?);
+        let found = self.find().await?;
+        let opened = Arc::new(self.cluster.open_coordinator(&found).await?);
         *self.open() = Some(Arc::clone(&opened));
         Ok(opened)
     }
 
-    async fn find(&self) -> Result<BrokerId> {
+    async fn find(&self) -> Result<FindCoordinatorResponse> {
         let request =
             FindCoordinatorRequest::default().with_key(StrBytes::from_string(self.group.clone()));
         let answer = self.cluster.any().await?.call(&request).await?;
@@ -118,6 +115,6 @@ impl Coordinator {
         Error::check(answer.error_code, message, || {
             About::from(format!("coordinator of group {}", self.group)).group(&self.group)
         })?;
-        Ok(BrokerId(answer.node_id.0))
+        Ok(answer)
     }
 }

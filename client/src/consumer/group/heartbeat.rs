@@ -1,15 +1,13 @@
-//! A member's side of the consumer protocol (KIP-848): one request by which it joins, stays, hears what it is to read,
-//! says what it has, and leaves.
-//!
-//! ```text
-//! join, epoch 0 ──► epoch n, assignment ──► names and commits looked up ──► adopted ──► "I have it", epoch n ──► ...
-//! ```
+//! The member's side of the consumer protocol (KIP-848): ConsumerGroupHeartbeat joins, receives and acknowledges assignments, and
+//! leaves.
 //!
 //! Invariants:
-//! - What is said once is not said again, until an error leaves open whether it was heard.
-//! - A member says that it has no partition any more only after what was read of it is committed.
+//! - A field is sent only when it changes, or after a failed heartbeat.
+//! - Every new assignment is acknowledged, even if the owned partitions stay the same: until then the coordinator must assume that
+//!   the member owns an earlier one.
+//! - A revocation is acknowledged only after the partition's offset commit has ended.
 //!
-//! Not here: giving up and taking partitions (`rebalance.rs`).
+//! Not here: topic names and committed offsets (`resolve.rs`), revoking and adding partitions (`rebalance.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,11 +21,10 @@ use tokio::sync::watch;
 use uuid::Uuid;
 
 use super::GroupConfig;
-use super::member::{Joined, Link, Signal};
+use super::member::{Link, Signal};
 use super::offsets::Identity;
 use crate::client::{millis, topic_name};
-use crate::cluster::Scope;
-use crate::{Error, ErrorCode, Result, TopicPartition};
+use crate::{Error, ErrorCode, Result};
 
 /// The epochs by which a member joins, leaves, and leaves for a while (a static one).
 const JOIN: i32 = 0;
@@ -35,6 +32,13 @@ const LEAVE: i32 = -1;
 const LEAVE_FOR_A_WHILE: i32 = -2;
 /// The shortest time between heartbeats, whatever the broker says.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
+/// The most attempts to leave while the coordinator moves or loads.
+const LEAVE_ATTEMPTS_MAX: u32 = 4;
+/// The first version with `SubscribedTopicRegex`.
+const VERSION_PATTERN: i16 = 1;
+/// Describes the heartbeat to a user whose broker does not support it.
+const UNSUPPORTED: &str =
+    "heartbeat of the consumer protocol (use the classic protocol with brokers that lack KIP-848)";
 
 /// Partitions by the id of their topic.
 pub(super) type Assignment = BTreeMap<Uuid, BTreeSet<i32>>;
@@ -43,13 +47,20 @@ pub(super) type Assignment = BTreeMap<Uuid, BTreeSet<i32>>;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Says {
     pub(super) topics: Arc<BTreeSet<String>>,
+    /// Empty once a pattern has been removed.
     pub(super) pattern: Option<Arc<str>>,
     /// What it reads.
     pub(super) owned: Assignment,
+    /// Changes whenever `owned` has to be sent again.
+    pub(super) acknowledgements: u64,
 }
 
-/// What is assigned, and what the group has committed of what is new.
-type Found = (BTreeSet<TopicPartition>, BTreeMap<TopicPartition, i64>);
+impl Says {
+    /// Sends the owned partitions in an immediate heartbeat.
+    pub(super) fn acknowledge(&mut self) {
+        self.acknowledgements = self.acknowledgements.wrapping_add(1);
+    }
+}
 
 /// What the coordinator answers.
 struct Heard {
@@ -86,14 +97,10 @@ fn request(
         let names = says.topics.iter().map(|topic| topic_name(topic));
         request = request.with_subscribed_topic_names(Some(names.collect()));
     }
-    // No pattern any more is an empty one.
-    let pattern = says.pattern.as_deref();
-    if (before.is_none() && pattern.is_some())
-        || before.is_some_and(|old| old.pattern != says.pattern)
-    {
-        request = request.with_subscribed_topic_regex(Some(text(pattern.unwrap_or_default())));
+    if is_new(|new, old| new.pattern == old.pattern) {
+        request = request.with_subscribed_topic_regex(says.pattern.as_deref().map(text));
     }
-    if is_new(|new, old| new.owned == old.owned) {
+    if is_new(|new, old| new.owned == old.owned && new.acknowledgements == old.acknowledgements) {
         let owned = says.owned.iter().map(|(topic, partitions)| {
             let partitions = partitions.iter().copied().collect();
             TopicPartitions::default().with_topic_id(*topic).with_partitions(partitions)
@@ -117,8 +124,6 @@ fn fate(error: &Error) -> Option<Signal> {
         Some(
             ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId | ErrorCode::FencedInstanceId,
         ) => Some(Signal::Lost(error.clone())),
-        // Permission may be given, as Kafka's own consumer hopes.
-        Some(ErrorCode::TopicAuthorizationFailed) => None,
         _ if error.is_retriable() => None,
         _ => Some(Signal::Refused(error.clone())),
     }
@@ -133,12 +138,17 @@ impl Link {
     ) {
         let coordinator = &self.committer.coordinator;
         let (mut before, mut answered, mut failures) = (None, Instant::now(), 0);
+        let mut target = None;
         loop {
             let now = says.borrow_and_update().clone();
             let pause = match self.say(&now, before.as_ref()).await {
                 Ok(heard) => {
                     (before, answered, failures) = (Some(now), Instant::now(), 0);
-                    if let Some(assignment) = heard.assignment {
+                    // Some brokers repeat the assignment in the response to its acknowledgement.
+                    if let Some(assignment) = heard.assignment
+                        && target.as_ref() != Some(&assignment)
+                    {
+                        target = Some(assignment.clone());
                         let _ = signals.send(Some(Signal::Assigned(assignment)));
                     }
                     heard.interval
@@ -173,10 +183,18 @@ impl Link {
         let identity = self.committer.identity();
         let rack = self.rack.as_deref();
         let group = coordinator.group_id();
-        let request = request(group, &self.config, rack, identity.clone(), (says, before));
-        let answer = coordinator.call(&request, Duration::ZERO).await?;
-        let message = answer.error_message.as_deref();
-        coordinator.check_told(answer.error_code, message, "heartbeat")?;
+        let mut request = request(group, &self.config, rack, identity.clone(), (says, before));
+        let request = |version: i16| {
+            request.subscribed_topic_regex.take_if(|it| it.is_empty() && version < VERSION_PATTERN);
+            request
+        };
+        let answer = coordinator.call_by_version(request).await.map_err(|error| match error {
+            Error::Unsupported { .. } => error.asking(|| UNSUPPORTED),
+            error => error,
+        })?;
+        let is_unsupported = answer.error_code == ErrorCode::UnsupportedVersion.code();
+        let what = if is_unsupported { UNSUPPORTED } else { "heartbeat" };
+        coordinator.check_told(answer.error_code, answer.error_message.as_deref(), what)?;
         let member = answer.member_id.map_or(identity.member, |member| member.to_string());
         let generation = answer.member_epoch;
         self.committer.become_member(Identity { member, generation, instance: identity.instance });
@@ -196,65 +214,19 @@ impl Link {
             .with_instance_id(self.config.instance_id.clone().map(StrBytes::from_string))
             .with_rebalance_timeout_ms(-1)
             .with_member_epoch(if away { LEAVE_FOR_A_WHILE } else { LEAVE });
-        if let Err(error) = self.committer.coordinator.call(&request, Duration::ZERO).await {
-            tracing::debug!(%error, "failed to leave the group; the session will expire");
-        }
-    }
-
-    /// Finds the names of what was assigned, and what the group has committed of what is new; tries until it works, or a
-    /// refusal is final. A topic that nobody knows any more is soon missing in the next assignment, which is taken up
-    /// instead.
-    pub(super) async fn resolve(
-        self,
-        held: Assignment,
-        owned: BTreeSet<TopicPartition>,
-    ) -> Result<Joined> {
         let coordinator = &self.committer.coordinator;
-        let mut failures = 0;
-        loop {
-            let unfinished = match self.find(&held, &owned).await {
-                Ok(Some((assigned, committed))) => {
-                    return Ok(Joined { assigned, committed, heartbeat: None, held: Some(held) });
-                }
-                Ok(None) => None,
-                Err(error) if error.is_retriable() => Some(error),
-                Err(error) => return Err(error),
-            };
-            let group = &coordinator.group;
-            tracing::debug!(group, error = ?unfinished, "cannot apply the assignment yet; retrying");
-            failures += 1;
-            tokio::time::sleep(coordinator.cluster.config.backoff(failures)).await;
+        for attempt in 1..=LEAVE_ATTEMPTS_MAX {
+            let answer = coordinator.call(&request, Duration::ZERO).await;
+            let left = answer.and_then(|answer| coordinator.check(answer.error_code, "leave"));
+            let Err(error) = left else { return };
+            // Closing does not wait repeatedly for a broker that does not respond.
+            if error.code().is_none() || !error.is_retriable() || attempt == LEAVE_ATTEMPTS_MAX {
+                tracing::debug!(%error, "failed to leave the group; the session will expire");
+                return;
+            }
+            coordinator.doubt(&error);
+            tokio::time::sleep(coordinator.cluster.config.backoff(attempt)).await;
         }
-    }
-
-    async fn find(
-        &self,
-        held: &Assignment,
-        owned: &BTreeSet<TopicPartition>,
-    ) -> Result<Option<Found>> {
-        let Some(assigned) = self.names(held).await? else { return Ok(None) };
-        let added: Vec<TopicPartition> = assigned.difference(owned).cloned().collect();
-        let committed = self.committer.committed(&added).await?;
-        Ok(Some((assigned, committed)))
-    }
-
-    /// The partitions by name; none while a topic is unknown.
-    async fn names(&self, all: &Assignment) -> Result<Option<BTreeSet<TopicPartition>>> {
-        let cluster = &self.committer.coordinator.cluster;
-        let is_unknown = |id: &Uuid| cluster.name(*id).is_none();
-        let unknown: Vec<Uuid> = all.keys().copied().filter(is_unknown).collect();
-        if !unknown.is_empty() {
-            cluster.refresh(Scope::Ids(&unknown)).await?;
-        }
-        let mut named = BTreeSet::new();
-        for (id, partitions) in all {
-            let Some(topic) = cluster.name(*id) else { return Ok(None) };
-            named.extend(partitions.iter().map(|partition| TopicPartition {
-                topic: Arc::clone(&topic),
-                partition: *partition,
-            }));
-        }
-        Ok(Some(named))
     }
 }
 
@@ -285,7 +257,12 @@ mod tests {
             [] => Assignment::new(),
             some => Assignment::from([(TOPIC, some.iter().copied().collect::<BTreeSet<_>>())]),
         };
-        Says { topics: Arc::new(topics), pattern: pattern.map(Arc::from), owned }
+        Says {
+            topics: Arc::new(topics),
+            pattern: pattern.map(Arc::from),
+            owned,
+            acknowledgements: 0,
+        }
     }
 
     fn beat(
@@ -339,7 +316,7 @@ mod tests {
         let to_pattern = beat(at(5), &pattern, Some(&names));
         assert_eq!(to_pattern.subscribed_topic_regex.as_deref(), Some("t.*"));
         assert_eq!(to_pattern.subscribed_topic_names, Some(vec![]));
-        let back = beat(at(5), &names, Some(&pattern));
+        let back = beat(at(5), &says(&["t"], Some(""), &[]), Some(&pattern));
         assert_eq!(back.subscribed_topic_regex.as_deref(), Some(""));
         assert_eq!(beat(at(5), &pattern, Some(&pattern)).subscribed_topic_regex, None);
     }

@@ -20,9 +20,9 @@ use super::coordinator::Coordinator;
 use super::heartbeat::Assignment;
 use super::offsets::{Committer, Identity};
 use super::protocol::{Partitions, Subscription, decode_assignment, encode_assignment, flat};
+use super::topics::{Baseline, Counts};
 use super::{Assignor, GroupConfig, GroupProtocol};
 use crate::client::millis;
-use crate::cluster::Scope;
 use crate::{Error, ErrorCode, Result, TopicPartition};
 
 /// The kind of group that consumers make.
@@ -30,9 +30,6 @@ const PROTOCOL_TYPE: StrBytes = StrBytes::from_static_str("consumer");
 
 /// LeaveGroup names several members from this version on.
 const VERSION_MEMBERS: i16 = 3;
-
-/// How many partitions each topic has; 0 for one that does not exist.
-type Counts = BTreeMap<String, i32>;
 
 /// What a rebalance gave a member.
 #[derive(Debug, Clone)]
@@ -90,6 +87,7 @@ pub(super) struct Link {
     pub(super) topics: Arc<BTreeSet<String>>,
     /// A regular expression for topics, instead of `topics`.
     pub(super) pattern: Option<Arc<str>>,
+    pub(super) baseline: Baseline,
     pub(super) rack: Option<String>,
     /// When the application last polled.
     pub(super) polled: Arc<Mutex<Instant>>,
@@ -135,6 +133,7 @@ impl Link {
         owned: &BTreeSet<TopicPartition>,
         last: &Last,
     ) -> Result<Joined> {
+        self.baseline.complete(&coordinator.cluster).await;
         let answer = self.ask_to_join(coordinator, owned, last).await?;
         let generation = answer.generation_id;
         let member = answer.member_id.to_string();
@@ -242,21 +241,6 @@ impl Link {
         Ok((assigned, counts))
     }
 
-    /// How many partitions these topics have now.
-    async fn counts(&self, topics: &BTreeSet<String>) -> Result<Counts> {
-        let cluster = &self.committer.coordinator.cluster;
-        let mut counts = Counts::new();
-        for topic in topics {
-            match cluster.refresh(Scope::Existing(topic)).await {
-                Err(Error::UnknownTopic { .. }) => {}
-                done => done?,
-            }
-            let count = cluster.cached(topic).map_or(0, |known| known.partitions.len());
-            counts.insert(topic.clone(), i32::try_from(count).unwrap_or(i32::MAX));
-        }
-        Ok(counts)
-    }
-
     /// Tells the coordinator from time to time that the member is there, until it is not any more. `settled` is set when the
     /// member has its assignment; it has the partitions to be watched, if the member leads the group.
     async fn beat(
@@ -264,8 +248,18 @@ impl Link {
         settled: Arc<OnceLock<Option<Counts>>>,
         signals: watch::Sender<Option<Signal>>,
     ) {
-        let age_max = self.committer.coordinator.cluster.config.metadata_age_max;
-        let (mut answered, mut looked, mut told) = (Instant::now(), Instant::now(), false);
+        tokio::select! {
+            () = self.beat_until_lost(&settled, &signals) => {}
+            () = self.watch_topics(&settled, &signals) => {}
+        }
+    }
+
+    async fn beat_until_lost(
+        &self,
+        settled: &OnceLock<Option<Counts>>,
+        signals: &watch::Sender<Option<Signal>>,
+    ) {
+        let (mut answered, mut told) = (Instant::now(), false);
         loop {
             tokio::time::sleep(self.config.heartbeat_interval).await;
             if let Some(idle) = self.idle() {
@@ -288,15 +282,6 @@ impl Link {
                         let _ = signals.send(Some(Signal::Lost(error)));
                         return;
                     }
-                }
-            }
-            let counts = settled.get().and_then(Option::as_ref);
-            if let Some(before) = counts.filter(|_| !told && looked.elapsed() > age_max) {
-                looked = Instant::now();
-                let topics = before.keys().cloned().collect();
-                if self.counts(&topics).await.is_ok_and(|now| now != *before) {
-                    told = true;
-                    let _ = signals.send(Some(Signal::Rebalance));
                 }
             }
         }

@@ -1,6 +1,7 @@
 //! What a group has committed: written and read at its coordinator.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -38,12 +39,14 @@ impl Identity {
 pub struct Committer {
     pub(crate) coordinator: Arc<Coordinator>,
     pub(crate) identity: Arc<Mutex<Identity>>,
+    /// How many memberships have ended. Changes under the lock of `identity`.
+    ended: Arc<AtomicU64>,
 }
 
 impl Committer {
     pub(crate) fn new(coordinator: Arc<Coordinator>, instance: Option<String>) -> Self {
         let identity = Arc::new(Mutex::new(Identity::nobody(instance)));
-        Self { coordinator, identity }
+        Self { coordinator, identity, ended: Arc::default() }
     }
 
     pub(crate) fn identity(&self) -> Identity {
@@ -51,7 +54,11 @@ impl Committer {
     }
 
     pub(crate) fn become_member(&self, identity: Identity) {
-        *self.identity.lock().expect("no code panics while it holds this lock") = identity;
+        let mut current = self.identity.lock().expect("no code panics while it holds this lock");
+        if current.generation >= 0 && identity.generation < 0 {
+            self.ended.fetch_add(1, Ordering::Relaxed);
+        }
+        *current = identity;
     }
 
     /// Commits the offsets of the next records to be read.
@@ -63,7 +70,8 @@ impl Committer {
         if offsets.is_empty() {
             return Ok(());
         }
-        self.retry(is_worth_it, async || self.commit_once(offsets).await).await
+        let ended = self.ended.load(Ordering::Relaxed);
+        self.retry(is_worth_it, async || self.commit_once(offsets, ended).await).await
     }
 
     /// The same, but does not wait for a topic that may be gone for good.
@@ -77,11 +85,23 @@ impl Committer {
         let is_worth_it = |error: &Error| {
             is_worth_it(error) && error.code() != Some(crate::ErrorCode::UnknownTopicOrPartition)
         };
-        self.retry(is_worth_it, async || self.commit_once(offsets).await).await
+        let ended = self.ended.load(Ordering::Relaxed);
+        self.retry(is_worth_it, async || self.commit_once(offsets, ended).await).await
     }
 
-    async fn commit_once(&self, offsets: &BTreeMap<TopicPartition, i64>) -> Result<()> {
+    /// Fails if a membership has ended since the first attempt, when `self.ended` was `ended`: with the identity of the next
+    /// membership, the commit could overwrite the offsets of the partitions' new owners.
+    async fn commit_once(&self, offsets: &BTreeMap<TopicPartition, i64>, ended: u64) -> Result<()> {
+        let about =
+            || About::all("commit offsets for", offsets.keys()).group(&self.coordinator.group);
         let identity = self.identity();
+        if self.ended.load(Ordering::Relaxed) != ended {
+            return Err(Error::Broker {
+                about: Box::new(about()),
+                code: crate::ErrorCode::UnknownMemberId,
+                message: Some("the group membership ended before the commit succeeded".into()),
+            });
+        }
         let mut topics: Vec<OffsetCommitRequestTopic> = Vec::new();
         for (place, offset) in offsets {
             let partition = OffsetCommitRequestPartition::default()
@@ -104,8 +124,6 @@ impl Committer {
             .with_group_instance_id(identity.instance.map(StrBytes::from_string))
             .with_generation_id_or_member_epoch(identity.generation)
             .with_topics(topics);
-        let about =
-            || About::all("commit offsets for", offsets.keys()).group(&self.coordinator.group);
         let answer = self.coordinator.call(&request, Duration::ZERO).await;
         let answer = answer.map_err(|error| error.asking(about))?;
         answer.topics.iter().try_for_each(|topic| {

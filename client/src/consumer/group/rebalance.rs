@@ -58,7 +58,11 @@ impl Consumer {
                     self.lose().await;
                     return Err(error);
                 }
-                (Phase::Stable | Phase::Resolving(..), Some(Signal::Assigned(target))) => {
+                // A superseded assignment is not adopted: another member may own part of it by now.
+                (
+                    Phase::Stable | Phase::Resolving(..) | Phase::Adopting(_),
+                    Some(Signal::Assigned(target)),
+                ) => {
                     let target = target.clone();
                     self.begin_to_resolve(target);
                 }
@@ -113,7 +117,7 @@ impl Consumer {
             }
             identity.generation = -1;
             group.link.committer.become_member(identity);
-            group.says.send_replace(Says { topics, pattern, owned: Assignment::new() });
+            group.says.send_replace(Says { topics, pattern, ..Says::default() });
             let (link, says) = (group.link.clone(), group.says.subscribe());
             group.heartbeat = Some(start(|signals| link.stay(says, signals)));
             let pause = group.link.config.auto_commit.unwrap_or_default();
@@ -133,18 +137,21 @@ impl Consumer {
         if let Phase::Resolving(_, task) = &group.phase {
             task.abort();
         }
+        // An interrupted adoption may have revoked partitions that `says` still lists.
+        let was_adopting = matches!(group.phase, Phase::Adopting(_));
         group.phase = Phase::Stable;
         group.pending = None;
         group.target = Some(target.clone());
-        if group.says.borrow().owned == target {
+        if !was_adopting && group.says.borrow().owned == target {
+            group.says.send_modify(Says::acknowledge);
             return;
         }
         group.turn += 1;
         group.began = Instant::now();
-        let (turn, link) = (group.turn, group.link.clone());
+        let (turn, link, says) = (group.turn, group.link.clone(), group.says.clone());
         let span = tracing::debug_span!("resolve", group = link.config.id);
         let looking =
-            async move { Event::Joined { turn, result: link.resolve(target, owned).await } };
+            async move { Event::Joined { turn, result: link.resolve(target, owned, says).await } };
         let task = self.tasks.spawn(looking.instrument(span));
         group.phase = Phase::Resolving(turn, task);
     }
@@ -185,7 +192,7 @@ impl Consumer {
         let listener = Arc::clone(&group.listener);
         listener.assigned(&added).await;
         for place in added {
-            let assigned = self.begin_at(joined.committed.get(&place).copied());
+            let assigned = self.begin_at(&place, joined.committed.get(&place).copied());
             self.add(place, assigned);
         }
         let Some(group) = &mut self.group else { return };
@@ -193,7 +200,13 @@ impl Consumer {
         metrics.count(Count::Rebalances, 1);
         metrics.rebalanced(group.began.elapsed());
         if let Some(owned) = joined.held {
-            group.says.send_modify(|says| says.owned = owned);
+            // Topics that the metadata did not have yet are looked up again.
+            let unresolved = group.target.clone().filter(|target| *target != owned);
+            group.pending = group.pending.take().or_else(|| unresolved.map(Signal::Assigned));
+            group.says.send_modify(|says| {
+                says.owned = owned;
+                says.acknowledge();
+            });
             group.phase = Phase::Stable;
             return;
         }
@@ -204,10 +217,13 @@ impl Consumer {
         group.phase = if again { Phase::Join } else { Phase::Stable };
     }
 
-    fn begin_at(&self, committed: Option<i64>) -> Assigned {
+    fn begin_at(&self, place: &TopicPartition, committed: Option<i64>) -> Assigned {
+        let cluster = self.client.cluster();
+        let is_new = self.group.as_ref().is_some_and(|it| it.link.baseline.is_new(place, cluster));
         match (committed, self.config.offset_reset) {
             (Some(offset), _) => Assigned { committed, ..Assigned::new(offset, Start::At) },
             (None, OffsetReset::Earliest) => Assigned::new(-1, Start::LookUp(Position::Earliest)),
+            (None, _) if is_new => Assigned::new(-1, Start::LookUp(Position::Earliest)),
             (None, _) => Assigned::new(-1, Start::LookUp(Position::Latest)),
         }
     }

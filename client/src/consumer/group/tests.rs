@@ -1,6 +1,8 @@
 //! A member of a classic group, beside a broker that does what it is told: what is said when, and what goes on meanwhile.
 
 mod broker;
+mod consumer_protocol;
+mod late_topics;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -209,6 +209,20 @@ fn a_batch_that_may_be_in_the_log_is_never_sent_under_another_identity() {
 }
 
 #[test]
+fn the_refusal_of_a_later_batch_does_not_clear_the_doubt_about_an_earlier_one() {
+    let mut driver = Driver::proven(3);
+    for _ in 0..3 {
+        driver.take().unwrap();
+    }
+    driver.answer(1, lost(true));
+    driver.answer(2, Answer::Refused(refusal(ErrorCode::InvalidRecord)));
+    driver.answer(3, lost(true));
+    let error = driver.result(1).unwrap().unwrap_err();
+    assert!(matches!(error, Error::Undelivered { in_doubt: true, .. }), "{error}");
+    assert_eq!(driver.take(), Some(Sent { id: 3, producer_id: 200, sequence: 0 }));
+}
+
+#[test]
 fn a_batch_that_was_overtaken_is_given_up_rather_than_written_too_late() {
     let mut driver = Driver::proven(2);
     driver.take().unwrap();

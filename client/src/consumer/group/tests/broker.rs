@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
 use kafka_protocol::messages::metadata_response::{
@@ -15,12 +15,10 @@ use kafka_protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, FindCoordinatorRequest, FindCoordinatorResponse,
     HeartbeatRequest, HeartbeatResponse, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest,
     LeaveGroupResponse, MetadataRequest, MetadataResponse, OffsetCommitRequest,
-    OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse, RequestHeader, ResponseHeader,
-    SyncGroupRequest, SyncGroupResponse,
+    OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse, SyncGroupRequest,
+    SyncGroupResponse,
 };
-use kafka_protocol::protocol::{
-    Decodable, Encodable, HeaderVersion, Request, StrBytes, decode_request_header_from_buffer,
-};
+use kafka_protocol::protocol::{Request, StrBytes, decode_request_header_from_buffer};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -28,6 +26,7 @@ use tokio::sync::watch;
 use crate::client::topic_name;
 use crate::consumer::group::protocol::{Partitions, Subscription, encode_assignment, flat};
 use crate::frame::Frames;
+pub(super) use crate::mock::Asked;
 use crate::{ErrorCode, TopicPartition};
 
 /// The broker's own number.
@@ -52,6 +51,8 @@ pub(super) struct Rules {
     pub(super) rebalances: bool,
     /// Until somebody has joined without an id, nobody is known.
     pub(super) forgets: bool,
+    /// The group has no committed offsets.
+    pub(super) lacks_commits: bool,
 }
 
 impl Rules {
@@ -264,13 +265,14 @@ impl Broker {
         OffsetCommitResponse::default()
     }
 
-    /// Every partition has a commit.
+    /// Every partition has a commit, or none has.
     fn offsets(&self, request: &OffsetFetchRequest) -> OffsetFetchResponse {
         self.note(format!("offsets, stable: {}", request.require_stable));
+        let offset = if self.rules.borrow().lacks_commits { -1 } else { 5 };
         let partition = |number: &i32| {
             OffsetFetchResponsePartition::default()
                 .with_partition_index(*number)
-                .with_committed_offset(5)
+                .with_committed_offset(offset)
         };
         let topics = request.topics.iter().flatten().map(|topic| {
             OffsetFetchResponseTopic::default()
@@ -285,29 +287,4 @@ impl Broker {
 pub(super) fn list<'a>(places: impl IntoIterator<Item = &'a TopicPartition>) -> String {
     let names: Vec<String> = places.into_iter().map(ToString::to_string).collect();
     names.join(" ")
-}
-
-/// A request.
-struct Asked {
-    header: RequestHeader,
-    body: Bytes,
-}
-
-impl Asked {
-    fn read<R: Decodable>(&self) -> R {
-        R::decode(&mut self.body.clone(), self.header.request_api_version).unwrap()
-    }
-
-    /// The frame of an answer to it.
-    fn answer<A: Encodable + HeaderVersion>(&self, answer: &A) -> Bytes {
-        let version = self.header.request_api_version;
-        let mut frame = BytesMut::new();
-        frame.put_i32(0);
-        let header = ResponseHeader::default().with_correlation_id(self.header.correlation_id);
-        header.encode(&mut frame, A::header_version(version)).unwrap();
-        answer.encode(&mut frame, version).unwrap();
-        let length = i32::try_from(frame.len() - 4).unwrap();
-        frame[..4].copy_from_slice(&length.to_be_bytes());
-        frame.freeze()
-    }
 }

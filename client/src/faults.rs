@@ -1,0 +1,143 @@
+//! The client against mock brokers that move, lag, throttle or lose leadership.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use kafka_protocol::messages::{InitProducerIdRequest, OffsetCommitRequest, ProduceRequest};
+use tokio::net::TcpListener;
+use tokio::time::timeout;
+
+use crate::mock::{Mock, OFFSET};
+use crate::{
+    Client, Config, ConsumerConfig, Delivery, Error, ErrorCode, GroupConfig, Position, Producer,
+    ProducerConfig, Record, TopicPartition, TransactionConfig,
+};
+
+/// Reached only if a test fails.
+const PATIENCE: Duration = Duration::from_secs(60);
+const HOUR: Duration = Duration::from_secs(3600);
+
+async fn connect(mock: &Mock) -> Client {
+    Client::connect(Config::for_brokers(&mock.address())).await.unwrap()
+}
+
+async fn send(producer: &Producer) -> Delivery {
+    producer.send("t", Record::new(None::<&str>, "value")).await.unwrap()
+}
+
+#[tokio::test]
+async fn a_rejected_retry_is_in_doubt_only_if_an_earlier_error_can_follow_an_append() {
+    for (first, is_in_doubt) in [
+        (ErrorCode::NotLeaderOrFollower, true),
+        (ErrorCode::FencedLeaderEpoch, true),
+        (ErrorCode::RequestTimedOut, true),
+        (ErrorCode::NotEnoughReplicas, false),
+    ] {
+        let [mock] = Mock::cluster().await;
+        mock.state().produce_errors.extend([first, ErrorCode::TopicAuthorizationFailed]);
+        let producer = connect(&mock).await.producer(ProducerConfig::default());
+        let error = send(&producer).await.await.unwrap_err();
+        assert_eq!(error.code(), Some(ErrorCode::TopicAuthorizationFailed), "{error}");
+        let says_so = matches!(error, Error::Undelivered { in_doubt: true, .. });
+        assert_eq!(says_so, is_in_doubt, "after {first}: {error}");
+    }
+}
+
+#[tokio::test]
+async fn coordinators_are_reached_at_the_address_in_the_response_and_not_in_the_metadata() {
+    let ([old], [moved]) = (Mock::cluster().await, Mock::cluster().await);
+    let client = connect(&old).await;
+    old.state().coordinator = moved.port;
+    let offsets = BTreeMap::from([(TopicPartition::new("t", 0), 5)]);
+    let consumer = client.consumer(ConsumerConfig::default().with_group(GroupConfig::new("g")));
+    consumer.committer().unwrap().commit(&offsets).await.unwrap();
+    assert_eq!((old.count::<OffsetCommitRequest>(), moved.count::<OffsetCommitRequest>()), (0, 1));
+    client.transactional_producer(TransactionConfig::new("id")).await.unwrap();
+    assert_eq!(moved.count::<InitProducerIdRequest>(), 1);
+    let (_, admin) = client.coordinator("g").await.unwrap();
+    assert_eq!(admin.address(), moved.address());
+}
+
+#[tokio::test]
+async fn a_connection_is_replaced_when_its_address_belongs_to_another_broker() {
+    let [first, second] = Mock::cluster().await;
+    let client = connect(&first).await;
+    let producer = client.producer(ProducerConfig::default());
+    send(&producer).await.await.unwrap();
+    first.state().brokers.reverse();
+    client.list_topics().await.unwrap();
+    second.state().brokers.reverse();
+    send(&producer).await.await.unwrap();
+    assert_eq!((first.count::<ProduceRequest>(), second.count::<ProduceRequest>()), (1, 1));
+}
+
+#[tokio::test]
+async fn a_silent_bootstrap_broker_does_not_delay_the_next_one_by_its_timeout() {
+    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let [mock] = Mock::cluster().await;
+    let list = format!("{},{}", silent.local_addr().unwrap(), mock.address());
+    let connecting = Client::connect(Config::for_brokers(&list).with_connect_timeout(HOUR));
+    let client = timeout(PATIENCE, connecting).await.unwrap().unwrap();
+    assert!(client.cluster().cached("t").is_some());
+}
+
+#[tokio::test]
+async fn a_throttled_producer_keeps_its_batches_while_metadata_uses_another_connection() {
+    let [mock] = Mock::cluster().await;
+    mock.state().throttle_time_ms = 600_000;
+    let client = connect(&mock).await;
+    let producer = client.producer(ProducerConfig::default());
+    send(&producer).await.await.unwrap();
+    let brief = ProducerConfig::default().with_delivery_timeout(Duration::from_millis(50));
+    let error = send(&client.producer(brief.with_idempotent(false))).await.await.unwrap_err();
+    assert!(matches!(error, Error::Undelivered { in_doubt: false, .. }), "{error}");
+    assert_eq!(mock.count::<ProduceRequest>(), 1);
+    for _ in 0..2 {
+        timeout(PATIENCE, client.topic("t")).await.unwrap().unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_topic_that_one_broker_does_not_know_yet_is_found() {
+    let [current, lagging] = Mock::cluster().await;
+    lagging.state().topics.clear();
+    let client = connect(&lagging).await;
+    assert_eq!(client.offset("t", 0, Position::Latest).await.unwrap(), OFFSET);
+    for _ in 0..2 {
+        assert_eq!(client.topic("t").await.unwrap().partitions.len(), 1);
+    }
+    send(&client.producer(ProducerConfig::default())).await.await.unwrap();
+    assert_eq!(current.count::<ProduceRequest>(), 1);
+    let error = client.topic("missing").await.unwrap_err();
+    assert!(matches!(error, Error::UnknownTopic { .. }), "{error}");
+}
+
+#[tokio::test]
+async fn a_partition_that_the_cache_and_one_broker_do_not_know_yet_is_found() {
+    let [current, lagging] = Mock::cluster().await;
+    let client = connect(&lagging).await;
+    current.state().topics.insert("t", 2);
+    assert_eq!(client.offset("t", 1, Position::Latest).await.unwrap(), OFFSET);
+    let error = client.offset("t", 2, Position::Latest).await.unwrap_err();
+    assert!(matches!(error, Error::UnknownPartition { count: 2, .. }), "{error}");
+}
+
+#[tokio::test]
+async fn a_known_topic_is_not_taken_as_deleted_after_one_response() {
+    let [mock] = Mock::cluster().await;
+    let client = connect(&mock).await;
+    mock.state().lapses = 1;
+    client.topic("t").await.unwrap();
+    mock.state().topics.clear();
+    let error = client.topic("t").await.unwrap_err();
+    assert!(matches!(error, Error::UnknownTopic { .. }), "{error}");
+}
+
+#[tokio::test]
+async fn a_lagging_broker_does_not_overrule_the_deletion_of_a_topic() {
+    let [controller, _lagging] = Mock::cluster().await;
+    let client = connect(&controller).await;
+    client.delete_topic("t").await.unwrap();
+    let error = client.topic("t").await.unwrap_err();
+    assert!(matches!(error, Error::UnknownTopic { .. }), "{error}");
+}

@@ -1,0 +1,227 @@
+//! A scripted broker for tests. Several of them make a cluster whose members can disagree.
+//!
+//! Not here: group and transaction coordinators, whose mocks are beside their tests.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use bytes::{BufMut, Bytes, BytesMut};
+use kafka_protocol::messages::api_versions_response::ApiVersion;
+use kafka_protocol::messages::list_offsets_response::{
+    ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
+};
+use kafka_protocol::messages::metadata_response::{
+    MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
+};
+use kafka_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
+use kafka_protocol::messages::{
+    ApiVersionsRequest, ApiVersionsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
+    FindCoordinatorRequest, FindCoordinatorResponse, InitProducerIdRequest, InitProducerIdResponse,
+    ListOffsetsRequest, ListOffsetsResponse, MetadataRequest, MetadataResponse,
+    OffsetCommitRequest, OffsetCommitResponse, ProduceRequest, ProduceResponse, RequestHeader,
+    ResponseHeader,
+};
+use kafka_protocol::protocol::{
+    Decodable, Encodable, HeaderVersion, Request, decode_request_header_from_buffer,
+};
+use tokio::io::AsyncWriteExt;
+use tokio::net::{TcpListener, TcpStream};
+use uuid::Uuid;
+
+use crate::ErrorCode;
+use crate::client::topic_name;
+use crate::frame::Frames;
+
+/// The offset in every ListOffsets response.
+pub(crate) const OFFSET: i64 = 42;
+
+/// What a broker believes, and what it has received.
+#[derive(Debug, Default)]
+pub(crate) struct State {
+    /// The ports of brokers 0, 1 and so on. Broker 0 is the controller and leads every partition.
+    pub(crate) brokers: Vec<u16>,
+    /// Partition counts by topic.
+    pub(crate) topics: BTreeMap<&'static str, i32>,
+    /// The next Metadata requests in which no topic is known.
+    pub(crate) lapses: u32,
+    /// The port that FindCoordinator gives for broker 0.
+    pub(crate) coordinator: u16,
+    /// The errors of the next Produce requests; later ones succeed.
+    pub(crate) produce_errors: VecDeque<ErrorCode>,
+    /// For Produce responses.
+    pub(crate) throttle_time_ms: i32,
+    /// The API key of each request.
+    pub(crate) received: Vec<i16>,
+}
+
+/// A broker on a loopback port. Clones are the same one.
+#[derive(Debug, Clone)]
+pub(crate) struct Mock {
+    pub(crate) port: u16,
+    state: Arc<Mutex<State>>,
+}
+
+impl Mock {
+    /// `N` brokers that list each other and have the topic `t` with one partition.
+    pub(crate) async fn cluster<const N: usize>() -> [Self; N] {
+        let mut all = Vec::new();
+        for _ in 0..N {
+            all.push(Self::start().await);
+        }
+        let ports: Vec<u16> = all.iter().map(|mock| mock.port).collect();
+        for mock in &all {
+            let mut state = mock.state();
+            (state.brokers, state.coordinator) = (ports.clone(), ports[0]);
+            state.topics.insert("t", 1);
+        }
+        all.try_into().unwrap()
+    }
+
+    async fn start() -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mock = Self { port: listener.local_addr().unwrap().port(), state: Arc::default() };
+        let accepting = mock.clone();
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                tokio::spawn(accepting.clone().serve(stream));
+            }
+        });
+        mock
+    }
+
+    pub(crate) fn address(&self) -> String {
+        format!("127.0.0.1:{}", self.port)
+    }
+
+    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap()
+    }
+
+    /// How many requests of this API it has received.
+    pub(crate) fn count<R: Request>(&self) -> usize {
+        self.state().received.iter().filter(|key| **key == R::KEY).count()
+    }
+
+    async fn serve(self, stream: TcpStream) {
+        let (reader, mut writer) = stream.into_split();
+        let mut frames = Frames::new(reader, 1 << 20);
+        while let Ok(Some(mut body)) = frames.next().await {
+            let header = decode_request_header_from_buffer(&mut body).unwrap();
+            let response = self.state().respond(&Asked { header, body });
+            if writer.write_all(&response).await.is_err() {
+                return;
+            }
+        }
+    }
+}
+
+impl State {
+    fn respond(&mut self, asked: &Asked) -> Bytes {
+        self.received.push(asked.header.request_api_key);
+        match asked.header.request_api_key {
+            ApiVersionsRequest::KEY => asked.answer(&versions()),
+            MetadataRequest::KEY => asked.answer(&self.metadata(&asked.read())),
+            FindCoordinatorRequest::KEY => asked.answer(
+                &FindCoordinatorResponse::default()
+                    .with_host("127.0.0.1".into())
+                    .with_port(self.coordinator.into()),
+            ),
+            InitProducerIdRequest::KEY => {
+                asked.answer(&InitProducerIdResponse::default().with_producer_id(7.into()))
+            }
+            ProduceRequest::KEY => asked.answer(&self.produce()),
+            ListOffsetsRequest::KEY => {
+                let partition = ListOffsetsPartitionResponse::default().with_offset(OFFSET);
+                let topic = ListOffsetsTopicResponse::default().with_partitions(vec![partition]);
+                asked.answer(&ListOffsetsResponse::default().with_topics(vec![topic]))
+            }
+            OffsetCommitRequest::KEY => asked.answer(&OffsetCommitResponse::default()),
+            DeleteTopicsRequest::KEY => {
+                self.topics.clear();
+                asked.answer(&DeleteTopicsResponse::default())
+            }
+            key => panic!("unexpected API key {key}"),
+        }
+    }
+
+    fn metadata(&mut self, request: &MetadataRequest) -> MetadataResponse {
+        let is_lapse = self.lapses > 0;
+        self.lapses = self.lapses.saturating_sub(1);
+        let names: Vec<&str> = match &request.topics {
+            Some(asked) => asked.iter().map(|it| it.name.as_ref().unwrap().as_str()).collect(),
+            None => self.topics.keys().copied().collect(),
+        };
+        let topic = |name: &str| {
+            let topic = MetadataResponseTopic::default().with_name(Some(topic_name(name)));
+            let partition = |at| MetadataResponsePartition::default().with_partition_index(at);
+            match self.topics.get(name).filter(|_| !is_lapse) {
+                Some(count) => topic
+                    .with_topic_id(Uuid::from_u128(1))
+                    .with_partitions((0..*count).map(partition).collect()),
+                None => topic.with_error_code(ErrorCode::UnknownTopicOrPartition.code()),
+            }
+        };
+        let broker = |(id, port): (i32, &u16)| {
+            MetadataResponseBroker::default()
+                .with_node_id(id.into())
+                .with_host("127.0.0.1".into())
+                .with_port((*port).into())
+        };
+        MetadataResponse::default()
+            .with_controller_id(0.into())
+            .with_brokers((0..).zip(&self.brokers).map(broker).collect())
+            .with_topics(names.into_iter().map(topic).collect())
+    }
+
+    /// Always for partition 0 of `t`.
+    fn produce(&mut self) -> ProduceResponse {
+        let code = self.produce_errors.pop_front().map_or(0, |error| error.code());
+        let partition = PartitionProduceResponse::default().with_error_code(code);
+        let topic = TopicProduceResponse::default()
+            .with_name(topic_name("t"))
+            .with_partition_responses(vec![partition]);
+        ProduceResponse::default()
+            .with_responses(vec![topic])
+            .with_throttle_time_ms(self.throttle_time_ms)
+    }
+}
+
+fn versions() -> ApiVersionsResponse {
+    let newest = [
+        (MetadataRequest::KEY, 12),
+        (FindCoordinatorRequest::KEY, 3),
+        (InitProducerIdRequest::KEY, 4),
+        (ProduceRequest::KEY, 9),
+        (ListOffsetsRequest::KEY, 7),
+        (OffsetCommitRequest::KEY, 8),
+        (DeleteTopicsRequest::KEY, 5),
+    ];
+    let apis =
+        newest.map(|(key, max)| ApiVersion::default().with_api_key(key).with_max_version(max));
+    ApiVersionsResponse::default().with_api_keys(apis.to_vec())
+}
+
+/// A request that a mock has received.
+pub(crate) struct Asked {
+    pub(crate) header: RequestHeader,
+    pub(crate) body: Bytes,
+}
+
+impl Asked {
+    pub(crate) fn read<R: Decodable>(&self) -> R {
+        R::decode(&mut self.body.clone(), self.header.request_api_version).unwrap()
+    }
+
+    /// The frame of a response to it.
+    pub(crate) fn answer<A: Encodable + HeaderVersion>(&self, answer: &A) -> Bytes {
+        let version = self.header.request_api_version;
+        let mut frame = BytesMut::new();
+        frame.put_i32(0);
+        let header = ResponseHeader::default().with_correlation_id(self.header.correlation_id);
+        header.encode(&mut frame, A::header_version(version)).unwrap();
+        answer.encode(&mut frame, version).unwrap();
+        let length = i32::try_from(frame.len() - 4).unwrap();
+        frame[..4].copy_from_slice(&length.to_be_bytes());
+        frame.freeze()
+    }
+}
