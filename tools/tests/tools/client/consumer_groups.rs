@@ -216,3 +216,39 @@ async fn a_topic_that_is_deleted_is_given_up_and_the_others_are_read_on() {
     assert_eq!(read[0], (0..10).collect::<Vec<_>>());
     assert_eq!(*consumer.assignment()[0].topic, *topic);
 }
+
+/// Waits until the coordinator has assigned so many partitions to the members, in ascending order.
+async fn until_assigned(client: &Client, group: &str, expected: &[usize]) {
+    let waiting = async {
+        loop {
+            let members = client.describe_group(group).await.unwrap().members;
+            let mut counts: Vec<usize> = members.iter().map(|one| one.assigned.len()).collect();
+            counts.sort_unstable();
+            if counts == expected {
+                return;
+            }
+            tokio::time::sleep(POLL).await;
+        }
+    };
+    timeout(PATIENCE, waiting).await.expect("the coordinator assigns the partitions");
+}
+
+#[tokio::test]
+async fn a_busy_member_releases_a_partition_that_it_never_began_to_read() {
+    let broker = Broker::get();
+    let (client, topic) = broker.with_topic(2).await;
+    let subscribed = || {
+        let mut consumer = client.consumer(member(&broker, |_| {}));
+        consumer.subscribe(&[&topic]).unwrap();
+        consumer
+    };
+    let (mut busy, mut old, mut new) = (subscribed(), subscribed(), subscribed());
+    poll_until(&mut [&mut busy], |members, _| has(members[0], 2)).await;
+    poll_until(&mut [&mut busy, &mut old], |members, _| has(members[1], 1)).await;
+    old.close().await.unwrap();
+    until_assigned(&client, &broker.name, &[2]).await;
+    new.poll(POLL).await.unwrap();
+    until_assigned(&client, &broker.name, &[0, 1]).await;
+    poll_until(&mut [&mut busy, &mut new], |members, _| has(members[1], 1)).await;
+    assert_ne!(partitions(&busy), partitions(&new));
+}
