@@ -55,14 +55,12 @@ fn convert(
 ) -> anyhow::Result<File> {
     let mut book = open_book(file, file_bytes)?;
     let sheet = match &options.args.sheet {
-        Some(wanted) => Some(named_sheet(&book, wanted)?),
+        Some(wanted) => named_sheet(&book, wanted)?,
         None => only_sheet(&mut book)?,
     };
-    if let Some(sheet) = sheet {
-        read_cells(&mut book, &sheet, &mut |position, text| {
-            spool.push(position, text).map(ControlFlow::Continue)
-        })?;
-    }
+    read_cells(&mut book, &sheet, &mut |position, text| {
+        spool.push(position, text).map(ControlFlow::Continue)
+    })?;
     spool.finish()
 }
 
@@ -99,8 +97,8 @@ fn named_sheet(book: &Book, wanted: &str) -> anyhow::Result<String> {
     found.cloned().with_context(|| format!("there is no sheet {wanted:?}; --sheet takes {names:?}"))
 }
 
-/// The one visible sheet that has data; `None` if no sheet has any.
-fn only_sheet(book: &mut Book) -> anyhow::Result<Option<String>> {
+/// The one visible sheet that has data.
+fn only_sheet(book: &mut Book) -> anyhow::Result<String> {
     let (mut visible, mut hidden) = (Vec::new(), Vec::new());
     let sheets = book.sheets_metadata().to_vec();
     for sheet in sheets.into_iter().filter(|sheet| sheet.typ == SheetType::WorkSheet) {
@@ -116,7 +114,9 @@ fn only_sheet(book: &mut Book) -> anyhow::Result<Option<String>> {
         }
     }
     match (visible.len(), hidden.len()) {
-        (0, 0) | (1, _) => Ok(visible.pop()),
+        (1, _) => Ok(visible.remove(0)),
+        // A workbook that has lost its list of sheets looks the same as an empty one.
+        (0, 0) => bail!("no sheet has data; the workbook is empty or damaged"),
         (0, _) => bail!("only hidden sheets have data: {hidden:?}; choose one with --sheet NAME"),
         _ => bail!("several sheets have data: {visible:?}; choose one with --sheet NAME"),
     }

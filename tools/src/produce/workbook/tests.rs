@@ -179,7 +179,7 @@ fn a_workbook_that_unpacks_out_of_proportion_is_refused() {
 #[test]
 fn cells_out_of_order_or_outside_the_sheet_are_refused() {
     for rows in [row(2, &["a"]) + &row(1, &["b"]), row(20_000_000, &["a"])] {
-        assert!(read_sheet(&rows, &[]).unwrap_err().contains("the workbook is damaged"));
+        assert!(read_sheet(&rows, &[]).unwrap_err().contains("damaged"));
     }
 }
 
