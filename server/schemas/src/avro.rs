@@ -24,6 +24,7 @@ use std::borrow::Cow;
 
 use serde_json::Value;
 
+use self::encode::Notation;
 use self::graph::{Graph, Id, Kind};
 use crate::format::{
     Column, EncodeOptions, Format, Import, Incompatibility, InvalidSchema, Policy, Violation,
@@ -40,6 +41,22 @@ impl Avro {
     /// Whether the schema is `bytes`, for which Confluent's serializers write no length.
     pub(crate) fn is_bytes(&self) -> bool {
         matches!(self.graph[self.graph.root].kind, Kind::Bytes)
+    }
+
+    /// Encodes a value in the JSON encoding of Avro's specification.
+    pub(crate) fn encode_standard(
+        &self,
+        value: &Value,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Violation> {
+        self.encode_as(value, Notation::Standard, out)
+    }
+
+    fn encode_as(&self, value: &Value, how: Notation, out: &mut Vec<u8>) -> Result<(), Violation> {
+        let start = out.len();
+        encode::payload(&self.graph, value, how, out)?;
+        // The limit on values that occupy no bytes depends on the size of the whole payload.
+        self.validate(&out[start..])
     }
 
     /// The type of a payload: the root, or the branch that it takes if the root is a union.
@@ -83,10 +100,7 @@ impl Format for Avro {
         options: EncodeOptions<'_>,
         out: &mut Vec<u8>,
     ) -> Result<(), Violation> {
-        let start = out.len();
-        encode::payload(&self.graph, value, options.is_text, out)?;
-        // The limit on values that occupy no bytes depends on the size of the whole payload.
-        self.validate(&out[start..])
+        self.encode_as(value, if options.is_text { Notation::Text } else { Notation::Plain }, out)
     }
 
     fn decode(&self, payload: &[u8]) -> Result<Value, Violation> {

@@ -176,11 +176,30 @@ impl Schema {
     ) -> Result<(), Violation> {
         let start = out.len();
         dispatch!(self, parsed => parsed.encode(value, options, out))?;
+        self.drop_raw_length(out, start);
+        Ok(())
+    }
+
+    /// Like [`Self::encode`], but an Avro value is in the JSON encoding of Avro's specification: a union is
+    /// `{"type name": value}`, bytes are code points up to U+00FF, and logical types are their underlying values.
+    ///
+    /// # Errors
+    /// As [`Self::encode`].
+    pub fn encode_avro_json(&self, value: &Value, out: &mut Vec<u8>) -> Result<(), Violation> {
+        let Parsed::Avro(avro) = &self.0 else {
+            return self.encode(value, EncodeOptions::default(), out);
+        };
+        let start = out.len();
+        avro.encode_standard(value, out)?;
+        self.drop_raw_length(out, start);
+        Ok(())
+    }
+
+    fn drop_raw_length(&self, out: &mut Vec<u8>, start: usize) {
         if self.is_raw() {
             let length_end = out[start..].iter().position(|byte| *byte < 0x80).unwrap_or(0);
             out.drain(start..=start + length_end);
         }
-        Ok(())
     }
 
     /// A payload as plain JSON, which [`Self::encode`] accepts.
@@ -235,5 +254,22 @@ mod tests {
             assert_eq!(out, [&[9], payload].concat());
         }
         assert_eq!(schema.decode(b"abc").unwrap(), "YWJj");
+    }
+
+    #[test]
+    fn avro_json_names_the_branch_of_a_union_and_spells_bytes_as_code_points() {
+        let encode = |schema: &str, json: &str| {
+            let schema = Schema::parse(SchemaType::Avro, schema, &[]).unwrap();
+            let mut out = Vec::new();
+            schema.encode_avro_json(&serde_json::from_str(json).unwrap(), &mut out).map(|()| out)
+        };
+        let union = r#"["null", {"type": "map", "values": "long"}, "long", "bytes"]"#;
+        assert_eq!(encode(union, "null").unwrap(), [0]);
+        assert_eq!(encode(union, r#"{"long": 3}"#).unwrap(), [4, 6]);
+        assert_eq!(encode(union, r#"{"map": {"a": 3}}"#).unwrap(), [2, 2, 2, b'a', 6, 0]);
+        assert_eq!(encode(union, r#"{"bytes": "a\u00ff"}"#).unwrap(), [6, 4, b'a', 0xff]);
+        assert_eq!(encode(union, "3").unwrap(), [4, 6]);
+        assert_eq!(encode(r#""bytes""#, r#""YWJj""#).unwrap(), b"YWJj");
+        assert!(encode(r#""bytes""#, r#""\u0100""#).is_err());
     }
 }

@@ -28,22 +28,23 @@ const STEP_BYTES: usize = 8;
 
 /// The notation of a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Notation {
+pub(super) enum Notation {
     /// What `decode` writes.
     Plain,
     /// A CSV row or one of its cells.
     Text,
     /// A default in a schema: bytes are code points, and logical types have no form of their own.
     Default,
+    /// The JSON encoding of Avro's specification: scalars as in a default, and a union names its branch.
+    Standard,
 }
 
 pub(super) fn payload(
     graph: &Graph,
     value: &Value,
-    is_text: bool,
+    notation: Notation,
     out: &mut Vec<u8>,
 ) -> Result<(), Fault> {
-    let notation = if is_text { Notation::Text } else { Notation::Plain };
     Encoder::new(graph, out, PAYLOAD_STEPS_MAX).value(graph.root, value, notation, 0)
 }
 
@@ -104,7 +105,8 @@ impl<'a> Encoder<'a> {
                 if let Kind::Fixed(fixed) = kind {
                     self.spend(fixed.size / STEP_BYTES)?;
                 }
-                scalar::encode(&graph[id], value, how == Notation::Default, self.out)
+                let is_raw = matches!(how, Notation::Default | Notation::Standard);
+                scalar::encode(&graph[id], value, is_raw, self.out)
             }
         }
     }

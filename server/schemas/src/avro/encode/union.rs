@@ -2,7 +2,7 @@
 //!
 //! The branches that keep the value as it is are tried first, in the schema's order, then those that
 //! convert it. Last comes Avro's own notation, `{"type name": value}`, which selects a branch where
-//! the plain value is ambiguous.
+//! the plain value is ambiguous. In [`Notation::Standard`] it comes first.
 
 use serde_json::Value;
 
@@ -101,17 +101,18 @@ fn candidates<'a>(
     value: &'a Value,
     how: Notation,
 ) -> Vec<Candidate<'a>> {
-    let is_default = how == Notation::Default;
+    let (is_default, is_standard) = (how == Notation::Default, how == Notation::Standard);
+    let wrapped_rank = if is_standard { 0 } else { WRAPPED_RANK };
     let plain = union.branches.iter().enumerate().filter_map(|(branch, &id)| {
         // A default belongs to the first branch that it matches.
         let rank = rank(&graph[id], value).map(|rank| if is_default { 0 } else { rank })?;
-        Some((rank, Choice { branch, is_wrapped: false }, value))
+        Some((rank + u8::from(is_standard), Choice { branch, is_wrapped: false }, value))
     });
     let wrapped = only_member(value).filter(|_| !is_default).and_then(|(label, inner)| {
         let has_name = |&id: &Id| graph[id].kind.name().is_some_and(|name| name.simple() == label);
         let branch =
             graph.branch(union, label).or_else(|| union.branches.iter().position(has_name))?;
-        Some((WRAPPED_RANK, Choice { branch, is_wrapped: true }, inner))
+        Some((wrapped_rank, Choice { branch, is_wrapped: true }, inner))
     });
     plain.chain(wrapped).collect()
 }
