@@ -2,4 +2,5 @@
 
 pub(crate) mod http;
 pub(crate) mod kafka;
+mod produce;
 pub(crate) mod status;

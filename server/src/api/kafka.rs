@@ -6,6 +6,5 @@ pub(crate) mod connection;
 pub(crate) mod dispatch;
 pub(crate) mod handlers;
 pub(crate) mod listener;
-pub(crate) mod order;
 mod origin;
 pub(crate) mod starting;

@@ -12,8 +12,8 @@ use futures_util::future::BoxFuture;
 use kafka_protocol::messages::{ApiKey, RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 
-use super::order::ProduceOrder;
 use super::origin::Origin;
+use crate::api::produce::order::ProduceOrder;
 use crate::broker::Broker;
 use crate::broker::access::Access;
 use crate::coordinator::{Coordinators, groups, schemas, transactions};

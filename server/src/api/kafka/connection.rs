@@ -33,8 +33,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::api::kafka::call::{Answer, Call, Refused, Response};
 use crate::api::kafka::dispatch;
-use crate::api::kafka::order::ProduceOrder;
 use crate::api::kafka::origin::Origin;
+use crate::api::produce::order::ProduceOrder;
 use crate::broker::Broker;
 use crate::coordinator::Coordinators;
 use crate::protocol::Key;

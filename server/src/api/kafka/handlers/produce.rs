@@ -4,18 +4,11 @@
 //! the answer comes once all of them are durable on a majority. acks=1 waits as long as acks=all: nothing
 //! is acknowledged that a power cut could take back. As in Kafka, `timeout_ms` is for acks=all only.
 //!
-//! Order, backpressure and timeouts are in `produce/append.rs`, transactions in `produce/verify.rs`.
+//! Validation and appending are in `api/produce.rs`, transactions in `produce/verify.rs`.
 //!
 //! ApiVersions says 0 as the smallest version, though requests below 3 are refused: librdkafka before
 //! 2.11.1 turns compression off when it sees 3 (KAFKA-18659).
 
-mod admit;
-mod append;
-mod at_rest;
-mod check;
-mod compression;
-mod schemas;
-mod validate;
 mod verify;
 
 use std::sync::Arc;
@@ -34,17 +27,16 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::leaders::Leaders;
 use super::metadata::rack;
-use crate::broker::topics::Refusal;
-use admit::Admitted;
-use append::{Batch, Context, Proposal};
-use check::{Rejection, Rules};
 use verify::{Producer, Verdicts};
 
 use crate::api::kafka::call::{Answer, Call, Refused, Response};
-use crate::api::kafka::order::Target;
+use crate::api::produce::append::Context;
+use crate::api::produce::check::Rejection;
+use crate::api::produce::order::Target;
+use crate::api::produce::{self, Destination, Proposed};
+use crate::broker::Broker;
 use crate::broker::access::Access;
-use crate::broker::topics::is_internal;
-use crate::broker::{Broker, Lookup, now_ms};
+use crate::broker::topics::Refusal;
 use crate::controller::{self, Topic};
 use crate::resources::quotas::{Kind, as_number};
 use crate::security::acl::{Operation, Resource};
@@ -62,14 +54,6 @@ const WAIT_MAX: Duration = Duration::from_secs(30);
 struct Begun {
     index: i32,
     outcome: Result<Proposed, Rejection>,
-}
-
-/// A batch on its way into its partition's log.
-struct Proposed {
-    batch: Batch,
-    proposal: Proposal,
-    /// The time stamped on it, in a topic with LogAppendTime.
-    append_time: Option<i64>,
 }
 
 /// One topic of the request with its partitions begun.
@@ -167,10 +151,6 @@ async fn begin_topic(
         let outcome = match (verdicts, found) {
             (Err(refusal), _) => Err(refusal.clone().into()),
             (Ok(_), Err(missing)) => Err(Rejection::new(*missing, "")),
-            (Ok(_), Ok(topic)) if is_internal(&topic.name) => {
-                let text = format!("Cannot append to internal topic {}", topic.name);
-                Err(Rejection::new(ResponseError::InvalidTopicException, text))
-            }
             (Ok(verdicts), Ok(topic)) => {
                 let records = part.records.unwrap_or_default();
                 let to = (topic, part.index, target);
@@ -193,28 +173,11 @@ async fn begin_partition(
     records: Bytes,
     verdicts: &Verdicts,
 ) -> Result<Proposed, Rejection> {
-    let broker = context.broker;
-    let partition = match broker.partition(topic, index) {
-        Lookup::Here(partition) => partition,
-        Lookup::Fenced => return Err(Rejection::new(ResponseError::KafkaStorageError, "")),
-        Lookup::Elsewhere => return Err(Rejection::new(ResponseError::NotLeaderOrFollower, "")),
-        Lookup::Unknown => return Err(Rejection::new(ResponseError::UnknownTopicOrPartition, "")),
-    };
+    produce::check_writable(&topic.name)?;
+    let partition = produce::find_partition(context.broker, topic, index)?;
     let guard = verdicts.of(&partition)?;
-    let rules = Rules::new(call.version, topic, index, now_ms());
-    let admitted = if topic.extra.key_schema.is_on() || topic.extra.value_schema.is_on() {
-        // Boxed, so that other topics do not pay for the size of this future.
-        Box::pin(schemas::admit(broker, call.schemas(), topic, records, rules)).await?
-    } else {
-        admit::admit(records, rules, &broker.recoding).await?
-    };
-    let Admitted { batch, header, append_time } = admitted;
-    let batch = at_rest::stored_form(broker, topic, &partition, batch).await;
-    let full = |text| Rejection::new(ResponseError::KafkaStorageError, text);
-    broker.disk.admit(batch.len()).map_err(full)?;
-    let batch = Batch { partition, target, bytes: batch, header, guard };
-    let proposal = context.propose(&batch, topic, index).await?;
-    Ok(Proposed { batch, proposal, append_time })
+    let to = Destination { topic, index, partition, target, guard };
+    produce::propose(context, call.schemas(), to, call.version, records).await
 }
 
 async fn finish(context: Context<'_>, call: &Call, topics: Vec<BegunTopic>) -> ProduceResponse {
@@ -278,7 +241,7 @@ async fn finish_partition(
 }
 
 fn refuse(response: PartitionProduceResponse, rejection: Rejection) -> PartitionProduceResponse {
-    let Rejection { refusal, records } = rejection;
+    let Rejection { refusal, records, .. } = rejection;
     let message = (!refusal.message.is_empty()).then(|| StrBytes::from_string(refusal.message));
     let record = |(index, text): (i32, String)| {
         BatchIndexAndErrorMessage::default()

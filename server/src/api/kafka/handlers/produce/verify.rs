@@ -18,9 +18,9 @@ use kafka_protocol::messages::produce_request::PartitionProduceData;
 use tokio::time::timeout_at;
 
 use super::VERSION_TOPIC_IDS;
-use super::append::{Context, rejection};
-use super::check::Rejection;
 use crate::api::kafka::call::Call;
+use crate::api::produce::append::{Context, rejection};
+use crate::api::produce::check::Rejection;
 use crate::broker::Lookup;
 use crate::broker::topics::{Refusal, is_internal};
 use crate::controller::Topic;

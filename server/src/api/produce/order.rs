@@ -7,7 +7,7 @@
 //!
 //! Invariant: at most [`FENCES_MAX`] fences, and one [`InFlight`] for each partition of an unanswered request.
 //!
-//! Not here: appending (`handlers/produce/append.rs`), when fences are lifted (`connection.rs`).
+//! Not here: appending (`append.rs`), when fences are lifted (`api/kafka/connection.rs`).
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -124,12 +124,12 @@ impl ProduceOrder {
     }
 
     /// Whether any partition is fenced.
-    pub(super) fn has_fences(&self) -> bool {
+    pub(crate) fn has_fences(&self) -> bool {
         !self.state.lock().fenced.is_empty()
     }
 
     /// The client has seen every error before it sends anything more.
-    pub(super) fn lift_fences(&self) {
+    pub(crate) fn lift_fences(&self) {
         self.state.lock().fenced = HashSet::new();
     }
 
@@ -149,7 +149,7 @@ impl ProduceOrder {
     }
 
     /// Whether it must.
-    pub(super) fn is_closing(&self) -> bool {
+    pub(crate) fn is_closing(&self) -> bool {
         self.closing.load(Ordering::Relaxed)
     }
 }

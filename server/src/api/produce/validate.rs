@@ -12,7 +12,6 @@ use jangbu_engine::records::{self, Outline, ScanError};
 use kafka_protocol::ResponseError;
 
 use super::check::{Bounds, NO_TIMESTAMP, Rejection, Rules, bad_timestamps};
-use crate::broker::topics::Refusal;
 
 /// Records that a refusal names; Kafka names all.
 const REJECTED_RECORDS_MAX: usize = 1000;
@@ -128,7 +127,7 @@ impl Findings {
             self.rejected,
             shown.join(", ")
         );
-        Err(Rejection { refusal: Refusal::new(ResponseError::InvalidRecord, summary), records })
+        Err(Rejection { records, ..Rejection::new(ResponseError::InvalidRecord, summary) })
     }
 }
 
@@ -137,7 +136,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::api::kafka::handlers::produce::check::tests::{RECORDS, header, rules};
+    use crate::api::produce::check::tests::{RECORDS, header, rules};
     use crate::config::kafka::TopicSettings;
 
     fn survey(body: &[u8], header: &Header, rules: &Rules<'_>) -> Result<Valid, Rejection> {

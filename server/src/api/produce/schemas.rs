@@ -19,7 +19,6 @@ use super::admit::{
 use super::check::{self, Rejection, Rules};
 use super::validate::{self, Valid};
 use crate::broker::Broker;
-use crate::broker::topics::Refusal;
 use crate::controller::Topic;
 use crate::coordinator::schemas::{Checker, Registry, Verdict};
 
@@ -106,5 +105,5 @@ fn undecodable(error: &io::Error) -> Rejection {
 fn rejection(records: Vec<(i32, String)>) -> Rejection {
     let first = records.first().map(|(index, reason)| format!("record {index}: {reason}"));
     let message = format!("schema validation failed for {}", first.unwrap_or_default());
-    Rejection { refusal: Refusal::new(ResponseError::InvalidRecord, message), records }
+    Rejection { records, ..Rejection::new(ResponseError::InvalidRecord, message) }
 }

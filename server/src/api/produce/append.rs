@@ -7,7 +7,7 @@
 //! - A batch is not appended while an earlier one of its connection and partition may still be retried.
 //! - A batch is proposed again only if its last proposal is known not to be in the log.
 //!
-//! Not here: what a connection remembers (`api/kafka/order.rs`).
+//! Not here: what a connection remembers (`order.rs`).
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use kafka_protocol::ResponseError;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::check::Rejection;
-use crate::api::kafka::order::{InFlight, ProduceOrder, Stage, Target};
+use super::order::{InFlight, ProduceOrder, Stage, Target};
 use crate::broker::Broker;
 use crate::broker::error_codes::partition_code;
 use crate::broker::tasks::health::{may_be_deposed, may_regain_majority};
@@ -37,25 +37,25 @@ const OVERTIME: Duration = Duration::from_secs(60);
 
 /// What the batches of one request share.
 #[derive(Clone, Copy)]
-pub(super) struct Context<'a> {
-    pub(super) broker: &'a Broker,
-    pub(super) order: &'a ProduceOrder,
-    pub(super) acks: i16,
-    pub(super) deadline: Instant,
+pub(crate) struct Context<'a> {
+    pub(crate) broker: &'a Broker,
+    pub(crate) order: &'a ProduceOrder,
+    pub(crate) acks: i16,
+    pub(crate) deadline: Instant,
 }
 
 /// A checked batch and where it goes.
-pub(super) struct Batch {
-    pub(super) partition: Arc<Partition>,
-    pub(super) target: Target,
-    pub(super) bytes: Bytes,
-    pub(super) header: Header,
+pub(crate) struct Batch {
+    pub(crate) partition: Arc<Partition>,
+    pub(crate) target: Target,
+    pub(crate) bytes: Bytes,
+    pub(crate) header: Header,
     /// Lets a transactional batch open its transaction in the partition.
-    pub(super) guard: Option<Guard>,
+    pub(crate) guard: Option<Guard>,
 }
 
 /// A batch on its way into the log.
-pub(super) struct Proposal {
+pub(crate) struct Proposal {
     appending: Appending,
     in_flight: Arc<InFlight>,
     previous: Option<Arc<InFlight>>,
@@ -63,7 +63,7 @@ pub(super) struct Proposal {
 
 impl Context<'_> {
     /// Fences `target` if clients retry after `rejection`.
-    pub(super) fn rejected(self, target: Target, rejection: &Rejection) {
+    pub(crate) fn rejected(self, target: Target, rejection: &Rejection) {
         let code = rejection.refusal.code;
         // Kafka lists CORRUPT_MESSAGE as retriable, but the same bytes fail again.
         let is_retried = code.is_retriable() && code != ResponseError::CorruptMessage;
@@ -73,7 +73,7 @@ impl Context<'_> {
     }
 
     /// Proposes `batch`, which is for partition `index` of `topic`.
-    pub(super) async fn propose(
+    pub(crate) async fn propose(
         self,
         batch: &Batch,
         topic: &Topic,
@@ -126,13 +126,18 @@ impl Context<'_> {
                     let text = "the transaction must be verified again; retry";
                     return Err(Rejection::new(ResponseError::NotEnoughReplicas, text));
                 }
-                (Err(error), _) => return Err(rejection(&error)),
+                (Err(error), _) => {
+                    // These can interrupt a write that has begun.
+                    let is_in_doubt = partition.has_abdicated()
+                        || matches!(error, Error::Stopped | Error::Broken | Error::Log(_));
+                    return Err(Rejection { is_in_doubt, ..rejection(&error) });
+                }
             }
         }
     }
 
     /// Waits until a proposed batch is committed.
-    pub(super) async fn commit(
+    pub(crate) async fn commit(
         self,
         batch: &Batch,
         proposal: Proposal,
@@ -143,7 +148,7 @@ impl Context<'_> {
             self.rejected(batch.target, rejection);
         }
         self.order.finish(batch.target, &in_flight, committed.is_ok());
-        committed
+        committed.map_err(|rejection| Rejection { is_in_doubt: true, ..rejection })
     }
 
     /// Raft drops a proposal when the leader's lease runs out before its turn, as happens on a busy disk, and all proposals
@@ -247,6 +252,6 @@ impl Batch {
     }
 }
 
-pub(super) fn rejection(error: &Error) -> Rejection {
+pub(crate) fn rejection(error: &Error) -> Rejection {
     Rejection::new(partition_code(error), error.to_string())
 }

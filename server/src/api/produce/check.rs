@@ -67,21 +67,23 @@ impl<'a> Rules<'a> {
 
 /// Why a batch is refused, and because of which of its records.
 #[derive(Debug, Clone)]
-pub(super) struct Rejection {
-    pub(super) refusal: Refusal,
+pub(crate) struct Rejection {
+    pub(crate) refusal: Refusal,
     /// Numbers of the records in the batch, and what is wrong with each.
-    pub(super) records: Vec<(i32, String)>,
+    pub(crate) records: Vec<(i32, String)>,
+    /// Whether the batch may be in the log all the same.
+    pub(crate) is_in_doubt: bool,
 }
 
 impl Rejection {
-    pub(super) fn new(code: ResponseError, message: impl Into<String>) -> Self {
+    pub(crate) fn new(code: ResponseError, message: impl Into<String>) -> Self {
         Refusal::new(code, message).into()
     }
 }
 
 impl From<Refusal> for Rejection {
     fn from(refusal: Refusal) -> Self {
-        Self { refusal, records: Vec::new() }
+        Self { refusal, records: Vec::new(), is_in_doubt: false }
     }
 }
 
@@ -192,7 +194,7 @@ impl Bounds {
 
 pub(super) fn bad_timestamps(records: Vec<(i32, String)>) -> Rejection {
     let text = "One or more records have been rejected due to invalid timestamp";
-    Rejection { refusal: Refusal::new(ResponseError::InvalidTimestamp, text), records }
+    Rejection { records, ..Rejection::new(ResponseError::InvalidTimestamp, text) }
 }
 
 #[cfg(test)]
@@ -217,7 +219,7 @@ pub(super) mod tests {
         assert_eq!(refused, Err(ResponseError::MessageTooLarge));
     }
 
-    pub(in crate::api::kafka::handlers::produce) fn rules(settings: &TopicSettings) -> Rules<'_> {
+    pub(in crate::api::produce) fn rules(settings: &TopicSettings) -> Rules<'_> {
         Rules {
             version: 9,
             settings,
@@ -246,12 +248,12 @@ pub(super) mod tests {
         batch
     }
 
-    pub(in crate::api::kafka::handlers::produce) fn header() -> Header {
+    pub(in crate::api::produce) fn header() -> Header {
         Header::parse_first(&sealed(0, &RECORDS)).unwrap()
     }
 
     /// A record without a key, and one with an empty key.
-    pub(in crate::api::kafka::handlers::produce) const RECORDS: [u8; 14] =
+    pub(in crate::api::produce) const RECORDS: [u8; 14] =
         [12, 0, 0, 0, 1, 0, 0, 12, 0, 0, 2, 0, 0, 0];
 
     #[test]
