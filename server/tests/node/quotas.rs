@@ -20,7 +20,7 @@ fn text(text: &str) -> StrBytes {
 }
 
 /// Sets a quota of an entity, or takes it away; the error code.
-async fn alter(
+pub(crate) async fn alter(
     client: &mut Client,
     of: &[(&str, Option<&str>)],
     key: &str,
