@@ -38,8 +38,11 @@ pub(crate) struct Found {
 }
 
 impl Broker {
-    /// Asks the leaders of `partitions` for their high watermarks, all at the same time.
-    pub(crate) async fn high_watermarks(&self, partitions: &BTreeSet<PartitionId>) -> Found {
+    /// Asks the leaders of `partitions` for their high watermarks, all at the same time. Lacks those that did not respond.
+    pub(crate) async fn reported_high_watermarks(
+        &self,
+        partitions: &BTreeSet<PartitionId>,
+    ) -> HashMap<PartitionId, i64> {
         let mut by_leader: BTreeMap<i32, Vec<u32>> = BTreeMap::new();
         for id in partitions {
             if let Some(leader) = self.leader_of(*id) {
@@ -50,7 +53,12 @@ impl Broker {
         for (leader, groups) in &by_leader {
             requests.extend(groups.chunks(PARTITIONS_MAX).map(|some| self.ask(*leader, some)));
         }
-        let mut offsets: HashMap<_, _> = join_all(requests).await.into_iter().flatten().collect();
+        join_all(requests).await.into_iter().flatten().collect()
+    }
+
+    /// As [`Self::reported_high_watermarks`], with the last known value where a leader does not respond.
+    pub(crate) async fn high_watermarks(&self, partitions: &BTreeSet<PartitionId>) -> Found {
+        let mut offsets = self.reported_high_watermarks(partitions).await;
         let stale = partitions.len() - offsets.len();
         let mut cache = self.watermarks.0.lock();
         for id in partitions {

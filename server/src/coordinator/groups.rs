@@ -14,6 +14,7 @@
 //! - Only records that are committed change a table, in the order of the log.
 //! - The files of the machine do no I/O and read no clock.
 
+mod admin;
 mod catalogs;
 mod commit;
 pub(crate) mod consumer;
@@ -23,6 +24,7 @@ pub(crate) mod effects;
 mod embedded;
 mod expiry;
 pub(crate) mod group;
+mod inspect;
 mod join;
 mod kept;
 mod lag;
@@ -32,16 +34,20 @@ mod offsets;
 mod pending;
 mod rebalance;
 mod records;
+pub(crate) mod replies;
 mod settings;
 mod shard;
 mod sync;
 mod table;
 #[cfg(test)]
 mod tests;
+mod trend;
 
+pub(crate) use admin::listable;
 pub(crate) use commit::Commit;
 pub(crate) use coordinator::Coordinator;
 pub(crate) use driver::find_or_create;
+pub(crate) use inspect::{Description, MemberDescription, Overview, TopicOffsets, partition_lag};
 pub(crate) use join::Join;
 pub(crate) use kept::Kept;
 pub(crate) use lag::{LagReport, TopicLag};

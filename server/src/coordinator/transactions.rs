@@ -184,6 +184,11 @@ impl Coordinator {
         Ok(listed)
     }
 
+    /// The number of shards that this node coordinates.
+    pub(crate) fn coordinated(&self) -> usize {
+        self.shards.all().iter().filter(|shard| shard.act(|_| ()).is_ok()).count()
+    }
+
     /// The number of ongoing or prepared transactions that this node coordinates, and the earliest start in ms.
     pub(crate) fn ongoing(&self) -> (usize, Option<i64>) {
         let mut starts = Vec::new();

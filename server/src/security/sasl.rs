@@ -142,6 +142,17 @@ impl Authenticator {
         Ok(Principal::user(name))
     }
 
+    /// The credentials for a new password, one for each SCRAM mechanism.
+    ///
+    /// # Errors
+    /// [`Error::Busy`].
+    pub(crate) async fn hash(
+        &self,
+        password: &str,
+    ) -> Result<[(scram::Mechanism, Credential); 2], Error> {
+        self.passwords.hash(password).await
+    }
+
     /// Checks a bearer token; the result is its principal and when it expires.
     ///
     /// # Errors

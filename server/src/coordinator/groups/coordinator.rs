@@ -11,6 +11,7 @@ use kafka_protocol::ResponseError;
 use uuid::Uuid;
 
 use super::driver::{Shared, code};
+use super::trend::Trends;
 use super::{Kept, Limits, Machine, Shard};
 use crate::broker::Broker;
 use crate::coordinator::runtime::Shards;
@@ -25,6 +26,7 @@ pub(crate) struct Coordinator {
     shards: Shards<Machine>,
     shared: Arc<Shared>,
     pub(crate) kept: Kept,
+    pub(crate) trends: Trends,
 }
 
 impl Coordinator {
@@ -32,7 +34,11 @@ impl Coordinator {
     pub(crate) fn new(broker: Arc<Broker>, kept_bytes_max: usize) -> Self {
         let shared = Arc::new(Shared::new(Arc::clone(&broker)));
         let shards = Shards::new(broker, Arc::clone(&shared));
-        Self { shards, shared, kept: Kept::new(kept_bytes_max) }
+        Self { shards, shared, kept: Kept::new(kept_bytes_max), trends: Trends::default() }
+    }
+
+    pub(super) fn broker(&self) -> &Broker {
+        &self.shared.broker
     }
 
     /// What groups are held to at the moment.

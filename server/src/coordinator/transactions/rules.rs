@@ -29,6 +29,8 @@ pub(crate) enum Operation {
     Verify { producer: Producer, partitions: Partitions },
     /// EndTxn.
     End { producer: Producer, is_commit: bool, is_v2: bool },
+    /// An operator aborts the ongoing transaction, with the effect of a timeout.
+    Abort,
 }
 
 /// The result of an operation that was not refused.
@@ -97,6 +99,10 @@ pub(super) fn decide(
         Operation::End { producer, is_commit, is_v2: true } => {
             known().and_then(|current| end_v2(current, *producer, *is_commit, given))
         }
+        Operation::Abort => known().and_then(|current| match current.state {
+            State::Ongoing => granted(fence(current, given.wall_ms)),
+            _ => Err(ResponseError::InvalidTxnState),
+        }),
     };
     decided.unwrap_or_else(|error| Decision { next: None, result: Err(error) })
 }

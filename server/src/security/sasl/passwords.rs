@@ -81,6 +81,18 @@ impl Passwords {
         Ok(())
     }
 
+    /// Hashes a new password for each mechanism, within the same bounds as a check.
+    pub(super) async fn hash(&self, password: &str) -> Result<Candidates, Error> {
+        let _check = self.checks.try_acquire().map_err(|_| Error::Busy)?;
+        let thread = Arc::clone(&self.threads).acquire_owned().await.map_err(|_| Error::Busy)?;
+        let password = Zeroizing::new(password.to_owned());
+        let hashing = self.pool.spawn(move || {
+            let _thread = thread;
+            Mechanism::ALL.map(|it| (it, Credential::from_password(it, &password)))
+        });
+        hashing.await.map_err(|_| Error::Busy)
+    }
+
     fn is_verified(&self, digest: &[u8]) -> bool {
         self.verified.lock().get(digest).is_some()
     }

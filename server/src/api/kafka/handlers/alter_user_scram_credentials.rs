@@ -18,12 +18,11 @@ use kafka_protocol::messages::{
 use super::create_acls::check_entries;
 use super::describe_acls::text;
 use crate::api::kafka::call::Call;
-use crate::broker::Broker;
 use crate::broker::topics::Refusal;
-use crate::controller::{self, CredentialChange};
+use crate::broker::{Broker, users};
+use crate::controller::CredentialChange;
 use crate::security::scram::{Credential, ITERATIONS_MAX, ITERATIONS_MIN, Mechanism, Users};
 
-const NAME_BYTES_MAX: usize = 255;
 const SALT_BYTES_MAX: usize = 128;
 
 /// What becomes of each user in a request.
@@ -36,7 +35,8 @@ pub(crate) async fn handle(
 ) -> AlterUserScramCredentialsResponse {
     let results = match current_users(broker, &request).await.map(|users| plan(&users, &request)) {
         Ok(changes) => {
-            let failure = store(broker, call, &changes).await.err();
+            let valid: Vec<&CredentialChange> = changes.values().flatten().collect();
+            let failure = users::alter(broker, call.access(), &valid).await.err();
             let results = changes
                 .iter()
                 .map(|(name, change)| result(name, change.as_ref().err().or(failure.as_ref())));
@@ -60,13 +60,7 @@ async fn current_users(
     request: &AlterUserScramCredentialsRequest,
 ) -> Result<Arc<Users>, Refusal> {
     check_entries(request.deletions.len() + request.upsertions.len())?;
-    broker.controller.linearize().await.map_err(controller::Error::from)?;
-    let has_users = !broker.controller.image().users.is_empty();
-    // It is stored only in a cluster without users, so a user created before it would lock the operator out.
-    if !has_users && let Some((name, user)) = broker.security.sasl.bootstrap() {
-        broker.controller.bootstrap_user(name, user).await?;
-    }
-    Ok(Arc::clone(&broker.controller.image().users))
+    users::current(broker).await
 }
 
 fn plan<'a>(users: &Users, request: &'a AlterUserScramCredentialsRequest) -> Changes<'a> {
@@ -83,18 +77,6 @@ fn plan<'a>(users: &Users, request: &'a AlterUserScramCredentialsRequest) -> Cha
         known.or_insert(change);
     }
     changes
-}
-
-async fn store(broker: &Broker, call: &Call, changes: &Changes<'_>) -> Result<(), Refusal> {
-    let valid: Vec<&CredentialChange> = changes.values().flatten().collect();
-    if !valid.is_empty() {
-        broker.controller.alter_credentials(&valid).await?;
-    }
-    for CredentialChange { user, mechanism, credential } in valid {
-        let action = if credential.is_some() { "set_credential" } else { "delete_credential" };
-        call.access().changed(action, user, mechanism.name());
-    }
-    Ok(())
 }
 
 fn deletion(users: &Users, entry: &ScramCredentialDeletion) -> Result<CredentialChange, Refusal> {
@@ -115,9 +97,7 @@ fn upsertion(entry: &ScramCredentialUpsertion) -> Result<CredentialChange, Refus
     if iterations > ITERATIONS_MAX {
         return Err(unacceptable("Too many iterations"));
     }
-    if entry.name.len() > NAME_BYTES_MAX {
-        return Err(unacceptable(format!("Username must be at most {NAME_BYTES_MAX} bytes")));
-    }
+    users::check_name(&entry.name)?;
     if !(1..=SALT_BYTES_MAX).contains(&entry.salt.len()) {
         return Err(unacceptable(format!("Salt must be 1 to {SALT_BYTES_MAX} bytes")));
     }

@@ -7,9 +7,10 @@ use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::create_acls_response::AclCreationResult;
 use kafka_protocol::messages::{CreateAclsRequest, CreateAclsResponse};
 
-use super::describe_acls::{check_enabled, invalid, text};
+use super::describe_acls::{invalid, text};
 use crate::api::kafka::call::Call;
 use crate::broker::Broker;
+use crate::broker::acls::{check_enabled, create};
 use crate::broker::topics::Refusal;
 use crate::security::acl::{Acl, Codes};
 
@@ -22,12 +23,12 @@ pub(crate) async fn handle(
     request: CreateAclsRequest,
 ) -> CreateAclsResponse {
     let count = request.creations.len();
-    if let Err(refusal) = check_enabled(call).and_then(|()| check_entries(count)) {
+    if let Err(refusal) = check_enabled(call.access()).and_then(|()| check_entries(count)) {
         return CreateAclsResponse::default().with_results(vec![result(Some(&refusal)); count]);
     }
     let parsed: Vec<Result<Acl, Refusal>> = request.creations.iter().map(parse).collect();
     let valid: Vec<&Acl> = parsed.iter().flatten().collect();
-    let failure = store(broker, call, &valid).await.err();
+    let failure = create(broker, call.access(), &valid).await.err();
     let results = parsed.iter().map(|acl| result(acl.as_ref().err().or(failure.as_ref())));
     CreateAclsResponse::default().with_results(results.collect())
 }
@@ -39,19 +40,6 @@ pub(super) fn check_entries(count: usize) -> Result<(), Refusal> {
     }
     let message = format!("a request may have at most {ENTRIES_MAX} entries");
     Err(Refusal::new(ResponseError::PolicyViolation, message))
-}
-
-/// Audits the creation or deletion of an ACL.
-pub(super) fn audit(call: &Call, action: &'static str, acl: &Acl) {
-    call.access().changed(action, acl.codes().name, &acl.to_string());
-}
-
-async fn store(broker: &Broker, call: &Call, acls: &[&Acl]) -> Result<(), Refusal> {
-    if !acls.is_empty() {
-        broker.controller.create_acls(acls).await?;
-    }
-    acls.iter().for_each(|acl| audit(call, "create_acl", acl));
-    Ok(())
 }
 
 fn parse(creation: &AclCreation) -> Result<Acl, Refusal> {

@@ -12,11 +12,11 @@ use kafka_protocol::messages::delete_acls_response::{
 };
 use kafka_protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
 
-use super::create_acls::{audit, check_entries};
-use super::describe_acls::{check_enabled, invalid, text};
+use super::create_acls::check_entries;
+use super::describe_acls::{invalid, text};
 use crate::api::kafka::call::Call;
-use crate::broker::Broker;
 use crate::broker::topics::Refusal;
+use crate::broker::{self, Broker};
 use crate::controller;
 use crate::security::acl::{ACLS_MAX, Acl, AclSet, Codes, Filter};
 
@@ -38,7 +38,7 @@ async fn delete(
     call: &Call,
     filters: &[DeleteAclsFilter],
 ) -> Result<Vec<DeleteAclsFilterResult>, Refusal> {
-    check_enabled(call)?;
+    broker::acls::check_enabled(call.access())?;
     check_entries(filters.len())?;
     broker.controller.linearize().await.map_err(controller::Error::from)?;
     let acls = Arc::clone(&broker.controller.image().acls);
@@ -57,10 +57,7 @@ async fn delete(
     // Otherwise the command would have to copy the set.
     drop(acls);
     let selected: Vec<&Acl> = selected.iter().collect();
-    if !selected.is_empty() {
-        broker.controller.delete_acls(&selected).await?;
-    }
-    selected.iter().for_each(|acl| audit(call, "delete_acl", acl));
+    broker::acls::delete(broker, call.access(), &selected).await?;
     Ok(results)
 }
 

@@ -10,6 +10,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::api::kafka::call::Call;
 use crate::broker::Broker;
+use crate::broker::acls::check_enabled;
 use crate::broker::topics::{Refusal, catch_up};
 use crate::security::acl::{AclSet, Codes, Filter};
 
@@ -19,7 +20,7 @@ pub(crate) async fn handle(
     request: DescribeAclsRequest,
 ) -> DescribeAclsResponse {
     let response = DescribeAclsResponse::default();
-    match check_enabled(call).and_then(|()| filter(&request)) {
+    match check_enabled(call.access()).and_then(|()| filter(&request)) {
         Ok(filter) => {
             catch_up(broker).await;
             let acls = Arc::clone(&broker.controller.image().acls);
@@ -29,15 +30,6 @@ pub(crate) async fn handle(
             .with_error_code(refusal.code.code())
             .with_error_message(Some(StrBytes::from_string(refusal.message))),
     }
-}
-
-/// Refuses the ACL APIs on a broker that would not enforce the ACLs, as Kafka does.
-pub(super) fn check_enabled(call: &Call) -> Result<(), Refusal> {
-    if call.access().is_enforced() {
-        return Ok(());
-    }
-    let message = "No Authorizer is configured on the broker; start it with --authorize";
-    Err(Refusal::new(ResponseError::SecurityDisabled, message))
 }
 
 pub(super) fn invalid(message: String) -> Refusal {

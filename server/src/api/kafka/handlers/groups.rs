@@ -2,11 +2,9 @@
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::StrBytes;
-use tokio::sync::oneshot;
 
 use crate::api::kafka::call::Call;
-use crate::broker::Broker;
-use crate::coordinator::groups::effects::Reply;
+pub(super) use crate::coordinator::groups::replies::{reply, stored};
 use crate::coordinator::groups::{Caller, Shard};
 
 /// The shard of a group whose name may not be empty.
@@ -14,42 +12,7 @@ use crate::coordinator::groups::{Caller, Shard};
 /// # Errors
 /// `INVALID_GROUP_ID`, `COORDINATOR_NOT_AVAILABLE`, `NOT_COORDINATOR`.
 pub(super) fn shard(call: &Call, group: &str) -> Result<Shard, ResponseError> {
-    if group.is_empty() {
-        return Err(ResponseError::InvalidGroupId);
-    }
-    call.groups().shard(group)
-}
-
-/// What a request that waits is answered.
-///
-/// # Errors
-/// `NOT_COORDINATOR` when this node ceases to coordinate, or stops.
-pub(super) async fn reply(
-    broker: &Broker,
-    waits: oneshot::Receiver<Reply>,
-) -> Result<Reply, ResponseError> {
-    let clients = broker.clients();
-    tokio::select! {
-        biased;
-        reply = waits => reply.map_err(|_| ResponseError::NotCoordinator),
-        () = clients.cancelled() => Err(ResponseError::NotCoordinator),
-    }
-}
-
-/// Waits until something is stored.
-///
-/// # Errors
-/// Why it is not.
-pub(super) async fn stored(
-    broker: &Broker,
-    waits: oneshot::Receiver<Reply>,
-) -> Result<(), ResponseError> {
-    match reply(broker, waits).await? {
-        Reply::Stored(result) => result,
-        Reply::Joined(_) | Reply::Synced(_) | Reply::Heard(_) => {
-            Err(ResponseError::UnknownServerError)
-        }
-    }
+    call.groups().named_shard(group)
 }
 
 /// Who calls, as a request says it.

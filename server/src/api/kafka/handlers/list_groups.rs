@@ -13,7 +13,7 @@ use super::groups::text;
 use crate::api::kafka::call::Call;
 use crate::broker::Broker;
 use crate::coordinator::groups::group::CONSUMER;
-use crate::security::acl::{Operation, Resource};
+use crate::coordinator::groups::listable;
 
 /// The types of groups.
 const CLASSIC_TYPE: &str = "classic";
@@ -56,10 +56,8 @@ pub(crate) async fn handle(
             Err(refused) => return ListGroupsResponse::default().with_error_code(refused.code()),
         }
     }
-    let access = call.access();
-    if !access.allows(Operation::Describe, Resource::Cluster) {
-        groups.retain(|group| access.allows(Operation::Describe, Resource::Group(&group.group_id)));
-    }
+    let is_listable = listable(call.access());
+    groups.retain(|group| is_listable(group.group_id.as_str()));
     ListGroupsResponse::default().with_groups(groups)
 }
 

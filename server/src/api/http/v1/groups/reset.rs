@@ -1,0 +1,246 @@
+//! Previews and applies a reset of a group's committed offsets.
+//!
+//! Invariants:
+//! - A reset commits every partition of its scope or none, and each target is within its partition's offset range.
+//! - The coordinator checks that the group has no members in the same step as it accepts the commit.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use kafka_protocol::ResponseError;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::{authorize, detail, failure};
+use crate::api::http::relay::Operation;
+use crate::api::http::v1::context::Context;
+use crate::api::http::v1::coordinators::{self, Coordinated};
+use crate::api::http::v1::error::ApiError;
+use crate::api::http::v1::extract::{Json, Path};
+use crate::api::http::v1::topics::{described, offsets};
+use crate::broker::topics::OFFSETS_TOPIC;
+use crate::coordinator::groups::find_or_create;
+use crate::security::acl::{self, Resource};
+
+/// Where a group's offsets are to go.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct OffsetReset {
+    to: ResetTarget,
+    /// The offset, the time in Unix ms, or the number of records to shift by. Not for `earliest` and `latest`.
+    value: Option<i64>,
+    /// All partitions of this topic. Without it, every partition that has a committed offset.
+    topic: Option<String>,
+    /// Only these partitions of `topic`.
+    #[schema(min_items = 1)]
+    partitions: Option<Vec<i32>>,
+}
+
+/// How the new offsets are chosen.
+#[derive(Debug, Clone, Copy, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum ResetTarget {
+    Earliest,
+    Latest,
+    Offset,
+    Timestamp,
+    Shift,
+}
+
+/// What a reset does.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct OffsetChanges {
+    /// False for a preview.
+    applied: bool,
+    changes: Vec<OffsetChange>,
+}
+
+/// The change to one partition.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct OffsetChange {
+    topic: String,
+    partition: i32,
+    /// The committed offset before the reset.
+    #[schema(required)]
+    current: Option<i64>,
+    target: i64,
+    end_offset: i64,
+}
+
+/// A validated target.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Target {
+    Offset(i64),
+    Timestamp(i64),
+    Shift(i64),
+}
+
+/// Preview an offset reset.
+///
+/// Changes nothing, and also works while the group has members. Needs Describe on the group and on the topics.
+#[utoipa::path(
+    post,
+    path = "/groups/{group}/offsets/preview",
+    operation_id = "preview_offsets",
+    tag = "groups",
+    params(("group" = String, Path, description = "The group id")),
+    request_body = OffsetReset,
+    responses((status = 200, description = "What a reset would do", body = OffsetChanges))
+)]
+pub(super) async fn preview_offsets(
+    context: Context,
+    Path(group): Path<String>,
+    Json(reset): Json<OffsetReset>,
+) -> Result<Json<OffsetChanges>, ApiError> {
+    let changes = plan(&context, &group, &reset).await?;
+    Ok(Json(OffsetChanges { applied: false, changes }))
+}
+
+/// Reset a group's offsets.
+///
+/// Needs Read on the group and on the topics. A group with members gives 409. With `topic`, a missing group is created.
+#[utoipa::path(
+    post,
+    path = "/groups/{group}/offsets/reset",
+    operation_id = "reset_offsets",
+    tag = "groups",
+    params(("group" = String, Path, description = "The group id")),
+    request_body = OffsetReset,
+    responses((status = 200, description = "The offsets are committed", body = OffsetChanges))
+)]
+pub(super) async fn reset_offsets(
+    context: Context,
+    Path(group): Path<String>,
+    Json(reset): Json<OffsetReset>,
+) -> Result<Json<OffsetChanges>, ApiError> {
+    authorize(&context.access, acl::Operation::Read, &group)?;
+    let changes = plan(&context, &group, &reset).await?;
+    let mut offsets = Vec::with_capacity(changes.len());
+    for OffsetChange { topic, partition, target, .. } in &changes {
+        let denied = |code| ApiError::kafka(code, format!("this needs Read on topic '{topic}'"));
+        context.access.check(acl::Operation::Read, Resource::Topic(topic)).map_err(denied)?;
+        offsets.push((topic.clone(), *partition, *target));
+    }
+    find_or_create(&context.broker).await?;
+    coordinators::call(&context, CommitOffsets { group, offsets }).await?;
+    Ok(Json(OffsetChanges { applied: true, changes }))
+}
+
+async fn plan(
+    context: &Context,
+    group: &str,
+    reset: &OffsetReset,
+) -> Result<Vec<OffsetChange>, ApiError> {
+    let target = reset.target()?;
+    let is_missing = |error: &ApiError| error.kafka_error() == Some(ResponseError::GroupIdNotFound);
+    let rows = match detail::describe(context, group).await {
+        Ok(group) => group.offsets,
+        Err(error) if is_missing(&error) && reset.topic.is_some() => Vec::new(),
+        Err(error) => return Err(error),
+    };
+    let committed: BTreeMap<(String, i32), i64> = rows
+        .into_iter()
+        .filter_map(|row| Some(((row.topic, row.partition), row.committed?)))
+        .collect();
+    let scope = match &reset.topic {
+        Some(topic) => partitions_of(context, topic, reset.partitions.as_deref()).await?,
+        None if committed.is_empty() => {
+            return Err(ApiError::conflict("the group has no committed offsets; name a topic"));
+        }
+        None => committed.keys().cloned().collect(),
+    };
+    // Looked up first, so that the bounds cover what was found.
+    let at_time = match target {
+        Target::Timestamp(time_ms) => offsets::at_time(context, &scope, time_ms).await.values,
+        _ => vec![None; scope.len()],
+    };
+    let bounds = offsets::bounds(context, &scope).await.values;
+    let mut changes = Vec::with_capacity(scope.len());
+    for ((key, bounds), at_time) in scope.into_iter().zip(bounds).zip(at_time) {
+        let current = committed.get(&key).copied();
+        let (topic, partition) = key;
+        let name = || format!("partition {partition} of topic '{topic}'");
+        let no_leader =
+            || ApiError::unavailable(format!("the leader of {} did not respond", name()));
+        let bounds = bounds.ok_or_else(no_leader)?;
+        let wanted = match (target, current) {
+            (Target::Offset(offset), _) => offset,
+            (Target::Timestamp(_), _) => at_time.ok_or_else(no_leader)?,
+            (Target::Shift(records), Some(current)) => current.saturating_add(records),
+            (Target::Shift(_), None) => {
+                return Err(ApiError::conflict(format!("{} has no offset to shift", name())));
+            }
+        };
+        let target = wanted.min(bounds.end).max(bounds.start);
+        changes.push(OffsetChange { topic, partition, current, target, end_offset: bounds.end });
+    }
+    Ok(changes)
+}
+
+/// The `chosen` partitions of a topic, or all of them, in order and each once.
+async fn partitions_of(
+    context: &Context,
+    name: &str,
+    chosen: Option<&[i32]>,
+) -> Result<Vec<(String, i32)>, ApiError> {
+    let topic = described(context, name).await?;
+    let all = 0..i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
+    if let Some(unknown) = chosen.into_iter().flatten().find(|index| !all.contains(*index)) {
+        return Err(ApiError::not_found(format!("topic '{name}' has no partition {unknown}")));
+    }
+    let indexes: BTreeSet<i32> = match chosen {
+        Some(chosen) => chosen.iter().copied().collect(),
+        None => all.collect(),
+    };
+    Ok(indexes.into_iter().map(|index| (name.to_owned(), index)).collect())
+}
+
+impl OffsetReset {
+    fn target(&self) -> Result<Target, ApiError> {
+        use ResetTarget::{Earliest, Latest, Offset, Shift, Timestamp};
+        let message = match (self.to, self.value, self.partitions.as_deref()) {
+            (.., Some([])) => "partitions must not be empty",
+            (.., Some(_)) if self.topic.is_none() => "partitions needs a topic",
+            (Earliest | Latest, Some(_), _) => "earliest and latest take no value",
+            (Offset | Timestamp | Shift, None, _) => "offset, timestamp and shift need a value",
+            (Offset | Timestamp, Some(..0), _) => "an offset or timestamp must not be negative",
+            (Earliest, None, _) => return Ok(Target::Offset(0)),
+            (Latest, None, _) => return Ok(Target::Offset(i64::MAX)),
+            (Offset, Some(offset), _) => return Ok(Target::Offset(offset)),
+            (Timestamp, Some(time_ms), _) => return Ok(Target::Timestamp(time_ms)),
+            (Shift, Some(records), _) => return Ok(Target::Shift(records)),
+        };
+        Err(ApiError::invalid(message))
+    }
+}
+
+/// Commits offsets, by topic and partition, on the coordinator of a group without members.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct CommitOffsets {
+    group: String,
+    offsets: Vec<(String, i32, i64)>,
+}
+
+impl Coordinated for CommitOffsets {
+    const TOPIC: &'static str = OFFSETS_TOPIC;
+    const IS_IDEMPOTENT: bool = true;
+
+    fn key(&self) -> &str {
+        &self.group
+    }
+}
+
+impl Operation for CommitOffsets {
+    const NAME: &'static str = "commit_offsets";
+    type Output = ();
+
+    async fn run(self, context: Context, _: Bytes) -> Result<((), Bytes), ApiError> {
+        let Self { group, offsets } = self;
+        if offsets.iter().any(|(topic, ..)| context.broker.topic(topic).is_none()) {
+            coordinators::catch_up(&context.broker).await;
+        }
+        let reset = context.coordinators.groups.reset(&context.access, &group, offsets).await;
+        reset.map_err(|code| failure(code, &group))?;
+        Ok(((), Bytes::new()))
+    }
+}
