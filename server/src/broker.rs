@@ -3,18 +3,23 @@
 //! Nothing here knows consumer groups, requests or connections.
 
 pub(crate) mod access;
+pub(crate) mod acls;
+pub(crate) mod configs;
 pub(crate) mod endpoints;
 pub(crate) mod error_codes;
 pub(crate) mod fetch_sessions;
 pub(crate) mod isolation;
 pub(crate) mod lookup;
 mod new_configs;
+pub(crate) mod offsets;
 pub(crate) mod replicas;
 mod state;
 pub(crate) mod survey;
 pub(crate) mod tasks;
 pub(crate) mod telemetry;
+pub(crate) mod throughput;
 pub(crate) mod topics;
+pub(crate) mod users;
 mod watermarks;
 
 use std::collections::BTreeMap;

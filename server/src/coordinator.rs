@@ -3,6 +3,8 @@
 //! To add one, implement [`runtime::StateMachine`], give [`Coordinators`] a field that holds its [`runtime::Shards`],
 //! and run them in [`Coordinators::run`].
 
+pub(crate) mod auto_create;
+pub(crate) mod configs;
 pub(crate) mod groups;
 pub(crate) mod runtime;
 pub(crate) mod schemas;

@@ -1,6 +1,10 @@
 //! Topics: Kafka's rules for names, creating one and waiting for it.
 
+pub(crate) mod creation;
+pub(crate) mod deletion;
 pub(crate) mod factor;
+pub(crate) mod growth;
+pub(crate) mod movement;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -5,10 +5,11 @@ use kafka_protocol::messages::alter_configs_request::AlterConfigsResource;
 use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 
-use super::config_resources::{Wish, answer, change_all};
+use super::config_resources::{answer, change_all};
 use crate::api::kafka::call::Call;
 use crate::broker::Broker;
 use crate::config::kafka::Change;
+use crate::coordinator::configs::Wish;
 
 pub(crate) async fn handle(
     broker: &Broker,

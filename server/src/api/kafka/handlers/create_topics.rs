@@ -4,7 +4,6 @@
 //!
 //! Needs Create on the cluster or the topic. The response describes a new topic only with DescribeConfigs on it.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::BytesMut;
@@ -16,16 +15,14 @@ use kafka_protocol::messages::create_topics_response::{
 };
 use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use kafka_protocol::protocol::StrBytes;
-use uuid::Uuid;
 
-use super::config_resources::{RESOURCE_TOPIC, audit_entry};
 use super::topics::each_once;
 use crate::api::kafka::call::{Answer, Call, Refused};
 use crate::broker::Broker;
 use crate::broker::access::Access;
+use crate::broker::topics::creation::{self, Created, Spec};
 use crate::broker::topics::{self, Refusal, factor};
-use crate::config::PARTITIONS_MAX;
-use crate::config::kafka::{self as configs, Ask, Scope};
+use crate::config::kafka::{self as configs, Ask};
 use crate::protocol::legacy::topics::{
     CreateVersion, decode_create_request as decode_legacy, encode_create_response as encode_legacy,
 };
@@ -69,19 +66,14 @@ async fn create_all(
         .map(|(topic, twice)| (admit(access, &topic.name, twice), topic))
         .collect();
     let wanted = admitted.iter().filter(|(admitted, _)| admitted.is_ok());
-    let largest = wanted.map(|(_, topic)| wanted_factor(broker, topic)).max();
+    let largest = wanted.map(|(_, topic)| spec(topic).wanted_factor(broker)).max();
     factor::wait_for_registrations(broker, largest.unwrap_or(0)).await;
     let mut done = Vec::with_capacity(admitted.len());
     for (admitted, topic) in admitted {
         let result = match admitted {
-            Ok(()) => create(broker, &topic, request.validate_only).await,
+            Ok(()) => creation::create(broker, access, &spec(&topic), request.validate_only).await,
             Err(refusal) => Err(refusal),
         };
-        if let Ok(created) = &result
-            && !request.validate_only
-        {
-            access.changed("create_topic", &topic.name, &created.audit_detail());
-        }
         done.push((topic, result));
     }
     // For all together: each takes a moment.
@@ -98,141 +90,21 @@ fn admit(access: &Access, name: &str, is_duplicate: bool) -> Result<(), Refusal>
         let text = "Create topics request from client contains multiple entries for this topic";
         return Err(Refusal::new(ResponseError::InvalidRequest, text));
     }
-    if access.allows(Operation::Create, Resource::Cluster) {
-        return Ok(());
-    }
-    let allowed = access.check(Operation::Create, Resource::Topic(name));
-    allowed.map_err(|code| Refusal::new(code, "Authorization failed."))
+    creation::authorize(access, name)
 }
 
-/// The number of brokers that a topic asks for.
-fn wanted_factor(broker: &Broker, topic: &CreatableTopic) -> usize {
-    match (topic.assignments.first(), topic.replication_factor) {
-        (Some(assignment), _) => assignment.broker_ids.len(),
-        (None, -1) => factor::configured(&broker.config),
-        (None, given) => usize::try_from(given).unwrap_or(0),
+/// -1 stands for the broker's default (KIP-464), in old versions too: KafkaJS sends it with version 3.
+fn spec(topic: &CreatableTopic) -> Spec<'_> {
+    let assignments = topic.assignments.iter().map(|assignment| {
+        (assignment.partition_index, assignment.broker_ids.iter().map(|id| id.0).collect())
+    });
+    Spec {
+        name: topic.name.as_str(),
+        partitions: Some(topic.num_partitions).filter(|count| *count != -1),
+        replication_factor: Some(topic.replication_factor).filter(|factor| *factor != -1),
+        assignments: assignments.collect(),
+        configs: topic.configs.iter().map(|c| (c.name.as_str(), c.value.as_deref())).collect(),
     }
-}
-
-/// What was created.
-struct Created {
-    id: Uuid,
-    partitions: usize,
-    replication_factor: usize,
-    configs: BTreeMap<String, String>,
-}
-
-impl Created {
-    fn audit_detail(&self) -> String {
-        let shape = [
-            format!("partitions={}", self.partitions),
-            format!("replication_factor={}", self.replication_factor),
-        ];
-        let configs =
-            self.configs.iter().map(|(name, value)| audit_entry(RESOURCE_TOPIC, name, Some(value)));
-        shape.into_iter().chain(configs).collect::<Vec<_>>().join(", ")
-    }
-}
-
-async fn create(
-    broker: &Broker,
-    topic: &CreatableTopic,
-    validate_only: bool,
-) -> Result<Created, Refusal> {
-    if broker.topic(&topic.name).is_some() {
-        // It may have been deleted through another broker a moment ago.
-        topics::catch_up(broker).await;
-    }
-    topics::check_name(broker, &topic.name)?;
-    if topic.name.replace('.', "_") == topics::SCHEMAS_TOPIC {
-        let text = format!("{} is created by the schema registry", topics::SCHEMAS_TOPIC);
-        return Err(Refusal::new(ResponseError::InvalidTopicException, text));
-    }
-    if topic.name.replace('.', "_") == topics::TRANSACTIONS_TOPIC {
-        let text = format!("{} is created by the broker", topics::TRANSACTIONS_TOPIC);
-        return Err(Refusal::new(ResponseError::InvalidTopicException, text));
-    }
-    let pairs = topic.configs.iter().map(|c| (c.name.as_str(), c.value.as_deref()));
-    configs::validate_topic_configs(pairs)
-        .map_err(|e| Refusal::new(ResponseError::InvalidConfig, e.to_string()))?;
-    let configs: BTreeMap<String, String> = topic
-        .configs
-        .iter()
-        .filter_map(|c| Some((c.name.to_string(), c.value.as_ref()?.to_string())))
-        .collect();
-    let configs = configs::normal(Scope::Topic, configs);
-    broker.check_known_to_all(&configs)?;
-    let partitions = assignments(broker, topic)?;
-    let replication_factor = partitions.first().map_or(0, Vec::len);
-    let count = partitions.len();
-    let id = if validate_only {
-        Uuid::nil()
-    } else {
-        topics::create(broker, topic.name.to_string(), partitions, configs.clone()).await?
-    };
-    Ok(Created { id, partitions: count, replication_factor, configs })
-}
-
-fn assignments(broker: &Broker, topic: &CreatableTopic) -> Result<Vec<Vec<i32>>, Refusal> {
-    if !topic.assignments.is_empty() {
-        return manual_assignments(broker, topic);
-    }
-    // -1 stands for the broker's default (KIP-464), in old versions too: KafkaJS asks for it with version 3.
-    let count = match topic.num_partitions {
-        -1 => broker.config.num_partitions,
-        given => u32::try_from(given).unwrap_or(0),
-    };
-    if count == 0 {
-        let text = "Number of partitions was set to an invalid non-positive value.";
-        return Err(Refusal::new(ResponseError::InvalidPartitions, text));
-    }
-    check_count(count)?;
-    let factor = match topic.replication_factor {
-        -1 => factor::resolve_default(broker)?,
-        given => usize::try_from(given).unwrap_or(0),
-    };
-    if factor == 0 {
-        let text = "Replication factor must be larger than 0, or -1 to use the default value.";
-        return Err(Refusal::new(ResponseError::InvalidReplicationFactor, text));
-    }
-    let count = usize::try_from(count).unwrap_or(usize::MAX);
-    topics::assign(broker, factor, &[], count)
-}
-
-fn check_count(count: u32) -> Result<(), Refusal> {
-    if count <= PARTITIONS_MAX {
-        return Ok(());
-    }
-    let text =
-        format!("requested {count} partitions, but a topic can have at most {PARTITIONS_MAX}");
-    Err(Refusal::new(ResponseError::InvalidPartitions, text))
-}
-
-fn manual_assignments(broker: &Broker, topic: &CreatableTopic) -> Result<Vec<Vec<i32>>, Refusal> {
-    let invalid = |text: String| Refusal::new(ResponseError::InvalidReplicaAssignment, text);
-    if topic.num_partitions != -1 || topic.replication_factor != -1 {
-        let text = "Both numPartitions or replicationFactor and replicasAssignments were set. Both \
-                    cannot be used at the same time.";
-        return Err(Refusal::new(ResponseError::InvalidRequest, text));
-    }
-    check_count(u32::try_from(topic.assignments.len()).unwrap_or(u32::MAX))?;
-    let mut by_index = BTreeMap::new();
-    for assignment in &topic.assignments {
-        let brokers: Vec<i32> = assignment.broker_ids.iter().map(|id| id.0).collect();
-        if by_index.insert(assignment.partition_index, brokers).is_some() {
-            let index = assignment.partition_index;
-            let text = format!("Found multiple manual partition assignments for partition {index}");
-            return Err(invalid(text));
-        }
-    }
-    let consecutive = by_index.keys().copied().eq(0..i32::try_from(by_index.len()).unwrap_or(0));
-    let lists: Vec<Vec<i32>> = by_index.into_values().collect();
-    topics::check_assignments(broker, &lists, None)?;
-    if !consecutive {
-        let text = "partitions should be a consecutive 0-based integer sequence";
-        return Err(invalid(text.to_owned()));
-    }
-    Ok(lists)
 }
 
 fn answer(

@@ -16,12 +16,12 @@ use super::topics::each_once;
 use crate::api::kafka::call::{Answer, Call, Refused};
 use crate::broker::Broker;
 use crate::broker::access::Access;
-use crate::broker::error_codes::controller_code;
-use crate::broker::topics::{Refusal, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC, catch_up};
+use crate::broker::topics::deletion::{self, authorize, may_describe};
+use crate::broker::topics::{Refusal, catch_up};
 use crate::protocol::legacy::topics::{
     decode_delete_request_v0 as decode_legacy, encode_delete_response_v0 as encode_legacy,
 };
-use crate::security::acl::{Operation, Resource};
+use crate::security::acl::Operation;
 
 /// Decodes, deletes and answers.
 ///
@@ -85,19 +85,6 @@ fn deny(result: DeletableTopicResult, code: ResponseError) -> DeletableTopicResu
     result.with_error_code(code.code()).with_error_message(Some(message))
 }
 
-/// Delete on the cluster grants Describe and Delete on every topic in this API.
-fn may_delete_all(access: &Access) -> bool {
-    access.allows(Operation::Delete, Resource::Cluster)
-}
-
-fn may_describe(access: &Access, name: &str) -> bool {
-    may_delete_all(access) || access.allows(Operation::Describe, Resource::Topic(name))
-}
-
-fn authorize(access: &Access, operation: Operation, name: &str) -> Result<(), ResponseError> {
-    if may_delete_all(access) { Ok(()) } else { access.check(operation, Resource::Topic(name)) }
-}
-
 async fn delete(
     broker: &Broker,
     access: &Access,
@@ -108,13 +95,10 @@ async fn delete(
         Some(_) if !asked.topic_id.is_nil() => {
             return refuse(result, ResponseError::InvalidRequest);
         }
-        Some(name) if !may_describe(access, name) => {
-            // The audit event names Delete unless only Describe is denied.
-            let allowed = authorize(access, Operation::Delete, name)
-                .and_then(|()| authorize(access, Operation::Describe, name));
-            return deny(result, allowed.err().unwrap_or(ResponseError::TopicAuthorizationFailed));
-        }
-        Some(name) => broker.topic(name),
+        Some(name) => match deletion::find(broker, access, name) {
+            Ok(found) => found,
+            Err(code) => return deny(result, code),
+        },
         None => broker.topic_by_id(asked.topic_id),
     };
     let Some(topic) = topic else {
@@ -130,20 +114,10 @@ async fn delete(
         return deny(result.with_name(name).with_topic_id(asked.topic_id), code);
     }
     let result = result.with_topic_id(topic.id).with_name(name);
-    let protected = match topic.name.as_str() {
-        SCHEMAS_TOPIC => Some("this topic stores the schema registry and cannot be deleted"),
-        TRANSACTIONS_TOPIC => Some("this topic stores transaction state and cannot be deleted"),
-        _ => None,
-    };
-    if let Some(text) = protected {
-        let refused = result.with_error_code(ResponseError::PolicyViolation.code());
-        return refused.with_error_message(Some(StrBytes::from_static_str(text)));
-    }
-    match broker.controller.delete_topic(topic.id, broker.last_term_of(&topic)).await {
-        Ok(()) => {
-            access.changed("delete_topic", &topic.name, "");
-            result
-        }
-        Err(error) => refuse(result, controller_code(&error)),
+    match deletion::delete(broker, access, &topic).await {
+        Ok(()) => result,
+        Err(refusal) => result
+            .with_error_code(refusal.code.code())
+            .with_error_message(Some(StrBytes::from_string(refusal.message))),
     }
 }

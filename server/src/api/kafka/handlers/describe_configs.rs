@@ -9,15 +9,15 @@ use kafka_protocol::messages::describe_configs_response::{
 use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use super::config_resources::{
-    RESOURCE_BROKER, RESOURCE_CLIENT_METRICS, RESOURCE_GROUP, RESOURCE_TOPIC, authorize,
-    existing_topic, named_broker, named_group, no_configs,
-};
 use super::topics::each_once;
 use crate::api::kafka::call::Call;
 use crate::broker::Broker;
+use crate::broker::configs::{
+    RESOURCE_BROKER, RESOURCE_CLIENT_METRICS, RESOURCE_GROUP, RESOURCE_TOPIC, authorize,
+};
 use crate::broker::topics::Refusal;
 use crate::config::kafka::{self as configs, Ask};
+use crate::coordinator::configs::{existing_topic, named_broker, named_group, no_configs};
 use crate::security::acl::Operation;
 
 pub(crate) async fn handle(

@@ -5,10 +5,11 @@ use kafka_protocol::messages::incremental_alter_configs_request::AlterConfigsRes
 use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 
-use super::config_resources::{Wish, answer, change_all};
+use super::config_resources::{answer, change_all};
 use crate::api::kafka::call::Call;
 use crate::broker::Broker;
 use crate::config::kafka::{Change, Edit};
+use crate::coordinator::configs::Wish;
 
 pub(crate) async fn handle(
     broker: &Broker,

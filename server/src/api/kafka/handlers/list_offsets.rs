@@ -10,9 +10,6 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use futures_util::{StreamExt, stream};
-use jangbu_engine::batch::Header;
-use jangbu_engine::records::{RecordAt, first_at};
-use jangbu_engine::{Entry, Offset};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::list_offsets_request::ListOffsetsPartition;
 use kafka_protocol::messages::list_offsets_response::{
@@ -25,21 +22,18 @@ use crate::api::kafka::call::{Answer, Call, Refused};
 use crate::broker::access::Access;
 use crate::broker::error_codes::partition_code;
 use crate::broker::isolation::Isolation;
+use crate::broker::offsets::{
+    EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD, LATEST, LATEST_TIERED, MAX_TIMESTAMP,
+    look_up,
+};
 use crate::broker::{Broker, Lookup, now_ms};
 use crate::controller::Topic;
 use crate::protocol::legacy::list_offsets::{self as legacy, PartitionV0, Segment, TopicV0};
-use crate::replication::partition::{Error, Partition};
+use crate::replication::partition::Partition;
 use crate::security::acl::Operation;
 
 /// Leader epochs came with this version (KIP-320).
 const VERSION_EPOCHS: i16 = 4;
-
-const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
-const MAX_TIMESTAMP: i64 = -3;
-const EARLIEST_LOCAL: i64 = -4;
-const LATEST_TIERED: i64 = -5;
-const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
 /// Decodes, looks up and answers.
 ///
@@ -97,15 +91,6 @@ async fn answer(broker: &Broker, call: &Call, request: ListOffsetsRequest) -> Li
 
 /// Partitions of a topic that are looked at at the same time: whether a majority hears this node is asked for each.
 const TOGETHER_MAX: usize = 32;
-
-/// A record's place: its offset and timestamp and the epoch it was written in; -1 where there is none.
-struct Found {
-    offset: i64,
-    timestamp: i64,
-    epoch: i32,
-}
-
-const NOTHING: Found = Found { offset: -1, timestamp: -1, epoch: -1 };
 
 fn find(
     broker: &Broker,
@@ -167,70 +152,6 @@ fn smallest_version(timestamp: i64) -> Option<i16> {
         EARLIEST_PENDING_UPLOAD => Some(11),
         _ => None,
     }
-}
-
-async fn look_up(
-    partition: &Partition,
-    timestamp: i64,
-    isolation: Isolation,
-) -> Result<Found, Error> {
-    let visible =
-        |found: Found| if found.offset < isolation.end(partition).0 { found } else { NOTHING };
-    let position = |offset, epoch| Found { offset, timestamp: -1, epoch };
-    match timestamp {
-        LATEST => {
-            partition.linearize().await?;
-            Ok(position(isolation.end(partition).0, partition.epoch()))
-        }
-        EARLIEST | EARLIEST_LOCAL => {
-            let start = partition.bounds().log_start;
-            Ok(position(start.0, partition.epoch_at(start)))
-        }
-        // Nothing is ever moved to tiered storage.
-        LATEST_TIERED | EARLIEST_PENDING_UPLOAD => Ok(NOTHING),
-        MAX_TIMESTAMP => Ok(match partition.find_max_timestamp().await? {
-            Some(entry) => {
-                let first = first_at(&entry.payload, entry.max_timestamp, Offset(0));
-                visible(found(&entry, first))
-            }
-            None => NOTHING,
-        }),
-        timestamp => match visible(first_record(partition, timestamp).await?) {
-            Found { offset: ..0, .. } => {
-                // Others may have acknowledged some, if this broker leads no more.
-                partition.linearize().await?;
-                first_record(partition, timestamp).await.map(visible)
-            }
-            found => Ok(found),
-        },
-    }
-}
-
-/// The first record at `timestamp` or later.
-async fn first_record(partition: &Partition, timestamp: i64) -> Result<Found, Error> {
-    let start = partition.bounds().log_start;
-    let mut from = start;
-    loop {
-        let Some(entry) = partition.find_timestamp(timestamp, from).await? else {
-            return Ok(NOTHING);
-        };
-        let first = first_at(&entry.payload, timestamp, start);
-        let is_empty = Header::parse_stored(&entry.payload).is_ok_and(|h| h.record_count == 0);
-        if first.is_some() || (entry.base_offset >= start && !is_empty) {
-            return Ok(found(&entry, first));
-        }
-        // The log begins within the batch, behind the record that it was found for, or cleaning has left none in it.
-        from = entry.next_offset();
-    }
-}
-
-/// Where `record` of a batch is. A batch whose records cannot be read is answered with its first offset: a reader from
-/// there misses nothing.
-fn found(entry: &Entry, record: Option<RecordAt>) -> Found {
-    let whole = RecordAt { offset: entry.base_offset, timestamp: entry.max_timestamp };
-    let RecordAt { offset, timestamp } = record.unwrap_or(whole);
-    let epoch = i32::try_from(entry.term.0).unwrap_or(i32::MAX);
-    Found { offset: offset.0, timestamp, epoch }
 }
 
 async fn answer_v0(broker: &Broker, access: &Access, request: legacy::RequestV0) -> Vec<TopicV0> {

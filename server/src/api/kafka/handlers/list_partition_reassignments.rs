@@ -13,6 +13,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::metadata::ids;
 use crate::api::kafka::call::Call;
 use crate::broker::Broker;
+use crate::broker::topics::movement::Movement;
 use crate::controller::{Topic, TopicPartition};
 
 pub(crate) async fn handle(
@@ -52,19 +53,11 @@ fn moving(topic: &Topic, wanted: Option<&[i32]>) -> Vec<OngoingPartitionReassign
         .collect()
 }
 
-/// As Kafka tells it: the replicas are those of the target and behind them those that go.
 fn entry(index: i32, placed: &TopicPartition) -> OngoingPartitionReassignment {
-    let adding = placed.target.iter().filter(|id| !placed.brokers.contains(id)).copied();
-    let given_up = placed.leaving.iter().map(|(broker, _)| *broker);
-    let mut removing: Vec<i32> = Vec::new();
-    for id in placed.brokers.iter().copied().chain(given_up) {
-        if !placed.target.contains(&id) && !removing.contains(&id) {
-            removing.push(id);
-        }
-    }
+    let Movement { replicas, adding, removing } = Movement::of(placed);
     OngoingPartitionReassignment::default()
         .with_partition_index(index)
-        .with_replicas(ids(placed.target.iter().copied().chain(removing.iter().copied())))
+        .with_replicas(ids(replicas))
         .with_adding_replicas(ids(adding))
         .with_removing_replicas(ids(removing))
 }

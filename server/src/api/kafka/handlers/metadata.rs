@@ -18,11 +18,12 @@ use kafka_protocol::messages::metadata_response::{
 use kafka_protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
-use super::topics::{auto_create, each_once};
+use super::topics::each_once;
 use crate::api::kafka::call::Call;
-use crate::broker::topics::{self, is_internal};
+use crate::broker::topics::is_internal;
 use crate::broker::{Broker, Leader};
 use crate::controller::{Topic, TopicPartition};
+use crate::coordinator::auto_create::auto_create_missing;
 use crate::security::acl::{Operation, Resource};
 
 /// The first version that has the error LISTENER_NOT_FOUND.
@@ -163,31 +164,11 @@ async fn find(
     };
     let found = match broker.authorized_topic(call.access(), Operation::Describe, &name) {
         Err(ResponseError::UnknownTopicOrPartition) => {
-            missing(broker, call, &name, may_create).await
+            auto_create_missing(broker, call.access(), &name, may_create).await
         }
         found => found,
     };
     found.map_err(|code| Box::new(refused(code).with_name(Some(name))))
-}
-
-/// Creates a topic that does not exist, or says why not.
-async fn missing(
-    broker: &Broker,
-    call: &Call,
-    name: &str,
-    may_create: bool,
-) -> Result<Arc<Topic>, ResponseError> {
-    let access = call.access();
-    if may_create && !access.allows(Operation::Create, Resource::Cluster) {
-        access.check(Operation::Create, Resource::Topic(name))?;
-    }
-    if !topics::is_valid_name(name) {
-        return Err(ResponseError::InvalidTopicException);
-    }
-    if !may_create {
-        return Err(ResponseError::UnknownTopicOrPartition);
-    }
-    auto_create(broker, access, name).await.map_err(|refusal| refusal.code)
 }
 
 fn describe(broker: &Broker, topic: &Topic, lost: &BTreeSet<i32>) -> MetadataResponseTopic {

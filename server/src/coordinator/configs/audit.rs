@@ -1,38 +1,14 @@
-//! Authorization and audit events of the config APIs.
-//!
-//! The configs of a topic or a group belong to that resource; those of brokers and client metrics belong to the cluster.
-//!
-//! Invariant: an audit event shows a value only if its config is known not to be sensitive.
+//! The audit event of a config change.
 
-use super::{
-    RESOURCE_BROKER, RESOURCE_CLIENT_METRICS, RESOURCE_GROUP, RESOURCE_LOGGER, RESOURCE_TOPIC, Wish,
-};
+use super::Wish;
 use crate::broker::access::Access;
-use crate::broker::topics::Refusal;
+use crate::broker::configs::{
+    RESOURCE_CLIENT_METRICS, RESOURCE_GROUP, RESOURCE_TOPIC, audit_entry,
+};
 use crate::config::kafka::{self as configs, Change, Edit};
-use crate::security::acl::{Operation, Resource};
-
-/// Checks `operation` on the resource that has these configs. An unknown resource type is left to the caller to refuse.
-///
-/// # Errors
-/// The authorization error of the topic, the group or the cluster.
-pub(in crate::api::kafka::handlers) fn authorize(
-    access: &Access,
-    operation: Operation,
-    resource_type: i8,
-    name: &str,
-) -> Result<(), Refusal> {
-    let resource = match resource_type {
-        RESOURCE_TOPIC => Resource::Topic(name),
-        RESOURCE_GROUP => Resource::Group(name),
-        RESOURCE_BROKER | RESOURCE_LOGGER | RESOURCE_CLIENT_METRICS => Resource::Cluster,
-        _ => return Ok(()),
-    };
-    access.check(operation, resource).map_err(Refusal::denied)
-}
 
 /// Records a change that has been applied.
-pub(super) fn audit(access: &Access, wish: &Wish<'_>) {
+pub(super) fn record(access: &Access, wish: &Wish<'_>) {
     let action = match wish.resource_type {
         RESOURCE_TOPIC => "alter_topic_configs",
         RESOURCE_GROUP => "alter_group_configs",
@@ -67,29 +43,10 @@ fn detail(wish: &Wish<'_>) -> String {
     }
 }
 
-/// One config in an audit event.
-pub(in crate::api::kafka::handlers) fn audit_entry(
-    resource_type: i8,
-    name: &str,
-    value: Option<&str>,
-) -> String {
-    let is_public = match resource_type {
-        RESOURCE_TOPIC => configs::topic_config(name).is_some_and(|def| !def.sensitive),
-        RESOURCE_BROKER => configs::broker_config(name).is_some_and(|def| !def.sensitive),
-        // These have no passwords, and a change with an unknown name is refused.
-        RESOURCE_GROUP | RESOURCE_CLIENT_METRICS => true,
-        _ => false,
-    };
-    match value {
-        Some(value) if is_public => format!("{name}={value}"),
-        Some(_) => format!("{name}=[hidden]"),
-        None => name.to_owned(),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::broker::configs::RESOURCE_BROKER;
 
     #[test]
     fn audit_events_hide_sensitive_and_unknown_values() {
