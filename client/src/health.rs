@@ -109,6 +109,14 @@ impl ClusterHealth {
         Ok(Self { view: fetch::from_any(config, security).await? })
     }
 
+    /// The state in the body of a DescribeHealth response, for a program that obtains it without this client.
+    ///
+    /// # Errors
+    /// [`crate::Error::Malformed`], or the error that the response reports.
+    pub fn from_snapshot(encoded: &[u8]) -> Result<Self> {
+        Ok(Self { view: fetch::decode(bytes::Bytes::copy_from_slice(encoded))? })
+    }
+
     /// The broker that observed this state.
     pub fn reported_by(&self) -> BrokerId {
         BrokerId(self.view.snapshot.node)

@@ -1,7 +1,7 @@
 //! `jangbu cluster`: who is there, what lives where, and moving it.
 
 pub(crate) mod factor;
-mod health;
+pub(crate) mod health;
 mod plan;
 mod status;
 mod view;

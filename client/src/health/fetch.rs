@@ -91,7 +91,12 @@ async fn observe(
 }
 
 async fn survey(connection: &Connection) -> Result<View> {
-    let response = connection.call_own(wire::KEY, wire::NAME, &[]).await?;
+    decode(connection.call_own(wire::KEY, wire::NAME, &[]).await?)
+}
+
+/// # Errors
+/// [`Error::Malformed`], or the error that the response reports.
+pub(super) fn decode(response: bytes::Bytes) -> Result<View> {
     let snapshot = wire::decode(response)?;
     let code = i16::try_from(snapshot.error_code).unwrap_or(-1);
     Error::check(code, None, || "describe the cluster's health")?;

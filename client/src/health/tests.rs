@@ -246,3 +246,17 @@ fn the_last_broker_with_free_disk_space_cannot_stop() {
     assert_eq!(obstacles(&snapshot, 0), [OFFLINE]);
     assert_eq!(obstacles(&snapshot, 1), NONE);
 }
+
+#[test]
+fn an_encoded_snapshot_gives_the_same_findings() {
+    use prost::Message;
+
+    let mut snapshot = cluster(3, 3);
+    snapshot.nodes[2].state = State::Down.into();
+    let decoded = ClusterHealth::from_snapshot(&snapshot.encode_to_vec()).unwrap();
+    assert_eq!(decoded.checks(), health(&snapshot).checks());
+    assert!(decoded.checks().iter().any(|check| !check.status().is_healthy()));
+    assert!(ClusterHealth::from_snapshot(&[0xff]).is_err());
+    snapshot.error_code = 31;
+    assert!(ClusterHealth::from_snapshot(&snapshot.encode_to_vec()).is_err());
+}

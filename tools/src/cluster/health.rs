@@ -2,6 +2,7 @@
 //!
 //! Not here: the checks (`client/src/health.rs`), and how a verdict is printed (`health/verdict.rs`).
 
+pub(crate) mod evaluator;
 mod verdict;
 
 use std::time::Duration;

@@ -126,7 +126,7 @@ fn details(finding: &HealthFinding) -> Vec<String> {
     lines
 }
 
-fn finding_json(finding: &HealthFinding) -> Value {
+pub(super) fn finding_json(finding: &HealthFinding) -> Value {
     json!({
         "status": finding.status.name(),
         "reason": finding.reason,
