@@ -3,10 +3,11 @@
 //! Precedence is the caller's (`tools`): flag, environment, file, default.
 //!
 //! Beside it in this layer: Kafka's topic, broker and group configs (`config/kafka.rs`), the memory budget (`config/memory.rs`),
-//! listeners and security (`config/security.rs`).
+//! listeners and security (`config/security.rs`), the HTTP API (`config/http.rs`).
 
 mod cgroup;
 mod cluster;
+pub mod http;
 pub mod kafka;
 pub(crate) mod memory;
 pub mod security;

@@ -14,6 +14,7 @@ mod resources;
 mod security;
 
 pub use config::Config;
+pub use config::http::HttpConfig;
 pub use config::kafka as configs;
 pub use config::security::SecurityConfig;
 pub use controller::topic_names;

@@ -27,6 +27,7 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::api::http::v1;
 use crate::api::kafka::dispatch::APIS;
 use crate::api::kafka::listener;
 use crate::api::kafka::starting::Starting;
@@ -35,6 +36,7 @@ use crate::broker::fetch_sessions::{FetchSessions, Limits};
 use crate::broker::replicas::Replicas;
 use crate::broker::tasks::{compaction, health, housekeeping, idle, scrub};
 use crate::config::Config;
+use crate::config::http::HttpConfig;
 use crate::config::security::{Protocol, SecurityConfig};
 use crate::controller::Controller;
 use crate::coordinator::Coordinators;
@@ -85,7 +87,20 @@ impl Node {
     /// # Errors
     /// [`Error`]; [`Error::Start`] for an invalid security setting or a file that cannot be used.
     pub async fn start_with(config: Config, security: SecurityConfig) -> Result<Self, Error> {
-        let started = Self::start_with_until(config, security, std::future::pending()).await?;
+        Self::start_with_http(config, security, HttpConfig::default()).await
+    }
+
+    /// Like [`Node::start_with`], with settings for the HTTP API and the console.
+    ///
+    /// # Errors
+    /// As for [`Node::start_with`]; also [`Error::Start`] for an invalid allowed host.
+    pub async fn start_with_http(
+        config: Config,
+        security: SecurityConfig,
+        http: HttpConfig,
+    ) -> Result<Self, Error> {
+        let started =
+            Self::start_with_http_until(config, security, http, std::future::pending()).await?;
         started.ok_or_else(|| Error::Start("the node was stopped during startup".to_owned()))
     }
 
@@ -109,9 +124,23 @@ impl Node {
         security: SecurityConfig,
         stop: impl Future<Output = ()> + Send,
     ) -> Result<Option<Self>, Error> {
+        Self::start_with_http_until(config, security, HttpConfig::default(), stop).await
+    }
+
+    /// Like [`Node::start_with_until`], with settings for the HTTP API and the console.
+    ///
+    /// # Errors
+    /// As for [`Node::start_with_http`].
+    pub async fn start_with_http_until(
+        config: Config,
+        security: SecurityConfig,
+        http: HttpConfig,
+        stop: impl Future<Output = ()> + Send,
+    ) -> Result<Option<Self>, Error> {
         config.validate()?;
+        http.validate().map_err(Error::Start)?;
         crate::broker::topics::factor::log_config_warning(&config);
-        let (opened, ports) = Opened::open(config, security).await?;
+        let (opened, ports) = Opened::open(config, security, http).await?;
         let started = tokio::select! {
             started = Self::serve(&opened, ports) => started.map(Some),
             () = stop => Ok(None),
@@ -195,6 +224,7 @@ impl Node {
         let tasks = self.tasks.clone();
         let coordinators = Arc::new(Coordinators::new(broker, &opened.sizes));
         opened.status.set_coordinators(&coordinators);
+        v1::spawn_tasks(broker, &coordinators, opened.status.services(), &tasks);
         listener::spawn(
             Arc::clone(broker),
             Arc::clone(&coordinators),

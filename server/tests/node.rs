@@ -49,6 +49,8 @@ mod groups;
 mod harness;
 #[path = "node/healing.rs"]
 mod healing;
+#[path = "node/http_api.rs"]
+mod http_api;
 #[path = "node/http_security.rs"]
 mod http_security;
 #[path = "node/idle.rs"]

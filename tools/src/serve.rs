@@ -9,9 +9,10 @@ mod security;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use jangbu_server::config::security::from_toml;
+use jangbu_server::config::http::from_toml;
+use jangbu_server::config::security::split_list;
 use jangbu_server::{
-    BoundListener, Config, DRAIN_TIMEOUT, HAND_OVER_TIMEOUT, Node, SecurityConfig,
+    BoundListener, Config, DRAIN_TIMEOUT, HAND_OVER_TIMEOUT, HttpConfig, Node, SecurityConfig,
 };
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
@@ -27,7 +28,8 @@ const STOP_TIMEOUT: Duration =
 
 /// Runs a node until SIGTERM, SIGINT or a fatal error.
 pub(crate) async fn run(args: &ServeArgs, json: bool) -> anyhow::Result<()> {
-    let (config, security) = configure(args)?;
+    let (config, security, http) = configure(args)?;
+    let has_console = http.has_console();
     let http_scheme = if security.http_tls { "https" } else { "http" };
     let data = std::path::absolute(&config.data).unwrap_or_else(|_| config.data.clone());
     let mut terminate =
@@ -42,11 +44,11 @@ pub(crate) async fn run(args: &ServeArgs, json: bool) -> anyhow::Result<()> {
             _ = interrupt.recv() => tracing::info!("received SIGINT; shutting down"),
         }
     };
-    let Some(node) = Node::start_with_until(config, security, signalled()).await? else {
+    let Some(node) = Node::start_with_http_until(config, security, http, signalled()).await? else {
         return Ok(());
     };
     checksums::warn_if_slow(&data);
-    banner(&node, &data, http_scheme, json)?;
+    banner(&node, &data, http_scheme, has_console, json)?;
     tokio::select! {
         () = signalled() => {}
         _ = node.failed() => bail!("the node stopped after a fatal error; see the log for the cause"),
@@ -74,8 +76,8 @@ fn return_memory_when_idle() {
 }
 
 /// Flag over environment (both by clap) over file over default.
-fn configure(args: &ServeArgs) -> anyhow::Result<(Config, SecurityConfig)> {
-    let (mut config, mut security) = match &args.config {
+fn configure(args: &ServeArgs) -> anyhow::Result<(Config, SecurityConfig, HttpConfig)> {
+    let (mut config, mut security, mut http) = match &args.config {
         None => Default::default(),
         Some(file) => {
             let text = std::fs::read_to_string(file)
@@ -103,7 +105,20 @@ fn configure(args: &ServeArgs) -> anyhow::Result<(Config, SecurityConfig)> {
     }
     config.accept_loss = args.accept_loss;
     security::configure(&mut security, args)?;
-    Ok((config, security))
+    configure_http(&mut http, args);
+    Ok((config, security, http))
+}
+
+fn configure_http(http: &mut HttpConfig, args: &ServeArgs) {
+    let args = &args.console;
+    http.console_read_only = args.console_read_only.unwrap_or(http.console_read_only);
+    http.no_console = args.no_console.unwrap_or(http.no_console);
+    http.no_http_api = args.no_http_api.unwrap_or(http.no_http_api);
+    let hosts: Vec<_> = args.http_allowed_hosts.iter().flat_map(|it| split_list(it, ',')).collect();
+    if !hosts.is_empty() {
+        http.http_allowed_hosts = hosts;
+    }
+    http.health_evaluator = Some(crate::cluster::health::evaluator::evaluate_snapshot);
 }
 
 fn configure_cluster(config: &mut Config, args: &ServeArgs) {
@@ -129,11 +144,13 @@ fn banner(
     node: &Node,
     data: &std::path::Path,
     http_scheme: &str,
+    has_console: bool,
     as_json: bool,
 ) -> std::io::Result<()> {
     let (kafka, http) = (node.kafka_addr(), node.http_addr());
     let version = env!("CARGO_PKG_VERSION");
     let data = data.display();
+    let console = has_console.then(|| console_url(node, http_scheme));
     if as_json {
         let listener = |listener: &BoundListener| {
             json!({
@@ -150,23 +167,36 @@ fn banner(
             "node": node.id(),
             "kafka": kafka.to_string(),
             "http": http.to_string(),
+            "console": console,
             "data": data.to_string(),
             "listeners": node.listeners().iter().map(listener).collect::<Vec<_>>(),
         }));
     }
     let listeners = listener_lines(node.listeners());
     let brokers = node.listeners().first().map(client_flags).unwrap_or_default();
+    let console = console.map(|url| format!("console: {url}\n")).unwrap_or_default();
     output::line(&format!(
         "jangbu {version} is ready\n\
          kafka: {kafka}\n\
          {listeners}\
          http: {http_scheme}://{http} (/healthz, /readyz, /metrics)\n\
+         {console}\
          data: {data}\n\
          \n\
          Try it in another terminal:\n  \
          echo hello | jangbu produce greetings{brokers}\n  \
          jangbu consume greetings --from-beginning{brokers}"
     ))
+}
+
+/// On all interfaces, the console's host is the one that the first listener advertises.
+fn console_url(node: &Node, scheme: &str) -> String {
+    let http = node.http_addr();
+    let advertised = node.listeners().first().and_then(|first| first.advertised.rsplit_once(':'));
+    match advertised.filter(|_| http.ip().is_unspecified()) {
+        Some((host, _)) => format!("{scheme}://{host}:{}/", http.port()),
+        None => format!("{scheme}://{http}/"),
+    }
 }
 
 /// A line for each listener, unless there is only the default one.
@@ -219,10 +249,27 @@ mod tests {
         let path = file.path().to_str().unwrap();
         let cli = Cli::parse_from(["jangbu", "serve", "--config", path, "--http", "127.0.0.1:3"]);
         let Command::Serve(args) = cli.command else { panic!("serve was asked for") };
-        let (config, security) = configure(&args).unwrap();
+        let (config, security, _) = configure(&args).unwrap();
         assert_eq!(security.listen, ["127.0.0.1:1"]);
         assert_eq!(config.http.port(), 3);
         assert_eq!(config.data, std::path::Path::new("./jangbu-data"));
+    }
+
+    #[test]
+    fn console_flags_replace_the_settings_of_the_file() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let text = "no_console = true\nconsole_read_only = true\nhttp_allowed_hosts = ['a']";
+        std::fs::write(file.path(), text).unwrap();
+        let line = format!(
+            "jangbu serve --config {} --no-console=false --http-allowed-hosts b,*.c",
+            file.path().display()
+        );
+        let Command::Serve(args) = Cli::parse_from(line.split(' ')).command else {
+            panic!("{line}");
+        };
+        let (.., http) = configure(&args).unwrap();
+        assert!(http.has_console() && http.console_read_only);
+        assert_eq!(http.http_allowed_hosts, ["b", "*.c"]);
     }
 
     #[test]
@@ -238,7 +285,7 @@ mod tests {
         let Command::Serve(args) = Cli::parse_from(line.split(' ')).command else {
             panic!("{line}");
         };
-        let (_, security) = configure(&args).unwrap();
+        let (_, security, _) = configure(&args).unwrap();
         assert_eq!(security.listen, [":2", "SSL://:3", "A://:4"]);
         assert_eq!(security.super_users, ["User:CN=a,O=b", "User:c"]);
         assert_eq!((security.authorize, security.http_tls), (false, true));

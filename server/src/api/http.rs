@@ -1,18 +1,26 @@
 //! The HTTP port: `/healthz` (the process lives), `/readyz` (it can serve), `/metrics` (Prometheus),
-//! keys (`http/keys.rs`) and the schema registry (`http/registry.rs`), for a bounded number of clients (`http/clients.rs`).
+//! keys (`http/keys.rs`), the schema registry (`http/registry.rs`), the JSON API (`http/v1.rs`), the REST Proxy API
+//! (`http/proxy.rs`) and the console (`http/console.rs`), for a bounded number of clients (`http/clients.rs`).
 //!
 //! `http/routes.rs` lists the routes with their access rules, which `http/guard.rs` enforces.
 
+mod authenticate;
 mod body;
 mod clients;
 mod connections;
+mod console;
 mod credentials;
 mod guard;
 mod handshake;
 mod keys;
 mod metrics;
+mod origin;
+mod proxy;
 mod registry;
+pub(crate) mod relay;
 mod routes;
+mod upload;
+pub(crate) mod v1;
 
 use std::sync::Arc;
 
@@ -20,22 +28,42 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use tokio::net::TcpListener;
+use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use self::clients::{Clients, Source};
+use self::origin::Origins;
+use self::upload::Uploads;
 use crate::api::status::Status;
+
+/// Administrative changes that run at the same time; further ones wait.
+const CHANGES_MAX: usize = 256;
 
 #[derive(Debug, Clone)]
 struct Shared {
     status: Arc<Status>,
     draining: CancellationToken,
-    uploads: registry::Uploads,
+    uploads: Uploads,
+    origins: Arc<Origins>,
+    changes: Arc<Semaphore>,
 }
 
-/// Serves until the node drains, also while it is not ready yet.
-pub(crate) async fn run(status: Arc<Status>, listener: TcpListener, draining: CancellationToken) {
+/// Serves until the node drains, also while it is not ready yet. `names` are its advertised addresses.
+pub(crate) async fn run(
+    status: Arc<Status>,
+    listener: TcpListener,
+    mut names: Vec<String>,
+    draining: CancellationToken,
+) {
     let clients = Clients::new(listener, Arc::clone(status.security()));
-    let shared = Shared { status, draining: draining.clone(), uploads: Default::default() };
+    names.extend_from_slice(&status.services().settings.http_allowed_hosts);
+    let shared = Shared {
+        origins: Arc::new(Origins::new(&names, status.security().config.http_tls)),
+        status,
+        draining: draining.clone(),
+        uploads: Uploads::default(),
+        changes: Arc::new(Semaphore::new(CHANGES_MAX)),
+    };
     let routes = routes::router(shared).into_make_service_with_connect_info::<Source>();
     let serving = axum::serve(clients, routes).with_graceful_shutdown(draining.cancelled_owned());
     if let Err(error) = serving.await {

@@ -6,7 +6,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use crate::api::http::v1::context::Services;
 use crate::broker::Broker;
+use crate::config::http::HttpConfig;
 use crate::coordinator::Coordinators;
 use crate::security::Security;
 
@@ -17,6 +19,7 @@ const REMIND_EVERY: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub(crate) struct Status {
     security: Arc<Security>,
+    services: Arc<Services>,
     broker: OnceLock<Arc<Broker>>,
     coordinators: OnceLock<Weak<Coordinators>>,
     waiting: Mutex<Waiting>,
@@ -31,11 +34,12 @@ struct Waiting {
 
 impl Status {
     /// The status of a node that begins to start.
-    pub(crate) fn new(security: Arc<Security>) -> Self {
+    pub(crate) fn new(security: Arc<Security>, http: HttpConfig) -> Self {
         let text = Some("starting".to_owned());
         let waiting = Waiting { text, logged: Instant::now() };
         Self {
             security,
+            services: Arc::new(Services::new(http)),
             broker: OnceLock::new(),
             coordinators: OnceLock::new(),
             waiting: Mutex::new(waiting),
@@ -45,6 +49,11 @@ impl Status {
     /// The node's security settings, which are loaded before any port opens.
     pub(crate) fn security(&self) -> &Arc<Security> {
         &self.security
+    }
+
+    /// The settings and state of the HTTP API.
+    pub(crate) fn services(&self) -> &Arc<Services> {
+        &self.services
     }
 
     /// What the node waits for now. The log says it once, and again every ten seconds while it stays the same.
@@ -101,7 +110,8 @@ mod tests {
 
     #[test]
     fn a_node_says_what_it_waits_for_until_it_is_ready() {
-        let status = Status::new(Arc::new(Security::load(Default::default(), &[]).unwrap()));
+        let security = Arc::new(Security::load(Default::default(), &[]).unwrap());
+        let status = Status::new(security, HttpConfig::default());
         assert_eq!(status.waiting().as_deref(), Some("starting"));
         status.wait_for("node 2".to_owned());
         assert_eq!(status.waiting().as_deref(), Some("node 2"));

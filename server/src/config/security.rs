@@ -5,7 +5,7 @@
 //! Not here: reading certificates, secrets and key sets (the `security` layer).
 
 mod check;
-mod file;
+pub(super) mod file;
 mod listeners;
 #[cfg(test)]
 mod tests;

@@ -30,6 +30,7 @@ pub(crate) use identity::{Directory, Standing, new_cluster_id};
 pub(crate) use lead::run as lead;
 pub(crate) use rebuild::{EPOCH as METADATA_EPOCH, Rebuilder};
 
+use crate::api::http::relay;
 use crate::api::status::Status;
 use crate::broker::Broker;
 use crate::broker::lookup;
@@ -38,7 +39,9 @@ use crate::config::{Config, Role};
 use crate::controller::Controller;
 use crate::coordinator::transactions::serve_markers;
 use crate::node::error::Error;
-use crate::protocol::proto::peer::{Get, Got, Leading, Led, Prefer, Preferred, VerifyTransaction};
+use crate::protocol::proto::peer::{
+    Get, Got, Leading, Led, Prefer, Preferred, Relay, VerifyTransaction,
+};
 use crate::protocol::version;
 use crate::replication::consensus::Network;
 use crate::replication::peer::{Identity, Incoming, Peers, Request, Response, Service};
@@ -51,6 +54,8 @@ const LOOKUPS_MAX: usize = 64;
 const LOOKUPS_ADMITTED_MAX: usize = 1024;
 /// Transaction verifications that are carried out for other nodes at the same time.
 const VERIFICATIONS_MAX: usize = 4096;
+/// Operations of the HTTP API that are carried out for other nodes at the same time.
+const RELAYS_MAX: usize = 4096;
 
 /// Where this node can be reached.
 #[derive(Debug, Clone)]
@@ -90,6 +95,7 @@ pub(crate) struct Cluster {
     schemas: Arc<Semaphore>,
     /// Separate from `requests` too. A verification may wait for markers, so those do not count here.
     verifications: Arc<Semaphore>,
+    relays: Arc<Semaphore>,
 }
 
 impl Cluster {
@@ -139,6 +145,7 @@ impl Cluster {
             lookup_turns: Semaphore::new(LOOKUPS_MAX),
             schemas: Arc::new(Semaphore::new(REQUESTS_MAX)),
             verifications: Arc::new(Semaphore::new(VERIFICATIONS_MAX)),
+            relays: Arc::new(Semaphore::new(RELAYS_MAX)),
         };
         Ok((cluster, standing))
     }
@@ -248,6 +255,18 @@ impl Cluster {
         });
     }
 
+    fn relay(self: &Arc<Self>, incoming: Incoming, request: Relay) {
+        let serving = relay::serve(Arc::clone(&self.status), incoming.from, request);
+        self.spawn_within(&self.relays, incoming, async move |_| {
+            Ok(Response::Relayed(serving.await))
+        });
+    }
+
+    fn cancel_relay(&self, incoming: Incoming, id: u64) {
+        relay::cancel(&self.status, incoming.from, id);
+        incoming.reply.send(Ok(Response::Relayed(Default::default())));
+    }
+
     /// Answers a request by a task of its own.
     fn spawn<F>(self: &Arc<Self>, incoming: Incoming, answer: impl FnOnce(Arc<Self>) -> F)
     where
@@ -335,6 +354,8 @@ impl Service for Answers {
             Request::WriteMarkers(request) => cluster.spawn(incoming, async move |cluster| {
                 Ok(Response::ErrorCodes(serve_markers(&*cluster.broker()?, request).await))
             }),
+            Request::Relay(request) => cluster.relay(incoming, request),
+            Request::CancelRelay(request) => cluster.cancel_relay(incoming, request.id),
             Request::Quorum(_) => {
                 let controller = cluster.controller.get().ok_or("the node is starting".to_owned());
                 let state = controller.map(|controller| controller.quorum_here());

@@ -19,6 +19,7 @@ use crate::api::http;
 use crate::api::status::Status;
 use crate::broker::endpoints::ListenerView;
 use crate::config::Config;
+use crate::config::http::HttpConfig;
 use crate::config::memory::Sizes;
 use crate::config::security::SecurityConfig;
 use crate::controller::replica_id;
@@ -70,9 +71,10 @@ impl Opened {
     pub(super) async fn open(
         config: Config,
         settings: SecurityConfig,
+        http: HttpConfig,
     ) -> Result<(Self, Ports), Error> {
         let (security, configs) = security::load(&config, settings)?;
-        let status = Arc::new(Status::new(security));
+        let status = Arc::new(Status::new(security, http));
         let failed = CancellationToken::new();
         let (bound, kafka) = listeners::bind(&configs).await?;
         let http = bind(config.http, "--http").await?;
@@ -114,11 +116,13 @@ impl Opened {
             peer: peer_address(&config, &role, node, listening),
             rack: config.rack.clone(),
         };
+        let names =
+            views.iter().map(|view| view.own.host.clone()).chain([own.peer.clone()]).collect();
         let (cluster, standing) = Cluster::open(&config, directory, own, Arc::clone(&status))?;
         let cluster = Arc::new(cluster);
         let (tasks, draining) = (TaskTracker::new(), CancellationToken::new());
         tasks.spawn(Arc::clone(status.security()).watch(draining.clone()));
-        tasks.spawn(http::run(Arc::clone(&status), http, draining.clone()));
+        tasks.spawn(http::run(Arc::clone(&status), http, names, draining.clone()));
         let peers = cluster.peers.clone();
         tasks.spawn(fence::watch(engine.clone(), peers, draining.clone(), failed.clone()));
         let has_peers = listener.is_some();

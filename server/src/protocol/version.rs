@@ -11,6 +11,7 @@
 //! | 4 | The schema registry and its topic configs |
 //! | 5 | Transactions: markers, their partition state, and the peer requests of the coordinator |
 //! | 6 | Users, ACLs and the brokers' listeners in the metadata |
+//! | 7 | Relayed requests of the HTTP API, and the peer connection that carries them |
 //!
 //! Send a new peer request only if `Peers::version` allows it. Propose a new command, or store a new format, only if
 //! `Image::metadata_version` does.
@@ -18,7 +19,7 @@
 /// The oldest version that this release can run with.
 pub(crate) const OLDEST: u32 = 1;
 /// The newest version that this release supports.
-pub(crate) const CURRENT: u32 = 6;
+pub(crate) const CURRENT: u32 = 7;
 
 /// The first version with health reports, replica checksums, metadata rebuilds and high watermark requests.
 pub(crate) const OPERATIONS: u32 = 2;
@@ -30,6 +31,8 @@ pub(crate) const SCHEMAS: u32 = 4;
 pub(crate) const TRANSACTIONS: u32 = 5;
 /// The first version with users, ACLs and several listeners per broker.
 pub(crate) const SECURITY: u32 = 6;
+/// The first version that relays requests of the HTTP API.
+pub(crate) const RELAY: u32 = 7;
 
 /// The version in a protobuf field that version 1 does not set.
 pub(crate) fn decode(field: u32) -> u32 {

@@ -1,6 +1,6 @@
 //! The wire between the nodes of a cluster, and whether the other nodes are there.
 //!
-//! Each node keeps three connections to each other node, one per [`Lane`], for its own requests; the other node's
+//! Each node keeps one connection per [`Lane`] to each other node, for its own requests; the other node's
 //! requests come over connections of its own. Requests of one lane are answered in any order.
 //!
 //! Invariants:
@@ -68,6 +68,8 @@ pub(crate) enum Lane {
     Heartbeat,
     /// Votes, snapshots, commands, and what clients of other nodes ask for.
     Control,
+    /// Requests of the HTTP API, from version 7. It is connected only once [`Peers::open_relay`] asks for it.
+    Relay,
 }
 
 /// Who this node is. A node that has not joined a cluster has no id and no cluster.
@@ -131,7 +133,7 @@ pub(crate) struct Settings {
     pub(crate) flight: link::Bounds,
     /// What one connection of another node has sent and got no answer for.
     pub(crate) held: answers::Bounds,
-    /// Connections of other nodes: three for each of them, and those of nodes that join.
+    /// Connections of other nodes: up to four for each of them, and those of nodes that join.
     pub(crate) connections_max: usize,
     /// How long a connection for one request may last.
     pub(crate) once_max: Duration,
@@ -299,6 +301,22 @@ impl Peers {
             _ => None,
         };
         peer.link(lane).call(request, payloads, timeout).await
+    }
+
+    /// Waits, at most for `timeout`, until [`Lane::Relay`] to node `to` is connected. `false` at once if that node is down.
+    pub(crate) async fn open_relay(&self, to: i32, timeout: Duration) -> bool {
+        let Some(peer) = self.book.peer(to) else { return false };
+        let mut states = self.states();
+        let opened = async {
+            peer.relay_wanted.cancel();
+            peer.link(Lane::Relay).until_open().await;
+        };
+        tokio::select! {
+            biased;
+            _ = states.wait_for(|all| all.get(&to).is_none_or(|state| !state.alive)) => false,
+            () = opened => true,
+            () = tokio::time::sleep(timeout.min(3 * self.core().settings.connect_max)) => false,
+        }
     }
 
     /// One request to whoever listens at an address, over a connection of its own: to join, or to form a cluster.

@@ -120,15 +120,9 @@ async fn so_many_may_be_connected_to_the_http_port() {
     for _ in 0..(jangbu_engine::open_files_limit() / 16).min(512) {
         idle.push(TcpStream::connect(node.http_addr()).await.unwrap());
     }
-    let mut late = TcpStream::connect(node.http_addr()).await.unwrap();
-    assert_eq!(late.read(&mut [0]).await.unwrap(), 0, "it is closed");
+    assert!(http_get(&node, "/healthz").await.0.contains("200"));
+    assert_eq!(idle[0].read(&mut [0]).await.unwrap(), 0, "the oldest made room");
     drop(idle);
-    until("there is room again", async || {
-        let mut next = TcpStream::connect(node.http_addr()).await.unwrap();
-        next.write_all(b"GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n").await.ok()?;
-        (next.read(&mut [0]).await.ok()? == 1).then_some(())
-    })
-    .await;
     node.shutdown().await;
 }
 

@@ -1,5 +1,6 @@
 //! The arguments of `jangbu serve`.
 
+mod http;
 mod security;
 
 use std::net::SocketAddr;
@@ -8,6 +9,7 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 use jangbu_server::config::security::check_addresses;
 
+use self::http::NodeHttpArgs;
 use self::security::NodeSecurityArgs;
 
 const SERVE_EXAMPLES: &str = "\
@@ -47,7 +49,7 @@ pub(crate) struct ServeArgs {
     /// Address advertised to the clients of a listener; repeatable [default: the listen address]
     #[arg(long, env = "JANGBU_ADVERTISE", value_name = "[NAME://]HOST:PORT", value_parser = check_addresses)]
     pub advertise: Vec<String>,
-    /// HTTP listen address for health checks, metrics and key lookups [default: 127.0.0.1:9600]
+    /// HTTP listen address for the console, the HTTP API, the schema registry, health checks and metrics [default: 127.0.0.1:9600]
     #[arg(long, env = "JANGBU_HTTP", value_name = "IP:PORT")]
     pub http: Option<SocketAddr>,
     /// Node id, 1 or greater; fixed for the life of a data directory [default: the stored id, or 1 for a new directory]
@@ -103,6 +105,8 @@ pub(crate) struct ServeArgs {
         value_name = "FILTER"
     )]
     pub log_filter: String,
+    #[command(flatten)]
+    pub console: NodeHttpArgs,
     #[command(flatten)]
     pub security: NodeSecurityArgs,
 }

@@ -18,7 +18,7 @@ use tokio::time::{Instant, Sleep};
 use tokio_util::sync::WaitForCancellationFutureOwned;
 
 use super::connections::{Connection, Slot, Slots};
-use super::{guard, handshake};
+use super::handshake;
 use crate::resources::descriptors::Descriptors;
 use crate::security::Security;
 use crate::security::stream::Stream;
@@ -37,8 +37,7 @@ pub(super) struct Clients {
 
 impl Clients {
     pub(super) fn new(listener: TcpListener, security: Arc<Security>) -> Self {
-        let evicts = security.config.http_tls || guard::is_secured(&security);
-        let slots = Slots::new(Descriptors::of_process().http(), evicts);
+        let slots = Slots::new(Descriptors::of_process().http());
         Self { listener, security, slots, handshakes: JoinSet::new() }
     }
 

@@ -1,7 +1,8 @@
 //! The connection slots of the HTTP port.
 //!
-//! On a secured port, a connection that has not authenticated yet loses its slot when a new one needs it. The oldest one of the
-//! address that holds the most goes first, so idle strangers cannot lock out probes and users.
+//! When all are taken, a connection without a request in progress loses its slot to a new one: the one that has been idle
+//! longest, of the address that holds the most. Connections that never authenticated go first, unless they are few.
+//! Requests in progress may not take all slots, so neither idle nor slow clients can lock out the probes.
 //!
 //! Unlike in `resources/slots.rs`, new connections may fill all slots, because HTTP clients open them in bursts.
 
@@ -11,7 +12,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::resources::slots::source;
@@ -29,6 +32,23 @@ pub(super) struct Connection {
     pub(super) evicted: CancellationToken,
     certificate: OnceLock<Principal>,
     is_trusted: AtomicBool,
+    /// `None` while a request is in progress.
+    idle_since: Mutex<Option<Instant>>,
+    /// Shared by all connections.
+    requests: Arc<Semaphore>,
+}
+
+/// A request in progress, which exempts its connection from eviction.
+#[derive(Debug)]
+pub(super) struct Busy {
+    connection: Arc<Connection>,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Drop for Busy {
+    fn drop(&mut self) {
+        *self.connection.idle_since.lock() = Some(Instant::now());
+    }
 }
 
 impl Connection {
@@ -46,13 +66,20 @@ impl Connection {
         self.trust();
     }
 
-    /// Exempts it from eviction.
+    /// Notes that its client has authenticated, or does not have to.
     pub(super) fn trust(&self) {
         self.is_trusted.store(true, Ordering::Relaxed);
     }
 
+    /// `None` if too many requests are in progress on the port.
+    pub(super) fn begin_request(self: &Arc<Self>) -> Option<Busy> {
+        let permit = Arc::clone(&self.requests).try_acquire_owned().ok()?;
+        *self.idle_since.lock() = None;
+        Some(Busy { connection: Arc::clone(self), _permit: permit })
+    }
+
     fn is_evictable(&self) -> bool {
-        !self.is_trusted.load(Ordering::Relaxed) && !self.evicted.is_cancelled()
+        self.idle_since.lock().is_some() && !self.evicted.is_cancelled()
     }
 }
 
@@ -67,14 +94,15 @@ pub(super) struct Slot {
 pub(super) struct Slots {
     free: Arc<Semaphore>,
     pub(super) count: usize,
-    evicts: bool,
-    /// Connections that may be evictable, oldest first; at most `count`.
-    newcomers: Vec<Weak<Connection>>,
+    requests: Arc<Semaphore>,
+    /// Oldest first; at most `count`.
+    connections: Vec<Weak<Connection>>,
 }
 
 impl Slots {
-    pub(super) fn new(count: usize, evicts: bool) -> Self {
-        Self { free: Arc::new(Semaphore::new(count)), count, evicts, newcomers: Vec::new() }
+    pub(super) fn new(count: usize) -> Self {
+        let requests = Arc::new(Semaphore::new(count - count.div_ceil(16)));
+        Self { free: Arc::new(Semaphore::new(count)), count, requests, connections: Vec::new() }
     }
 
     /// A slot for a connection from `peer`; `None` if all are taken and none can be freed.
@@ -92,23 +120,29 @@ impl Slots {
             evicted: CancellationToken::new(),
             certificate: OnceLock::new(),
             is_trusted: AtomicBool::new(false),
+            idle_since: Mutex::new(Some(Instant::now())),
+            requests: Arc::clone(&self.requests),
         });
-        if self.evicts {
-            self.newcomers.retain(|each| each.upgrade().is_some_and(|each| each.is_evictable()));
-            self.newcomers.push(Arc::downgrade(&connection));
-        }
+        self.connections.retain(|each| each.strong_count() > 0);
+        self.connections.push(Arc::downgrade(&connection));
         Some(Slot { connection, _permit: permit })
     }
 
     fn victim(&self) -> Option<Arc<Connection>> {
-        let all = self.newcomers.iter().filter_map(Weak::upgrade);
-        let all: Vec<_> = all.filter(|each| each.is_evictable()).collect();
+        let idle = self.connections.iter().filter_map(Weak::upgrade);
+        let idle = idle.filter(|each| each.is_evictable());
+        let (users, strangers): (Vec<_>, Vec<_>) =
+            idle.partition(|each| each.is_trusted.load(Ordering::Relaxed));
+        // A few strangers are clients that have only just connected.
+        let spares_users = users.is_empty() || strangers.len() > self.count / 4;
+        let all = if spares_users { strangers } else { users };
         let mut held = HashMap::<IpAddr, usize>::new();
         for each in &all {
             *held.entry(source(each.host())).or_default() += 1;
         }
         let most = held.values().max();
-        all.into_iter().find(|each| held.get(&source(each.host())) == most)
+        let busiest = all.into_iter().filter(|each| held.get(&source(each.host())) == most);
+        busiest.min_by_key(|each| each.idle_since.lock().unwrap_or_else(Instant::now))
     }
 }
 
@@ -122,7 +156,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_oldest_stranger_of_the_busiest_address_makes_room() {
-        let mut slots = Slots::new(4, true);
+        let mut slots = Slots::new(4);
         let lone = slots.take(peer(1)).await.unwrap();
         let user = slots.take(peer(2)).await.unwrap();
         let older = slots.take(peer(2)).await.unwrap();
@@ -137,15 +171,19 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn neither_a_user_nor_a_client_of_an_unsecured_port_is_evicted() {
-        for is_secured in [true, false] {
-            let mut slots = Slots::new(1, is_secured);
-            let first = slots.take(peer(1)).await.unwrap();
-            if is_secured {
-                first.connection.trust();
-            }
-            assert!(slots.take(peer(2)).await.is_none());
-            assert!(!first.connection.evicted.is_cancelled());
-        }
+    async fn requests_in_progress_are_never_evicted_and_leave_a_slot_for_probes() {
+        let mut slots = Slots::new(2);
+        let slow = slots.take(peer(1)).await.unwrap();
+        let idle = slots.take(peer(1)).await.unwrap();
+        slow.connection.trust();
+        idle.connection.trust();
+        let _busy = slow.connection.begin_request().unwrap();
+        assert!(idle.connection.begin_request().is_none());
+        tokio::spawn(async move {
+            idle.connection.evicted.cancelled().await;
+            drop(idle);
+        });
+        assert!(slots.take(peer(2)).await.is_some());
+        assert!(!slow.connection.evicted.is_cancelled());
     }
 }

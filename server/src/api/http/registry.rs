@@ -5,7 +5,6 @@
 
 mod input;
 mod routes;
-mod upload;
 
 use std::sync::Arc;
 
@@ -17,12 +16,14 @@ use bytes::Bytes;
 use serde_json::json;
 
 use self::routes::Route;
-pub(super) use self::upload::Uploads;
 use super::Shared;
+use super::upload::Failure;
 use crate::broker::access::Access;
 use crate::coordinator::schemas::{Code, Error};
 
 const CONTENT_TYPE: &str = "application/vnd.schemaregistry.v1+json";
+/// Room for the largest schema with its JSON escapes, references and metadata.
+const BODY_BYTES_MAX: usize = 4 << 20;
 /// A response from this size on counts against the node's response memory.
 const LARGE_BYTES: usize = 64 << 10;
 
@@ -43,7 +44,14 @@ pub(super) fn failure(error: &Error) -> Response {
 
 async fn respond(shared: &Shared, request: Request<Body>) -> Result<Response, Error> {
     let (head, body) = request.into_parts();
-    let upload = shared.uploads.read(body).await?;
+    let upload =
+        shared.uploads.read(body, BODY_BYTES_MAX).await.map_err(|failure| match failure {
+            Failure::TooLarge { .. } => {
+                Code::InvalidSchema.error(format!("Invalid schema: {failure}"))
+            }
+            Failure::Busy => Code::Unavailable.error(failure.to_string()),
+            Failure::Slow | Failure::Broken(_) => Code::BadRequest.error(failure.to_string()),
+        })?;
     let request = match routes::route(&head.method, &head.uri, &upload.bytes)? {
         Route::Constant(text) => return Ok(response(StatusCode::OK, text.len(), text.into())),
         Route::Call(request) => *request,

@@ -1,25 +1,53 @@
 //! The routes of the HTTP port, each with the rule that decides who may use it.
 //!
-//! Invariant: the router is built only from [`ROUTES`], and every request passes `guard.rs` before its handler.
+//! Invariant: the router is built only from [`ROUTES`] and `v1.rs`, and every request passes `guard.rs` before its handler.
 
 use axum::Router;
+use axum::extract::Request;
+use axum::http::StatusCode;
 use axum::middleware::from_fn_with_state;
+use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, any, get};
+use utoipa_axum::router::OpenApiRouter;
 
-use super::{Shared, guard, keys, readyz, registry, show_metrics};
+use super::v1::error::{ApiError, Kind};
+use super::{Shared, console, guard, keys, proxy, readyz, registry, show_metrics, v1};
+use crate::config::http::HttpConfig;
 use crate::security::acl::Operation;
 
 /// What a caller needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Rule {
-    /// Nothing; credentials are ignored.
+    /// Nothing; credentials, Origin and Host are ignored.
     Open,
+    /// Nothing: the console's files hold no data.
+    Console,
+    /// Nothing: the login and the description of the API.
+    Public,
     /// This operation on the cluster.
     Cluster(Operation),
     /// This operation on the topic in the path.
     Topic(Operation),
     /// Authentication. The registry authorizes each request by its subjects.
     Subjects,
+    /// Authentication. Each handler of `/api/v1` authorizes its request.
+    Api,
+    /// Authentication. Each handler of the REST Proxy API authorizes its request.
+    Proxy,
+}
+
+impl Rule {
+    /// Whether its routes belong to the HTTP API or the console, which `--no-http-api` turns off.
+    pub(super) fn is_api(self) -> bool {
+        matches!(self, Self::Console | Self::Public | Self::Api | Self::Proxy)
+    }
+
+    fn is_enabled(self, settings: &HttpConfig) -> bool {
+        match self {
+            Self::Console => settings.has_console(),
+            _ => !(self.is_api() && settings.no_http_api),
+        }
+    }
 }
 
 /// A path, its rule and its handler.
@@ -35,15 +63,49 @@ static ROUTES: &[Route] = &[
     ("/registry", Rule::Subjects, || any(registry::serve)),
     ("/registry/", Rule::Subjects, || any(registry::serve)),
     ("/registry/{*path}", Rule::Subjects, || any(registry::serve)),
+    ("/brokers", Rule::Proxy, || get(proxy::brokers)),
+    ("/topics", Rule::Proxy, || get(proxy::topics)),
+    ("/topics/{topic}", Rule::Proxy, || get(proxy::topic).post(proxy::to_topic)),
+    ("/topics/{topic}/partitions", Rule::Proxy, || get(proxy::partitions)),
+    ("/topics/{topic}/partitions/{partition}", Rule::Proxy, || {
+        get(proxy::partition).post(proxy::to_partition)
+    }),
+    ("/topics/{topic}/partitions/{partition}/offsets", Rule::Proxy, || get(proxy::offsets)),
+    ("/", Rule::Console, || get(console::page)),
+    ("/ui", Rule::Console, || get(console::page)),
+    ("/ui/", Rule::Console, || get(console::page)),
+    ("/ui/{*path}", Rule::Console, || get(console::page)),
+    ("/assets/{name}", Rule::Console, || get(console::asset)),
 ];
 
 pub(super) fn router(shared: Shared) -> Router {
+    let settings = &shared.status.services().settings;
+    let guard = |rule: Rule| from_fn_with_state((shared.clone(), rule), guard::guard);
     let mut router = Router::new();
-    for (path, rule, handler) in ROUTES {
-        let guard = from_fn_with_state((shared.clone(), *rule), guard::guard);
-        router = router.route(path, handler().layer(guard));
+    for (path, rule, handler) in ROUTES.iter().filter(|route| route.1.is_enabled(settings)) {
+        router = router.route(path, handler().layer(guard(*rule)));
     }
-    router.with_state(shared)
+    if Rule::Api.is_enabled(settings) {
+        let guarded = |routes: OpenApiRouter<Shared>, rule| {
+            Router::from(routes).method_not_allowed_fallback(wrong_method).route_layer(guard(rule))
+        };
+        let api = guarded(v1::routes(), Rule::Api);
+        router = router.nest(v1::PREFIX, api.merge(guarded(v1::public_routes(), Rule::Public)));
+    }
+    router.fallback(unknown_path).with_state(shared)
+}
+
+async fn wrong_method(request: Request) -> ApiError {
+    Kind::MethodNotAllowed.error(format!("this path does not support {}", request.method()))
+}
+
+async fn unknown_path(request: Request) -> Response {
+    let mut response = match request.uri().path().starts_with("/api/") {
+        true => ApiError::not_found("this node serves no such path").into_response(),
+        false => StatusCode::NOT_FOUND.into_response(),
+    };
+    guard::protect(response.headers_mut(), Rule::Public);
+    response
 }
 
 #[cfg(test)]
@@ -57,9 +119,15 @@ mod tests {
     }
 
     #[test]
+    fn only_the_login_and_the_document_are_public() {
+        let paths = v1::public_routes().into_openapi().paths.paths.into_keys();
+        assert_eq!(paths.collect::<Vec<_>>(), ["/openapi.json", "/session"]);
+    }
+
+    #[test]
     fn every_rule_fits_its_path() {
         for (path, rule, _) in ROUTES {
-            assert_eq!(path.contains("{topic}"), matches!(rule, Rule::Topic(_)), "{path}");
+            assert_eq!(path.contains("{topic}/keys"), matches!(rule, Rule::Topic(_)), "{path}");
             assert_eq!(path.starts_with("/registry"), *rule == Rule::Subjects, "{path}");
         }
     }

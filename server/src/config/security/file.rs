@@ -47,18 +47,30 @@ const ALIAS: &str = "listener_security_protocol_map";
 /// # Errors
 /// [`Error::UnknownKey`], [`Error::Syntax`].
 pub fn from_toml(text: &str) -> Result<(Config, SecurityConfig), Error> {
+    from_toml_except(text, &[])
+}
+
+/// Like [`from_toml`], for a file that may also have the `others` keys.
+pub(in crate::config) fn from_toml_except(
+    text: &str,
+    others: &[&'static str],
+) -> Result<(Config, SecurityConfig), Error> {
+    let is_node = |key: &str| config::KEYS.contains(&key);
     let is_security = |key: &str| key == ALIAS || KEYS.contains(&key);
     let table: toml::Table = toml::from_str(text).map_err(|e| Error::Syntax(e.to_string()))?;
-    let is_known = |key: &str| is_security(key) || config::KEYS.contains(&key);
+    let is_known = |key: &str| is_security(key) || is_node(key) || others.contains(&key);
     if let Some(key) = table.keys().find(|key| !is_known(key)) {
-        let nearest = config::nearest_key(key, &[config::KEYS, KEYS].concat());
+        let nearest = config::nearest_key(key, &[config::KEYS, KEYS, others].concat());
         return Err(Error::UnknownKey { key: key.clone(), nearest });
     }
-    Ok((read_keys(text, |key| !is_security(key))?, read_keys(text, is_security)?))
+    Ok((read_keys(text, |key| is_node(key) && !is_security(key))?, read_keys(text, is_security)?))
 }
 
 /// Deserializes some of the keys. Errors still point to their line in `text`.
-fn read_keys<T: DeserializeOwned>(text: &str, keep: impl Fn(&str) -> bool) -> Result<T, Error> {
+pub(in crate::config) fn read_keys<T: DeserializeOwned>(
+    text: &str,
+    keep: impl Fn(&str) -> bool,
+) -> Result<T, Error> {
     let read = DeTable::parse(text).and_then(|mut table| {
         let all = std::mem::take(table.get_mut());
         *table.get_mut() = all.into_iter().filter(|(key, _)| keep(key.get_ref())).collect();
@@ -86,7 +98,9 @@ impl List {
     }
 }
 
-pub(super) fn commas<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
+pub(in crate::config) fn commas<'de, D: Deserializer<'de>>(
+    from: D,
+) -> Result<Vec<String>, D::Error> {
     Ok(List::deserialize(from)?.split(','))
 }
 

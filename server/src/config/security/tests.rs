@@ -6,7 +6,9 @@ use super::*;
 use crate::config::{self, Config, Error};
 
 fn listeners(text: &str) -> Result<Vec<ListenerConfig>, String> {
-    let (config, security) = from_toml(text).map_err(|error| error.to_string())?;
+    let (config, security, http) =
+        config::http::from_toml(text).map_err(|error| error.to_string())?;
+    http.validate()?;
     config.validate().map_err(|error| error.to_string())?;
     let listeners = security.listeners(&config)?;
     security.validate(&listeners)?;

@@ -264,7 +264,8 @@ mod tests {
         let own = Own { node: 2, kafka: "b:9".into(), peer: "b:2".into(), rack: String::new() };
         let directory = Directory::open(engine.clone()).unwrap();
         let security = crate::security::Security::load(Default::default(), &[]).unwrap();
-        let status = Arc::new(crate::api::status::Status::new(Arc::new(security)));
+        let status =
+            Arc::new(crate::api::status::Status::new(Arc::new(security), Default::default()));
         test(&Cluster::open(&config, directory, own, status).unwrap().0);
         engine.close().unwrap();
     }

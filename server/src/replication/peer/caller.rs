@@ -35,7 +35,7 @@ const CAUSES_MAX: usize = 8;
 /// Key lookups in flight to one node. The others wait here, so they never fill the lane that votes use.
 const LOOKUPS_MAX: usize = 32;
 
-/// Another node: its three lanes.
+/// Another node: its lanes.
 #[derive(Debug)]
 pub(super) struct Peer {
     pub(super) node: i32,
@@ -43,7 +43,9 @@ pub(super) struct Peer {
     pub(super) address: Mutex<String>,
     /// Makes the attempts in progress start over.
     redial: Notify,
-    pub(super) links: [Link; 3],
+    pub(super) links: [Link; 4],
+    /// Cancelled to have the relay lane connected.
+    pub(super) relay_wanted: CancellationToken,
     /// Bounds the key lookups in flight. Those that wait are bounded by the HTTP connections.
     pub(super) lookups: Semaphore,
     /// From its last ping response.
@@ -64,14 +66,15 @@ impl Peer {
             node,
             address: Mutex::new(address),
             redial: Notify::new(),
-            links: [(); 3].map(|()| Link::new(node, bounds)),
+            links: [(); 4].map(|()| Link::new(node, bounds)),
+            relay_wanted: CancellationToken::new(),
             lookups: Semaphore::new(LOOKUPS_MAX),
             sync_latency: Mutex::default(),
             stop: CancellationToken::new(),
             heard: Mutex::new(Instant::now()),
             causes: Mutex::default(),
         });
-        for lane in [Lane::Append, Lane::Heartbeat, Lane::Control] {
+        for lane in [Lane::Append, Lane::Heartbeat, Lane::Control, Lane::Relay] {
             let keeper = Keeper { core: Arc::clone(core), peer: Arc::clone(&peer), lane };
             tokio::spawn(keeper.run());
         }
@@ -144,6 +147,9 @@ impl Keeper {
     }
 
     async fn keep(&self) {
+        if self.lane == Lane::Relay {
+            self.peer.relay_wanted.cancelled().await;
+        }
         let settings = &self.core.settings;
         let mut backoff = settings.backoff_min;
         let (mut patient, mut brief) = (true, false);
@@ -202,7 +208,8 @@ impl Keeper {
     async fn connect(&self) -> Result<Connection, String> {
         let Self { core, peer, lane } = self;
         let addresses = || core.routes.candidates(peer.node, peer.registered());
-        let connected = connect(core, addresses, &peer.redial, peer.node, *lane as u32);
+        let lane = if *lane == Lane::Relay { handshake::RELAY } else { *lane as u32 };
+        let connected = connect(core, addresses, &peer.redial, peer.node, lane);
         connected.await.map_err(Failure::into_reason)
     }
 
@@ -261,7 +268,7 @@ impl Keeper {
     fn found(&self, other: &Other) {
         *self.peer.heard.lock() = Instant::now();
         self.core.found(&self.peer, other.incarnation, other.version);
-        for lane in [Lane::Append, Lane::Control] {
+        for lane in [Lane::Append, Lane::Control, Lane::Relay] {
             self.peer.link(lane).retry.notify_waiters();
         }
         self.peer.causes.lock().clear();
@@ -270,7 +277,7 @@ impl Keeper {
     /// The node does not answer: its connections may be those of a machine that is gone.
     fn silent(&self) {
         self.core.lost(&self.peer);
-        for lane in [Lane::Append, Lane::Control] {
+        for lane in [Lane::Append, Lane::Control, Lane::Relay] {
             self.peer.link(lane).abort.notify_waiters();
         }
     }

@@ -19,6 +19,8 @@ use crate::security::stream::WriteHalf;
 
 /// Stands for a lane in the hello of a connection for one request.
 pub(super) const ONCE: u32 = 3;
+/// The number of the relay lane in a hello.
+pub(super) const RELAY: u32 = 4;
 
 /// Why a handshake has no second frame.
 pub(super) const CLOSED: &str = "the connection was closed during the handshake";
@@ -112,7 +114,7 @@ pub(super) fn judge(
     let node = hello.node.unwrap_or(NO_NODE);
     super::lineage::check(node, &hello.cluster_id, &identity.cluster_id)?;
     let version = negotiate(node, hello.version..=hello.version_max.max(hello.version), identity)?;
-    if hello.lane > ONCE {
+    if hello.lane > RELAY {
         return Err(format!("unknown connection lane {}", hello.lane));
     }
     if let Some(to) = hello.to.filter(|to| *to != identity.node) {

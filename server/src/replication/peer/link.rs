@@ -41,6 +41,7 @@ pub(super) struct Link {
     bounds: Bounds,
     inner: Mutex<Inner>,
     changed: Notify,
+    opened: Notify,
     /// Told to try to connect without waiting.
     pub(super) retry: Notify,
     /// Told to give the connection up.
@@ -107,7 +108,15 @@ impl Link {
             bytes: 0,
         };
         let (changed, retry, abort) = (Notify::new(), Notify::new(), Notify::new());
-        Self { node, bounds, inner: Mutex::new(inner), changed, retry, abort }
+        Self {
+            node,
+            bounds,
+            inner: Mutex::new(inner),
+            changed,
+            opened: Notify::new(),
+            retry,
+            abort,
+        }
     }
 
     /// Sends a request and waits for its answer: `timeout`, plus the time to transfer it and those in flight.
@@ -183,6 +192,15 @@ impl Link {
         let mut inner = self.inner.lock();
         (inner.state, inner.version) = (State::Open, version);
         self.changed.notify_one();
+        self.opened.notify_waiters();
+    }
+
+    /// Waits until there is a connection.
+    pub(super) async fn until_open(&self) {
+        let opened = self.opened.notified();
+        if !matches!(self.inner.lock().state, State::Open) {
+            opened.await;
+        }
     }
 
     /// There is no connection: everything that waits fails, and so does what is called from now on.

@@ -159,7 +159,7 @@ async fn a_schema_is_readable_while_a_readable_subject_has_it_even_soft_deleted(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_browser_may_not_write_for_another_site() {
+async fn a_browser_may_neither_write_nor_read_for_another_site() {
     let dir = tempdir().unwrap();
     let node = start_with(dir.path(), settings()).await;
     add_users(&node, &["root"]).await;
@@ -167,7 +167,7 @@ async fn a_browser_may_not_write_for_another_site() {
         let headers = format!("{}Sec-Fetch-Site: {site}\r\n", login("root"));
         let (line, body) = ("POST /registry/subjects/a/versions", ints("a").to_string());
         assert_eq!(send(node.http_addr(), line, &headers, &body).await.status, status, "{site}");
-        assert_eq!(get(&node, "/registry/subjects", &headers).await.status, 200);
+        assert_eq!(get(&node, "/registry/subjects", &headers).await.status, status);
     }
     node.shutdown().await;
 }

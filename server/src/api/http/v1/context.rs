@@ -1,0 +1,124 @@
+//! What a handler works with: the node, and the permissions of its caller.
+//!
+//! Not here: calls to other nodes (`relay.rs`), authentication (`guard.rs`).
+
+use std::sync::Arc;
+
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::error::ApiError;
+use super::session::grant::Grant;
+use super::session::store::Sessions;
+use crate::api::http::Shared;
+use crate::api::http::relay::Running;
+use crate::api::status::Status;
+use crate::broker::Broker;
+use crate::broker::access::Access;
+use crate::config::http::HttpConfig;
+use crate::coordinator::Coordinators;
+use crate::resources::descriptors::Descriptors;
+
+/// The state that the HTTP API keeps on a node.
+#[derive(Default)]
+pub(crate) struct Services {
+    pub(crate) settings: HttpConfig,
+    pub(crate) sessions: Sessions,
+    pub(crate) relays: Running,
+    pub(crate) sizer: super::topics::sizer::Sizer,
+    pub(crate) throughput: crate::broker::throughput::History,
+    pub(crate) produce: super::produce::producer::State,
+    streams: Streams,
+}
+
+impl Services {
+    pub(crate) fn new(settings: HttpConfig) -> Self {
+        Self { settings, ..Self::default() }
+    }
+}
+
+impl std::fmt::Debug for Services {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("Services").field("settings", &self.settings).finish_non_exhaustive()
+    }
+}
+
+/// Event streams may take a quarter of the port's connections.
+struct Streams {
+    free: Arc<Semaphore>,
+    count: usize,
+}
+
+impl Default for Streams {
+    fn default() -> Self {
+        let count = Descriptors::of_process().http().div_ceil(4);
+        Self { free: Arc::new(Semaphore::new(count)), count }
+    }
+}
+
+/// Held for as long as an event stream is open.
+#[derive(Debug)]
+pub(crate) struct StreamPermit {
+    _permit: OwnedSemaphorePermit,
+}
+
+/// One caller on this node, whether it connected here or to another node.
+#[derive(Debug, Clone)]
+pub(crate) struct Context {
+    pub(crate) broker: Arc<Broker>,
+    pub(crate) coordinators: Arc<Coordinators>,
+    pub(crate) access: Access,
+    pub(crate) services: Arc<Services>,
+    grant: Grant,
+}
+
+impl Context {
+    /// # Errors
+    /// 503 while the node starts or after it has stopped.
+    pub(crate) fn new(status: &Status, access: Access, grant: Grant) -> Result<Self, ApiError> {
+        Ok(Self {
+            broker: Arc::clone(status.broker().ok_or_else(starting)?),
+            coordinators: status.coordinators().ok_or_else(starting)?,
+            access,
+            services: Arc::clone(status.services()),
+            grant,
+        })
+    }
+
+    /// Takes the caller's current ACLs. A stream calls it before each batch.
+    ///
+    /// # Errors
+    /// 401 once the session or token has ended, or the user's credential has changed.
+    pub(crate) fn reauthorize(&mut self) -> Result<(), ApiError> {
+        self.grant.check(&self.broker, &self.access.caller().principal)?;
+        if let Some(access) = self.broker.access_if_changed(&self.access) {
+            self.access = access;
+        }
+        Ok(())
+    }
+
+    /// Admits one more event stream.
+    ///
+    /// # Errors
+    /// 429 beyond the node's limit.
+    pub(crate) fn stream_permit(&self) -> Result<StreamPermit, ApiError> {
+        let Streams { free, count } = &self.services.streams;
+        let full = |_| ApiError::busy(format!("this node already serves {count} event streams"));
+        Ok(StreamPermit { _permit: Arc::clone(free).try_acquire_owned().map_err(full)? })
+    }
+}
+
+pub(crate) fn starting() -> ApiError {
+    ApiError::unavailable("the node is starting; retry")
+}
+
+impl FromRequestParts<Shared> for Context {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(head: &mut Parts, shared: &Shared) -> Result<Self, ApiError> {
+        let access = head.extensions.get::<Access>().ok_or_else(starting)?;
+        let grant = head.extensions.get::<Grant>().cloned().unwrap_or_default();
+        Self::new(&shared.status, access.clone(), grant)
+    }
+}
