@@ -18,6 +18,7 @@ mod leader;
 mod machine;
 mod model;
 mod queries;
+mod reader;
 mod records;
 mod register;
 mod request;

@@ -83,7 +83,7 @@ impl Registry {
         Ok(Left::Something)
     }
 
-    async fn authorize_query(
+    pub(super) async fn authorize_query(
         self: &Arc<Self>,
         access: &Access,
         query: &mut Query,
@@ -153,7 +153,7 @@ impl Registry {
 
 /// What the caller may see of the response.
 #[derive(Debug, PartialEq, Eq)]
-enum Left {
+pub(super) enum Left {
     Something,
     /// The response is an empty list.
     Nothing,
