@@ -22,6 +22,8 @@ pub use apache_avro;
 pub use avro::{AvroDecoder, AvroEncoder};
 pub use config::RegistryConfig;
 pub use error::{Error, Result, code};
+#[doc(hidden)]
+pub use http::stream::{HttpPorts, Streamed};
 pub use json::{JsonDecoder, JsonEncoder};
 pub use model::{
     Compatibility, Definition, Dependency, Mode, Reference, SchemaType, Settings, SubjectVersion,

@@ -4,6 +4,7 @@ pub(crate) mod decode;
 mod export;
 mod group;
 pub(crate) mod print;
+mod search;
 pub(crate) mod template;
 pub(crate) mod terminal;
 
@@ -31,6 +32,7 @@ const POLL: Duration = Duration::from_secs(1);
 const POLL_TO_END: Duration = Duration::from_millis(100);
 /// How often a follower looks whether the topic has got more partitions.
 const GROWTH: Duration = Duration::from_secs(5);
+const NOTHING_AFTER_START: &str = "no records after the start position; add --from-beginning, or --follow to wait for new records";
 
 /// The offsets that are to be read, by partition.
 type Spans = BTreeMap<i32, Range<i64>>;
@@ -106,6 +108,9 @@ pub(crate) async fn run(args: &ConsumeArgs, json: bool) -> anyhow::Result<()> {
     if let Some(group) = &args.group {
         return group::run(&client, args, group, Printer::new(args, json), decoder).await;
     }
+    if let Some(filter) = &args.filter {
+        return search::run(&client, args, filter, decoder, json).await;
+    }
     let topic = client.topic(&args.topic).await?;
     let mut spans = spans(&client, args, &topic).await?;
     let mut out = Out::open(args, &topic, json, &mut decoder, &mut spans).await?;
@@ -118,7 +123,7 @@ pub(crate) async fn run(args: &ConsumeArgs, json: bool) -> anyhow::Result<()> {
         } else if args.from_beginning {
             "no records to consume"
         } else {
-            "no records after the start position; add --from-beginning, or --follow to wait for new records"
+            NOTHING_AFTER_START
         });
         return Ok(());
     }

@@ -11,7 +11,7 @@ use clap::Args;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use jangbu_client::schema::{self as api, Definition, Registry, RegistryConfig};
-use jangbu_client::{Client, ConfigResource, SecurityFailure};
+use jangbu_client::{Client, ConfigResource, Security, SecurityFailure};
 use jangbu_schemas::frame::Tag;
 use jangbu_schemas::{Import, Schema, SchemaType};
 
@@ -75,6 +75,34 @@ pub(crate) async fn connect(args: &RegistryArgs, brokers: &Brokers) -> anyhow::R
 /// # Errors
 /// If the URL or the credentials are invalid, or the URL has to come from brokers that are unreachable or have none.
 pub(crate) async fn client(args: &RegistryArgs, brokers: &Brokers) -> anyhow::Result<Registry> {
+    let (urls, security) = locate(args, brokers).await?;
+    Ok(Registry::with_security(RegistryConfig::for_urls(&urls), security)?)
+}
+
+/// The base URLs of the nodes that serve the registry of [`client`], and its credentials. If that registry is not
+/// jangbu's, those that the brokers advertise.
+///
+/// # Errors
+/// As [`client`].
+pub(crate) async fn http_ports(
+    args: &RegistryArgs,
+    brokers: &Brokers,
+) -> anyhow::Result<(String, Security)> {
+    let bases = |urls: &str| {
+        let urls = urls.split(',').map(|url| url.trim_end_matches('/').strip_suffix("/registry"));
+        urls.collect::<Option<Vec<_>>>().map(|bases| bases.join(","))
+    };
+    let (urls, security) = locate(args, brokers).await?;
+    if let Some(bases) = bases(&urls) {
+        return Ok((bases, security));
+    }
+    let cluster = clusters::meant(brokers)?;
+    let security = cluster.security()?;
+    let urls = with_schemes(&discover(&cluster, brokers).await?, security.uses_tls());
+    Ok((bases(&urls).context("the advertised registry URL does not end in /registry")?, security))
+}
+
+async fn locate(args: &RegistryArgs, brokers: &Brokers) -> anyhow::Result<(String, Security)> {
     let variable = secret::variable("JANGBU_REGISTRY").filter(|_| brokers.cluster.is_none());
     let (urls, security) = if let Some(urls) = args.registry.clone() {
         let config = brokers.security.command_config.as_deref();
@@ -92,8 +120,7 @@ pub(crate) async fn client(args: &RegistryArgs, brokers: &Brokers) -> anyhow::Re
         };
         (urls, security)
     };
-    let urls = with_schemes(&urls, security.uses_tls());
-    Ok(Registry::with_security(RegistryConfig::for_urls(&urls), security)?)
+    Ok((with_schemes(&urls, security.uses_tls()), security))
 }
 
 /// The advertised URLs, or those of the cluster's HTTP addresses for a user who may not read broker configs.

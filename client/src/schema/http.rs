@@ -5,6 +5,7 @@
 //! - Redirects are not followed, so credentials go only to the URL that they came with.
 //! - The credentials of a `Security` with TLS are not sent to an `http` URL.
 
+pub(super) mod stream;
 #[cfg(test)]
 mod tests;
 

@@ -33,6 +33,13 @@ With --decode, keys and values that carry a schema id are written as JSON, and a
 get a typed column for each field of the schemas. A record that cannot be decoded is written as stored, with a warning,
 and the exit code is 1.
 
+Filters (--where) are CEL expressions over:
+  key, value             decoded by their schema or as JSON, otherwise text or bytes; null if absent
+  key_text, value_text   the same as strings
+  headers                a map of strings
+  timestamp, partition, offset
+A record that lacks a field does not match.
+
 Template placeholders (as in kcat -f):
   %t topic  %p partition  %o offset  %T timestamp in ms  %h headers  %% percent sign
   %k key  %K key length  %s value  %S value length (-1 if null)  %R value length as 4 big-endian bytes
@@ -48,6 +55,7 @@ Examples:
   jangbu consume flights --from-beginning --to flights.parquet --resume
   jangbu consume flights --from-beginning --decode
   jangbu consume flights --from-beginning --decode --to flights.parquet
+  jangbu consume flights --from-beginning --where 'value.origin == \"ICN\" && value.delay > 30'
   jangbu consume flights --group billing --follow
   jangbu consume flights --group billing --group-protocol consumer --follow";
 
@@ -79,6 +87,15 @@ pub(crate) struct ConsumeArgs {
     /// Which transactional records to read
     #[arg(long, value_enum, value_name = "LEVEL", default_value_t)]
     pub isolation: IsolationLevel,
+    /// Print only records for which this CEL expression is true. The brokers evaluate it, through the HTTP port that
+    /// serves the schema registry
+    #[arg(
+        long = "where",
+        value_name = "EXPR",
+        conflicts_with_all = ["group", "resume"],
+        allow_hyphen_values = true
+    )]
+    pub filter: Option<String>,
     /// Keep waiting for new records
     #[arg(long)]
     pub follow: bool,

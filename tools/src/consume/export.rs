@@ -58,6 +58,9 @@ struct Kept {
     /// Whether open and aborted transactions are left out.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     read_committed: bool,
+    /// Whether it has only the matches of `--where`, and so cannot be resumed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    filtered: bool,
     /// The columns from schemas, once a table of decoded records has rows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     columns: Option<Vec<Field>>,
@@ -123,6 +126,9 @@ impl Kept {
             bail!(
                 "{to} contains records from a deleted topic named {known}; export the new topic to another file"
             );
+        }
+        if self.filtered {
+            bail!("{to} was exported with --where and cannot be resumed; export to another file");
         }
         if self.decoded != args.decode {
             let how = if self.decoded { "with" } else { "without" };
@@ -225,6 +231,7 @@ impl Export {
                 first: BTreeMap::new(),
                 decoded: args.decode,
                 read_committed: args.isolation == IsolationLevel::ReadCommitted,
+                filtered: args.filter.is_some(),
                 columns: None,
             },
         };
