@@ -1,0 +1,166 @@
+// Moves a group's committed offsets. The preview follows the form, and must be current before a reset.
+import { useQuery } from '@tanstack/react-query';
+import { useState } from 'react';
+import { api, path } from '../../api/client';
+import type { Group, OffsetChange, OffsetChanges, OffsetReset } from '../../api/types';
+import { Alert, ConfirmByName, Empty, Field, Loaded, LocalTable } from '../../components';
+import type { Column } from '../../components';
+import { formatNumber, NONE } from '../../lib/format';
+import { fromLocalInput } from '../records/format/time';
+
+const TARGETS: Record<OffsetReset['to'], string> = {
+  earliest: 'Earliest offset',
+  latest: 'Latest offset',
+  timestamp: 'A time',
+  offset: 'An offset',
+  shift: 'A shift',
+};
+
+const INPUTS = {
+  timestamp: { label: 'Local time', type: 'datetime-local', step: 1 },
+  offset: { label: 'Offset', type: 'number', min: 0 },
+  shift: { label: 'Shift by', type: 'number', placeholder: '-100' },
+};
+
+function effect({ current, target }: OffsetChange): string {
+  if (current === null) return NONE;
+  if (current === target) return 'No change';
+  return `${target < current ? 'Rewinds' : 'Skips'} ${formatNumber(Math.abs(target - current))}`;
+}
+
+const COLUMNS: Column<OffsetChange>[] = [
+  {
+    header: 'Partition',
+    cell: (row) => <span className="name">{`${row.topic}-${row.partition}`}</span>,
+  },
+  { header: 'Current', numeric: true, optional: true, cell: (row) => formatNumber(row.current) },
+  { header: 'New', numeric: true, cell: (row) => <b>{formatNumber(row.target)}</b> },
+  { header: 'Effect', numeric: true, cell: effect },
+  {
+    header: 'Lag after',
+    numeric: true,
+    optional: true,
+    cell: (row) => formatNumber(row.end_offset - row.target),
+  },
+];
+
+interface Draft {
+  to: OffsetReset['to'];
+  value: string;
+  topic: string;
+  partition: string;
+}
+
+/** Null while the form is incomplete. */
+function toRequest({ to, value: text, topic, partition }: Draft): OffsetReset | null {
+  const scope = {
+    topic: topic || undefined,
+    partitions: partition ? [Number(partition)] : undefined,
+  };
+  if (to === 'earliest' || to === 'latest') return { to, ...scope };
+  const value = to === 'timestamp' ? fromLocalInput(text) : Number(text);
+  return text && value !== null && Number.isSafeInteger(value) ? { to, value, ...scope } : null;
+}
+
+export function ResetDialog({ group, onClose }: { group: Group; onClose: () => void }) {
+  const [draft, setDraft] = useState<Draft>({
+    to: 'earliest',
+    value: '',
+    topic: '',
+    partition: '',
+  });
+  const edit = (changes: Partial<Draft>) => setDraft({ ...draft, ...changes });
+  const request = toRequest(draft);
+  const url = path`/groups/${group.id}/offsets`;
+  const isActive = group.members.length > 0;
+  const preview = useQuery({
+    // Members commit as they leave.
+    queryKey: [url, request, isActive],
+    queryFn: () => api.post<OffsetChanges>(`${url}/preview`, request),
+    enabled: request !== null,
+    gcTime: 0,
+  });
+  const topics = [...new Set(group.offsets.map(({ topic }) => topic))];
+  const partitions = group.offsets.filter(({ topic }) => topic === draft.topic);
+  const { label, ...input } =
+    draft.to === 'earliest' || draft.to === 'latest' ? { label: null } : INPUTS[draft.to];
+  return (
+    <ConfirmByName
+      title="Reset offsets"
+      size="wide"
+      name={group.id}
+      submit="Reset offsets"
+      success="Offsets reset"
+      disabled={isActive || !preview.isSuccess || preview.data.changes.length === 0}
+      action={() => api.post<OffsetChanges>(`${url}/reset`, request)}
+      onClose={onClose}
+    >
+      {isActive && (
+        <Alert tone="warning">Stop the consumers of this group before you reset its offsets.</Alert>
+      )}
+      <div className="fields">
+        <Field label="Topic">
+          <select
+            value={draft.topic}
+            onChange={(event) => edit({ topic: event.target.value, partition: '' })}
+          >
+            <option value="">All topics</option>
+            {topics.map((topic) => (
+              <option key={topic}>{topic}</option>
+            ))}
+          </select>
+        </Field>
+        <Field label="Partition">
+          <select
+            disabled={!draft.topic}
+            value={draft.partition}
+            onChange={(event) => edit({ partition: event.target.value })}
+          >
+            <option value="">All partitions</option>
+            {partitions.map(({ partition }) => (
+              <option key={partition}>{partition}</option>
+            ))}
+          </select>
+        </Field>
+        <Field label="Reset to">
+          <select
+            value={draft.to}
+            onChange={(event) => edit({ to: event.target.value as Draft['to'], value: '' })}
+          >
+            {Object.entries(TARGETS).map(([to, text]) => (
+              <option key={to} value={to}>
+                {text}
+              </option>
+            ))}
+          </select>
+        </Field>
+      </div>
+      {label && (
+        <Field label={label}>
+          <input
+            {...input}
+            value={draft.value}
+            onChange={(event) => edit({ value: event.target.value })}
+          />
+        </Field>
+      )}
+      <div className="card reset-preview">
+        {request ? (
+          <Loaded query={preview}>
+            {({ changes }) => (
+              <LocalTable
+                label="Preview"
+                columns={COLUMNS}
+                rows={changes}
+                rowKey={({ topic, partition }) => `${topic}:${partition}`}
+                empty={<Empty title="No offsets to reset" />}
+              />
+            )}
+          </Loaded>
+        ) : (
+          <Empty icon="edit" title="Enter a value to see the preview" />
+        )}
+      </div>
+    </ConfirmByName>
+  );
+}

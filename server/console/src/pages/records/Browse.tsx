@@ -1,0 +1,164 @@
+// Pages of records: the newest first, or forwards from the start, an offset or a time.
+import { useState } from 'react';
+import type { Params } from '../../api/client';
+import type { Records } from '../../api/types';
+import { Button, Card, Empty, Loaded, Warnings } from '../../components';
+import { plural } from '../../lib/format';
+import { useUrlParams } from '../../lib/url';
+import { PREVIEW_BYTES, useRecords, type Scope } from './api';
+import { fromLocalInput, toLocalInput } from './format/time';
+import { RecordTable } from './RecordTable';
+
+const PAGE_RECORDS = 50;
+
+/** At most one is set. With none, the newest records are shown. */
+type Start = Record<'from' | 'offset' | 'timestamp', string | null>;
+
+function kindOf({ from, offset, timestamp }: Start): string {
+  return offset ? 'offset' : timestamp ? 'timestamp' : from ? 'earliest' : 'newest';
+}
+
+function StartForm({ start, onChange }: { start: Start; onChange: (start: Params) => void }) {
+  const initial = {
+    source: JSON.stringify(start),
+    kind: kindOf(start),
+    offset: start.offset ?? '',
+    time: toLocalInput(start.timestamp),
+  };
+  const [draft, setDraft] = useState(initial);
+  if (draft.source !== initial.source) setDraft(initial);
+  const apply = (kind: string) =>
+    onChange({
+      from: kind === 'earliest' ? kind : null,
+      offset: kind === 'offset' ? Number(draft.offset) : null,
+      timestamp: kind === 'timestamp' ? fromLocalInput(draft.time) : null,
+    });
+  const needsValue = (kind: string) => kind === 'offset' || kind === 'timestamp';
+  return (
+    <form
+      className="row"
+      onSubmit={(event) => {
+        event.preventDefault();
+        apply(draft.kind);
+      }}
+    >
+      <select
+        aria-label="Start"
+        value={draft.kind}
+        onChange={({ target: { value } }) => {
+          setDraft({ ...draft, kind: value });
+          if (!needsValue(value)) apply(value);
+        }}
+      >
+        <option value="newest">Newest first</option>
+        <option value="earliest">Oldest first</option>
+        <option value="offset">From offset</option>
+        <option value="timestamp">From time</option>
+      </select>
+      {draft.kind === 'offset' && (
+        <input
+          type="number"
+          aria-label="Offset"
+          placeholder="Offset"
+          min={0}
+          max={Number.MAX_SAFE_INTEGER}
+          required
+          value={draft.offset}
+          onChange={(event) => setDraft({ ...draft, offset: event.target.value })}
+        />
+      )}
+      {draft.kind === 'timestamp' && (
+        <input
+          type="datetime-local"
+          aria-label="Local time"
+          step={1}
+          required
+          value={draft.time}
+          onChange={(event) => setDraft({ ...draft, time: event.target.value })}
+        />
+      )}
+      {needsValue(draft.kind) && <Button type="submit">Go</Button>}
+    </form>
+  );
+}
+
+function NoRecords({ scope, isWhole }: { scope: Scope; isWhole: boolean }) {
+  if (!isWhole) return <Empty title="No records from here on">Choose an earlier start.</Empty>;
+  return (
+    <Empty title={scope.params.partition ? 'No records in this partition' : 'No records yet'}>
+      To write one from a terminal:
+      <pre className="code">echo hello | jangbu produce {scope.topic}</pre>
+    </Empty>
+  );
+}
+
+export function Browse({ scope }: { scope: Scope }) {
+  const [params, update] = useUrlParams();
+  const start: Start = {
+    from: params.get('from'),
+    offset: params.get('offset'),
+    timestamp: params.get('timestamp'),
+  };
+  const kind = kindOf(start);
+  const list = JSON.stringify([scope, start]);
+  const [position, setPosition] = useState({ list, cursor: '' });
+  if (position.list !== list) setPosition({ list, cursor: '' });
+  const cursor = position.list === list ? position.cursor : '';
+  const first = kind === 'newest' ? { last: PAGE_RECORDS } : { ...start, limit: PAGE_RECORDS };
+  const query = useRecords<Records>(scope.topic, 'records', {
+    ...scope.params,
+    ...(cursor ? { cursor, limit: PAGE_RECORDS } : first),
+    truncate: PREVIEW_BYTES,
+  });
+  const page = query.data;
+  // The buttons stay enabled while a page loads, so that they keep the focus.
+  const pager = (label: string, to: string | null | undefined) => (
+    <Button
+      small
+      disabled={!to && !query.isPending}
+      onClick={() => to && setPosition({ list, cursor: to })}
+    >
+      {label}
+    </Button>
+  );
+  const refresh = () => (cursor ? setPosition({ list, cursor: '' }) : void query.refetch());
+  const isWhole = !cursor && (kind === 'newest' || kind === 'earliest');
+  return (
+    <Card flush>
+      <div className="records-bar">
+        <StartForm start={start} onChange={(next) => update(next, { push: true })} />
+        <div className="row">
+          <span className="muted" role="status">
+            {page && plural(page.records.length, 'record')}
+          </span>
+          {pager('Older', page?.previous_cursor)}
+          {pager('Newer', page?.at_end ? null : page?.next_cursor)}
+          <Button
+            small
+            icon="refresh"
+            aria-label="Reload from the start"
+            busy={query.isRefetching}
+            onClick={refresh}
+          />
+        </div>
+      </div>
+      <Loaded query={query}>
+        {({ records, warnings }) => (
+          <>
+            <Warnings warnings={warnings} />
+            <RecordTable
+              records={kind === 'newest' ? records.toReversed() : records}
+              empty={
+                warnings.length > 0 || !page?.at_end ? (
+                  <Empty title="No records on this page" />
+                ) : (
+                  <NoRecords scope={scope} isWhole={isWhole} />
+                )
+              }
+            />
+          </>
+        )}
+      </Loaded>
+    </Card>
+  );
+}

@@ -1,0 +1,108 @@
+// A key or a value in full: decoded, as text, in hexadecimal or in Base64.
+import { useMemo, useState } from 'react';
+import type { Payload } from '../../api/types';
+import { Alert, Badge, Button, CopyButton, Segmented } from '../../components';
+import { formatBytes } from '../../lib/format';
+import { payloadText, syntaxOf } from './api';
+import { Code } from './Code';
+import { decodeBase64, hexDump } from './format/hex';
+import { formatJson } from './format/json';
+import { textOf, type Token } from './format/token';
+import { formatXml } from './format/xml';
+
+/** Bounds what is drawn. Copy and download take the whole payload. */
+const CHARACTERS_MAX = 100_000;
+const HEX_BYTES_MAX = 32_768;
+
+const FORMATS: Record<Payload['format'], string> = {
+  json: 'JSON',
+  text: 'Text',
+  xml: 'XML',
+  avro: 'Avro',
+  protobuf: 'Protobuf',
+  json_schema: 'JSON Schema',
+  xml_schema: 'XML Schema',
+  binary: 'Binary',
+};
+
+const VIEWS = [
+  { value: 'formatted', label: 'Formatted' },
+  { value: 'text', label: 'Text' },
+  { value: 'hex', label: 'Hex' },
+  { value: 'base64', label: 'Base64' },
+] as const;
+type View = (typeof VIEWS)[number]['value'];
+
+function render(payload: Payload, view: View): { tokens: Token[]; copy: string; isCut: boolean } {
+  const base64 = payload.base64 ?? '';
+  if (view === 'hex') {
+    const bytes = decodeBase64(base64);
+    const width = window.matchMedia('(max-width: 760px)').matches ? 8 : 16;
+    const text = hexDump(bytes.subarray(0, HEX_BYTES_MAX), width);
+    const copy = Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('');
+    return { tokens: [{ kind: 'plain', text }], copy, isCut: bytes.length > HEX_BYTES_MAX };
+  }
+  const asText = () => new TextDecoder('utf-8', { ignoreBOM: true }).decode(decodeBase64(base64));
+  const whole = view === 'formatted' ? payloadText(payload) : view === 'text' ? asText() : base64;
+  const text = whole.slice(0, CHARACTERS_MAX);
+  const isCut = text.length < whole.length;
+  if (view !== 'formatted') return { tokens: [{ kind: 'plain', text }], copy: whole, isCut };
+  const tokens = syntaxOf(payload) === 'xml' ? formatXml(text) : formatJson(text);
+  return { tokens, copy: isCut ? whole : textOf(tokens), isCut };
+}
+
+function download(base64: string, name: string) {
+  const link = document.createElement('a');
+  link.href = URL.createObjectURL(
+    new Blob([decodeBase64(base64)], { type: 'application/octet-stream' }),
+  );
+  link.download = name;
+  link.click();
+  URL.revokeObjectURL(link.href);
+}
+
+interface Props {
+  label: string;
+  /** Read with `raw=true`. */
+  payload: Payload;
+  fileName: string;
+}
+
+export function PayloadView({ label, payload, fileName }: Props) {
+  const syntax = syntaxOf(payload);
+  const isStructured = syntax === 'json' || syntax === 'xml';
+  const [view, setView] = useState<View>(
+    isStructured ? 'formatted' : syntax === 'text' ? 'text' : 'hex',
+  );
+  const { tokens, copy, isCut } = useMemo(() => render(payload, view), [payload, view]);
+  const noun = label.toLowerCase();
+  return (
+    <section className="payload">
+      <div className="row">
+        <h3>{label}</h3>
+        <Badge>{FORMATS[payload.format]}</Badge>
+        {payload.schema_id != null && <Badge tone="info">Schema {payload.schema_id}</Badge>}
+        <span className="muted">{formatBytes(payload.size)}</span>
+        <div className="row records-end">
+          <Segmented
+            label={`View of the ${noun}`}
+            options={isStructured ? VIEWS : VIEWS.slice(1)}
+            value={view}
+            onChange={setView}
+          />
+          <CopyButton text={copy} label={`Copy the ${noun}`} />
+          <Button
+            variant="ghost"
+            small
+            icon="download"
+            aria-label={`Download the ${noun}`}
+            onClick={() => download(payload.base64 ?? '', fileName)}
+          />
+        </div>
+      </div>
+      {payload.error && <Alert tone="warning">Not decoded: {payload.error}</Alert>}
+      <Code label={label} tokens={tokens} nowrap={view === 'hex'} />
+      {isCut && <p className="hint">Only the start is shown. Copy or download it for the rest.</p>}
+    </section>
+  );
+}

@@ -1,0 +1,60 @@
+// One line for each record. A row links to the record's drawer.
+import { memo, type ReactNode } from 'react';
+import { Link, useSearchParams } from 'react-router';
+import { withParams } from '../../api/client';
+import type { Payload, RecordView } from '../../api/types';
+import { Table, type Column } from '../../components';
+import { formatTime } from '../../lib/format';
+import { payloadText, PREVIEW_BYTES, recordId, syntaxOf } from './api';
+import { Tokens } from './Code';
+import { decodeBase64, hexBytes } from './format/hex';
+import { formatJson } from './format/json';
+import type { Token } from './format/token';
+
+function previewOf(payload: Payload): Token[] {
+  const syntax = syntaxOf(payload);
+  const text = payloadText(payload).slice(0, PREVIEW_BYTES);
+  if (syntax === 'json') return formatJson(text, 'line');
+  if (syntax === 'binary') return [{ kind: 'comment', text: hexBytes(decodeBase64(text)) }];
+  return [{ kind: 'plain', text: syntax === 'xml' ? text.replace(/>\s+</g, '><') : text }];
+}
+
+const Preview = memo(function Preview({ payload }: { payload: Payload | null }) {
+  if (!payload?.size) return <i className="muted">{payload ? 'empty' : 'null'}</i>;
+  return (
+    <code>
+      <Tokens tokens={previewOf(payload)} />
+      {payload.truncated && '…'}
+    </code>
+  );
+});
+
+const RecordLink = memo(function RecordLink({ record }: { record: RecordView }) {
+  const [params] = useSearchParams();
+  return (
+    <Link
+      className="record-link"
+      to={withParams('', { ...Object.fromEntries(params), record: recordId(record) })}
+      aria-label={`Offset ${record.offset} of partition ${record.partition}`}
+    >
+      {record.offset}
+    </Link>
+  );
+});
+
+const COLUMNS: Column<RecordView>[] = [
+  { header: 'Partition', className: 'record-partition', cell: (row) => row.partition },
+  { header: 'Offset', className: 'record-offset', cell: (row) => <RecordLink record={row} /> },
+  { header: 'Timestamp', className: 'record-time', cell: (row) => formatTime(row.timestamp, true) },
+  { header: 'Key', className: 'record-key', cell: (row) => <Preview payload={row.key} /> },
+  { header: 'Value', className: 'record-value', cell: (row) => <Preview payload={row.value} /> },
+];
+
+export function RecordTable({ records, empty }: { records: RecordView[]; empty: ReactNode }) {
+  if (records.length === 0) return empty;
+  return (
+    <div className="records">
+      <Table label="Records" columns={COLUMNS} rows={records} rowKey={recordId} />
+    </div>
+  );
+}

@@ -1,0 +1,95 @@
+// A topic's records: the choice of view, and what the views share.
+import { useState } from 'react';
+import { path } from '../../api/client';
+import { useApi } from '../../api/hooks';
+import { useSession } from '../../api/session';
+import type { TopicSummary } from '../../api/types';
+import { Button, Checkbox, Loaded, Segmented } from '../../components';
+import { useName, useUrlParams } from '../../lib/url';
+import type { Scope } from './api';
+import { Browse } from './Browse';
+import { KeyLookup } from './KeyLookup';
+import { ProduceDialog } from './ProduceDialog';
+import { RecordDrawer } from './RecordDrawer';
+import { Search } from './Search';
+import { Tail } from './Tail';
+import './records.css';
+
+const VIEWS = [
+  { value: 'browse', label: 'Browse' },
+  { value: 'live', label: 'Live' },
+  { value: 'search', label: 'Search' },
+  { value: 'key', label: 'Key' },
+] as const;
+
+function Records({ topic }: { topic: TopicSummary }) {
+  const [params, update] = useUrlParams();
+  const [isProducing, setProducing] = useState(false);
+  const canProduce = !useSession().read_only && !topic.internal;
+  const view = VIEWS.find(({ value }) => value === params.get('view'))?.value ?? 'browse';
+  const partition = params.get('partition');
+  const record = params.get('record');
+  const isolation = params.get('isolation') === 'read_uncommitted' ? 'read_uncommitted' : null;
+  const scope: Scope = { topic: topic.name, params: { partition, isolation } };
+  const partitions = Array.from({ length: topic.partitions }, (_, index) => String(index));
+  if (partition && !partitions.includes(partition)) partitions.push(partition);
+  return (
+    <>
+      <div className="toolbar">
+        <Segmented
+          label="View"
+          options={VIEWS}
+          value={view}
+          onChange={(next) => update({ view: next === 'browse' ? null : next }, { push: true })}
+        />
+        <select
+          aria-label="Partition"
+          value={partition ?? ''}
+          onChange={(event) => update({ partition: event.target.value || null })}
+        >
+          <option value="">All partitions</option>
+          {partitions.map((each) => (
+            <option key={each} value={each}>
+              Partition {each}
+            </option>
+          ))}
+        </select>
+        {view !== 'key' && (
+          <Checkbox
+            label="Include uncommitted"
+            value={isolation !== null}
+            onChange={(on) => update({ isolation: on ? 'read_uncommitted' : null })}
+          />
+        )}
+        {canProduce && (
+          <Button
+            className="records-end"
+            variant="primary"
+            icon="send"
+            onClick={() => setProducing(true)}
+          >
+            Produce
+          </Button>
+        )}
+      </div>
+      {view === 'browse' && <Browse scope={scope} />}
+      {view === 'live' && <Tail scope={scope} />}
+      {view === 'search' && <Search scope={scope} />}
+      {view === 'key' && <KeyLookup scope={scope} hasIndex={topic.key_index} />}
+      {record && (
+        <RecordDrawer
+          key={record}
+          scope={scope}
+          id={record}
+          onClose={() => update({ record: null })}
+        />
+      )}
+      {isProducing && <ProduceDialog topic={topic} onClose={() => setProducing(false)} />}
+    </>
+  );
+}
+
+export function RecordsTab() {
+  const topic = useApi<TopicSummary>(path`/topics/${useName()}`, {}, { refresh: false });
+  return <Loaded query={topic}>{(data) => <Records key={data.id} topic={data} />}</Loaded>;
+}

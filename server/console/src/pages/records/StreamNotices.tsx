@@ -1,0 +1,25 @@
+// What went wrong in a tail or a search.
+import { ApiError } from '../../api/client';
+import { Alert, InlineError, Warnings } from '../../components';
+import { plural, sentence } from '../../lib/format';
+import type { StreamState } from './stream';
+
+export function StreamNotices({ state }: { state: StreamState }) {
+  const { status, error, progress } = state;
+  return (
+    <>
+      {status === 'failed' && <InlineError error={error} />}
+      {/* An unreachable node has its own banner. */}
+      {status === 'reconnecting' && error instanceof ApiError && error.status !== 0 && (
+        <Alert tone="warning">{sentence(error.message)}</Alert>
+      )}
+      <Warnings warnings={state.warnings} />
+      {progress && progress.errors > 0 && (
+        <Alert tone="warning">
+          The filter failed on {plural(progress.errors, 'record')}. First error:{' '}
+          {progress.first_error}
+        </Alert>
+      )}
+    </>
+  );
+}

@@ -1,0 +1,12 @@
+import { formatTime } from '../../../lib/format';
+
+/** The value of a datetime-local input for Unix milliseconds in a URL; empty if there are none. */
+export function toLocalInput(ms: string | null): string {
+  return ms && /^\d{1,14}$/.test(ms) ? formatTime(Number(ms)).replace(' ', 'T') : '';
+}
+
+/** Unix milliseconds, or null for an empty input. Times before 1970 are special values in Kafka. */
+export function fromLocalInput(text: string): number | null {
+  const ms = new Date(text).getTime();
+  return Number.isNaN(ms) ? null : Math.max(ms, 0);
+}

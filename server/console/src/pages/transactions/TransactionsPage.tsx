@@ -1,0 +1,128 @@
+// Transactional ids with their states, and aborting an open transaction.
+import { useState } from 'react';
+import { api, path } from '../../api/client';
+import { usePaged } from '../../api/hooks';
+import { useSession } from '../../api/session';
+import type { Transaction } from '../../api/types';
+import { Badge, Button, Card, ConfirmByName, Details, Empty } from '../../components';
+import { PagedTable, PageHeader, SearchBox, type Column, type Tone } from '../../components';
+import { formatDuration, formatTime, NONE } from '../../lib/format';
+import { useUrlState } from '../../lib/url';
+import { TopicLinks } from '../groups/GroupTable';
+import { Visible } from '../records/Code';
+
+const TONES: Record<string, Tone> = {
+  Ongoing: 'info',
+  PrepareCommit: 'warning',
+  PrepareAbort: 'warning',
+  CompleteCommit: 'ok',
+  CompleteAbort: 'neutral',
+  Empty: 'neutral',
+};
+
+const COLUMNS: Column<Transaction>[] = [
+  {
+    header: 'Transactional id',
+    cell: ({ id }) => (
+      <span className="name">
+        <Visible text={id} />
+      </span>
+    ),
+  },
+  { header: 'State', cell: ({ state }) => <Badge tone={TONES[state]}>{state}</Badge> },
+  {
+    header: 'Topics',
+    optional: true,
+    cell: ({ topics }) => <TopicLinks topics={topics.map(({ topic }) => topic)} />,
+  },
+  {
+    header: 'Started',
+    optional: true,
+    className: 'nowrap',
+    cell: (row) => formatTime(row.start_time_ms),
+  },
+  {
+    header: 'Timeout',
+    numeric: true,
+    optional: true,
+    cell: (row) => formatDuration(row.timeout_ms),
+  },
+  { header: 'Producer id', numeric: true, optional: true, cell: (row) => row.producer_id },
+  { header: 'Epoch', numeric: true, optional: true, cell: (row) => row.producer_epoch },
+];
+
+function AbortDialog({ transaction, onClose }: { transaction: Transaction; onClose: () => void }) {
+  const { id, topics } = transaction;
+  const partitions = topics.map((each) => `${each.topic} (${each.partitions.join(', ')})`);
+  return (
+    <ConfirmByName
+      title="Abort transaction"
+      name={id}
+      submit="Abort transaction"
+      success="Transaction aborted"
+      action={() => api.post(path`/transactions/${id}/abort`)}
+      onClose={onClose}
+    >
+      <p>
+        This aborts the open transaction of this id and fences its producer. Consumers with{' '}
+        <code>read_committed</code> skip its records and continue.
+      </p>
+      <Details
+        items={[
+          ['Started', formatTime(transaction.start_time_ms)],
+          ['Partitions', partitions.join(', ') || NONE],
+        ]}
+      />
+    </ConfirmByName>
+  );
+}
+
+export function TransactionsPage() {
+  const [q, setQ] = useUrlState('q');
+  const [state, setState] = useUrlState('state');
+  const [aborting, setAborting] = useState<Transaction | null>(null);
+  const paged = usePaged<Transaction>('/transactions', { q: q || null, state: state || null });
+  const abort: Column<Transaction> = {
+    header: 'Actions',
+    actions: true,
+    cell: (row) =>
+      row.state === 'Ongoing' && (
+        <Button small aria-label={`Abort ${row.id}`} onClick={() => setAborting(row)}>
+          Abort
+        </Button>
+      ),
+  };
+  const columns = useSession().read_only ? COLUMNS : [...COLUMNS, abort];
+  const empty =
+    q || state ? (
+      <Empty icon="search" title="No transactions match" />
+    ) : (
+      <Empty icon="transaction" title="No transactions">
+        A producer with a <code>transactional.id</code> appears here once it has started.
+      </Empty>
+    );
+  return (
+    <>
+      <PageHeader title="Transactions" />
+      <div className="toolbar">
+        <SearchBox label="Search transactional ids" value={q} onChange={setQ} />
+        <select aria-label="State" value={state} onChange={(event) => setState(event.target.value)}>
+          <option value="">All states</option>
+          {Object.keys(TONES).map((each) => (
+            <option key={each}>{each}</option>
+          ))}
+        </select>
+      </div>
+      <Card flush>
+        <PagedTable
+          label="Transactions"
+          columns={columns}
+          paged={paged}
+          rowKey={({ id }) => id}
+          empty={empty}
+        />
+      </Card>
+      {aborting && <AbortDialog transaction={aborting} onClose={() => setAborting(null)} />}
+    </>
+  );
+}
