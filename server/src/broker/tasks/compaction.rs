@@ -17,7 +17,7 @@
 //! Not here: how a log is cleaned (the engine's `table.rs`), giving space back (`housekeeping.rs`).
 
 pub(crate) mod background;
-mod pace;
+pub(crate) mod pace;
 mod uncleaned;
 
 use std::collections::{HashMap, HashSet};

@@ -24,7 +24,7 @@ const REST_MAX: Duration = Duration::from_secs(10);
 const RATE_CHECK: Duration = Duration::from_secs(1);
 
 /// Lets appends pass that wait for the disk.
-pub(super) async fn wait_for_appends(engine: &Engine) {
+pub(crate) async fn wait_for_appends(engine: &Engine) {
     for _ in 0..GLANCES {
         let stats = engine.stats();
         if stats.queued_bytes <= stats.queue_bytes_max / QUEUE_PARTS {
@@ -35,7 +35,7 @@ pub(super) async fn wait_for_appends(engine: &Engine) {
 }
 
 /// A step under way.
-pub(super) struct Work<'a> {
+pub(crate) struct Work<'a> {
     engine: &'a Engine,
     begun: Instant,
     appended_bytes: u64,
@@ -43,19 +43,19 @@ pub(super) struct Work<'a> {
 
 impl<'a> Work<'a> {
     /// A step begins.
-    pub(super) fn begin(engine: &'a Engine) -> Self {
+    pub(crate) fn begin(engine: &'a Engine) -> Self {
         let appended_bytes = engine.stats().appended_bytes;
         Self { engine, begun: Instant::now(), appended_bytes }
     }
 
     /// How long it has taken so far.
-    pub(super) fn took(&self) -> Duration {
+    pub(crate) fn took(&self) -> Duration {
         self.begun.elapsed()
     }
 
     /// Rests after the step, which read and wrote so many bytes, at `rate` bytes a second, and of whose time it `waited` for a part.
     /// Whether nothing was appended meanwhile.
-    pub(super) async fn rest(self, bytes: u64, waited: Duration, rate: impl Fn() -> f64) -> bool {
+    pub(crate) async fn rest(self, bytes: u64, waited: Duration, rate: impl Fn() -> f64) -> bool {
         let is_alone = self.engine.stats().appended_bytes == self.appended_bytes;
         let worked = self.begun.elapsed().saturating_sub(waited);
         let least = if is_alone { worked / ALONE_PARTS } else { worked };
