@@ -1,0 +1,81 @@
+// The overview, brokers and navigation, also while nodes die.
+import { checkPage, expect, test } from './support/fixtures';
+
+test('the overview shows health, charts and brokers', async ({ page, cluster }) => {
+  await cluster.createTopic('overview', { partitions: 3 });
+  const response = await page.goto('/');
+  expect(response?.headers()['content-security-policy']).toContain("default-src 'none'");
+  await expect(page.getByRole('heading', { name: /cluster/ })).toBeVisible();
+  await expect(page.getByText('3 of 3', { exact: true })).toBeVisible();
+  await expect(page.getByRole('progressbar', { name: /^Disk used/ })).toHaveCount(3);
+  await expect(page.getByRole('img', { name: /^Throughput from/ })).toBeVisible();
+  await checkPage(page, 'overview');
+  await page.getByRole('button', { name: '1 h' }).click();
+  await expect(page).toHaveURL(/minutes=60/);
+});
+
+test('the config of another broker can be changed', async ({ page }) => {
+  await page.goto('/ui/brokers');
+  await expect(page.getByRole('table', { name: 'Cluster-wide configs' })).toBeVisible();
+  await checkPage(page, 'brokers');
+  await page.getByRole('link', { name: 'Broker 2' }).click();
+  await expect(page.getByRole('heading', { name: 'Broker 2' })).toBeVisible();
+  await page.getByLabel('Search configs').fill('log.retention.ms');
+  await page.getByRole('button', { name: 'Edit log.retention.ms' }).click();
+  await page.getByLabel('Value').fill('864000000');
+  await page.getByRole('button', { name: 'Save' }).click();
+  await expect(page.getByRole('row', { name: /log\.retention\.ms.*10 d.*Broker/ })).toBeVisible();
+  await checkPage(page, 'broker');
+});
+
+test('the theme is remembered, and keyboard and phone reach the pages', async ({ page }) => {
+  await page.goto('/ui/nowhere');
+  await expect(page).toHaveTitle('Page not found · jangbu');
+  await checkPage(page, 'not-found');
+  await page.getByRole('button', { name: 'Dark theme' }).click();
+  await page.goto('/ui/topics');
+  await expect(page.getByLabel('Search topics')).toBeVisible();
+  await expect(page.locator('html')).toHaveCSS('color-scheme', 'dark');
+  await page.keyboard.press('Tab');
+  await expect(page.getByRole('button', { name: 'Skip to content' })).toBeFocused();
+  await page.keyboard.press('/');
+  await expect(page.getByLabel('Search topics')).toBeFocused();
+
+  const create = page.getByRole('button', { name: 'Create topic' });
+  await create.press('Enter');
+  await expect(page.getByLabel('Name', { exact: true })).toBeFocused();
+  await page.keyboard.press('Escape');
+  await expect(create).toBeFocused();
+
+  await page.setViewportSize({ width: 375, height: 760 });
+  await page.getByRole('button', { name: 'Menu' }).click();
+  await page.getByRole('link', { name: 'ACLs' }).click();
+  await expect(page.getByText('Authorization is off')).toBeVisible();
+  await expect(page.getByRole('navigation', { name: 'Main' })).toBeHidden();
+});
+
+test('the overview reports a dead broker', async ({ page, cluster }) => {
+  await cluster.createTopic('degraded');
+  await page.goto('/ui');
+  await expect(page.getByText('3 of 3', { exact: true })).toBeVisible();
+  await cluster.node(2).kill();
+  await expect(page.getByRole('row', { name: /Broker 2 Down/ })).toBeVisible();
+  await expect(page.getByRole('heading', { name: /needs attention|critical/ })).toBeVisible();
+  await checkPage(page, 'overview-degraded');
+  await cluster.node(2).start();
+  await expect(page.getByRole('row', { name: /Broker 2 Up/ })).toBeVisible();
+});
+
+test('a page keeps its data while its node is dead, and recovers', async ({ page, cluster }) => {
+  await cluster.createTopic('outage-before');
+  await page.goto('/ui/topics?q=outage');
+  await expect(page.getByRole('link', { name: 'outage-before' })).toBeVisible();
+  await cluster.node(1).kill();
+  await expect(page.getByText('Node 1 is not responding')).toBeVisible();
+  await expect(page.getByRole('link', { name: 'outage-before' })).toBeVisible();
+  await checkPage(page, 'unreachable');
+  await cluster.start();
+  await cluster.createTopic('outage-after');
+  await expect(page.getByRole('link', { name: 'outage-after' })).toBeVisible();
+  await expect(page.getByText('Node 1 is not responding')).toBeHidden();
+});

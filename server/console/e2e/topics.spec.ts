@@ -1,0 +1,83 @@
+// Listing, creating, changing and deleting topics.
+import { checkPage, confirmByName, expect, test } from './support/fixtures';
+
+const MARKUP = '<img src=x onerror=alert(1)>';
+
+test('a topic is created, extended, configured and deleted', async ({ page, cluster }) => {
+  await page.goto('/ui/topics');
+  await page.getByRole('button', { name: 'Create topic' }).click();
+  await page.getByLabel('Name', { exact: true }).fill('lifecycle');
+  await page.getByLabel('Partitions').fill('2');
+  await page.getByLabel('Other configs').fill('retention.ms=3600000');
+  await checkPage(page, 'topic-create');
+  await page.getByRole('button', { name: 'Create', exact: true }).click();
+  await expect(page).toHaveURL('/ui/topics/lifecycle/records');
+
+  await page.getByRole('link', { name: 'Partitions' }).click();
+  await page.getByRole('button', { name: 'Add partitions' }).click();
+  await page.getByLabel('Total partitions').fill('4');
+  await page.getByRole('button', { name: 'Add', exact: true }).click();
+  await expect(page.getByRole('row', { name: /Broker \d/ })).toHaveCount(4);
+  await checkPage(page, 'topic-partitions');
+
+  await page.getByRole('link', { name: 'Configs' }).click();
+  const retention = page.getByRole('row', { name: /^retention\.ms/ });
+  const edit = retention.getByRole('button');
+  await expect(retention).toContainText(/1 h.*Topic/);
+  await checkPage(page, 'topic-configs');
+  await edit.click();
+  await page.getByLabel('Value').fill(MARKUP);
+  await page.getByRole('button', { name: 'Save' }).click();
+  await expect(page.getByRole('alert')).toContainText(MARKUP);
+  await checkPage(page, 'config-edit');
+  await page.getByLabel('Restore the default').check();
+  await page.getByRole('button', { name: 'Save' }).click();
+  await expect(retention).not.toContainText('Topic');
+
+  await page.getByRole('button', { name: 'Delete topic' }).click();
+  await checkPage(page, 'topic-delete');
+  await confirmByName(page, 'lifecycle');
+  await expect(page).toHaveURL('/ui/topics');
+  await expect(cluster.api('GET', '/topics/lifecycle')).rejects.toThrow('404');
+});
+
+test('search and order of the topic list survive a reload', async ({ page, cluster }) => {
+  await cluster.createTopic('sorted-a', { partitions: 1 });
+  await cluster.createTopic('sorted-b', { partitions: 3 });
+  await page.goto('/ui/topics');
+  const names = page.getByRole('table').getByRole('link');
+  await expect(names.first()).toBeVisible();
+  await checkPage(page, 'topics');
+  await page.getByLabel('Search topics').fill('SORTED');
+  await expect(page).toHaveURL(/q=SORTED/);
+  await expect(names).toHaveText(['sorted-a', 'sorted-b']);
+  await page.getByRole('button', { name: 'Partitions' }).click();
+  await page.reload();
+  await expect(names).toHaveText(['sorted-b', 'sorted-a']);
+  await page.getByLabel('Search topics').fill(MARKUP);
+  await expect(page.getByText(`No name contains “${MARKUP}”`)).toBeVisible();
+});
+
+test('a long list has pages', async ({ page, cluster }) => {
+  await cluster.createTopic('wide', { partitions: 53, replication_factor: 1 });
+  await page.goto('/ui/topics/wide/partitions');
+  await page.getByRole('button', { name: 'Next page' }).click();
+  await expect(page.getByText('51–53 of 53')).toBeVisible();
+  await page.getByRole('button', { name: 'Previous page' }).click();
+  await expect(page.getByText('1–50 of 53')).toBeVisible();
+  await cluster.api('DELETE', '/topics/wide');
+  await expect(page.getByText('Not found', { exact: true })).toBeVisible();
+});
+
+test('a read-only node offers no writes and refuses them', async ({ page, cluster }) => {
+  await cluster.createTopic('frozen');
+  const writes = page.getByRole('button', { name: /^(Create|Delete|Edit|Add|Change)/ });
+  for (const path of ['topics', 'topics/frozen/partitions', 'topics/frozen/configs']) {
+    await page.goto(`${cluster.readOnlyUrl}/ui/${path}`);
+    await expect(page.getByRole('table')).toBeVisible();
+    await expect(writes).toHaveCount(0);
+  }
+  await expect(page.getByText('Read-only')).toBeVisible();
+  const remove = async () => (await fetch('/api/v1/topics/frozen', { method: 'DELETE' })).status;
+  expect(await page.evaluate(remove)).toBe(403);
+});

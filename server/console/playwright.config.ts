@@ -1,0 +1,24 @@
+// The specs share their clusters and kill nodes, so they run one at a time.
+import { defineConfig } from '@playwright/test';
+import { existsSync } from 'node:fs';
+import { delimiter, join } from 'node:path';
+
+const onPath = (process.env.PATH ?? '').split(delimiter).map((each) => join(each, 'chromium'));
+
+export default defineConfig({
+  testDir: 'e2e',
+  workers: 1,
+  forbidOnly: true,
+  timeout: 120_000,
+  expect: { timeout: 30_000 },
+  reporter: [['dot'], ['./e2e/support/reporter.ts']],
+  use: {
+    viewport: { width: 1280, height: 800 },
+    actionTimeout: 30_000,
+    screenshot: 'only-on-failure',
+    launchOptions: {
+      executablePath: process.env.CHROMIUM ?? onPath.find(existsSync),
+      args: ['--disable-gpu', '--disable-quic'],
+    },
+  },
+});

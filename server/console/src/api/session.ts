@@ -1,0 +1,12 @@
+// Who is signed in, and what this node allows.
+import { createContext, use } from 'react';
+import type { Session } from './types';
+
+export const SessionContext = createContext<Session | null>(null);
+
+/** Pages hide their write controls if `read_only` is set. */
+export function useSession(): Session {
+  const session = use(SessionContext);
+  if (!session) throw new Error('useSession needs a SessionGate above it');
+  return session;
+}

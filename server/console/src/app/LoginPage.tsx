@@ -1,0 +1,62 @@
+// The login form. It takes the place of the requested page, so a link survives the login.
+import { useState } from 'react';
+import { api } from '../api/client';
+import { useAction } from '../api/hooks';
+import { useSession } from '../api/session';
+import type { Login } from '../api/types';
+import { Alert, Button, Card, Field, InlineError, Segmented, useTitle } from '../components';
+import { Brand } from './Brand';
+
+const METHODS = [
+  { value: 'password', label: 'Password' },
+  { value: 'token', label: 'OAuth token' },
+] as const;
+
+export function LoginPage() {
+  const session = useSession();
+  const [method, setMethod] = useState<'password' | 'token'>('password');
+  const login = useAction((body: Login) => api.post('/session', body));
+  useTitle('Log in');
+  return (
+    <main className="centered">
+      <Brand />
+      <Card>
+        <form
+          className="stack login"
+          onSubmit={(event) => {
+            event.preventDefault();
+            login.mutate(Object.fromEntries(new FormData(event.currentTarget)));
+          }}
+        >
+          <h1>Log in</h1>
+          {session.token_login && (
+            <Segmented label="Method" options={METHODS} value={method} onChange={setMethod} />
+          )}
+          {method === 'token' ? (
+            <Field label="Token">
+              <textarea name="token" rows={5} required spellCheck={false} autoComplete="off" />
+            </Field>
+          ) : (
+            <>
+              <Field label="User" hint="The same user as for Kafka clients.">
+                <input name="user" required autoComplete="username" autoCapitalize="none" />
+              </Field>
+              <Field label="Password">
+                <input name="password" type="password" required autoComplete="current-password" />
+              </Field>
+            </>
+          )}
+          {!window.isSecureContext && (
+            <Alert tone="warning">
+              This connection is not encrypted. Start the node with <code>--http-tls</code>.
+            </Alert>
+          )}
+          <InlineError error={login.error} />
+          <Button type="submit" variant="primary" busy={login.isPending}>
+            Log in
+          </Button>
+        </form>
+      </Card>
+    </main>
+  );
+}

@@ -1,0 +1,118 @@
+// What a panel shows while it has no data: loading, empty or failed.
+import type { UseQueryResult } from '@tanstack/react-query';
+import type { ReactNode } from 'react';
+import { ApiError } from '../api/client';
+import { formatClock, sentence } from '../lib/format';
+import { Button } from './Button';
+import { Icon, type IconName } from './Icon';
+import type { Tone } from './Values';
+
+const statusOf = (error: unknown) => (error instanceof ApiError ? error.status : undefined);
+const messageOf = (error: unknown) =>
+  sentence(error instanceof Error ? error.message : String(error));
+
+export function Loading({ label = 'Loading' }: { label?: string }) {
+  return (
+    <div className="state loading" role="status">
+      <span className="spinner" />
+      <span className="muted">{label}…</span>
+    </div>
+  );
+}
+
+interface EmptyProps {
+  title: string;
+  icon?: IconName;
+  action?: ReactNode;
+  children?: ReactNode;
+}
+
+export function Empty({ title, icon = 'inbox', action, children }: EmptyProps) {
+  return (
+    <div className="state">
+      <span className="state-icon">
+        <Icon name={icon} size={20} />
+      </span>
+      <p className="state-title">{title}</p>
+      {children && <div className="muted">{children}</div>}
+      {action}
+    </div>
+  );
+}
+
+function describe(status: number | undefined): [string, IconName] {
+  if (status === 403) return ['Not authorized', 'lock'];
+  if (status === 404) return ['Not found', 'search'];
+  if (status === 0 || status === 503) return ['Unavailable', 'warning'];
+  return ['The request failed', 'error'];
+}
+
+export function ErrorState({ error, onRetry }: { error: unknown; onRetry?: () => void }) {
+  const [title, icon] = describe(statusOf(error));
+  const retry = onRetry && (
+    <Button icon="refresh" onClick={onRetry}>
+      Retry
+    </Button>
+  );
+  return (
+    <div role="alert">
+      <Empty title={title} icon={icon} action={retry}>
+        {messageOf(error)}
+      </Empty>
+    </div>
+  );
+}
+
+const ICONS = {
+  neutral: 'info',
+  info: 'info',
+  ok: 'ok',
+  warning: 'warning',
+  danger: 'error',
+} as const;
+
+export function Alert({ tone = 'info', children }: { tone?: Tone; children: ReactNode }) {
+  return (
+    <div className={`alert tone-${tone}`} role={tone === 'danger' ? 'alert' : 'status'}>
+      <Icon name={ICONS[tone]} />
+      <div>{children}</div>
+    </div>
+  );
+}
+
+/** The error of a form; nothing if there is none. */
+export function InlineError({ error }: { error: unknown }) {
+  return error ? <Alert tone="danger">{messageOf(error)}</Alert> : null;
+}
+
+/** The `warnings` of a partial response. */
+export function Warnings({ warnings }: { warnings: string[] | undefined }) {
+  if (!warnings?.length) return null;
+  return <Alert tone="warning">Incomplete: {[...new Set(warnings)].join('; ')}</Alert>;
+}
+
+interface LoadedProps<T> {
+  query: UseQueryResult<T>;
+  children: (data: T) => ReactNode;
+}
+
+/** Renders a query's data. After a transient failure the last data stays, marked as old. */
+export function Loaded<T>({ query, children }: LoadedProps<T>) {
+  const { data, error } = query;
+  const status = statusOf(error);
+  if (error && (data === undefined || status === 403 || status === 404)) {
+    return <ErrorState error={error} onRetry={() => void query.refetch()} />;
+  }
+  if (data === undefined) return <Loading />;
+  return (
+    <>
+      {/* An unreachable node has its own banner. */}
+      {error && status !== 0 && (
+        <Alert tone="warning">
+          Showing data from {formatClock(query.dataUpdatedAt)}. {messageOf(error)}
+        </Alert>
+      )}
+      {children(data)}
+    </>
+  );
+}

@@ -1,0 +1,10 @@
+export { Button, CopyButton } from './Button';
+export { Chart, type Line } from './Chart';
+export { ConfirmByName, Dialog, FormDialog } from './Dialog';
+export { Checkbox, Field, SearchBox, Segmented } from './Field';
+export { Icon, type IconName } from './Icon';
+export { Card, Details, PageHeader, Tabs, useTitle } from './Page';
+export { Alert, Empty, ErrorState, InlineError, Loaded, Loading, Warnings } from './States';
+export { LocalTable, PagedTable, Table, type Column } from './Table';
+export { toast } from './Toasts';
+export { Badge, Meter, Stat, Stats, type Tone } from './Values';

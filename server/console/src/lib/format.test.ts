@@ -1,0 +1,26 @@
+import { expect, test } from 'vitest';
+import { formatBytes, formatDuration, formatPercent, formatTime, NONE, sentence } from './format';
+
+test('sizes change their unit at 1024', () => {
+  const shown = [0, 1023, 1024, 1536, 1024 ** 2 - 1, 5 * 1024 ** 5, null].map(formatBytes);
+  expect(shown).toEqual(['0 B', '1,023 B', '1 KiB', '1.5 KiB', '1 MiB', '5 PiB', NONE]);
+});
+
+test('durations take the largest unit that fits', () => {
+  const shown = [0.25, 1000, 90_000, 604_800_000].map(formatDuration);
+  expect(shown).toEqual(['0.25 ms', '1 s', '1.5 min', '7 d']);
+});
+
+test('unfinished work never shows as 100%', () => {
+  expect([0.29, 0.999, 1].map(formatPercent)).toEqual(['29%', '99%', '100%']);
+});
+
+test('a missing or impossible timestamp is not shown as a date', () => {
+  expect(formatTime(-1)).toBe(NONE);
+  expect(formatTime(9e15)).toBe('9000000000000000');
+});
+
+test('a message is capitalised unless it starts with a config name', () => {
+  expect(sentence('topic a exists')).toBe('Topic a exists');
+  expect(sentence('retention.ms is invalid')).toBe('retention.ms is invalid');
+});

@@ -1,0 +1,43 @@
+import { path } from '../../api/client';
+import { useApi } from '../../api/hooks';
+import type { BrokerSummary } from '../../api/types';
+import { Loaded, PageHeader, Stat, Stats } from '../../components';
+import { formatBytes, formatNumber } from '../../lib/format';
+import { links, useName } from '../../lib/url';
+import { ConfigEditor } from '../configs/ConfigEditor';
+import { BrokerBadges } from './BrokerTable';
+
+export function BrokerPage() {
+  const id = useName();
+  const query = useApi<BrokerSummary>(path`/brokers/${id}`);
+  const { data } = query;
+  return (
+    <>
+      <PageHeader
+        title={`Broker ${id}`}
+        parent={{ label: 'Brokers', to: links.brokers }}
+        badges={data && <BrokerBadges broker={data} />}
+        description={data && [data.address, data.rack].filter(Boolean).join(' · rack ')}
+      />
+      <Loaded query={query}>
+        {(broker) => (
+          <>
+            <Stats>
+              <Stat label="Leaders" value={formatNumber(broker.leaders)} />
+              <Stat label="Replicas" value={formatNumber(broker.replicas)} />
+              <Stat label="Data" value={formatBytes(broker.data_bytes)} />
+              <Stat
+                label="Disk free"
+                value={formatBytes(broker.disk_free_bytes)}
+                hint={
+                  broker.disk_total_bytes !== null && `of ${formatBytes(broker.disk_total_bytes)}`
+                }
+              />
+            </Stats>
+            <ConfigEditor title="Configs" url={path`/brokers/${id}/configs`} level="broker" />
+          </>
+        )}
+      </Loaded>
+    </>
+  );
+}

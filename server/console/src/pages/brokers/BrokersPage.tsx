@@ -1,0 +1,15 @@
+import { Card, PageHeader } from '../../components';
+import { ConfigEditor } from '../configs/ConfigEditor';
+import { BrokerTable } from './BrokerTable';
+
+export function BrokersPage() {
+  return (
+    <>
+      <PageHeader title="Brokers" />
+      <Card flush>
+        <BrokerTable />
+      </Card>
+      <ConfigEditor title="Cluster-wide configs" url="/cluster/configs" level="cluster" />
+    </>
+  );
+}

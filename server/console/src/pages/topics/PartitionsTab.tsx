@@ -1,0 +1,131 @@
+import { useState } from 'react';
+import { Link } from 'react-router';
+import { api, path } from '../../api/client';
+import { usePaged } from '../../api/hooks';
+import { useSession } from '../../api/session';
+import type { PartitionSummary } from '../../api/types';
+import {
+  Alert,
+  Badge,
+  Button,
+  Card,
+  Field,
+  FormDialog,
+  PagedTable,
+  type Column,
+} from '../../components';
+import { formatBytes, formatNumber } from '../../lib/format';
+import { links, useName } from '../../lib/url';
+
+function Replicas({ replicas, in_sync, offline }: PartitionSummary) {
+  return (
+    <div className="row">
+      {replicas.map((id) => {
+        if (offline.includes(id))
+          return (
+            <Badge key={id} tone="danger">
+              {id} offline
+            </Badge>
+          );
+        if (!in_sync.includes(id))
+          return (
+            <Badge key={id} tone="warning">
+              {id} out of sync
+            </Badge>
+          );
+        return (
+          <Badge key={id} tone="ok" title="In sync">
+            {id}
+          </Badge>
+        );
+      })}
+    </div>
+  );
+}
+
+function columnsOf(topic: string): Column<PartitionSummary>[] {
+  return [
+    {
+      header: 'Partition',
+      cell: ({ partition }) => (
+        <Link to={links.topic(topic, 'records', { partition })}>{partition}</Link>
+      ),
+    },
+    {
+      header: 'Leader',
+      className: 'nowrap',
+      cell: ({ leader }) =>
+        leader === null ? (
+          <Badge tone="danger">No leader</Badge>
+        ) : (
+          <Link to={links.broker(leader)}>Broker {leader}</Link>
+        ),
+    },
+    { header: 'Replicas', cell: (row) => <Replicas {...row} /> },
+    {
+      header: 'Start offset',
+      numeric: true,
+      optional: true,
+      cell: (row) => formatNumber(row.start_offset),
+    },
+    { header: 'End offset', numeric: true, cell: (row) => formatNumber(row.end_offset) },
+    { header: 'Size', numeric: true, optional: true, cell: (row) => formatBytes(row.size_bytes) },
+  ];
+}
+
+function AddPartitions(props: { url: string; current: number; onClose: () => void }) {
+  const [count, setCount] = useState(String(props.current + 1));
+  return (
+    <FormDialog
+      title="Add partitions"
+      submit="Add"
+      success="Added partitions"
+      action={() => api.post(props.url, { count: Number(count) })}
+      onClose={props.onClose}
+    >
+      <Field label="Total partitions" hint={`The topic has ${props.current} now.`}>
+        <input
+          type="number"
+          required
+          min={props.current + 1}
+          value={count}
+          onChange={(event) => setCount(event.target.value)}
+        />
+      </Field>
+      <Alert tone="warning">
+        Partitions cannot be removed, and new records of a key may go to a different partition than
+        its earlier ones.
+      </Alert>
+    </FormDialog>
+  );
+}
+
+export function PartitionsTab() {
+  const topic = useName();
+  const { read_only } = useSession();
+  const [adding, setAdding] = useState(false);
+  const url = path`/topics/${topic}/partitions`;
+  const paged = usePaged<PartitionSummary>(url);
+  const total = paged.query.data?.total;
+  return (
+    <Card
+      title="Partitions"
+      flush
+      actions={
+        !read_only && (
+          <Button small icon="plus" disabled={!total} onClick={() => setAdding(true)}>
+            Add partitions
+          </Button>
+        )
+      }
+    >
+      <PagedTable
+        paged={paged}
+        label="Partitions"
+        columns={columnsOf(topic)}
+        rowKey={(row) => row.partition}
+      />
+      {adding && <AddPartitions url={url} current={total ?? 0} onClose={() => setAdding(false)} />}
+    </Card>
+  );
+}

@@ -1,0 +1,80 @@
+// The header and tabs of one topic.
+import { useState } from 'react';
+import { Outlet, useNavigate } from 'react-router';
+import { api, path } from '../../api/client';
+import { useApi } from '../../api/hooks';
+import { useSession } from '../../api/session';
+import type { TopicSummary } from '../../api/types';
+import { Button, ConfirmByName, Loaded, PageHeader, Tabs } from '../../components';
+import { formatBytes, formatLabel, plural } from '../../lib/format';
+import { links, useName } from '../../lib/url';
+import { ConfigEditor } from '../configs/ConfigEditor';
+import { TopicBadges } from './TopicBadges';
+
+const TABS = ['records', 'partitions', 'consumers', 'configs'] as const;
+
+function summary(topic: TopicSummary): string {
+  const facts = [
+    plural(topic.partitions, 'partition'),
+    `replication factor ${topic.replication_factor}`,
+    topic.records !== null && plural(topic.records, 'record'),
+    topic.size_bytes !== null && formatBytes(topic.size_bytes),
+    topic.cleanup_policy && `cleanup: ${topic.cleanup_policy}`,
+  ];
+  return facts.filter(Boolean).join(' · ');
+}
+
+export function ConfigsTab() {
+  return <ConfigEditor title="Configs" url={path`/topics/${useName()}/configs`} level="topic" />;
+}
+
+export function TopicPage() {
+  const name = useName();
+  const navigate = useNavigate();
+  const { read_only } = useSession();
+  const [deleting, setDeleting] = useState(false);
+  const url = path`/topics/${name}`;
+  const query = useApi<TopicSummary>(url);
+  const topic = query.data;
+  const tabs = TABS.map((tab) => ({ label: formatLabel(tab), to: links.topic(name, tab) }));
+  return (
+    <>
+      <PageHeader
+        title={name}
+        parent={{ label: 'Topics', to: links.topics }}
+        badges={topic && <TopicBadges topic={topic} />}
+        description={topic && summary(topic)}
+        actions={
+          topic &&
+          !topic.internal &&
+          !read_only && (
+            <Button icon="trash" onClick={() => setDeleting(true)}>
+              Delete topic
+            </Button>
+          )
+        }
+      />
+      <Loaded query={query}>
+        {({ id }) => (
+          <>
+            <Tabs label="Topic" tabs={tabs} />
+            <Outlet key={id} />
+          </>
+        )}
+      </Loaded>
+      {deleting && (
+        <ConfirmByName
+          title="Delete topic"
+          name={name}
+          submit="Delete"
+          success={`Deleted ${name}`}
+          action={() => api.delete(url)}
+          onSuccess={() => void navigate(links.topics)}
+          onClose={() => setDeleting(false)}
+        >
+          <p>This deletes all records of the topic on every broker. It cannot be undone.</p>
+        </ConfirmByName>
+      )}
+    </>
+  );
+}
