@@ -15,7 +15,7 @@ PARTS ?= run,compaction,groups,cluster,stored,clients
 SIDES ?= kafka,kafka-fsync,nats,nats-always,jangbu
 PAGE =
 
-.PHONY: help demo cluster-demo check test-one test test-clients soak build fmt lint docs bench bench-short bench-schemas bench-transactions bench-security bench-page bench-micro deb
+.PHONY: help demo cluster-demo check test-one test test-clients soak build console fmt lint docs bench bench-short bench-schemas bench-transactions bench-security bench-http bench-page bench-micro deb
 
 help: ## List the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1|\2/p' Makefile | awk -F '|' '{ printf "%-25s %s\n", $$1, $$2 }'
@@ -45,13 +45,16 @@ build: ## Build target/release/jangbu
 	@scripts/install-deps build
 	@. scripts/rust.sh && cargo build --release --locked -p jangbu-tools
 
+console: ## Rebuild the committed bundle of the web console
+	@scripts/console build
+
 deb: build ## Build a Debian package in target/debian
 	@scripts/deb
 
 fmt: ## Format the Rust code
 	@. scripts/rust.sh && cargo fmt --all
 
-lint: ## Run rustfmt, clippy, the layer check and the script and workflow linters
+lint: ## Run rustfmt, clippy, the layer check and the script, workflow and console linters
 	@scripts/test lint
 
 docs: ## Build the API documentation and check links and module headers
@@ -73,6 +76,9 @@ bench-transactions: build ## Measure transactions against idempotent produce and
 
 bench-security: build ## Measure TLS and ACLs, against plaintext and against Kafka, in under six minutes
 	@benches/side-by-side/security_bench.py "$${CARGO_TARGET_DIR:-target}/release/jangbu"
+
+bench-http: build ## Measure HTTP produce, filters and list requests in under five minutes
+	@benches/side-by-side/http_bench.py "$${CARGO_TARGET_DIR:-target}/release/jangbu"
 
 bench-page: ## Regenerate docs/benchmarks.md and its charts from docs/charts/raw.jsonl
 	@benches/side-by-side/page.py docs/charts/raw.jsonl docs/benchmarks.md

@@ -123,6 +123,9 @@ def delivery_suites() -> list[Step]:
         process("transaction benchmark smoke test", "benches/side-by-side/transaction_bench.py", JANGBU, "--smoke"),
         process("aborted transactions smoke test", "benches/side-by-side/transaction_aborts.py", JANGBU, "--smoke"),
         process("security benchmark smoke test", "benches/side-by-side/security_bench.py", JANGBU, "--smoke"),
+        process("HTTP benchmark smoke test", "benches/side-by-side/http_bench.py", JANGBU, "--smoke"),
+        process("console in a browser", "scripts/test-console", JANGBU, minutes=20),
+        process("HTTP API against its OpenAPI document", "scripts/test-openapi", JANGBU),
         process("Debian package", "scripts/test-deb", JANGBU),
         process("Compose file and StatefulSet", "scripts/test-deploy", JANGBU),
         process("older CPUs", "scripts/test-cpu", JANGBU),
@@ -135,6 +138,7 @@ def lint() -> list[Step]:
         Step("rustfmt", ["cargo", "fmt", "--all", "--check"]),
         Step("layers", ["scripts/check-layers"]),
         Step("Python, shell, Go and workflow linters", ["scripts/lint"], has_tests=True),
+        Step("console linters, unit tests and bundle", ["scripts/console", "check"], has_tests=True),
         unittest("tests of the scripts", "scripts/tests"),
         cargo("clippy", ["cargo", "clippy", *rust.FLAGS, "--all-targets", "--", "-D", "warnings"]),
     ]

@@ -1,4 +1,5 @@
 // The overview, brokers and navigation, also while nodes die.
+import { randomBytes } from 'node:crypto';
 import { checkPage, expect, test } from './support/fixtures';
 
 test('the overview shows health, charts and brokers', async ({ page, cluster }) => {
@@ -78,4 +79,27 @@ test('a page keeps its data while its node is dead, and recovers', async ({ page
   await cluster.createTopic('outage-after');
   await expect(page.getByRole('link', { name: 'outage-after' })).toBeVisible();
   await expect(page.getByText('Node 1 is not responding')).toBeHidden();
+});
+
+test('a throttled reassignment shows its progress until it ends', async ({ page, cluster }) => {
+  const throttle = (rate: string | null) =>
+    cluster.api('PATCH', '/cluster/configs', {
+      configs: { 'leader.replication.throttled.rate': rate },
+    });
+  await cluster.createTopic('moving', { replication_factor: 1 });
+  for (let count = 0; count < 6; count++) {
+    const data = randomBytes(900_000).toString('base64');
+    await cluster.produce('moving', [{ value: { format: 'base64', data } }]);
+  }
+  await throttle('1');
+  await page.goto('/ui');
+  const finish = async () => {
+    await expect(page.getByRole('row', { name: /moving-0/ })).toContainText(/\d%/);
+    await throttle(null);
+  };
+  await Promise.all([
+    cluster.cli('topic', 'alter', 'moving', '--replication-factor', '2'),
+    finish(),
+  ]);
+  await expect(page.getByText('No partition is being reassigned')).toBeVisible();
 });

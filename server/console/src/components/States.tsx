@@ -1,6 +1,6 @@
 // What a panel shows while it has no data: loading, empty or failed.
 import type { UseQueryResult } from '@tanstack/react-query';
-import type { ReactNode } from 'react';
+import { useState, type ReactNode } from 'react';
 import { ApiError } from '../api/client';
 import { formatClock, sentence } from '../lib/format';
 import { Button } from './Button';
@@ -98,7 +98,11 @@ interface LoadedProps<T> {
 
 /** Renders a query's data. After a transient failure the last data stays, marked as old. */
 export function Loaded<T>({ query, children }: LoadedProps<T>) {
-  const { data, error } = query;
+  const { data } = query;
+  // A query without data forgets its error during each refresh, which would flicker.
+  const [lastError, setLastError] = useState(query.error);
+  if (query.error && query.error !== lastError) setLastError(query.error);
+  const error = query.isPending && query.errorUpdateCount > 0 ? lastError : query.error;
   const status = statusOf(error);
   if (error && (data === undefined || status === 403 || status === 404)) {
     return <ErrorState error={error} onRetry={() => void query.refetch()} />;

@@ -28,7 +28,7 @@ function Finding({ check, finding }: { check: string; finding: HealthFinding }) 
       <Badge tone={status === 'notice' ? 'info' : LOOKS[status].tone}>{formatLabel(status)}</Badge>
       <div>
         <p>
-          <b>{formatLabel(check)}.</b> <Message text={finding.reason} />
+          <b>{formatLabel(check.replace('under_', 'under-'))}.</b> <Message text={finding.reason} />
         </p>
         {partitions.length > 0 && (
           <p className="muted mono">
