@@ -20,14 +20,15 @@ export function GroupState({ state }: { state: string }) {
 export function TopicLinks({ topics }: { topics: string[] }) {
   if (topics.length === 0) return NONE;
   return (
-    <span className="row">
-      {topics.slice(0, TOPICS_SHOWN).map((topic) => (
-        <Link key={topic} className="exact" to={links.topic(topic)}>
-          {topic}
-        </Link>
+    <span className="exact">
+      {topics.slice(0, TOPICS_SHOWN).map((topic, index) => (
+        <span key={topic}>
+          {index > 0 && ', '}
+          <Link to={links.topic(topic)}>{topic}</Link>
+        </span>
       ))}
       {topics.length > TOPICS_SHOWN && (
-        <span className="muted">and {topics.length - TOPICS_SHOWN} more</span>
+        <span className="muted"> and {topics.length - TOPICS_SHOWN} more</span>
       )}
     </span>
   );

@@ -1,10 +1,12 @@
 // Untrusted text on the page: highlighted, with control and bidirectional characters made visible.
 import type { ReactNode } from 'react';
-import type { Token } from './format/token';
+import { textOf, type Token } from './format/token';
 import './code.css';
 
 // The joiners U+200C and U+200D belong to emoji and to ordinary words of several scripts.
 const HIDDEN = /((?![\u200c-\u200d])[\p{Cc}\p{Cf}\p{Zl}\p{Zp}])/u;
+/** Longer texts are not highlighted. */
+const TOKENS_MAX = 30_000;
 const ESCAPES: Record<string, string> = { '\n': '\\n', '\r': '\\r', '\t': '\\t' };
 
 function nameOf(character: string): string {
@@ -43,9 +45,13 @@ export function Tokens({ tokens, multiline = false }: { tokens: Token[]; multili
 
 export function Code(props: { label: string; tokens: Token[]; nowrap?: boolean }) {
   const className = props.nowrap ? 'code source fixed' : 'code source';
+  const tokens: Token[] =
+    props.tokens.length > TOKENS_MAX
+      ? [{ kind: 'plain', text: textOf(props.tokens) }]
+      : props.tokens;
   return (
     <pre className={className} role="group" aria-label={props.label} tabIndex={0}>
-      <Tokens tokens={props.tokens} multiline />
+      <Tokens tokens={tokens} multiline />
     </pre>
   );
 }

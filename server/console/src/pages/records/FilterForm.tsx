@@ -65,7 +65,7 @@ export function FilterForm({ submit, isSearch, onRepeat }: Props) {
           <input
             ref={input}
             className="mono"
-            placeholder={EXAMPLES[0]}
+            placeholder="A CEL expression, such as value.id == 7"
             required={isSearch}
             spellCheck={false}
             autoCapitalize="none"

@@ -102,6 +102,7 @@ export function PayloadView({ label, payload, fileName }: Props) {
       </div>
       {payload.error && <Alert tone="warning">Not decoded: {payload.error}</Alert>}
       <Code label={label} tokens={tokens} nowrap={view === 'hex'} />
+      {view === 'text' && copy.endsWith('\n') && <p className="hint">Ends with a line break.</p>}
       {isCut && <p className="hint">Only the start is shown. Copy or download it for the rest.</p>}
     </section>
   );

@@ -72,7 +72,7 @@ function RecordDetails({ scope, record }: { scope: Scope; record: RecordView }) 
   );
   const share = (
     <span className="row">
-      {topic}
+      <Link to={link}>{`${topic}-${record.partition}@${record.offset}`}</Link>
       <CopyButton text={window.location.origin + link} label="Copy a link to this record" />
     </span>
   );
@@ -80,7 +80,7 @@ function RecordDetails({ scope, record }: { scope: Scope; record: RecordView }) 
     <div className="stack">
       <Details
         items={[
-          ['Topic', share],
+          ['Link', share],
           ['Timestamp', time],
         ]}
       />

@@ -35,7 +35,7 @@ function Records({ topic }: { topic: TopicSummary }) {
   if (partition && !partitions.includes(partition)) partitions.push(partition);
   return (
     <>
-      <div className="toolbar">
+      <div className="toolbar records-toolbar">
         <Segmented
           label="View"
           options={VIEWS}

@@ -1,0 +1,87 @@
+// The schema registry: registering, comparing, checking and deleting.
+import type { Page } from '@playwright/test';
+import { checkPage, confirmByName, expect, test } from './support/fixtures';
+
+const button = (page: Page, name: string) => page.getByRole('button', { name, exact: true });
+const editor = (page: Page) => page.getByRole('textbox', { name: 'Schema', exact: true });
+
+const avro = (...fields: object[]) =>
+  JSON.stringify({
+    type: 'record',
+    name: 'Payment',
+    fields: [{ name: 'id', type: 'long' }, ...fields],
+  });
+
+test('a schema is registered, checked and compared with its last version', async ({ page }) => {
+  await page.goto('/ui/schemas');
+  await button(page, 'Register schema').click();
+  await page.getByLabel('Subject', { exact: true }).fill('payments-value');
+  await editor(page).fill(avro());
+  await button(page, 'Register').click();
+  await expect(page.getByLabel('Schema text')).toContainText('"name": "Payment"');
+  await checkPage(page, 'subject');
+
+  await button(page, 'New version').click();
+  await editor(page).fill(avro({ name: 'price', type: 'int' }));
+  await button(page, 'Check compatibility').click();
+  await expect(page.getByRole('alert')).toContainText('READER_FIELD_MISSING_DEFAULT_VALUE');
+  await checkPage(page, 'schema-check');
+  await editor(page).fill(avro({ name: 'price', type: 'int', default: 0 }));
+  await expect(page.getByRole('alert')).toHaveCount(0);
+  await button(page, 'Check compatibility').click();
+  await expect(page.getByText('The schema is compatible.')).toBeVisible();
+  await button(page, 'Register').click();
+  await expect(page.getByRole('heading', { name: 'Version 2' })).toBeVisible();
+
+  await page.getByLabel('Compare with').selectOption('1');
+  await expect(page.locator('ins', { hasText: '"price"' })).toBeVisible();
+  await checkPage(page, 'schema-diff');
+  await page.goto('/ui/schemas?q=PAYMENTS');
+  await expect(page.getByRole('row', { name: /payments-value Avro 2/ })).toBeVisible();
+  await checkPage(page, 'schemas');
+});
+
+test('a subject gets its own compatibility level, and loses it', async ({ page, cluster }) => {
+  await cluster.registry('POST', '/subjects/levels/versions', { schema: avro() });
+  await page.goto('/ui/schemas/levels');
+  for (const [choice, effective] of [
+    ['FULL', 'FULL'],
+    ['', 'BACKWARD'],
+  ] as const) {
+    await button(page, 'Change the compatibility level').click();
+    await page.getByLabel('Level', { exact: true }).selectOption(choice);
+    await button(page, 'Save').click();
+    await expect(page.locator('.schema-level .badge')).toHaveText(effective);
+  }
+});
+
+test('a version and then a subject with markup in its name are deleted', async ({
+  page,
+  cluster,
+}) => {
+  const subject = '<img src=x onerror=alert(1)>/a';
+  const versions = `/subjects/${encodeURIComponent(subject)}/versions`;
+  await cluster.registry('POST', versions, { schema: avro() });
+  await cluster.registry('POST', versions, {
+    schema: avro({ name: 'a', type: 'int', default: 1 }),
+  });
+  await page.goto('/ui/schemas');
+  await page.getByRole('link', { name: subject }).click();
+  await button(page, 'Delete this version').click();
+  await confirmByName(page, subject);
+  await expect(page.getByRole('heading', { name: 'Version 1' })).toBeVisible();
+  await button(page, 'Delete').click();
+  await page.getByLabel('Delete permanently').check();
+  await confirmByName(page, subject);
+  await expect(page).toHaveURL('/ui/schemas');
+  expect(await cluster.registry('GET', '/subjects?deleted=true')).not.toContain(subject);
+});
+
+test('a read-only node checks schemas but does not register them', async ({ page, cluster }) => {
+  await cluster.registry('POST', '/subjects/frozen/versions', { schema: avro() });
+  await page.goto(`${cluster.readOnlyUrl}/ui/schemas/frozen`);
+  await button(page, 'Check a schema').click();
+  await button(page, 'Check compatibility').click();
+  await expect(page.getByText('The schema is compatible.')).toBeVisible();
+  await expect(page.locator('button', { hasText: /Register|Delete/ })).toHaveCount(0);
+});

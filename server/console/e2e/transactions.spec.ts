@@ -1,0 +1,24 @@
+// An open transaction: its records, and aborting it.
+import { checkPage, confirmByName, expect, test } from './support/fixtures';
+
+test('an open transaction is listed and aborted', async ({ page, cluster }) => {
+  const id = 'ledger/<b>1</b>';
+  await cluster.createTopic('ledger');
+  await cluster.openTransaction(id, 'ledger');
+  await page.goto('/ui/topics/ledger/records');
+  await expect(page.getByText('No records yet')).toBeVisible();
+
+  const row = page.getByRole('row').filter({ hasText: id });
+  await page.goto(`${cluster.readOnlyUrl}/ui/transactions`);
+  await expect(row).toContainText('Ongoing');
+  await expect(row.getByRole('button')).toHaveCount(0);
+
+  await page.goto('/ui/transactions');
+  await expect(row).toContainText('Ongoing');
+  await checkPage(page, 'transactions');
+  await row.getByRole('button', { name: 'Abort' }).click();
+  await confirmByName(page, id);
+  await expect(row).toContainText('CompleteAbort');
+  await page.getByLabel('State').selectOption('Ongoing');
+  await expect(row).toHaveCount(0);
+});
