@@ -217,6 +217,11 @@ impl Cluster {
         Ok(Preferred { result: result.into() })
     }
 
+    fn answer_quorum(&self) -> Result<Response, String> {
+        let controller = self.controller.get().ok_or("the node is starting")?;
+        Ok(Response::Quorum(controller.quorum_here()))
+    }
+
     async fn answer_get(&self, get: Get) -> Result<Got, String> {
         let broker = self.broker()?;
         let _turn = self.lookup_turns.acquire().await;
@@ -356,11 +361,7 @@ impl Service for Answers {
             }),
             Request::Relay(request) => cluster.relay(incoming, request),
             Request::CancelRelay(request) => cluster.cancel_relay(incoming, request.id),
-            Request::Quorum(_) => {
-                let controller = cluster.controller.get().ok_or("the node is starting".to_owned());
-                let state = controller.map(|controller| controller.quorum_here());
-                incoming.reply.send(state.map(Response::Quorum));
-            }
+            Request::Quorum(_) => incoming.reply.send(cluster.answer_quorum()),
             Request::Ping(_) => incoming.reply.send(Ok(Response::Pong(Default::default()))),
             Request::PreVote(vote) => {
                 let group = PartitionId(vote.group);

@@ -148,15 +148,16 @@ async fn requests_that_never_send_their_body_do_not_lock_out_the_probes() {
     let head = "POST /api/v1/topics HTTP/1.1\r\nhost: localhost\r\nexpect: 100-continue\r\n\
                 content-length: 9\r\n\r\n";
     let mut slow = Vec::new();
-    for _ in 0..200 {
+    for _ in 0..(jangbu_engine::open_files_limit() / 16).min(512) {
         let mut stream = TcpStream::connect(node.http_addr()).await.unwrap();
         stream.write_all(head.as_bytes()).await.unwrap();
         assert_eq!(stream.read_u8().await.unwrap(), b'H');
         slow.push(stream);
     }
     let http = Http::new(&node);
+    assert_eq!(http.get(TOPICS).await.expect(429)["error"]["code"], "too_many_requests");
     until("readiness", async || (http.get("/readyz").await.status == 200).then_some(())).await;
     drop(slow);
-    http.post(TOPICS, &json!({"name": "t"})).await.expect(201);
+    until("room again", async || (http.get(TOPICS).await.status == 200).then_some(())).await;
     node.shutdown().await;
 }
