@@ -76,7 +76,7 @@ async fn any_node_merges_partitions_and_an_offline_one_keeps_its_place() {
     let plan = Plan::new();
     let mut nodes = three(&plan, 1).await;
     for partition in 0..3 {
-        let record = |index| (None, Some("v"), 1000 + 3 * index + i64::from(partition));
+        let record = |index: i64| (None, Some("v"), 1000 + 3 * index + i64::from(partition));
         append(&nodes, partition, &(0..10).map(record).collect::<Vec<_>>()).await;
     }
     for node in &nodes {
