@@ -21,6 +21,7 @@ use self::port::{Fault, Port};
 use super::decode::Decoder;
 use super::{NOTHING_AFTER_START, Out, Spans, output_is_file};
 use crate::cli::{ConsumeArgs, IsolationLevel};
+use crate::explain::BadUsage;
 use crate::progress::{Progress, Unit};
 use crate::{output, stop};
 
@@ -46,7 +47,8 @@ struct HeaderView {
 
 #[derive(Deserialize)]
 struct Raw {
-    base64: String,
+    /// Absent if the broker cut the record.
+    base64: Option<String>,
 }
 
 /// The data of `progress` and `end`. The counts are those of one request.
@@ -99,6 +101,9 @@ pub(super) async fn run(
     mut decoder: Decoder,
     json: bool,
 ) -> anyhow::Result<()> {
+    if filter.trim().is_empty() {
+        bail!(BadUsage("--where needs an expression, such as 'value.total > 100'"));
+    }
     let topic = client.topic(&args.topic).await?;
     let mut port = Port::find(client, args).await?;
     // Before a file is created. An empty search checks the filter, the partitions and the permissions.
@@ -220,7 +225,7 @@ impl Search<'_> {
             "record" => {
                 let view: View = serde_json::from_str(&event.data).with_context(malformed)?;
                 if self.last.get(&view.partition).is_none_or(|last| *last < view.offset) {
-                    let received = view.into_received(&self.topic).with_context(malformed)?;
+                    let received = view.into_received(&self.topic)?;
                     self.out.write(&received, &mut self.decoder).await?;
                     self.last.insert(received.partition, received.offset);
                     self.printed += 1;
@@ -288,9 +293,16 @@ impl Search<'_> {
 }
 
 impl View {
-    fn into_received(self, topic: &Arc<str>) -> Result<Received, base64::DecodeError> {
-        let bytes = |raw: Option<Raw>| {
-            raw.map(|raw| STANDARD.decode(raw.base64).map(Bytes::from)).transpose()
+    fn into_received(self, topic: &Arc<str>) -> anyhow::Result<Received> {
+        let Self { partition, offset, .. } = self;
+        let bytes = |raw: Option<Raw>| -> anyhow::Result<Option<Bytes>> {
+            let Some(raw) = raw else { return Ok(None) };
+            let base64 = raw.base64.with_context(|| {
+                format!(
+                    "a match is too large for HTTP; consume it without --where, with --partition {partition} --offset {offset}"
+                )
+            })?;
+            Ok(Some(STANDARD.decode(base64)?.into()))
         };
         let header =
             |view: HeaderView| bytes(view.value).map(|value| Header { name: view.key, value });
@@ -300,7 +312,6 @@ impl View {
             headers: self.headers.into_iter().map(header).collect::<Result<_, _>>()?,
             timestamp_ms: Some(self.timestamp),
         };
-        let Self { partition, offset, .. } = self;
         Ok(Received { topic: Arc::clone(topic), partition, offset, record })
     }
 }

@@ -117,6 +117,7 @@ fn failures_are_reported() {
         (&cluster, &["value.n > 'a'"][..], "the filter failed on 2 of the records"),
         (&cluster, &["true", "--group", "g"], "cannot be used with"),
         (&cluster, &["true", "--partition", "9"], "partition 9"),
+        (&cluster, &[" "], "--where needs an expression"),
         (&other, &["true"], "--no-http-api"),
     ] {
         let error = failure(cluster, &[&consume[..], more].concat());

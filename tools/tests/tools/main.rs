@@ -12,6 +12,7 @@ mod bench;
 mod cli;
 mod client;
 mod cluster;
+mod consume_where;
 mod everyday;
 mod full_disk;
 mod healing;
