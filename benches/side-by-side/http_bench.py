@@ -9,6 +9,7 @@ import http.client
 import json
 import os
 import random
+import socket
 import statistics
 import subprocess
 import tempfile
@@ -101,7 +102,7 @@ def measure_produce(node: Node, values: list[list[bytes]], format: str, settings
     batches = [load.batch(each) for each in values]
     kafka = [[load.produce_request("kafka", number, each) for each in batches] for number in range(PARTITIONS)]
     posts = [[http_load.post("http", number, format, each) for each in values] for number in range(PARTITIONS)]
-    loads = {
+    loads: dict[str, tuple[int, list[list[bytes]], Callable[[socket.socket], None]]] = {
         "http": (node.http_port, posts, http_load.read_http),
         "kafka": (node.port, kafka, partial(http_load.read_kafka, "kafka")),
     }
@@ -141,7 +142,7 @@ def measure_filter(node: Node, values: list[list[bytes]], settings: Settings) ->
 
     def kcat_and_jq() -> int:
         # With the default wait, kcat would idle for half a second before it sees the end of a partition.
-        kcat = ["kcat", "-C", "-q", "-e", "-b", node.address, "-t", "orders", "-X", "fetch.wait.max.ms=10"]
+        kcat = ["kcat", "-C", "-q", "-e", "-b", str(node.address), "-t", "orders", "-X", "fetch.wait.max.ms=10"]
         with subprocess.Popen([*kcat, "-X", "fetch.queue.backoff.ms=10"], stdout=subprocess.PIPE) as source:
             jq = subprocess.run(["jq", "-c", JQ], stdin=source.stdout, stdout=subprocess.PIPE, check=True, timeout=60)
         return jq.stdout.count(b"\n")
