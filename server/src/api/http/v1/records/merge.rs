@@ -133,6 +133,8 @@ mod tests {
                 left.reverse();
             }
             offer(&mut leaders[index % 2], left);
+        }
+        for (partition, (index, log)) in (0..).zip(logs.iter().enumerate()) {
             let end = if is_forward { i64::try_from(log.len()).unwrap() } else { 0 };
             positions[index] = leaders[index % 2].position(partition, end);
         }
