@@ -12,9 +12,13 @@ mod groups;
 mod port;
 #[path = "http_api/produce.rs"]
 mod produce;
+#[path = "http_api/read.rs"]
+mod read;
 #[path = "http_api/security.rs"]
 mod security;
 #[path = "http_api/sessions.rs"]
 mod sessions;
+#[path = "http_api/streams.rs"]
+mod streams;
 #[path = "http_api/transactions.rs"]
 mod transactions;

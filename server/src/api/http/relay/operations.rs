@@ -20,4 +20,5 @@ pub(super) static OPERATIONS: &[Entry] = &[
     entry::<crate::api::http::v1::transactions::AbortTransaction>(),
     entry::<crate::api::http::v1::transactions::DescribeTransaction>(),
     entry::<crate::api::http::v1::transactions::ListTransactions>(),
+    entry::<crate::api::http::v1::records::leader::ReadRecords>(),
 ];

@@ -29,6 +29,7 @@ pub(crate) struct Services {
     pub(crate) sizer: super::topics::sizer::Sizer,
     pub(crate) throughput: crate::broker::throughput::History,
     pub(crate) produce: super::produce::producer::State,
+    pub(crate) records: super::records::workers::Workers,
     streams: Streams,
 }
 
