@@ -36,8 +36,9 @@ use self::origin::Origins;
 use self::upload::Uploads;
 use crate::api::status::Status;
 
-/// Administrative changes that run at the same time; further ones wait.
-const CHANGES_MAX: usize = 256;
+/// Administrative changes that run at the same time; further ones wait. It exceeds the connection limit, so that only changes
+/// whose clients have left can reach it, and slow bodies cannot.
+const CHANGES_MAX: usize = 1024;
 
 #[derive(Debug, Clone)]
 struct Shared {
