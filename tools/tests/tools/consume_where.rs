@@ -92,7 +92,11 @@ fn decoded_matches_are_exported_and_the_export_cannot_be_resumed() {
     let (cluster, files) = (cluster(1), TempDir::new().unwrap());
     let schema = r#"{"type":"record","name":"R","fields":[{"name":"n","type":"int"}]}"#;
     feed(&cluster, &["schema", "register", "t-value", "--type", "avro"], schema);
-    feed(&cluster, &["produce", "t", "--schema"], "{\"n\": 1}\n{\"n\": 2}\n");
+    feed(
+        &cluster,
+        &["produce", "t", "--schema", "t-value", "--format", "json"],
+        "{\"n\": 1}\n{\"n\": 2}\n",
+    );
     let file = files.path().join("out.jsonl");
     let export = ["consume", "t", "--from-beginning", "--decode", "--to", file.to_str().unwrap()];
     let error = failure(&cluster, &[&export[..], &["--where", "n == 2"]].concat());

@@ -17,6 +17,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(45);
 const BODY_BYTES_MAX: usize = 64 << 10;
 /// The error codes after which another attempt may succeed.
 const TRANSIENT: [&str; 3] = ["unavailable", "timeout", "too_many_requests"];
+const NO_API: &str =
+    "--where needs the HTTP API, which an older node or one with --no-http-api does not serve";
 
 /// Why a request ended early.
 pub(super) enum Fault {
@@ -50,9 +52,7 @@ impl Fault {
                 Self::Transient(output::visible(message))
             }
             (_, Some(message)) => Self::Fatal(anyhow!(output::visible(message))),
-            _ => Self::Fatal(anyhow!(
-                "--where needs the HTTP API, which an older node or one with --no-http-api does not serve"
-            )),
+            _ => Self::Fatal(anyhow!(NO_API)),
         }
     }
 }
@@ -101,6 +101,9 @@ impl Port {
 
     async fn check_one(&self, path: &str) -> Result<(), Fault> {
         let mut response = self.get("/api/v1/cluster", None).await?;
+        if response.status() == 404 {
+            return Err(anyhow!(NO_API).into());
+        }
         let cluster: Value =
             serde_json::from_slice(&self.body(&mut response).await?).unwrap_or_default();
         if cluster["cluster_id"].as_str().is_some_and(|id| id != self.cluster_id) {
