@@ -143,7 +143,9 @@ def measure_filter(node: Node, values: list[list[bytes]], settings: Settings) ->
     def kcat_and_jq() -> int:
         # With the default wait, kcat would idle for half a second before it sees the end of a partition.
         kcat = ["kcat", "-C", "-q", "-e", "-b", str(node.address), "-t", "orders", "-X", "fetch.wait.max.ms=10"]
-        with subprocess.Popen([*kcat, "-X", "fetch.queue.backoff.ms=10"], stdout=subprocess.PIPE) as source:
+        # It would also pause for a second whenever its queue is full.
+        kcat += ["-X", "queued.min.messages=10000000", "-X", "queued.max.messages.kbytes=1048576"]
+        with subprocess.Popen(kcat, stdout=subprocess.PIPE) as source:
             jq = subprocess.run(["jq", "-c", JQ], stdin=source.stdout, stdout=subprocess.PIPE, check=True, timeout=60)
         return jq.stdout.count(b"\n")
 
