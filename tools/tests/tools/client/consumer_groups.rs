@@ -248,7 +248,8 @@ async fn a_busy_member_releases_a_partition_that_it_never_began_to_read() {
     old.close().await.unwrap();
     until_assigned(&client, &broker.name, &[2]).await;
     new.poll(POLL).await.unwrap();
-    until_assigned(&client, &broker.name, &[0, 1]).await;
+    // Kafka lists a partition under its owner until the owner has released it.
+    until_assigned(&client, &broker.name, &[0, if broker.is_foreign() { 2 } else { 1 }]).await;
     poll_until(&mut [&mut busy, &mut new], |members, _| has(members[1], 1)).await;
     assert_ne!(partitions(&busy), partitions(&new));
 }
