@@ -108,12 +108,19 @@ def wrong_token_and_certificate(world: World) -> None:
 def reauthentication(world: World) -> None:
     """Java renews its session several times on one connection, and loses no record."""
     node = world.secured_node("--sasl-reauth", "1s")
-    options = ("--topic", "app-renewed", "--num-records", "400", "--record-size", "10", "--throughput", "100")
     login = world.alice(node, "SASL_SSL", "SCRAM-SHA-512")
-    _, output = world.tool(login, "org.apache.kafka.tools.ProducerPerformance", *options, "--print-metrics")
-    totals = {name: float(value) for name, value in re.findall(r"producer-metrics:([\w-]+)-total:.*: (\S+)", output)}
-    assert totals["successful-reauthentication"] >= 2 and totals["record-send"] >= 400, totals
-    assert totals["failed-reauthentication"] == totals["record-error"] == 0, totals
+    # The tool paces from its own start, so a slow connection or topic creation shortens the time in which it sends.
+    for count in (400, 800, 1600, 3200):
+        options = ("--topic", "app-renewed", "--num-records", str(count), "--record-size", "10", "--throughput", "100")
+        _, output = world.tool(login, "org.apache.kafka.tools.ProducerPerformance", *options, "--print-metrics")
+        metrics = re.findall(r"producer-metrics:([\w-]+)-total:.*: (\S+)", output)
+        totals = {name: float(value) for name, value in metrics}
+        assert totals["record-send"] >= count, totals
+        assert totals["failed-reauthentication"] == totals["record-error"] == 0, totals
+        if totals["successful-reauthentication"] >= 2:
+            break
+    else:
+        raise AssertionError(f"{totals['successful-reauthentication']} re-authentications in {count} records")
     node.stop()
 
 
