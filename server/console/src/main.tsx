@@ -2,6 +2,7 @@ import './styles/tokens.css';
 import './styles/base.css';
 import './styles/controls.css';
 import './styles/content.css';
+import './styles/code.css';
 import './styles/layout.css';
 
 import { QueryClientProvider } from '@tanstack/react-query';

@@ -1,7 +1,7 @@
 // Cached reads and writes, on top of TanStack Query.
 import { QueryClient, useMutation, useQuery, type UseQueryResult } from '@tanstack/react-query';
-import { useState } from 'react';
 import { toast } from '../components/Toasts';
+import { useListView, type ListView } from '../lib/url';
 import { api, ApiError, type Params } from './client';
 import type { Page } from './types';
 
@@ -24,12 +24,11 @@ export const queryClient = new QueryClient({
 interface ReadOptions {
   /** Milliseconds between refreshes while the tab is visible, or false. */
   refresh?: number | false;
-  enabled?: boolean;
 }
 
 /** GET /api/v1`url`. While only `params` change, the previous data stays on screen. */
 export function useApi<T>(url: string, params: Params = {}, options: ReadOptions = {}) {
-  const { refresh = REFRESH_MS, enabled = true } = options;
+  const { refresh = REFRESH_MS } = options;
   return useQuery<T>({
     queryKey: [url, params],
     queryFn: ({ signal }) => api.get<T>(url, params, signal),
@@ -37,36 +36,37 @@ export function useApi<T>(url: string, params: Params = {}, options: ReadOptions
     // Polling a forbidden resource would fill the audit log.
     refetchInterval: ({ state: { error } }) =>
       error instanceof ApiError && error.status === 403 ? false : refresh,
-    enabled,
   });
+}
+
+/** A query's last data, unless the resource has since been deleted or forbidden. */
+export function currentData<T>({ data, error }: UseQueryResult<T>): T | undefined {
+  return error instanceof ApiError && [403, 404].includes(error.status) ? undefined : data;
 }
 
 export interface Paged<T> {
   query: UseQueryResult<Page<T>>;
-  /** Index of the page's first item in the whole list. */
-  start: number;
-  previous?: () => void;
-  next?: () => void;
+  view: ListView;
 }
 
-/** One page of a list. A change of `url` or `params` returns to the first page. */
-export function usePaged<T>(url: string, params: Params = {}, options?: ReadOptions): Paged<T> {
-  const list = JSON.stringify([url, params]);
-  const [position, setPosition] = useState({ list, cursors: [] as string[] });
-  if (position.list !== list) setPosition({ list, cursors: [] });
-  const cursors = position.list === list ? position.cursors : [];
-  const paging = { limit: PAGE_SIZE, cursor: cursors.at(-1) };
-  const query = useApi<Page<T>>(url, { ...params, ...paging }, options);
-  const next = query.data?.next_cursor;
-  const move = (to: string[]) => () => {
-    if (!query.isPlaceholderData) setPosition({ list, cursors: to });
-  };
-  return {
-    query,
-    start: cursors.length * PAGE_SIZE,
-    previous: cursors.length > 0 ? move(cursors.slice(0, -1)) : undefined,
-    next: next ? move([...cursors, next]) : undefined,
-  };
+interface PagedOptions {
+  /** The list's `sort` values. The first is the default. */
+  sorts?: string[];
+  /** As in `useListView`. */
+  prefix?: string;
+}
+
+/** The page of a list that the URL names. */
+export function usePaged<T>(url: string, params: Params, options: PagedOptions = {}): Paged<T> {
+  const view = useListView(options.prefix);
+  const sort = options.sorts?.find((each) => each === view.sort) ?? options.sorts?.[0];
+  const query = useApi<Page<T>>(url, {
+    ...params,
+    ...(sort && { sort, order: view.order }),
+    limit: PAGE_SIZE,
+    cursor: (view.page - 1) * PAGE_SIZE || null,
+  });
+  return { query, view: { ...view, sort: sort ?? '' } };
 }
 
 interface ActionOptions<T> {

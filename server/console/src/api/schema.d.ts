@@ -248,7 +248,7 @@ export interface paths {
         put?: never;
         /**
          * Reset a group's offsets.
-         * @description Needs Read on the group and on the topics. A group with members gives 409. With `topic`, a missing group is created.
+         * @description Needs Read on the group and on the topics. A group with members gives 409. With `topic` or `offsets`, a missing group is created.
          */
         post: operations["reset_offsets"];
         delete?: never;
@@ -774,6 +774,8 @@ export interface components {
             /** Format: int32 */
             partition: number;
             topic: string;
+            /** @description The lag at each time of the group's `trend`. Empty without samples, and in a group of more than 1,000 partitions. */
+            trend: (number | null)[];
         };
         /**
          * @description How a group's members agree on their partitions.
@@ -872,9 +874,18 @@ export interface components {
             key: string;
             value?: string | null;
         };
+        /** @description The offset to commit for one partition. */
+        NewOffset: {
+            /** Format: int64 */
+            offset: number;
+            /** Format: int32 */
+            partition: number;
+            topic: string;
+        };
         /** @description A key or value. */
         NewPayload: {
-            data: string;
+            /** @description A string is the text of the payload. Any other JSON value but null stands for its own text. */
+            data: unknown;
             format: components["schemas"]["NewPayloadFormat"];
             /** @description For a Protobuf schema; by default its first message. */
             message?: string | null;
@@ -945,6 +956,8 @@ export interface components {
         };
         /** @description Where a group's offsets are to go. */
         OffsetReset: {
+            /** @description Only for `offsets`, in place of the other fields. This applies exactly what a preview has shown. */
+            offsets?: components["schemas"]["NewOffset"][] | null;
             /** @description Only these partitions of `topic`. */
             partitions?: number[] | null;
             to: components["schemas"]["ResetTarget"];
@@ -1281,7 +1294,7 @@ export interface components {
          * @description How the new offsets are chosen.
          * @enum {string}
          */
-        ResetTarget: "earliest" | "latest" | "offset" | "timestamp" | "shift";
+        ResetTarget: "earliest" | "latest" | "offset" | "timestamp" | "shift" | "offsets";
         /** @description The client traffic of the interval that ended at `time_ms`. Latencies are null if nothing was produced. */
         Sample: {
             /** Format: double */
@@ -1369,6 +1382,15 @@ export interface components {
             token_login: boolean;
             /** @description The node's release. */
             version: string;
+        };
+        /** @description One server-sent event. This type only describes the stream in the OpenAPI document. */
+        StreamEvent: {
+            /** @description One line of JSON, whose type depends on `event`. */
+            data?: string;
+            /** @description The name of the event. A frame that only moves the id has none. */
+            event?: string;
+            /** @description A cursor, which resumes after this event. */
+            id?: string;
         };
         /** @description The data of a `warning` event. The stream continues. */
         StreamWarning: {
@@ -1495,6 +1517,7 @@ export type LagSample = components['schemas']['LagSample'];
 export type Login = components['schemas']['Login'];
 export type Member = components['schemas']['Member'];
 export type NewHeader = components['schemas']['NewHeader'];
+export type NewOffset = components['schemas']['NewOffset'];
 export type NewPayload = components['schemas']['NewPayload'];
 export type NewPayloadFormat = components['schemas']['NewPayloadFormat'];
 export type NewRecord = components['schemas']['NewRecord'];
@@ -1529,6 +1552,7 @@ export type SearchProgress = components['schemas']['SearchProgress'];
 export type SecurityState = components['schemas']['SecurityState'];
 export type Series = components['schemas']['Series'];
 export type Session = components['schemas']['Session'];
+export type StreamEvent = components['schemas']['StreamEvent'];
 export type StreamWarning = components['schemas']['StreamWarning'];
 export type TopicPartitions = components['schemas']['TopicPartitions'];
 export type TopicSummary = components['schemas']['TopicSummary'];
@@ -2292,6 +2316,10 @@ export interface operations {
                 key?: string;
                 /** @description The exact key, in Base64. */
                 key_base64?: string;
+                /** @description Encodes `key` with the schema of this subject. The key is JSON then, but a string needs no quotes. */
+                key_schema?: string;
+                /** @description The version of `key_schema`. The default is the latest. */
+                key_schema_version?: number;
                 /** @description The most records to return. The default is 100. */
                 limit?: number;
                 /** @description Partition numbers, separated by commas. The default is all. */
@@ -2466,12 +2494,16 @@ export interface operations {
                 cursor?: string;
                 /** @description The default is `read_committed`. */
                 isolation?: "read_committed" | "read_uncommitted";
-                /** @description A CEL expression over `key`, `value`, `key_text`, `value_text`, `headers`, `timestamp`, `partition` and `offset`. */
+                /** @description A CEL expression over `key`, `value`, `key_text`, `value_text`, `headers`, `timestamp`, `timestamp_ms`, `partition` and `offset`. */
                 where?: string;
                 /** @description The exact key, as text. */
                 key?: string;
                 /** @description The exact key, in Base64. */
                 key_base64?: string;
+                /** @description Encodes `key` with the schema of this subject. The key is JSON then, but a string needs no quotes. */
+                key_schema?: string;
+                /** @description The version of `key_schema`. The default is the latest. */
+                key_schema_version?: number;
                 /** @description Ends each partition before its first record with this timestamp or a later one: Unix milliseconds, or RFC 3339. */
                 until?: string;
                 /** @description Ends after this many matches. */
@@ -2504,7 +2536,7 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content: {
-                    "text/event-stream": string;
+                    "text/event-stream": components["schemas"]["StreamEvent"];
                 };
             };
             "4XX": components["responses"]["ClientError"];
@@ -2524,7 +2556,7 @@ export interface operations {
                 cursor?: string;
                 /** @description The default is `read_committed`. */
                 isolation?: "read_committed" | "read_uncommitted";
-                /** @description A CEL expression over `key`, `value`, `key_text`, `value_text`, `headers`, `timestamp`, `partition` and `offset`. */
+                /** @description A CEL expression over `key`, `value`, `key_text`, `value_text`, `headers`, `timestamp`, `timestamp_ms`, `partition` and `offset`. */
                 where?: string;
                 /** @description Partition numbers, separated by commas. The default is all. */
                 partition?: string;
@@ -2550,7 +2582,7 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content: {
-                    "text/event-stream": string;
+                    "text/event-stream": components["schemas"]["StreamEvent"];
                 };
             };
             "4XX": components["responses"]["ClientError"];

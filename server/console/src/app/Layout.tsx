@@ -4,7 +4,7 @@ import { Link, NavLink, Outlet, useLocation } from 'react-router';
 import { api } from '../api/client';
 import { useAction } from '../api/hooks';
 import { useSession } from '../api/session';
-import { Badge, Button, Icon, InlineError, type IconName } from '../components';
+import { Badge, Button, Icon, InlineError, Name, type IconName } from '../components';
 import { links } from '../lib/url';
 import { Boundary } from './Boundary';
 import { Brand } from './Brand';
@@ -58,7 +58,9 @@ function Account() {
   }
   return (
     <div className="row">
-      <span className="name grow">{session.principal?.replace(/^User:/, '')}</span>
+      <span className="grow">
+        <Name text={session.principal?.replace(/^User:/, '') ?? ''} />
+      </span>
       <Button small icon="exit" busy={logout.isPending} onClick={() => logout.mutate()}>
         Log out
       </Button>

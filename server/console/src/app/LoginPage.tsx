@@ -12,7 +12,7 @@ const METHODS = [
   { value: 'token', label: 'OAuth token' },
 ] as const;
 
-export function LoginPage() {
+export function LoginPage({ hasEnded }: { hasEnded: boolean }) {
   const session = useSession();
   const [method, setMethod] = useState<'password' | 'token'>('password');
   const login = useAction((body: Login) => api.post('/session', body));
@@ -25,10 +25,12 @@ export function LoginPage() {
           className="stack login"
           onSubmit={(event) => {
             event.preventDefault();
-            login.mutate(Object.fromEntries(new FormData(event.currentTarget)));
+            const form: Login = Object.fromEntries(new FormData(event.currentTarget));
+            login.mutate({ ...form, token: form.token?.trim() });
           }}
         >
           <h1>Log in</h1>
+          {hasEnded && <Alert>Your session has ended.</Alert>}
           {session.token_login && (
             <Segmented label="Method" options={METHODS} value={method} onChange={setMethod} />
           )}

@@ -1,6 +1,6 @@
 // Shows the login form while the node wants one, and finds out when an unreachable node is back.
 import { useQuery } from '@tanstack/react-query';
-import { useEffect, type ReactNode } from 'react';
+import { useEffect, useState, type ReactNode } from 'react';
 import { useLocation } from 'react-router';
 import { api } from '../api/client';
 import { onUnauthenticated, setReachable, useReachable } from '../api/connection';
@@ -41,6 +41,8 @@ export function SessionGate({ children }: { children: ReactNode }) {
     refetchInterval: reachable ? REFRESH_MS : PROBE_MS,
     retry: false,
   });
+  const [hadSession, setHadSession] = useState(false);
+  if (data?.authenticated && !hadSession) setHadSession(true);
   useEffect(() => onUnauthenticated(() => void refetch({ cancelRefetch: false })), [refetch]);
   useEffect(() => {
     if (reachable) return () => undefined;
@@ -62,7 +64,7 @@ export function SessionGate({ children }: { children: ReactNode }) {
         </aside>
       )}
       {data.login_required || wantsLogin ? (
-        <LoginPage />
+        <LoginPage hasEnded={hadSession} />
       ) : (
         <div key={data.principal}>{children}</div>
       )}

@@ -1,4 +1,5 @@
 import type { ComponentProps } from 'react';
+import { escapeHidden } from '../lib/hidden';
 import { Icon, type IconName } from './Icon';
 import { toast } from './Toasts';
 
@@ -16,7 +17,7 @@ export function Button({ variant = 'default', small, icon, busy, children, ...re
   return (
     <button
       type="button"
-      title={rest['aria-label']}
+      title={rest['aria-label'] && escapeHidden(rest['aria-label'])}
       aria-disabled={busy}
       {...rest}
       className={classes.filter(Boolean).join(' ')}

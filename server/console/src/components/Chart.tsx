@@ -1,9 +1,9 @@
-// A line chart over time. The legend shows the newest values, or those under the pointer.
+// Lines over time. A chart's legend shows the newest values, or those under the pointer.
 import { useState, type PointerEvent } from 'react';
 import { formatClock, NONE } from '../lib/format';
 import { axisMax, nearest, segments, type Point } from '../lib/plot';
 
-export interface Line {
+interface Line {
   name: string;
   /** One for each time; null leaves a gap. */
   values: (number | null)[];
@@ -18,6 +18,8 @@ interface Props {
   format: (value: number) => string;
   /** The values are bytes. */
   binary?: boolean;
+  /** Shows the label, for one of several charts in a card. */
+  titled?: boolean;
 }
 
 function Run({ points }: { points: Point[] }) {
@@ -30,20 +32,50 @@ function Run({ points }: { points: Point[] }) {
   );
 }
 
-export function Chart({ label, times, lines, format, binary }: Props) {
+function Runs({ xs, values, top }: { xs: number[]; values: Line['values']; top: number }) {
+  const points = values.map((value, at): Point | null =>
+    value === null ? null : [xs[at] ?? 0, 100 - (value / top) * 100],
+  );
+  return segments(points).map((run, index) => <Run key={index} points={run} />);
+}
+
+/** The position of each time, from 0 to 100. */
+function spread(times: number[]): number[] {
+  const first = times[0] ?? 0;
+  return times.map((time) => ((time - first) / ((times.at(-1) ?? 0) - first)) * 100);
+}
+
+const largest = (values: Line['values']) => Math.max(0, ...values.map((value) => value ?? 0));
+
+interface SparklineProps extends Pick<Props, 'label' | 'times' | 'format'> {
+  values: Line['values'];
+}
+
+/** A line for a table cell, from zero to its own largest value. */
+export function Sparkline({ label, times, values, format }: SparklineProps) {
+  const [first, ...rest] = values.filter((value) => value !== null);
+  const last = rest.at(-1);
+  if (first === undefined || last === undefined) return NONE;
+  const top = largest(values);
+  const summary = `${label} from ${format(first)} to ${format(last)}, at most ${format(top)}`;
+  return (
+    <svg className="sparkline series-0" role="img" viewBox="0 0 100 100" preserveAspectRatio="none">
+      <title>{summary}</title>
+      <Runs xs={spread(times)} values={values} top={top || 1} />
+    </svg>
+  );
+}
+
+export function Chart({ label, times, lines, format, binary, titled }: Props) {
   const [pointer, setPointer] = useState<number | null>(null);
   const first = times[0] ?? 0;
   const last = times.at(-1) ?? 0;
   if (last <= first) return <p className="chart-empty muted">Collecting samples…</p>;
 
-  const xs = times.map((time) => ((time - first) / (last - first)) * 100);
-  const top = axisMax(Math.max(...lines.flatMap((line) => line.values.map((v) => v ?? 0))), binary);
+  const xs = spread(times);
+  const top = axisMax(largest(lines.flatMap((line) => line.values)), binary);
   const index = pointer === null ? times.length - 1 : nearest(xs, pointer);
   const show = (value: number | null | undefined) => (value == null ? NONE : format(value));
-  const pointsOf = (line: Line) =>
-    line.values.map((value, at): Point | null =>
-      value === null ? null : [xs[at] ?? 0, 100 - (value / top) * 100],
-    );
   const follow = (event: PointerEvent<SVGSVGElement>) => {
     const box = event.currentTarget.getBoundingClientRect();
     setPointer(((event.clientX - box.left) / box.width) * 100);
@@ -51,6 +83,7 @@ export function Chart({ label, times, lines, format, binary }: Props) {
   return (
     <figure className="chart">
       <figcaption>
+        {titled && <h3>{label}</h3>}
         {lines.map((line, at) => (
           <span key={line.name}>
             <span className={`chart-key series-${at}`} />
@@ -75,9 +108,7 @@ export function Chart({ label, times, lines, format, binary }: Props) {
         <path className="chart-grid" d="M0 0H100M0 50H100M0 100H100" />
         {lines.map((line, at) => (
           <g key={line.name} className={`series-${at}`}>
-            {segments(pointsOf(line)).map((points, run) => (
-              <Run key={run} points={points} />
-            ))}
+            <Runs xs={xs} values={line.values} top={top} />
           </g>
         ))}
         {pointer !== null && <path className="chart-cursor" d={`M${xs[index] ?? 0} 0V100`} />}

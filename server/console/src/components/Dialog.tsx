@@ -1,14 +1,16 @@
 // Modal dialogs. One is open while it is mounted; the browser traps the focus and handles Escape.
 import { useId, useLayoutEffect, useRef, useState, type ReactNode } from 'react';
 import { useAction } from '../api/hooks';
+import { escapeHidden } from '../lib/hidden';
 import { Button } from './Button';
 import { Field } from './Field';
 import { InlineError } from './States';
+import { Visible } from './Visible';
 
 interface DialogProps {
   title: string;
   onClose: () => void;
-  /** A drawer fills the right side of the window. */
+  /** A drawer fills the right side of the window, and a click beside it closes it. */
   size?: 'normal' | 'wide' | 'drawer';
   children: ReactNode;
 }
@@ -28,12 +30,15 @@ export function Dialog({ title, onClose, size = 'normal', children }: DialogProp
       ref={ref}
       className={`dialog ${size}`}
       aria-labelledby={id}
+      closedby={size === 'drawer' ? 'any' : undefined}
       onClose={(event) => {
         if (event.target === ref.current && !ref.current.open) onClose();
       }}
     >
       <div className="dialog-header">
-        <h2 id={id}>{title}</h2>
+        <h2 id={id}>
+          <Visible text={title} />
+        </h2>
         <Button variant="ghost" small icon="close" aria-label="Close" onClick={onClose} />
       </div>
       <div className="dialog-body">{children}</div>
@@ -72,8 +77,8 @@ export function FormDialog<T>(props: FormProps<T>) {
         }}
       >
         {props.children}
-        <InlineError error={write.error} />
         <div className="dialog-actions">
+          <InlineError error={write.error} />
           <Button onClick={props.onClose}>Cancel</Button>
           <Button
             type="submit"
@@ -92,12 +97,19 @@ export function FormDialog<T>(props: FormProps<T>) {
 /** A destructive write, which is enabled once `name` has been typed. */
 export function ConfirmByName<T>({ name, children, ...form }: FormProps<T> & { name: string }) {
   const [typed, setTyped] = useState('');
-  // A text input cannot hold line breaks.
-  const matches = typed.trim() === name.replace(/[\r\n]/g, '').trim();
+  // A hidden character is typed as it is shown.
+  const matches = escapeHidden(typed).trim() === escapeHidden(name).trim();
   return (
     <FormDialog {...form} danger disabled={!matches || form.disabled}>
       <div className="stack">{children}</div>
-      <Field label="Type the name to confirm" hint={<code className="exact">{name}</code>}>
+      <Field
+        label="Type the name to confirm"
+        hint={
+          <code className="exact expected">
+            <Visible text={name} />
+          </code>
+        }
+      >
         <input
           value={typed}
           autoComplete="off"

@@ -4,6 +4,8 @@ import type { ReactElement, ReactNode } from 'react';
 import { Icon } from './Icon';
 
 const SEARCH_DELAY_MS = 150;
+/** With more partitions, the number is typed. */
+const PARTITION_OPTIONS_MAX = 200;
 
 interface FieldProps {
   label: string;
@@ -72,6 +74,44 @@ export function SearchBox({ label, value, onChange }: ControlProps<string>) {
         onChange={(event) => setDraft(event.target.value)}
       />
     </div>
+  );
+}
+
+interface PartitionProps extends Omit<ControlProps<string>, 'label'> {
+  partitions: number[];
+  disabled?: boolean;
+}
+
+/** One partition, or the empty string for all. */
+export function PartitionPicker({ partitions, onChange, ...rest }: PartitionProps) {
+  const control = {
+    ...rest,
+    'aria-label': 'Partition',
+    onChange: (event: { target: { value: string } }) => onChange(event.target.value),
+  };
+  if (partitions.length > PARTITION_OPTIONS_MAX) {
+    const range = { min: partitions[0], max: partitions.at(-1) };
+    return (
+      <input
+        type="number"
+        className="partition"
+        placeholder="All partitions"
+        {...range}
+        {...control}
+      />
+    );
+  }
+  // A link may name several partitions, or one that does not exist.
+  const options = new Set([...partitions.map(String), rest.value].filter(Boolean));
+  return (
+    <select {...control}>
+      <option value="">All partitions</option>
+      {[...options].map((each) => (
+        <option key={each} value={each}>
+          Partition {each}
+        </option>
+      ))}
+    </select>
   );
 }
 

@@ -1,11 +1,13 @@
 // The frame of a page: its header, tabs and cards.
 import { useEffect, type ReactNode } from 'react';
 import { Link, NavLink } from 'react-router';
+import { escapeHidden } from '../lib/hidden';
 import { Icon } from './Icon';
+import { Visible } from './Visible';
 
 export function useTitle(title: string) {
   useEffect(() => {
-    document.title = `${title} · jangbu`;
+    document.title = `${escapeHidden(title)} · jangbu`;
   }, [title]);
 }
 
@@ -29,7 +31,9 @@ export function PageHeader({ title, parent, badges, description, actions }: Head
           </Link>
         )}
         <div className="row">
-          <h1>{title}</h1>
+          <h1>
+            <Visible text={title} />
+          </h1>
           {badges}
         </div>
         {description && <p className="muted">{description}</p>}

@@ -2,14 +2,20 @@
 import type { UseQueryResult } from '@tanstack/react-query';
 import { useState, type ReactNode } from 'react';
 import { ApiError } from '../api/client';
+import { currentData } from '../api/hooks';
 import { formatClock, sentence } from '../lib/format';
 import { Button } from './Button';
 import { Icon, type IconName } from './Icon';
 import type { Tone } from './Values';
+import { Visible } from './Visible';
 
 const statusOf = (error: unknown) => (error instanceof ApiError ? error.status : undefined);
-const messageOf = (error: unknown) =>
-  sentence(error instanceof Error ? error.message : String(error));
+
+function Message({ error }: { error: unknown }) {
+  return (
+    <Visible text={sentence(error instanceof Error ? error.message : String(error))} multiline />
+  );
+}
 
 export function Loading({ label = 'Loading' }: { label?: string }) {
   return (
@@ -57,7 +63,7 @@ export function ErrorState({ error, onRetry }: { error: unknown; onRetry?: () =>
   return (
     <div role="alert">
       <Empty title={title} icon={icon} action={retry}>
-        {messageOf(error)}
+        <Message error={error} />
       </Empty>
     </div>
   );
@@ -82,13 +88,21 @@ export function Alert({ tone = 'info', children }: { tone?: Tone; children: Reac
 
 /** The error of a form; nothing if there is none. */
 export function InlineError({ error }: { error: unknown }) {
-  return error ? <Alert tone="danger">{messageOf(error)}</Alert> : null;
+  return error ? (
+    <Alert tone="danger">
+      <Message error={error} />
+    </Alert>
+  ) : null;
 }
 
 /** The `warnings` of a partial response. */
 export function Warnings({ warnings }: { warnings: string[] | undefined }) {
   if (!warnings?.length) return null;
-  return <Alert tone="warning">Incomplete: {[...new Set(warnings)].join('; ')}</Alert>;
+  return (
+    <Alert tone="warning">
+      Incomplete: <Visible text={[...new Set(warnings)].join('; ')} />
+    </Alert>
+  );
 }
 
 interface LoadedProps<T> {
@@ -98,22 +112,21 @@ interface LoadedProps<T> {
 
 /** Renders a query's data. After a transient failure the last data stays, marked as old. */
 export function Loaded<T>({ query, children }: LoadedProps<T>) {
-  const { data } = query;
+  const data = currentData(query);
   // A query without data forgets its error during each refresh, which would flicker.
   const [lastError, setLastError] = useState(query.error);
   if (query.error && query.error !== lastError) setLastError(query.error);
   const error = query.isPending && query.errorUpdateCount > 0 ? lastError : query.error;
-  const status = statusOf(error);
-  if (error && (data === undefined || status === 403 || status === 404)) {
+  if (error && data === undefined) {
     return <ErrorState error={error} onRetry={() => void query.refetch()} />;
   }
   if (data === undefined) return <Loading />;
   return (
     <>
       {/* An unreachable node has its own banner. */}
-      {error && status !== 0 && (
+      {error && statusOf(error) !== 0 && (
         <Alert tone="warning">
-          Showing data from {formatClock(query.dataUpdatedAt)}. {messageOf(error)}
+          Showing data from {formatClock(query.dataUpdatedAt)}. <Message error={error} />
         </Alert>
       )}
       {children(data)}

@@ -1,6 +1,7 @@
 // Short confirmations in a corner. Errors of a form belong in that form.
 import { useSyncExternalStore } from 'react';
 import { Icon } from './Icon';
+import { Visible } from './Visible';
 
 const VISIBLE_MS = 4000;
 const COUNT_MAX = 3;
@@ -38,7 +39,9 @@ export function Toasts() {
       {shown.map(({ id, text, kind }) => (
         <div key={id} className={`toast ${kind}`}>
           <Icon name={kind} />
-          <span>{text}</span>
+          <span>
+            <Visible text={text} />
+          </span>
         </div>
       ))}
     </div>

@@ -1,10 +1,12 @@
 export { Button, CopyButton } from './Button';
-export { Chart, type Line } from './Chart';
+export { Chart, Sparkline } from './Chart';
+export { Code, Tokens } from './Code';
 export { ConfirmByName, Dialog, FormDialog } from './Dialog';
-export { Checkbox, Field, SearchBox, Segmented } from './Field';
+export { Checkbox, Field, PartitionPicker, SearchBox, Segmented } from './Field';
 export { Icon, type IconName } from './Icon';
 export { Card, Details, PageHeader, Tabs, useTitle } from './Page';
 export { Alert, Empty, ErrorState, InlineError, Loaded, Loading, Warnings } from './States';
 export { LocalTable, PagedTable, Table, type Column } from './Table';
 export { toast } from './Toasts';
 export { Badge, Meter, Stat, Stats, type Tone } from './Values';
+export { Name, Visible } from './Visible';

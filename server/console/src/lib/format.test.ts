@@ -1,5 +1,13 @@
 import { expect, test } from 'vitest';
-import { formatBytes, formatDuration, formatPercent, formatTime, NONE, sentence } from './format';
+import {
+  formatBytes,
+  formatDuration,
+  formatPercent,
+  formatRanges,
+  formatTime,
+  NONE,
+  sentence,
+} from './format';
 
 test('sizes change their unit at 1024', () => {
   const shown = [0, 1023, 1024, 1536, 1024 ** 2 - 1, 5 * 1024 ** 5, null].map(formatBytes);
@@ -23,4 +31,8 @@ test('a missing or impossible timestamp is not shown as a date', () => {
 test('a message is capitalised unless it starts with a config name', () => {
   expect(sentence('topic a exists')).toBe('Topic a exists');
   expect(sentence('retention.ms is invalid')).toBe('retention.ms is invalid');
+});
+
+test('runs of three or more numbers become ranges', () => {
+  expect(formatRanges([10, 0, 1, 4, 5, 6, 8])).toBe('0, 1, 4–6, 8, 10');
 });

@@ -56,6 +56,18 @@ export function formatTime(ms: Maybe, withMillis = false): string {
   return `${day} ${formatClock(ms)}${withMillis ? `.${pad(date.getMilliseconds(), 3)}` : ''}`;
 }
 
+/** Ascending numbers with their runs shortened: 0, 1, 4–9. */
+export function formatRanges(numbers: number[]): string {
+  const runs: number[][] = [];
+  for (const number of numbers.toSorted((a, b) => a - b)) {
+    const run = runs.at(-1);
+    if (run?.at(-1) === number - 1) run.push(number);
+    else runs.push([number]);
+  }
+  const ends = (run: number[]) => [run[0], run.at(-1)].join('–');
+  return runs.map((run) => (run.length > 2 ? ends(run) : run.join(', '))).join(', ');
+}
+
 export const plural = (count: number, noun: string, many = `${noun}s`) =>
   `${formatNumber(count)} ${count === 1 ? noun : many}`;
 

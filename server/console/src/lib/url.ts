@@ -45,25 +45,38 @@ export function useUrlParams() {
   return [params, update] as const;
 }
 
-/** One query parameter, which is left out while it equals `fallback`. */
+/** One query parameter, which is left out while it equals `fallback`. A change returns to page 1. */
 export function useUrlState(name: string, fallback = '') {
   const [params, update] = useUrlParams();
-  const set = (value: string) => update({ [name]: value === fallback ? null : value });
+  const set = (value: string) => update({ [name]: value === fallback ? null : value, page: null });
   return [params.get(name) ?? fallback, set] as const;
 }
 
-export interface Sorting {
+export interface ListPosition {
+  /** Empty for the list's own order. */
   sort: string;
   order: 'asc' | 'desc';
-  set: (sort: string, order: 'asc' | 'desc') => void;
+  /** Counts from 1. */
+  page: number;
 }
 
-/** `?sort` and `?order`. The first of `keys` is the default. */
-export function useSorting(keys: readonly [string, ...string[]]): Sorting {
+export interface ListView extends ListPosition {
+  change: (changes: Partial<ListPosition>) => void;
+}
+
+/** `?sort`, `?order` and `?page`. A page's further lists put a `prefix` before these names. */
+export function useListView(prefix = ''): ListView {
   const [params, update] = useUrlParams();
+  const page = params.get(`${prefix}page`) ?? '';
   return {
-    sort: keys.find((key) => key === params.get('sort')) ?? keys[0],
-    order: params.get('order') === 'desc' ? 'desc' : 'asc',
-    set: (sort, order) => update({ sort, order }),
+    sort: params.get(`${prefix}sort`) ?? '',
+    order: params.get(`${prefix}order`) === 'desc' ? 'desc' : 'asc',
+    page: /^[1-9]\d{0,5}$/.test(page) ? Number(page) : 1,
+    change: (changes) => {
+      const entries = Object.entries(changes);
+      update(
+        Object.fromEntries(entries.map(([name, to]) => [prefix + name, to === 1 ? null : to])),
+      );
+    },
   };
 }

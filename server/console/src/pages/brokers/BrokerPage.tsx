@@ -1,5 +1,5 @@
 import { path } from '../../api/client';
-import { useApi } from '../../api/hooks';
+import { currentData, useApi } from '../../api/hooks';
 import type { BrokerSummary } from '../../api/types';
 import { Loaded, PageHeader, Stat, Stats } from '../../components';
 import { formatBytes, formatNumber } from '../../lib/format';
@@ -10,7 +10,7 @@ import { BrokerBadges } from './BrokerTable';
 export function BrokerPage() {
   const id = useName();
   const query = useApi<BrokerSummary>(path`/brokers/${id}`);
-  const { data } = query;
+  const data = currentData(query);
   return (
     <>
       <PageHeader

@@ -42,6 +42,6 @@ const COLUMNS: Column<BrokerSummary>[] = [
 ];
 
 export function BrokerTable() {
-  const paged = usePaged<BrokerSummary>('/brokers');
+  const paged = usePaged<BrokerSummary>('/brokers', {}, { prefix: 'brokers_' });
   return <PagedTable paged={paged} label="Brokers" columns={COLUMNS} rowKey={({ id }) => id} />;
 }

@@ -15,6 +15,7 @@ import {
   Loaded,
   SearchBox,
   Table,
+  Visible,
   type Column,
 } from '../../components';
 import { formatLabel, NONE, sentence } from '../../lib/format';
@@ -32,7 +33,9 @@ function Value({ name, value }: { name: string; value: string | null }) {
   const hint = readable(name, value);
   return (
     <>
-      <code className="exact">{value === '' ? '""' : (value ?? NONE)}</code>
+      <code className="exact">
+        <Visible text={value === '' ? '""' : (value ?? NONE)} />
+      </code>
       {hint && <span className="muted nowrap"> ({hint})</span>}
     </>
   );

@@ -3,10 +3,10 @@ import { formatBytes, formatDuration } from '../../lib/format';
 
 /** A duration or size in a readable unit, or null if that would add nothing. */
 export function readable(name: string, value: string | null): string | null {
+  if (value === '9223372036854775807') return 'unlimited';
   const unit = /\.(ms|bytes)$/.exec(name)?.[1];
   if (!unit || value === null || !/^-?\d+$/.test(value)) return null;
-  const isUnlimited = value === '-1' && name.includes('retention');
-  if (isUnlimited || value === '9223372036854775807') return 'unlimited';
+  if (value === '-1' && name.includes('retention')) return 'unlimited';
   if (Number(value) < 1024 && !(unit === 'ms' && Number(value) >= 1000)) return null;
   return (unit === 'ms' ? formatDuration : formatBytes)(Number(value));
 }
@@ -14,10 +14,8 @@ export function readable(name: string, value: string | null): string | null {
 /** Reads NAME=VALUE lines; blank lines and # comments are skipped. */
 export function parseConfigs(text: string): Record<string, string> {
   const configs = new Map<string, string>();
-  for (const [index, line] of text
-    .split('\n')
-    .map((each) => each.trim())
-    .entries()) {
+  const lines = text.split('\n').map((each) => each.trim());
+  for (const [index, line] of lines.entries()) {
     if (!line || line.startsWith('#')) continue;
     const at = line.indexOf('=');
     if (at < 1) throw new Error(`line ${index + 1} of the configs is not NAME=VALUE`);

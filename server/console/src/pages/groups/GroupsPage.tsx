@@ -18,7 +18,7 @@ export function GroupsPage() {
       <div className="toolbar">
         <SearchBox label="Search groups" value={q} onChange={setQ} />
       </div>
-      <GroupTable params={{ q: q || null }} empty={empty} />
+      <GroupTable params={{ q: q.trim() || null }} empty={empty} />
     </>
   );
 }

@@ -1,14 +1,22 @@
-// Moves a group's committed offsets. The preview follows the form, and must be current before a reset.
+// Moves a group's committed offsets. A reset commits exactly the targets that the preview shows.
 import { useQuery } from '@tanstack/react-query';
 import { useState } from 'react';
 import { api, path } from '../../api/client';
 import type { Group, OffsetChange, OffsetChanges, OffsetReset } from '../../api/types';
-import { Alert, ConfirmByName, Empty, Field, Loaded, LocalTable } from '../../components';
-import type { Column } from '../../components';
+import {
+  Alert,
+  ConfirmByName,
+  Empty,
+  Field,
+  Loaded,
+  LocalTable,
+  PartitionPicker,
+  type Column,
+} from '../../components';
 import { formatNumber, NONE } from '../../lib/format';
-import { fromLocalInput } from '../records/format/time';
+import { fromLocalInput } from '../../lib/time';
 
-const TARGETS: Record<OffsetReset['to'], string> = {
+const TARGETS = {
   earliest: 'Earliest offset',
   latest: 'Latest offset',
   timestamp: 'A time',
@@ -45,7 +53,7 @@ const COLUMNS: Column<OffsetChange>[] = [
 ];
 
 interface Draft {
-  to: OffsetReset['to'];
+  to: keyof typeof TARGETS;
   value: string;
   topic: string;
   partition: string;
@@ -78,10 +86,21 @@ export function ResetDialog({ group, onClose }: { group: Group; onClose: () => v
     queryKey: [url, request, isActive],
     queryFn: () => api.post<OffsetChanges>(`${url}/preview`, request),
     enabled: request !== null,
+    refetchOnWindowFocus: false,
     gcTime: 0,
   });
+  const reset = () => {
+    const offsets = preview.data?.changes.map(({ topic, partition, target }) => ({
+      topic,
+      partition,
+      offset: target,
+    }));
+    return api.post(`${url}/reset`, { to: 'offsets', offsets } satisfies OffsetReset);
+  };
   const topics = [...new Set(group.offsets.map(({ topic }) => topic))];
-  const partitions = group.offsets.filter(({ topic }) => topic === draft.topic);
+  const partitions = group.offsets
+    .filter(({ topic }) => topic === draft.topic)
+    .map(({ partition }) => partition);
   const { label, ...input } =
     draft.to === 'earliest' || draft.to === 'latest' ? { label: null } : INPUTS[draft.to];
   return (
@@ -92,7 +111,7 @@ export function ResetDialog({ group, onClose }: { group: Group; onClose: () => v
       submit="Reset offsets"
       success="Offsets reset"
       disabled={isActive || !preview.isSuccess || preview.data.changes.length === 0}
-      action={() => api.post<OffsetChanges>(`${url}/reset`, request)}
+      action={reset}
       onClose={onClose}
     >
       {isActive && (
@@ -111,16 +130,12 @@ export function ResetDialog({ group, onClose }: { group: Group; onClose: () => v
           </select>
         </Field>
         <Field label="Partition">
-          <select
+          <PartitionPicker
+            partitions={partitions}
             disabled={!draft.topic}
             value={draft.partition}
-            onChange={(event) => edit({ partition: event.target.value })}
-          >
-            <option value="">All partitions</option>
-            {partitions.map(({ partition }) => (
-              <option key={partition}>{partition}</option>
-            ))}
-          </select>
+            onChange={(partition) => edit({ partition })}
+          />
         </Field>
         <Field label="Reset to">
           <select

@@ -1,5 +1,5 @@
 // The verdict of `jangbu cluster health`, with the reason and remedy of each finding.
-import { useApi } from '../../api/hooks';
+import { currentData, useApi } from '../../api/hooks';
 import type { Health, HealthFinding, HealthStatus } from '../../api/types';
 import { Badge, Card, Icon, Loaded, type IconName, type Tone } from '../../components';
 import { formatLabel, formatNumber, plural, sentence } from '../../lib/format';
@@ -73,7 +73,7 @@ function Verdict({ health }: { health: Health }) {
 export function HealthCard() {
   const query = useApi<Health>('/cluster/health');
   return (
-    <Card flush>
+    <Card flush title={query.isError && !currentData(query) ? 'Health' : undefined}>
       <Loaded query={query}>{(health) => <Verdict health={health} />}</Loaded>
     </Card>
   );

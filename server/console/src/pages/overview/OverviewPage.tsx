@@ -36,7 +36,7 @@ const REASSIGNMENT: Column<Reassignment>[] = [
 ];
 
 function Reassignments() {
-  const paged = usePaged<Reassignment>('/reassignments');
+  const paged = usePaged<Reassignment>('/reassignments', {});
   return (
     <Card title="Reassignments" flush>
       <PagedTable
@@ -54,7 +54,7 @@ export function OverviewPage() {
   const cluster = useApi<Cluster>('/cluster').data;
   const degraded = cluster && cluster.live_brokers < cluster.brokers;
   return (
-    <>
+    <div className="stack compact">
       <PageHeader
         title="Overview"
         description={
@@ -82,6 +82,6 @@ export function OverviewPage() {
         <BrokerTable />
       </Card>
       <Reassignments />
-    </>
+    </div>
   );
 }

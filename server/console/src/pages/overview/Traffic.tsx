@@ -21,6 +21,7 @@ function Charts({ samples }: { samples: Sample[] }) {
     <div className="grid">
       <Chart
         label="Throughput"
+        titled
         times={times}
         binary
         format={(value) => `${formatBytes(value)}/s`}
@@ -28,15 +29,17 @@ function Charts({ samples }: { samples: Sample[] }) {
       />
       <Chart
         label="Records produced"
+        titled
         times={times}
         format={(value) => `${formatCompact(value)}/s`}
-        lines={[line('Records in', 'records_in_per_second')]}
+        lines={[line('In', 'records_in_per_second')]}
       />
       <Chart
         label="Produce latency"
+        titled
         times={times}
         format={formatDuration}
-        lines={[line('Produce p50', 'produce_p50_ms'), line('p99', 'produce_p99_ms')]}
+        lines={[line('p50', 'produce_p50_ms'), line('p99', 'produce_p99_ms')]}
       />
     </div>
   );
@@ -48,7 +51,7 @@ export function Traffic() {
   const query = useApi<Series>('/cluster/metrics', { window_ms: Number(minutes) * 60_000 });
   return (
     <Card
-      title="Throughput and latency"
+      title="Traffic"
       actions={
         <Segmented label="Time range" options={WINDOWS} value={minutes} onChange={setMinutes} />
       }

@@ -1,12 +1,12 @@
 // Pages of records: the newest first, or forwards from the start, an offset or a time.
-import { useState } from 'react';
 import type { Params } from '../../api/client';
 import type { Records } from '../../api/types';
 import { Button, Card, Empty, Loaded, Warnings } from '../../components';
+import { useDraft } from '../../lib/draft';
 import { plural } from '../../lib/format';
+import { fromLocalInput, toLocalInput } from '../../lib/time';
 import { useUrlParams } from '../../lib/url';
 import { PREVIEW_BYTES, useRecords, type Scope } from './api';
-import { fromLocalInput, toLocalInput } from './format/time';
 import { RecordTable } from './RecordTable';
 
 const PAGE_RECORDS = 50;
@@ -19,14 +19,11 @@ function kindOf({ from, offset, timestamp }: Start): string {
 }
 
 function StartForm({ start, onChange }: { start: Start; onChange: (start: Params) => void }) {
-  const initial = {
-    source: JSON.stringify(start),
+  const [draft, edit] = useDraft({
     kind: kindOf(start),
     offset: start.offset ?? '',
     time: toLocalInput(start.timestamp),
-  };
-  const [draft, setDraft] = useState(initial);
-  if (draft.source !== initial.source) setDraft(initial);
+  });
   const apply = (kind: string) =>
     onChange({
       from: kind === 'earliest' ? kind : null,
@@ -46,7 +43,7 @@ function StartForm({ start, onChange }: { start: Start; onChange: (start: Params
         aria-label="Start"
         value={draft.kind}
         onChange={({ target: { value } }) => {
-          setDraft({ ...draft, kind: value });
+          edit({ kind: value });
           if (!needsValue(value)) apply(value);
         }}
       >
@@ -64,7 +61,7 @@ function StartForm({ start, onChange }: { start: Start; onChange: (start: Params
           max={Number.MAX_SAFE_INTEGER}
           required
           value={draft.offset}
-          onChange={(event) => setDraft({ ...draft, offset: event.target.value })}
+          onChange={(event) => edit({ offset: event.target.value })}
         />
       )}
       {draft.kind === 'timestamp' && (
@@ -74,7 +71,7 @@ function StartForm({ start, onChange }: { start: Start; onChange: (start: Params
           step={1}
           required
           value={draft.time}
-          onChange={(event) => setDraft({ ...draft, time: event.target.value })}
+          onChange={(event) => edit({ time: event.target.value })}
         />
       )}
       {needsValue(draft.kind) && <Button type="submit">Go</Button>}
@@ -100,10 +97,8 @@ export function Browse({ scope }: { scope: Scope }) {
     timestamp: params.get('timestamp'),
   };
   const kind = kindOf(start);
-  const list = JSON.stringify([scope, start]);
-  const [position, setPosition] = useState({ list, cursor: '' });
-  if (position.list !== list) setPosition({ list, cursor: '' });
-  const cursor = position.list === list ? position.cursor : '';
+  const cursor = params.get('cursor');
+  const move = (changes: Params) => update({ cursor: null, ...changes }, { push: true });
   const first = kind === 'newest' ? { last: PAGE_RECORDS } : { ...start, limit: PAGE_RECORDS };
   const query = useRecords<Records>(scope.topic, 'records', {
     ...scope.params,
@@ -113,20 +108,16 @@ export function Browse({ scope }: { scope: Scope }) {
   const page = query.data;
   // The buttons stay enabled while a page loads, so that they keep the focus.
   const pager = (label: string, to: string | null | undefined) => (
-    <Button
-      small
-      disabled={!to && !query.isPending}
-      onClick={() => to && setPosition({ list, cursor: to })}
-    >
+    <Button small disabled={!to && !query.isPending} onClick={() => to && move({ cursor: to })}>
       {label}
     </Button>
   );
-  const refresh = () => (cursor ? setPosition({ list, cursor: '' }) : void query.refetch());
+  const refresh = () => (cursor ? move({}) : void query.refetch());
   const isWhole = !cursor && (kind === 'newest' || kind === 'earliest');
   return (
     <Card flush>
       <div className="records-bar">
-        <StartForm start={start} onChange={(next) => update(next, { push: true })} />
+        <StartForm start={start} onChange={move} />
         <div className="row">
           <span className="muted" role="status">
             {page && plural(page.records.length, 'record')}

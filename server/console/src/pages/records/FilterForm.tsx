@@ -1,15 +1,17 @@
 // The CEL filter of a tail or a search, which is kept in the URL.
-import { useRef, useState } from 'react';
+import { useRef } from 'react';
 import { Button, Field } from '../../components';
+import { useDraft } from '../../lib/draft';
+import { fromLocalInput, toLocalInput } from '../../lib/time';
 import { useUrlParams } from '../../lib/url';
-import { fromLocalInput, toLocalInput } from './format/time';
 
 const EXAMPLES = [
   'value.status == "failed"',
   'value.total > 100 && has(value.coupon)',
   'value.items.exists(i, i.sku == "tea")',
-  'value_text.contains("timeout")',
-  'key_text.matches("^user-[0-9]+$")',
+  'value.contains("timeout")',
+  'key.startsWith("eu-")',
+  'timestamp > "2026-01-31"',
   'headers["source"] == "web"',
   'value == null',
 ];
@@ -30,13 +32,11 @@ export function FilterForm({ submit, isSearch, onRepeat }: Props) {
     since: toLocalInput(params.get('since')),
     until: toLocalInput(params.get('until')),
   };
-  const source = JSON.stringify(applied);
-  const [draft, setDraft] = useState({ source, ...applied });
-  if (draft.source !== source) setDraft({ source, ...applied });
+  const [draft, edit] = useDraft(applied);
   const apply = () => {
     const { since, until } = draft;
     const where = draft.where.trim();
-    if (JSON.stringify({ where, since, until }) === source) onRepeat();
+    if (JSON.stringify({ where, since, until }) === JSON.stringify(applied)) onRepeat();
     else {
       const range = { since: fromLocalInput(since), until: fromLocalInput(until) };
       update({ where: where || null, ...range }, { push: true });
@@ -48,7 +48,7 @@ export function FilterForm({ submit, isSearch, onRepeat }: Props) {
         type="datetime-local"
         step={1}
         value={draft[name]}
-        onChange={(event) => setDraft({ ...draft, [name]: event.target.value })}
+        onChange={(event) => edit({ [name]: event.target.value })}
       />
     </Field>
   );
@@ -70,7 +70,7 @@ export function FilterForm({ submit, isSearch, onRepeat }: Props) {
             spellCheck={false}
             autoCapitalize="none"
             value={draft.where}
-            onChange={(event) => setDraft({ ...draft, where: event.target.value })}
+            onChange={(event) => edit({ where: event.target.value })}
           />
         </Field>
         {isSearch && time('since', 'From')}
@@ -93,7 +93,7 @@ export function FilterForm({ submit, isSearch, onRepeat }: Props) {
               key={where}
               small
               onClick={() => {
-                setDraft({ ...draft, where });
+                edit({ where });
                 input.current?.focus();
               }}
             >

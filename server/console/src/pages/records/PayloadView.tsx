@@ -1,14 +1,13 @@
 // A key or a value in full: decoded, as text, in hexadecimal or in Base64.
 import { useMemo, useState } from 'react';
 import type { Payload } from '../../api/types';
-import { Alert, Badge, Button, CopyButton, Segmented } from '../../components';
+import { Alert, Badge, Button, Code, CopyButton, Segmented, Visible } from '../../components';
 import { formatBytes } from '../../lib/format';
+import { decodeBase64, hexBytes, hexDump } from '../../lib/syntax/hex';
+import { formatJson } from '../../lib/syntax/json';
+import { textOf, type Token } from '../../lib/syntax/token';
+import { formatXml } from '../../lib/syntax/xml';
 import { payloadText, syntaxOf } from './api';
-import { Code } from './Code';
-import { decodeBase64, hexDump } from './format/hex';
-import { formatJson } from './format/json';
-import { textOf, type Token } from './format/token';
-import { formatXml } from './format/xml';
 
 /** Bounds what is drawn. Copy and download take the whole payload. */
 const CHARACTERS_MAX = 100_000;
@@ -39,7 +38,7 @@ function render(payload: Payload, view: View): { tokens: Token[]; copy: string; 
     const bytes = decodeBase64(base64);
     const width = window.matchMedia('(max-width: 760px)').matches ? 8 : 16;
     const text = hexDump(bytes.subarray(0, HEX_BYTES_MAX), width);
-    const copy = Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('');
+    const copy = hexBytes(bytes, '');
     return { tokens: [{ kind: 'plain', text }], copy, isCut: bytes.length > HEX_BYTES_MAX };
   }
   const asText = () => new TextDecoder('utf-8', { ignoreBOM: true }).decode(decodeBase64(base64));
@@ -100,7 +99,11 @@ export function PayloadView({ label, payload, fileName }: Props) {
           />
         </div>
       </div>
-      {payload.error && <Alert tone="warning">Not decoded: {payload.error}</Alert>}
+      {payload.error && (
+        <Alert tone="warning">
+          Not decoded: <Visible text={payload.error} />
+        </Alert>
+      )}
       <Code label={label} tokens={tokens} nowrap={view === 'hex'} />
       {view === 'text' && copy.endsWith('\n') && <p className="hint">Ends with a line break.</p>}
       {isCut && <p className="hint">Only the start is shown. Copy or download it for the rest.</p>}

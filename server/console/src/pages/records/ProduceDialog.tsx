@@ -3,7 +3,7 @@ import { useState } from 'react';
 import { api, path } from '../../api/client';
 import type { NewPayload, NewRecord, Produced, TopicSummary } from '../../api/types';
 import { Button, Field, FormDialog, toast } from '../../components';
-import { jsonError } from './format/json';
+import { jsonError } from '../../lib/syntax/json';
 
 interface Draft {
   format: NewPayload['format'] | 'null';

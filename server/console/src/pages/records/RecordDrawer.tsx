@@ -1,13 +1,21 @@
 // One record in full. It is read by its position, so that a link to it works from anywhere.
 import { Link } from 'react-router';
 import type { HeaderView, Payload, Records, RecordView } from '../../api/types';
-import { Alert, CopyButton, Details, Dialog, Empty, Loaded, LocalTable } from '../../components';
-import type { Column } from '../../components';
+import {
+  CopyButton,
+  Details,
+  Dialog,
+  Empty,
+  Loaded,
+  LocalTable,
+  Visible,
+  Warnings,
+  type Column,
+} from '../../components';
 import { formatTime } from '../../lib/format';
+import { decodeBase64, hexBytes } from '../../lib/syntax/hex';
 import { links } from '../../lib/url';
 import { payloadText, recordId, syntaxOf, useRecords, type Scope } from './api';
-import { Visible } from './Code';
-import { decodeBase64, hexBytes } from './format/hex';
 import { PayloadView } from './PayloadView';
 
 const HEADER_CHARACTERS_MAX = 2000;
@@ -128,7 +136,7 @@ export function RecordDrawer(props: { scope: Scope; id: string; onClose: () => v
             <RecordDetails scope={scope} record={record} />
           ) : (
             <>
-              {warnings.length > 0 && <Alert tone="warning">{warnings.join('; ')}</Alert>}
+              <Warnings warnings={warnings} />
               <Empty icon="search" title="No record at this offset">
                 Retention or compaction may have removed it, or it is not committed.
               </Empty>

@@ -3,13 +3,12 @@ import { memo, type ReactNode } from 'react';
 import { Link, useSearchParams } from 'react-router';
 import { withParams } from '../../api/client';
 import type { Payload, RecordView } from '../../api/types';
-import { Table, type Column } from '../../components';
+import { Table, Tokens, type Column } from '../../components';
 import { formatTime } from '../../lib/format';
+import { decodeBase64, hexBytes } from '../../lib/syntax/hex';
+import { formatJson } from '../../lib/syntax/json';
+import type { Token } from '../../lib/syntax/token';
 import { payloadText, PREVIEW_BYTES, recordId, syntaxOf } from './api';
-import { Tokens } from './Code';
-import { decodeBase64, hexBytes } from './format/hex';
-import { formatJson } from './format/json';
-import type { Token } from './format/token';
 
 function previewOf(payload: Payload): Token[] {
   const syntax = syntaxOf(payload);

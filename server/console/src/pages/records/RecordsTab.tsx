@@ -1,11 +1,11 @@
 // A topic's records: the choice of view, and what the views share.
 import { useState } from 'react';
-import { path } from '../../api/client';
-import { useApi } from '../../api/hooks';
+import { useOutletContext } from 'react-router';
+import type { Params } from '../../api/client';
 import { useSession } from '../../api/session';
 import type { TopicSummary } from '../../api/types';
-import { Button, Checkbox, Loaded, Segmented } from '../../components';
-import { useName, useUrlParams } from '../../lib/url';
+import { Button, Checkbox, PartitionPicker, Segmented } from '../../components';
+import { useUrlParams } from '../../lib/url';
 import type { Scope } from './api';
 import { Browse } from './Browse';
 import { KeyLookup } from './KeyLookup';
@@ -22,7 +22,8 @@ const VIEWS = [
   { value: 'key', label: 'Key' },
 ] as const;
 
-function Records({ topic }: { topic: TopicSummary }) {
+export function RecordsTab() {
+  const topic = useOutletContext<TopicSummary>();
   const [params, update] = useUrlParams();
   const [isProducing, setProducing] = useState(false);
   const canProduce = !useSession().read_only && !topic.internal;
@@ -31,8 +32,8 @@ function Records({ topic }: { topic: TopicSummary }) {
   const record = params.get('record');
   const isolation = params.get('isolation') === 'read_uncommitted' ? 'read_uncommitted' : null;
   const scope: Scope = { topic: topic.name, params: { partition, isolation } };
-  const partitions = Array.from({ length: topic.partitions }, (_, index) => String(index));
-  if (partition && !partitions.includes(partition)) partitions.push(partition);
+  const partitions = Array.from({ length: topic.partitions }, (_, index) => index);
+  const change = (changes: Params) => update({ ...changes, cursor: null }, { push: true });
   return (
     <>
       <div className="toolbar records-toolbar">
@@ -40,25 +41,18 @@ function Records({ topic }: { topic: TopicSummary }) {
           label="View"
           options={VIEWS}
           value={view}
-          onChange={(next) => update({ view: next === 'browse' ? null : next }, { push: true })}
+          onChange={(next) => change({ view: next === 'browse' ? null : next })}
         />
-        <select
-          aria-label="Partition"
+        <PartitionPicker
+          partitions={partitions}
           value={partition ?? ''}
-          onChange={(event) => update({ partition: event.target.value || null })}
-        >
-          <option value="">All partitions</option>
-          {partitions.map((each) => (
-            <option key={each} value={each}>
-              Partition {each}
-            </option>
-          ))}
-        </select>
+          onChange={(next) => change({ partition: next || null })}
+        />
         {view !== 'key' && (
           <Checkbox
             label="Include uncommitted"
             value={isolation !== null}
-            onChange={(on) => update({ isolation: on ? 'read_uncommitted' : null })}
+            onChange={(on) => change({ isolation: on ? 'read_uncommitted' : null })}
           />
         )}
         {canProduce && (
@@ -87,9 +81,4 @@ function Records({ topic }: { topic: TopicSummary }) {
       {isProducing && <ProduceDialog topic={topic} onClose={() => setProducing(false)} />}
     </>
   );
-}
-
-export function RecordsTab() {
-  const topic = useApi<TopicSummary>(path`/topics/${useName()}`, {}, { refresh: false });
-  return <Loaded query={topic}>{(data) => <Records key={data.id} topic={data} />}</Loaded>;
 }

@@ -1,6 +1,6 @@
 // What went wrong in a tail or a search.
 import { ApiError } from '../../api/client';
-import { Alert, InlineError, Warnings } from '../../components';
+import { Alert, InlineError, Visible, Warnings } from '../../components';
 import { plural, sentence } from '../../lib/format';
 import type { StreamState } from './stream';
 
@@ -17,7 +17,7 @@ export function StreamNotices({ state }: { state: StreamState }) {
       {progress && progress.errors > 0 && (
         <Alert tone="warning">
           The filter failed on {plural(progress.errors, 'record')}. First error:{' '}
-          {progress.first_error}
+          <Visible text={progress.first_error ?? ''} />
         </Alert>
       )}
     </>

@@ -20,7 +20,7 @@ const STATUSES: Record<StreamState['status'], [string, Tone]> = {
 };
 
 function TailResults({ url, onRestart }: { url: string; onRestart: () => void }) {
-  const { state, start, stop } = useStream(url);
+  const { state, start, stop } = useStream(url, { onlyVisible: true });
   const [label, tone] = STATUSES[state.status];
   const running = isRunning(state);
   const empty = running ? (

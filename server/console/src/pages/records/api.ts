@@ -2,7 +2,7 @@
 import { useQuery } from '@tanstack/react-query';
 import { path, send, type Params } from '../../api/client';
 import type { Payload, RecordView } from '../../api/types';
-import { parseKeepingSource } from './format/json';
+import { parseKeepingSource } from '../../lib/syntax/json';
 
 /** Lists show only the start of a payload. */
 export const PREVIEW_BYTES = 300;

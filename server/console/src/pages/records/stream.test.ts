@@ -83,3 +83,15 @@ test('only the last records are kept', async () => {
   expect(stream.snapshot().count).toBe(count);
   expect(stream.snapshot().records[0]?.offset).toBe(7);
 });
+
+test('waking resumes a suspended stream, but not a stopped one', async () => {
+  const { stream, resumed } = serve(record(0), record(1));
+  await reaches(stream, 'reconnecting');
+  stream.suspend();
+  await vi.runAllTimersAsync();
+  expect(resumed).toEqual([null]);
+  stream.wake();
+  stream.stop();
+  stream.wake();
+  expect(resumed).toEqual([null, 'r0']);
+});

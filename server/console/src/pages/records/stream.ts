@@ -87,6 +87,15 @@ export class RecordStream {
     this.publish({ status: 'stopped' });
   };
 
+  /** Gives up the connection of a running stream until `wake`. */
+  suspend() {
+    this.controller.abort();
+  }
+
+  wake() {
+    if (isRunning(this.state) && this.controller.signal.aborted) this.start();
+  }
+
   private publish(changes: Partial<StreamState> = {}) {
     clearTimeout(this.timer);
     this.timer = undefined;
@@ -95,7 +104,7 @@ export class RecordStream {
   }
 
   private async run(signal: AbortSignal) {
-    do {
+    for (;;) {
       let error: unknown = null;
       try {
         if (await this.read(signal)) return;
@@ -107,11 +116,12 @@ export class RecordStream {
       this.publish({ status: retries ? 'reconnecting' : 'failed', error });
       if (!retries) return;
       await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
-    } while (signal === this.controller.signal && isRunning(this.state));
+    }
   }
 
   /** One request. True if the server ended the stream on purpose. */
   private async read(signal: AbortSignal): Promise<boolean> {
+    signal.throwIfAborted();
     const headers = this.lastId === null ? undefined : { 'Last-Event-ID': this.lastId };
     const response = await send('GET', this.url, { signal, headers });
     signal.throwIfAborted();
@@ -159,13 +169,23 @@ export class RecordStream {
   }
 }
 
-/** Streams `url` while the component is mounted. For another URL, give the component another key. */
-export function useStream(url: string) {
+/**
+ * Streams `url` while the component is mounted. For another URL, give the component another key.
+ *
+ * A browser has six connections to a node for all its tabs, so an endless stream needs `onlyVisible`.
+ */
+export function useStream(url: string, { onlyVisible = false } = {}) {
   const [stream] = useState(() => new RecordStream(url));
   useEffect(() => {
+    const follow = () => (onlyVisible && document.hidden ? stream.suspend() : stream.wake());
     stream.start();
-    return stream.stop;
-  }, [stream]);
+    follow();
+    document.addEventListener('visibilitychange', follow);
+    return () => {
+      document.removeEventListener('visibilitychange', follow);
+      stream.stop();
+    };
+  }, [stream, onlyVisible]);
   const state = useSyncExternalStore(stream.subscribe, stream.snapshot);
   return { state, start: stream.start, stop: stream.stop };
 }

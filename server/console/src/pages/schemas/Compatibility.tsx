@@ -1,9 +1,9 @@
 // The compatibility level of a subject or of the whole registry.
 import { useState } from 'react';
-import { ApiError, path, registry } from '../../api/client';
+import { path, registry } from '../../api/client';
 import { useSession } from '../../api/session';
 import { Badge, Button, Field, FormDialog } from '../../components';
-import { useRegistry } from './api';
+import { unless, useRegistry } from './api';
 
 const LEVELS: Record<string, string> = {
   BACKWARD: 'A new schema must read data written with the latest version.',
@@ -14,6 +14,8 @@ const LEVELS: Record<string, string> = {
   FULL_TRANSITIVE: 'A new schema and every version must read the data of each other.',
   NONE: 'Any change is accepted.',
 };
+
+const NO_OWN_CONFIG = ['40401', '40408'];
 
 interface Config {
   compatibilityLevel?: string;
@@ -28,11 +30,7 @@ interface DialogProps {
 
 function LevelDialog({ url, level, canInherit, onClose }: DialogProps) {
   const [chosen, setChosen] = useState(level);
-  const inherit = () =>
-    registry.delete(url).catch((error: unknown) => {
-      // The subject already has no config of its own.
-      if (!(error instanceof ApiError && error.status === 404)) throw error;
-    });
+  const inherit = () => registry.delete(url).catch(unless(...NO_OWN_CONFIG));
   return (
     <FormDialog
       title="Compatibility level"

@@ -4,10 +4,19 @@ import { useState } from 'react';
 import { useNavigate } from 'react-router';
 import { path, registry } from '../../api/client';
 import { useSession } from '../../api/session';
-import { Alert, Button, Dialog, Field, FormDialog, InlineError, toast } from '../../components';
+import {
+  Alert,
+  Button,
+  Dialog,
+  Field,
+  FormDialog,
+  InlineError,
+  toast,
+  Visible,
+} from '../../components';
+import { jsonError } from '../../lib/syntax/json';
+import { textOf } from '../../lib/syntax/token';
 import { links } from '../../lib/url';
-import { jsonError } from '../records/format/json';
-import { textOf } from '../records/format/token';
 import {
   formatSchema,
   TYPES,
@@ -29,7 +38,9 @@ function VerdictAlert({ verdict }: { verdict: Verdict }) {
       <b>The schema is not compatible.</b>
       <ul className="schema-reasons">
         {verdict.messages?.map((message, index) => (
-          <li key={index}>{message}</li>
+          <li key={index}>
+            <Visible text={message} />
+          </li>
         ))}
       </ul>
     </Alert>

@@ -1,9 +1,8 @@
 // The changes between two versions of a subject.
 import { useMemo } from 'react';
-import { Empty, Loaded } from '../../components';
+import { Empty, Loaded, Tokens } from '../../components';
 import { plural } from '../../lib/format';
-import { Tokens } from '../records/Code';
-import { textOf } from '../records/format/token';
+import { textOf } from '../../lib/syntax/token';
 import { formatSchema, useVersion, type Version } from './api';
 import { diffLines, type DiffLine } from './diff';
 

@@ -1,62 +1,42 @@
 // One subject: a version's schema, or its differences from another version.
 import { useState } from 'react';
-import { Link, useNavigate } from 'react-router';
-import { ApiError, path, registry, withParams } from '../../api/client';
+import { Link } from 'react-router';
+import { path, withParams } from '../../api/client';
+import { currentData } from '../../api/hooks';
 import { useSession } from '../../api/session';
-import { Badge, Button, Card, Checkbox, ConfirmByName, CopyButton } from '../../components';
-import { Details, Loaded, PageHeader } from '../../components';
+import {
+  Badge,
+  Button,
+  Card,
+  Code,
+  CopyButton,
+  Details,
+  Loaded,
+  PageHeader,
+  Visible,
+} from '../../components';
 import { links, useName, useUrlParams } from '../../lib/url';
-import { Code, Visible } from '../records/Code';
-import { formatSchema, TYPES, useRegistry, useVersion, type Version } from './api';
+import { formatSchema, TYPES, useListing, useVersion, type Listed, type Version } from './api';
 import { Compatibility } from './Compatibility';
+import { DeleteDialog, type Deletion } from './DeleteDialog';
 import { SchemaDialog } from './SchemaDialog';
 import { SchemaDiff } from './SchemaDiff';
 import './schemas.css';
 
-const ALREADY_SOFT_DELETED = ['40404', '40406'];
+const PARENT = { label: 'Schemas', to: links.schemas };
+const DELETED = <Badge tone="warning">Deleted</Badge>;
 
-interface DeleteProps {
-  subject: string;
-  /** Without one, all versions are deleted. */
-  version?: number;
-  /** Where to go afterwards. */
-  next: string;
-  onClose: () => void;
+const latestOf = (versions: Listed<number>[]) =>
+  versions.findLast((each) => !each.isDeleted)?.value;
+
+interface VersionProps {
+  version: Version;
+  isDeleted: boolean;
+  compare: string | null;
+  onDelete?: () => void;
 }
 
-function DeleteDialog({ subject, version, next, onClose }: DeleteProps) {
-  const navigate = useNavigate();
-  const [isPermanent, setPermanent] = useState(false);
-  const url = path`/subjects/${subject}` + (version ? `/versions/${version}` : '');
-  const title = version ? `Delete version ${version}` : 'Delete subject';
-  const remove = async () => {
-    await registry.delete(url).catch((error: unknown) => {
-      if (!(error instanceof ApiError && ALREADY_SOFT_DELETED.includes(error.code))) throw error;
-    });
-    if (isPermanent) await registry.delete(url, { permanent: true });
-  };
-  return (
-    <ConfirmByName
-      title={title}
-      name={subject}
-      submit={title}
-      success={version ? 'Version deleted' : 'Subject deleted'}
-      action={remove}
-      onSuccess={() => void navigate(next)}
-      onClose={onClose}
-    >
-      <p>
-        {isPermanent
-          ? 'Records written with a removed schema can no longer be decoded, unless another subject has the same schema.'
-          : 'A deleted version is hidden, but its id still resolves, so existing records stay readable.'}
-      </p>
-      <Checkbox label="Delete permanently" value={isPermanent} onChange={setPermanent} />
-    </ConfirmByName>
-  );
-}
-
-function VersionCard(props: { version: Version; compare: string | null; onDelete?: () => void }) {
-  const { version, compare, onDelete } = props;
+function VersionCard({ version, isDeleted, compare, onDelete }: VersionProps) {
   const references = version.references?.map(({ name, subject, version }) => (
     <p key={name}>
       <Visible text={name} />:{' '}
@@ -67,6 +47,7 @@ function VersionCard(props: { version: Version; compare: string | null; onDelete
   ));
   const actions = (
     <>
+      {isDeleted && DELETED}
       <Badge>{TYPES[version.schemaType ?? 'AVRO']}</Badge>
       <Badge tone="info">Schema {version.id}</Badge>
       <CopyButton text={version.schema} label="Copy the schema" />
@@ -95,9 +76,19 @@ function VersionCard(props: { version: Version; compare: string | null; onDelete
   );
 }
 
-function VersionPicker({ versions, current }: { versions: number[]; current: string }) {
+function VersionPicker({ versions, current }: { versions: Listed<number>[]; current: string }) {
   const [params, update] = useUrlParams();
-  const newestFirst = versions.toReversed();
+  const latest = latestOf(versions);
+  const options = (prefix: string, except?: string) =>
+    versions
+      .filter(({ value }) => String(value) !== except)
+      .toReversed()
+      .map(({ value, isDeleted }) => (
+        <option key={value} value={value}>
+          {prefix} {value}
+          {isDeleted ? ' (deleted)' : value === latest && ' (latest)'}
+        </option>
+      ));
   return (
     <>
       <select
@@ -105,12 +96,7 @@ function VersionPicker({ versions, current }: { versions: number[]; current: str
         value={current}
         onChange={(event) => update({ version: event.target.value, compare: null })}
       >
-        {newestFirst.map((version, index) => (
-          <option key={version} value={version}>
-            Version {version}
-            {index === 0 && ' (latest)'}
-          </option>
-        ))}
+        {options('Version')}
       </select>
       <select
         aria-label="Compare with"
@@ -119,79 +105,78 @@ function VersionPicker({ versions, current }: { versions: number[]; current: str
         onChange={(event) => update({ compare: event.target.value || null })}
       >
         <option value="">No comparison</option>
-        {newestFirst
-          .filter((version) => String(version) !== current)
-          .map((version) => (
-            <option key={version} value={version}>
-              Compare with version {version}
-            </option>
-          ))}
+        {options('Compare with version', current)}
       </select>
     </>
   );
 }
 
-export function SubjectPage() {
-  const subject = useName();
+function Subject({ subject, versions }: { subject: string; versions: Listed<number>[] }) {
   const [params] = useUrlParams();
   const { read_only } = useSession();
   const [editing, setEditing] = useState<Version | null>(null);
-  const [deleting, setDeleting] = useState<Pick<DeleteProps, 'version' | 'next'> | null>(null);
-  const list = useRegistry<number[]>(path`/subjects/${subject}/versions`);
-  const shown = useVersion(subject, params.get('version') ?? 'latest');
-  const { data: version } = shown;
-  const actions = version && (
+  const [deleting, setDeleting] = useState<Deletion | null>(null);
+  const latest = latestOf(versions);
+  const current = params.get('version') ?? String(latest ?? versions.at(-1)?.value);
+  const isDeleted = versions.some((each) => each.isDeleted && String(each.value) === current);
+  const shown = useVersion(subject, current);
+  const next = versions.length > 1 ? links.subject(subject) : links.schemas;
+  const actions = (
     <>
       <Button
         variant="primary"
         icon={read_only ? 'check' : 'plus'}
-        onClick={() => setEditing(version)}
+        disabled={!shown.data}
+        onClick={() => setEditing(shown.data ?? null)}
       >
         {read_only ? 'Check a schema' : 'New version'}
       </Button>
       {!read_only && (
-        <Button icon="trash" onClick={() => setDeleting({ next: links.schemas })}>
-          Delete
+        <Button
+          icon="trash"
+          onClick={() => setDeleting({ isDeleted: !latest, next: links.schemas })}
+        >
+          {latest ? 'Delete' : 'Delete permanently'}
         </Button>
       )}
     </>
   );
   return (
     <>
-      <PageHeader
-        title={subject}
-        parent={{ label: 'Schemas', to: links.schemas }}
-        actions={actions}
-      />
-      <Loaded query={list}>
-        {(versions) => {
-          const next = versions.length > 1 ? links.subject(subject) : links.schemas;
-          const current = params.get('version') ?? String(version?.version ?? versions.at(-1));
-          return (
-            <>
-              <div className="toolbar">
-                <VersionPicker versions={versions} current={current} />
-                <Compatibility subject={subject} />
-              </div>
-              <Loaded query={shown}>
-                {(data) => (
-                  <VersionCard
-                    version={data}
-                    compare={params.get('compare')}
-                    onDelete={
-                      read_only ? undefined : () => setDeleting({ version: data.version, next })
-                    }
-                  />
-                )}
-              </Loaded>
-            </>
-          );
-        }}
+      <PageHeader title={subject} parent={PARENT} badges={!latest && DELETED} actions={actions} />
+      <div className="toolbar">
+        <VersionPicker versions={versions} current={current} />
+        <Compatibility subject={subject} />
+      </div>
+      <Loaded query={shown}>
+        {(data) => (
+          <VersionCard
+            version={data}
+            isDeleted={isDeleted}
+            compare={params.get('compare')}
+            onDelete={
+              read_only ? undefined : () => setDeleting({ version: data.version, isDeleted, next })
+            }
+          />
+        )}
       </Loaded>
       {editing && <SchemaDialog base={editing} onClose={() => setEditing(null)} />}
       {deleting && (
         <DeleteDialog subject={subject} {...deleting} onClose={() => setDeleting(null)} />
       )}
+    </>
+  );
+}
+
+export function SubjectPage() {
+  const subject = useName();
+  const list = useListing<number>(path`/subjects/${subject}/versions`);
+  return (
+    <>
+      {!currentData(list) && <PageHeader title={subject} parent={PARENT} />}
+      <Loaded query={list}>
+        {(versions) => <Subject subject={subject} versions={versions} />}
+      </Loaded>
     </>
   );
 }

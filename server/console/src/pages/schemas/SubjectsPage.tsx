@@ -2,33 +2,49 @@
 import { useState, type ReactNode } from 'react';
 import { Link } from 'react-router';
 import { useSession } from '../../api/session';
-import { Button, Card, Empty, Loaded, LocalTable, PageHeader, SearchBox } from '../../components';
-import type { Column } from '../../components';
+import {
+  Badge,
+  Button,
+  Card,
+  Checkbox,
+  Empty,
+  Loaded,
+  LocalTable,
+  PageHeader,
+  SearchBox,
+  Visible,
+  type Column,
+} from '../../components';
 import { NONE } from '../../lib/format';
-import { links, useUrlState } from '../../lib/url';
-import { Visible } from '../records/Code';
-import { TYPES, useRegistry, useVersion, type Version } from './api';
+import { links, useListView, useUrlState } from '../../lib/url';
+import { TYPES, useListing, useVersion, type Listed, type Version } from './api';
 import { Compatibility } from './Compatibility';
 import { SchemaDialog } from './SchemaDialog';
 import './schemas.css';
 
-function Latest({ subject, show }: { subject: string; show: (version: Version) => ReactNode }) {
-  const { data, isPending } = useVersion(subject, 'latest');
+type Subject = Listed<string>;
+
+function Latest({ subject, show }: { subject: Subject; show: (version: Version) => ReactNode }) {
+  const { data, isPending } = useVersion(subject.value, 'latest', subject.isDeleted);
   return data ? show(data) : isPending ? null : NONE;
 }
 
-const latest = (show: (version: Version) => ReactNode) => (subject: string) => (
+const latest = (show: (version: Version) => ReactNode) => (subject: Subject) => (
   <Latest subject={subject} show={show} />
 );
 
-const COLUMNS: Column<string>[] = [
+const COLUMNS: Column<Subject>[] = [
   {
     header: 'Subject',
-    value: (subject) => subject,
-    cell: (subject) => (
-      <Link className="name" to={links.subject(subject)}>
-        <Visible text={subject} />
-      </Link>
+    sort: 'name',
+    value: ({ value }) => value,
+    cell: ({ value, isDeleted }) => (
+      <div className="row">
+        <Link className="name" to={links.subject(value)}>
+          <Visible text={value} />
+        </Link>
+        {isDeleted && <Badge tone="warning">Deleted</Badge>}
+      </div>
     ),
   },
   {
@@ -43,7 +59,11 @@ const COLUMNS: Column<string>[] = [
 export function SubjectsPage() {
   const [q, setQ] = useUrlState('q');
   const [isRegistering, setRegistering] = useState(false);
-  const query = useRegistry<string[]>('/subjects');
+  const [deleted, setDeleted] = useUrlState('deleted', 'false');
+  const view = useListView();
+  const query = useListing<string>('/subjects');
+  const isShown = ({ value, isDeleted }: Subject) =>
+    (!isDeleted || deleted === 'true') && value.toLowerCase().includes(q.trim().toLowerCase());
   const register = !useSession().read_only && (
     <Button variant="primary" icon="plus" onClick={() => setRegistering(true)}>
       Register schema
@@ -62,17 +82,22 @@ export function SubjectsPage() {
       <PageHeader title="Schemas" actions={register} />
       <div className="toolbar">
         <SearchBox label="Search subjects" value={q} onChange={setQ} />
+        <Checkbox
+          label="Deleted subjects"
+          value={deleted === 'true'}
+          onChange={(on) => setDeleted(String(on))}
+        />
         <Compatibility />
       </div>
       <Card flush>
         <Loaded query={query}>
           {(subjects) => (
             <LocalTable
-              key={q}
+              view={view}
               label="Subjects"
               columns={COLUMNS}
-              rows={subjects.filter((subject) => subject.toLowerCase().includes(q.toLowerCase()))}
-              rowKey={(subject) => subject}
+              rows={subjects.filter(isShown)}
+              rowKey={({ value }) => value}
               empty={empty}
             />
           )}

@@ -1,9 +1,10 @@
 // The parts of the Schema Registry API that the pages use.
 import { useQuery } from '@tanstack/react-query';
-import { path, registry, type Params } from '../../api/client';
-import { formatJson } from '../records/format/json';
-import type { Token } from '../records/format/token';
-import { formatXml } from '../records/format/xml';
+import { ApiError, path, registry, type Params } from '../../api/client';
+import { formatJson } from '../../lib/syntax/json';
+import { formatProtobuf } from '../../lib/syntax/protobuf';
+import type { Token } from '../../lib/syntax/token';
+import { formatXml } from '../../lib/syntax/xml';
 
 export const TYPES = { AVRO: 'Avro', JSON: 'JSON Schema', PROTOBUF: 'Protobuf', XML: 'XML Schema' };
 export type SchemaType = keyof typeof TYPES;
@@ -29,6 +30,15 @@ export interface Version extends Schema {
   id: number;
 }
 
+const SUBJECT_NOT_FOUND = '40401';
+
+/** A handler for `catch` that ignores these error codes of the registry. */
+export const unless =
+  (...codes: string[]) =>
+  (error: unknown): undefined => {
+    if (!(error instanceof ApiError && codes.includes(error.code))) throw error;
+  };
+
 export function useRegistry<T>(url: string, params?: Params) {
   return useQuery<T>({
     queryKey: ['registry', url, params],
@@ -36,23 +46,28 @@ export function useRegistry<T>(url: string, params?: Params) {
   });
 }
 
-export const useVersion = (subject: string, version: number | string) =>
-  useRegistry<Version>(path`/subjects/${subject}/versions/${version}`);
+/** Also finds a soft-deleted version, unless `deleted` is false. */
+export const useVersion = (subject: string, version: number | string, deleted = true) =>
+  useRegistry<Version>(path`/subjects/${subject}/versions/${version}`, { deleted });
 
-const PROTOBUF_TOKEN =
-  /(\/\/.*|\/\*[^]*?\*\/)|("[^"\n]*")|\b(\d+)\b|\b(syntax|package|import|option|message|enum|oneof|map|repeated|optional|required|reserved|service|rpc|returns|extend)\b/g;
+export interface Listed<T> {
+  value: T;
+  isDeleted: boolean;
+}
 
-function formatProtobuf(text: string): Token[] {
-  const tokens: Token[] = [];
-  let at = 0;
-  for (const { 0: match, 1: comment, 2: string, 3: number, index } of text.matchAll(
-    PROTOBUF_TOKEN,
-  )) {
-    const kind = comment ? 'comment' : string ? 'string' : number ? 'number' : 'keyword';
-    tokens.push({ kind: 'plain', text: text.slice(at, index) }, { kind, text: match });
-    at = index + match.length;
-  }
-  return [...tokens, { kind: 'plain', text: text.slice(at) }];
+/** The subjects, or the versions of one, including those that are soft-deleted. */
+export function useListing<T>(url: string) {
+  return useQuery<Listed<T>[]>({
+    queryKey: ['registry', url, 'listing'],
+    queryFn: async ({ signal }) => {
+      const [all, live] = await Promise.all([
+        registry.get<T[]>(url, { deleted: true }, signal),
+        registry.get<T[]>(url, {}, signal).catch(unless(SUBJECT_NOT_FOUND)),
+      ]);
+      const isLive = new Set(live);
+      return all.map((value) => ({ value, isDeleted: !isLive.has(value) }));
+    },
+  });
 }
 
 /** JSON and XML get one layout, so that a diff shows no changes of whitespace. */

@@ -11,9 +11,11 @@ import {
   Details,
   Empty,
   Loaded,
+  Name,
   PagedTable,
   PageHeader,
   SearchBox,
+  Visible,
   type Column,
 } from '../../components';
 import { formatLabel } from '../../lib/format';
@@ -21,7 +23,7 @@ import { useUrlState } from '../../lib/url';
 import { CreateAcl } from './CreateAcl';
 
 const COLUMNS: Column<Acl>[] = [
-  { header: 'Principal', cell: (acl) => <span className="name">{acl.principal}</span> },
+  { header: 'Principal', cell: (acl) => <Name text={acl.principal} /> },
   {
     header: 'Operation',
     cell: (acl) => (
@@ -38,12 +40,22 @@ const COLUMNS: Column<Acl>[] = [
     cell: (acl) => (
       <span className="row">
         <span className="muted">{formatLabel(acl.resource_type)}</span>
-        <code className="exact">{acl.resource_name}</code>
+        <code className="exact">
+          <Visible text={acl.resource_name} />
+        </code>
         {acl.pattern === 'prefixed' && <Badge>Prefix</Badge>}
       </span>
     ),
   },
-  { header: 'Host', optional: true, cell: (acl) => <code>{acl.host}</code> },
+  {
+    header: 'Host',
+    optional: true,
+    cell: (acl) => (
+      <code>
+        <Visible text={acl.host} />
+      </code>
+    ),
+  },
 ];
 
 function AclList({ principal, onShowAll }: { principal: string; onShowAll: () => void }) {
@@ -70,7 +82,7 @@ function AclList({ principal, onShowAll }: { principal: string; onShowAll: () =>
         <SearchBox label="Search ACLs" value={search} onChange={setSearch} />
         {principal && (
           <>
-            <span className="name">Only {principal}</span>
+            <Name text={`Only ${principal}`} />
             <Button small icon="close" onClick={onShowAll}>
               Show all
             </Button>

@@ -14,6 +14,7 @@ import {
   Empty,
   Field,
   FormDialog,
+  Name,
   PagedTable,
   PageHeader,
   SearchBox,
@@ -26,7 +27,7 @@ const COLUMNS: Column<User>[] = [
     header: 'Name',
     cell: (user) => (
       <div className="row">
-        <span className="name">{user.name}</span>
+        <Name text={user.name} />
         {user.is_super && <Badge tone="info">Super user</Badge>}
       </div>
     ),

@@ -105,7 +105,7 @@ export function PartitionsTab() {
   const { read_only } = useSession();
   const [adding, setAdding] = useState(false);
   const url = path`/topics/${topic}/partitions`;
-  const paged = usePaged<PartitionSummary>(url);
+  const paged = usePaged<PartitionSummary>(url, {});
   const total = paged.query.data?.total;
   return (
     <Card

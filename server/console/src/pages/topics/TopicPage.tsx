@@ -2,7 +2,7 @@
 import { useState } from 'react';
 import { Outlet, useNavigate } from 'react-router';
 import { api, path } from '../../api/client';
-import { useApi } from '../../api/hooks';
+import { currentData, useApi } from '../../api/hooks';
 import { useSession } from '../../api/session';
 import type { TopicSummary } from '../../api/types';
 import { Button, ConfirmByName, Loaded, PageHeader, Tabs } from '../../components';
@@ -13,7 +13,7 @@ import { TopicBadges } from './TopicBadges';
 
 const TABS = ['records', 'partitions', 'consumers', 'configs'] as const;
 
-function summary(topic: TopicSummary): string {
+function Summary({ topic }: { topic: TopicSummary }) {
   const facts = [
     plural(topic.partitions, 'partition'),
     `replication factor ${topic.replication_factor}`,
@@ -21,7 +21,14 @@ function summary(topic: TopicSummary): string {
     topic.size_bytes !== null && formatBytes(topic.size_bytes),
     topic.cleanup_policy && `cleanup: ${topic.cleanup_policy}`,
   ];
-  return facts.filter(Boolean).join(' · ');
+  return facts.map(
+    (fact, index) =>
+      fact && (
+        <span key={index} className="fact">
+          {fact}
+        </span>
+      ),
+  );
 }
 
 export function ConfigsTab() {
@@ -35,7 +42,7 @@ export function TopicPage() {
   const [deleting, setDeleting] = useState(false);
   const url = path`/topics/${name}`;
   const query = useApi<TopicSummary>(url);
-  const topic = query.data;
+  const topic = currentData(query);
   const tabs = TABS.map((tab) => ({ label: formatLabel(tab), to: links.topic(name, tab) }));
   return (
     <>
@@ -43,7 +50,7 @@ export function TopicPage() {
         title={name}
         parent={{ label: 'Topics', to: links.topics }}
         badges={topic && <TopicBadges topic={topic} />}
-        description={topic && summary(topic)}
+        description={topic && <Summary topic={topic} />}
         actions={
           topic &&
           !topic.internal &&
@@ -55,10 +62,10 @@ export function TopicPage() {
         }
       />
       <Loaded query={query}>
-        {({ id }) => (
+        {(data) => (
           <>
             <Tabs label="Topic" tabs={tabs} />
-            <Outlet key={id} />
+            <Outlet key={data.id} context={data} />
           </>
         )}
       </Loaded>

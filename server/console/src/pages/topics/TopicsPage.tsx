@@ -14,7 +14,7 @@ import {
   type Column,
 } from '../../components';
 import { formatBytes, formatNumber, NONE, plural } from '../../lib/format';
-import { links, useSorting, useUrlState } from '../../lib/url';
+import { links, useUrlState } from '../../lib/url';
 import { CreateTopic } from './CreateTopic';
 import { TopicBadges } from './TopicBadges';
 
@@ -49,15 +49,13 @@ export function TopicsPage() {
   const [search, setSearch] = useUrlState('q');
   const [shown, setInternal] = useUrlState('internal', 'false');
   const [creating, setCreating] = useState(false);
-  const sorting = useSorting(['name', 'partitions', 'records', 'size']);
-  const { sort, order } = sorting;
   const internal = shown === 'true';
-  const paged = usePaged<TopicSummary>('/topics', {
-    q: search.trim() || null,
-    sort,
-    order,
-    internal,
-  });
+  const sorts = ['name', 'partitions', 'records', 'size'];
+  const paged = usePaged<TopicSummary>(
+    '/topics',
+    { q: search.trim() || null, internal },
+    { sorts },
+  );
   const total = paged.query.data?.total;
   const empty = search ? (
     <Empty title="No topic matches" icon="search">
@@ -97,7 +95,6 @@ export function TopicsPage() {
           label="Topics"
           columns={COLUMNS}
           rowKey={({ name }) => name}
-          sorting={sorting}
           empty={empty}
         />
       </Card>

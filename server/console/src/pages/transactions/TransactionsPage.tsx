@@ -4,12 +4,23 @@ import { api, path } from '../../api/client';
 import { usePaged } from '../../api/hooks';
 import { useSession } from '../../api/session';
 import type { Transaction } from '../../api/types';
-import { Badge, Button, Card, ConfirmByName, Details, Empty } from '../../components';
-import { PagedTable, PageHeader, SearchBox, type Column, type Tone } from '../../components';
-import { formatDuration, formatTime, NONE } from '../../lib/format';
+import {
+  Badge,
+  Button,
+  Card,
+  ConfirmByName,
+  Details,
+  Empty,
+  Name,
+  PagedTable,
+  PageHeader,
+  SearchBox,
+  type Column,
+  type Tone,
+} from '../../components';
+import { formatDuration, formatTime } from '../../lib/format';
 import { useUrlState } from '../../lib/url';
-import { TopicLinks } from '../groups/GroupTable';
-import { Visible } from '../records/Code';
+import { TopicLinks, TopicPartitions } from '../topics/TopicLinks';
 
 const TONES: Record<string, Tone> = {
   Ongoing: 'info',
@@ -23,11 +34,7 @@ const TONES: Record<string, Tone> = {
 const COLUMNS: Column<Transaction>[] = [
   {
     header: 'Transactional id',
-    cell: ({ id }) => (
-      <span className="name">
-        <Visible text={id} />
-      </span>
-    ),
+    cell: ({ id }) => <Name text={id} />,
   },
   { header: 'State', cell: ({ state }) => <Badge tone={TONES[state]}>{state}</Badge> },
   {
@@ -53,7 +60,6 @@ const COLUMNS: Column<Transaction>[] = [
 
 function AbortDialog({ transaction, onClose }: { transaction: Transaction; onClose: () => void }) {
   const { id, topics } = transaction;
-  const partitions = topics.map((each) => `${each.topic} (${each.partitions.join(', ')})`);
   return (
     <ConfirmByName
       title="Abort transaction"
@@ -70,7 +76,7 @@ function AbortDialog({ transaction, onClose }: { transaction: Transaction; onClo
       <Details
         items={[
           ['Started', formatTime(transaction.start_time_ms)],
-          ['Partitions', partitions.join(', ') || NONE],
+          ['Partitions', <TopicPartitions topics={topics} />],
         ]}
       />
     </ConfirmByName>
@@ -81,7 +87,10 @@ export function TransactionsPage() {
   const [q, setQ] = useUrlState('q');
   const [state, setState] = useUrlState('state');
   const [aborting, setAborting] = useState<Transaction | null>(null);
-  const paged = usePaged<Transaction>('/transactions', { q: q || null, state: state || null });
+  const paged = usePaged<Transaction>('/transactions', {
+    q: q.trim() || null,
+    state: state || null,
+  });
   const abort: Column<Transaction> = {
     header: 'Actions',
     actions: true,

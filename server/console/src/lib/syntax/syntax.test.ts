@@ -1,7 +1,6 @@
 import { expect, test } from 'vitest';
 import { decodeBase64, hexDump } from './hex';
 import { formatJson, parseKeepingSource } from './json';
-import { fromLocalInput, toLocalInput } from './time';
 import { textOf } from './token';
 import { formatXml } from './xml';
 
@@ -50,9 +49,4 @@ test('a hex dump has positions, bytes and ASCII', () => {
   expect(hexDump(decodeBase64('AEH/fkI='), 4)).toBe(
     '000000  00 41 ff 7e  .A.~\n000004  42           B',
   );
-});
-
-test('a time survives the round trip through an input', () => {
-  expect(fromLocalInput(toLocalInput('1700000000000'))).toBe(1_700_000_000_000);
-  expect(fromLocalInput(toLocalInput('soon'))).toBeNull();
 });

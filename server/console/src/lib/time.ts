@@ -1,4 +1,5 @@
-import { formatTime } from '../../../lib/format';
+// Times in datetime-local inputs.
+import { formatTime } from './format';
 
 /** The value of a datetime-local input for Unix milliseconds in a URL; empty if there are none. */
 export function toLocalInput(ms: string | null): string {
