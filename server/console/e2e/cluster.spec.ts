@@ -1,6 +1,7 @@
 // The overview, brokers and navigation, also while nodes die.
 import { randomBytes } from 'node:crypto';
 import { checkPage, expect, test } from './support/fixtures';
+import { field } from './support/locators';
 
 test('the overview shows health, charts and brokers', async ({ page, cluster }) => {
   await cluster.createTopic('overview', { partitions: 3 });
@@ -16,14 +17,15 @@ test('the overview shows health, charts and brokers', async ({ page, cluster }) 
 });
 
 test('the config of another broker can be changed', async ({ page }) => {
-  await page.goto('/ui/brokers');
+  await page.goto('/ui/brokers?q=log.');
   await expect(page.getByRole('table', { name: 'Cluster-wide configs' })).toBeVisible();
   await checkPage(page, 'brokers');
   await page.getByRole('link', { name: 'Broker 2' }).click();
   await expect(page.getByRole('heading', { name: 'Broker 2' })).toBeVisible();
   await page.getByLabel('Search configs').fill('log.retention.ms');
+  await expect(page).toHaveURL(/q=log.retention.ms/);
   await page.getByRole('button', { name: 'Edit log.retention.ms' }).click();
-  await page.getByLabel('Value').fill('864000000');
+  await field(page, 'Value').fill('864000000');
   await page.getByRole('button', { name: 'Save' }).click();
   await expect(page.getByRole('row', { name: /log\.retention\.ms.*10 d.*Broker/ })).toBeVisible();
   await checkPage(page, 'broker');
@@ -94,8 +96,13 @@ test('a throttled reassignment shows its progress until it ends', async ({ page,
   await throttle('1');
   await page.goto('/ui');
   const finish = async () => {
-    await expect(page.getByRole('row', { name: /moving-0/ })).toContainText(/\d%/);
-    await throttle(null);
+    try {
+      const row = page.getByRole('row', { name: /moving-0/ });
+      await expect(row).toContainText(/\d%/);
+      await expect(row.getByRole('progressbar')).toBeVisible();
+    } finally {
+      await throttle(null);
+    }
   };
   await Promise.all([
     cluster.cli('topic', 'alter', 'moving', '--replication-factor', '2'),

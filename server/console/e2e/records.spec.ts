@@ -1,7 +1,9 @@
 // Browsing, following, searching and producing records.
 import type { Page } from '@playwright/test';
+import { readFileSync } from 'node:fs';
 import type { NewPayload, NewRecord, PartitionSummary, Page as List } from '../src/api/types';
 import { checkPage, expect, test } from './support/fixtures';
+import { button, field, localTime, rows } from './support/locators';
 
 const START_MS = Math.floor(Date.now() / 60_000) * 60_000 - 3_600_000;
 
@@ -18,9 +20,7 @@ const orders = (count: number): NewRecord[] =>
     },
   }));
 
-const rows = (page: Page) => page.getByRole('table', { name: 'Records' }).locator('tbody tr');
-const button = (page: Page, name: string) => page.getByRole('button', { name, exact: true });
-const field = (page: Page, label: string) => page.getByLabel(label, { exact: true });
+const records = (page: Page) => rows(page, 'Records');
 const status = (page: Page, name: string) =>
   page.getByRole('status').getByText(name, { exact: true });
 
@@ -30,28 +30,28 @@ test('records are paged newest first, or from an offset or a time', async ({ pag
   await expect(page.getByText('No records yet')).toBeVisible();
   await cluster.produce('browse', orders(120));
   await button(page, 'Reload from the start').click();
-  await expect(rows(page)).toHaveCount(50);
-  await expect(rows(page).first()).toContainText('"id": 119,');
-  await checkPage(page, 'records');
+  await expect(records(page)).toHaveCount(50);
+  await expect(records(page).first()).toContainText('"id": 119,');
   await button(page, 'Older').click();
-  await expect(rows(page).first()).toContainText('"id": 69,');
+  await expect(records(page).first()).toContainText('"id": 69,');
+  await page.reload();
+  await expect(records(page).first()).toContainText('"id": 69,');
   await button(page, 'Newer').click();
-  await expect(rows(page).first()).toContainText('"id": 119,');
+  await expect(records(page).first()).toContainText('"id": 119,');
   await expect(button(page, 'Newer')).toBeDisabled();
 
   await field(page, 'Start').selectOption('offset');
   await field(page, 'Offset').fill('100');
   await button(page, 'Go').click();
-  await expect(rows(page)).toHaveCount(20);
+  await expect(records(page)).toHaveCount(20);
   await page.reload();
-  await expect(rows(page).first()).toContainText('"id": 100,');
+  await expect(records(page).first()).toContainText('"id": 100,');
+  await checkPage(page, 'records');
 
-  const time = new Date(START_MS + 7000);
-  const local = new Date(time.getTime() - time.getTimezoneOffset() * 60_000).toISOString();
   await field(page, 'Start').selectOption('timestamp');
-  await field(page, 'Local time').fill(local.slice(0, 19));
+  await field(page, 'Local time').fill(localTime(START_MS + 7000));
   await button(page, 'Go').click();
-  await expect(rows(page).first()).toContainText('"id": 7,');
+  await expect(records(page).first()).toContainText('"id": 7,');
 });
 
 test('a record shows its exact content, and markup stays text', async ({ page, cluster }) => {
@@ -90,6 +90,9 @@ test('a record shows its exact content, and markup stays text', async ({ page, c
   await expect(field(page, 'Value')).toHaveText(/<order id="1">\n {2}<item>tea<\/item>/);
   await page.goto('/ui/topics/detail/records?record=0-2');
   await expect(field(page, 'Value')).toHaveText('000000 ff 00 01 41 42 ...AB');
+  const download = page.waitForEvent('download');
+  await button(page, 'Download the value').click();
+  expect(readFileSync(await (await download).path(), 'hex')).toBe('ff00014142');
   await page.goto('/ui/topics/detail/records?record=0-3');
   await expect(page.getByText('null (a tombstone)')).toBeVisible();
   await page.goto('/ui/topics/detail/records?record=0-9');
@@ -104,15 +107,35 @@ test('the live view filters, and misses nothing during a pause', async ({ page, 
   await button(page, 'Apply').click();
   await opened;
   await cluster.produce('live', orders(4));
-  await expect(rows(page)).toHaveText([/"id": 3,/, /"id": 1,/]);
+  await expect(records(page)).toHaveText([/"id": 3,/, /"id": 1,/]);
   await checkPage(page, 'records-live');
   await button(page, 'Pause').click();
   await expect(status(page, 'Paused')).toBeVisible();
   await cluster.produce('live', orders(1200).slice(4));
-  await expect(rows(page)).toHaveCount(2);
+  await expect(records(page)).toHaveCount(2);
   await button(page, 'Resume').click();
   await expect(page.getByText('600 records, showing the last 500')).toBeVisible();
-  await expect(rows(page)).toHaveCount(500);
+  await expect(records(page)).toHaveCount(500);
+});
+
+test('the live view closes its stream while its tab is hidden', async ({ page, cluster }) => {
+  // A headless browser never hides a tab.
+  const hide = (value: boolean) =>
+    page.evaluate((hidden) => {
+      Object.defineProperty(document, 'hidden', { value: hidden, configurable: true });
+      document.dispatchEvent(new Event('visibilitychange'));
+    }, value);
+  await cluster.createTopic('background');
+  await page.goto('/ui/topics/background/records?view=live');
+  await expect(status(page, 'Following')).toBeVisible();
+  await cluster.produce('background', [{ value: text('visible') }]);
+  await expect(records(page)).toHaveCount(1);
+  const closed = page.waitForEvent('requestfailed', (request) => request.url().includes('/tail'));
+  await hide(true);
+  await closed;
+  await cluster.produce('background', [{ value: text('hidden') }]);
+  await hide(false);
+  await expect(records(page)).toHaveText([/hidden/, /visible/]);
 });
 
 test('the live view continues after its node has died', async ({ page, cluster }) => {
@@ -125,7 +148,7 @@ test('the live view continues after its node has died', async ({ page, cluster }
   await page.goto(`${cluster.node(2).url}/ui/topics/failover/records?view=live`);
   await expect(status(page, 'Following')).toBeVisible();
   await write('before');
-  await expect(rows(page)).toHaveCount(3);
+  await expect(records(page)).toHaveCount(3);
   await cluster.node(2).kill();
   await expect(status(page, 'Reconnecting')).toBeVisible();
   await expect(async () => {
@@ -137,7 +160,7 @@ test('the live view continues after its node has died', async ({ page, cluster }
   }).toPass();
   await write('during');
   await cluster.node(2).start();
-  await expect(rows(page)).toContainText([
+  await expect(records(page)).toContainText([
     'during',
     'during',
     'during',
@@ -145,7 +168,7 @@ test('the live view continues after its node has died', async ({ page, cluster }
     'before',
     'before',
   ]);
-  await expect(rows(page)).toHaveCount(6);
+  await expect(records(page)).toHaveCount(6);
 });
 
 test('a search can be cancelled and continued', async ({ page, cluster }) => {
@@ -167,12 +190,18 @@ test('a search can be cancelled and continued', async ({ page, cluster }) => {
   await page.unroute(search);
   await button(page, 'Continue').click();
   await expect(status(page, 'Stopped at the match limit')).toBeVisible();
-  await expect(rows(page)).toHaveCount(100);
-  await checkPage(page, 'records-search');
+  await expect(records(page)).toHaveCount(100);
   await button(page, 'Continue').click();
   await expect(status(page, 'Complete')).toBeVisible();
-  await expect(rows(page)).toHaveCount(150);
+  await expect(records(page)).toHaveCount(150);
   await expect(page.getByText('Scanned 300 of 300 offsets')).toBeVisible();
+
+  await field(page, 'From').fill(localTime(START_MS + 10_000));
+  await field(page, 'Until').fill(localTime(START_MS + 20_000));
+  await button(page, 'Run search').click();
+  await expect(page.getByText('Scanned 10 of 10 offsets')).toBeVisible();
+  await expect(records(page)).toHaveCount(5);
+  await checkPage(page, 'records-search');
 });
 
 test('a key is found with and without a key index', async ({ page, cluster }) => {
@@ -183,13 +212,32 @@ test('a key is found with and without a key index', async ({ page, cluster }) =>
   await page.goto('/ui/topics/indexed/records?view=key');
   await field(page, 'Key').fill('user-3');
   await button(page, 'Look up').click();
-  await expect(rows(page)).toHaveText([/"id": 23,/, /"id": 13,/, /"id": 3,/]);
+  await expect(records(page)).toHaveText([/"id": 23,/, /"id": 13,/, /"id": 3,/]);
   await checkPage(page, 'records-key');
+  await field(page, 'Encoding').selectOption('base64');
+  await field(page, 'Key').fill(btoa('user-5'));
+  await button(page, 'Look up').click();
+  await expect(records(page)).toHaveText([/"id": 25,/, /"id": 15,/, /"id": 5,/]);
 
   await page.goto('/ui/topics/unindexed/records?record=0-4');
   await page.getByRole('link', { name: 'History of this key' }).click();
   await expect(page.getByText('This topic has no key index')).toBeVisible();
-  await expect(rows(page)).toHaveText([/"id": 4,/, /"id": 14,/, /"id": 24,/]);
+  await expect(records(page)).toHaveText([/"id": 4,/, /"id": 14,/, /"id": 24,/]);
+});
+
+test('a key with a schema is found by its JSON', async ({ page, cluster }) => {
+  await cluster.createTopic('accounts', { configs: { 'cleanup.policy': 'compact' } });
+  await cluster.registry('POST', '/subjects/accounts-key/versions', { schema: '"long"' });
+  const keyed = (data: string): NewRecord => ({
+    key: { format: 'schema', data },
+    value: text(`account ${data}`),
+  });
+  await cluster.produce('accounts', ['7', '8'].map(keyed));
+  await page.goto('/ui/topics/accounts/records?view=key');
+  await expect(field(page, 'Encoding')).toHaveValue('schema');
+  await field(page, 'Key').fill('8');
+  await button(page, 'Look up').click();
+  await expect(records(page)).toHaveText([/account 8/]);
 });
 
 const SCHEMAS = [
@@ -216,9 +264,10 @@ for (const [format, schemaType, schema] of SCHEMAS) {
     if (schemaType === 'AVRO') await checkPage(page, 'produce');
     await field(page, 'Value').fill('{"item": "tea"}');
     await button(page, 'Produce record').click();
-    await expect(rows(page)).toHaveText([/order-1.*"item": "tea"/]);
+    await expect(records(page)).toHaveText([/order-1.*"item": "tea"/]);
     await page.getByRole('link', { name: 'Offset 0 of partition 1' }).click();
     await expect(page.getByRole('dialog').getByText(format, { exact: true })).toBeVisible();
+    await expect(field(page, 'Value')).toContainText('"item": "tea"');
     await expect(page.getByRole('table', { name: 'Headers' })).toContainText('console');
   });
 }
@@ -227,6 +276,6 @@ test('a read-only node shows records but no produce form', async ({ page, cluste
   await cluster.createTopic('view-only');
   await cluster.produce('view-only', orders(1));
   await page.goto(`${cluster.readOnlyUrl}/ui/topics/view-only/records`);
-  await expect(rows(page)).toHaveCount(1);
+  await expect(records(page)).toHaveCount(1);
   await expect(button(page, 'Produce')).toHaveCount(0);
 });

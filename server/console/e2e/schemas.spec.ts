@@ -1,8 +1,8 @@
 // The schema registry: registering, comparing, checking and deleting.
 import type { Page } from '@playwright/test';
 import { checkPage, confirmByName, expect, test } from './support/fixtures';
+import { button, field, link } from './support/locators';
 
-const button = (page: Page, name: string) => page.getByRole('button', { name, exact: true });
 const editor = (page: Page) => page.getByRole('textbox', { name: 'Schema', exact: true });
 
 const avro = (...fields: object[]) =>
@@ -70,11 +70,43 @@ test('a version and then a subject with markup in its name are deleted', async (
   await button(page, 'Delete this version').click();
   await confirmByName(page, subject);
   await expect(page.getByRole('heading', { name: 'Version 1' })).toBeVisible();
+  await expect(field(page, 'Version')).toContainText('Version 2 (deleted)');
   await button(page, 'Delete').click();
   await page.getByLabel('Delete permanently').check();
   await confirmByName(page, subject);
   await expect(page).toHaveURL('/ui/schemas');
   expect(await cluster.registry('GET', '/subjects?deleted=true')).not.toContain(subject);
+});
+
+test('a soft-deleted subject is listed on request, and purged', async ({ page, cluster }) => {
+  await cluster.registry('POST', '/subjects/retired/versions', { schema: avro() });
+  await page.goto('/ui/schemas/retired');
+  await button(page, 'Delete').click();
+  await confirmByName(page, 'retired');
+  await page.getByLabel('Search subjects').fill('retired');
+  await expect(page.getByText('No subjects match')).toBeVisible();
+  await field(page, 'Deleted subjects').check();
+  await expect(page.getByRole('row', { name: /retired Deleted Avro 1/ })).toBeVisible();
+  await link(page, 'retired').click();
+  await expect(field(page, 'Schema text')).toContainText('Payment');
+  await checkPage(page, 'subject-deleted');
+  await button(page, 'Delete permanently').click();
+  await confirmByName(page, 'retired');
+  await expect(page).toHaveURL('/ui/schemas');
+  expect(await cluster.registry('GET', '/subjects?deleted=true')).not.toContain('retired');
+});
+
+test('Protobuf and XML schemas are highlighted', async ({ page, cluster }) => {
+  const element = '<xs:element name="order" type="xs:string"/>';
+  const xml = `<xs:schema xmlns:xs="http://www.w3.org/2001/XMLSchema">${element}</xs:schema>`;
+  for (const [schemaType, schema, token] of [
+    ['PROTOBUF', 'syntax = "proto3"; message Order { string item = 1; }', 'message'],
+    ['XML', xml, '"order"'],
+  ] as const) {
+    await cluster.registry('POST', `/subjects/${schemaType}/versions`, { schemaType, schema });
+    await page.goto(`/ui/schemas/${schemaType}`);
+    await expect(field(page, 'Schema text').getByText(token, { exact: true })).toBeVisible();
+  }
 });
 
 test('a read-only node checks schemas but does not register them', async ({ page, cluster }) => {

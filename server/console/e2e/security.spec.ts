@@ -2,6 +2,8 @@
 import type { Page } from '@playwright/test';
 import { ADMIN } from './support/cluster';
 import { checkPage, confirmByName, expect, test as base } from './support/fixtures';
+import { button, field, link, rows } from './support/locators';
+import { token } from './support/oauth';
 
 const test = base.extend({ cluster: ({ secured }, run) => run(secured) });
 
@@ -84,11 +86,36 @@ test('a user sees what its ACLs allow, until its password changes', async ({ pag
   await expect(names.first()).toBeVisible();
   expect(await names.allTextContents()).toEqual(['shared']);
 
+  await link(page, 'shared').click();
+  await button(page, 'Produce').click();
+  await button(page, 'Produce record').click();
+  await expect(page.getByRole('dialog').getByRole('alert')).toContainText('authorization failed');
+  await page.goto('/ui/topics/private/records');
+  await expect(page.getByText('Not authorized', { exact: true })).toBeVisible();
+
   await page.getByRole('link', { name: 'Overview' }).click();
   await expect(page.getByText('Not authorized', { exact: true }).first()).toBeVisible();
   await expect(page.getByRole('link', { name: 'Broker 1' })).toBeVisible();
   await checkPage(page, 'overview-restricted');
 
+  await page.goto('/ui/topics/shared/records?view=live');
+  await expect(page.getByText('Following')).toBeVisible();
+  await cluster.produce('shared', [{ value: { format: 'text', data: 'secret' } }]);
+  await expect(rows(page, 'Records')).toHaveText([/secret/]);
   await cluster.api('PUT', '/users/reader', { password: 'reader-password-2' });
   await expect(page.getByRole('heading', { name: 'Log in' })).toBeVisible();
+  await expect(page.getByText('Your session has ended')).toBeVisible();
+  await logIn(page, { ...reader, password: 'reader-password-2' });
+  await expect(page.getByText('Following')).toBeVisible();
+});
+
+test('a token logs in, and the session ends with its node', async ({ page, cluster }) => {
+  await page.goto('/ui/groups');
+  await button(page, 'OAuth token').click();
+  await field(page, 'Token').fill(`${token('carol')}\n`);
+  await button(page, 'Log in').click();
+  await expect(page.getByText('carol')).toBeVisible();
+  await cluster.node(1).kill();
+  await cluster.start();
+  await expect(page.getByText('Your session has ended')).toBeVisible();
 });

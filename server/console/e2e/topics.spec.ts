@@ -1,5 +1,6 @@
 // Listing, creating, changing and deleting topics.
 import { checkPage, confirmByName, expect, test } from './support/fixtures';
+import { button, field, rows } from './support/locators';
 
 const MARKUP = '<img src=x onerror=alert(1)>';
 
@@ -7,7 +8,7 @@ test('a topic is created, extended, configured and deleted', async ({ page, clus
   await page.goto('/ui/topics');
   await page.getByRole('button', { name: 'Create topic' }).click();
   await page.getByLabel('Name', { exact: true }).fill('lifecycle');
-  await page.getByLabel('Partitions').fill('2');
+  await field(page, 'Partitions').fill('2');
   await page.getByLabel('Other configs').fill('retention.ms=3600000');
   await checkPage(page, 'topic-create');
   await page.getByRole('button', { name: 'Create', exact: true }).click();
@@ -26,7 +27,7 @@ test('a topic is created, extended, configured and deleted', async ({ page, clus
   await expect(retention).toContainText(/1 h.*Topic/);
   await checkPage(page, 'topic-configs');
   await edit.click();
-  await page.getByLabel('Value').fill(MARKUP);
+  await field(page, 'Value').fill(MARKUP);
   await page.getByRole('button', { name: 'Save' }).click();
   await expect(page.getByRole('alert')).toContainText(MARKUP);
   await checkPage(page, 'config-edit');
@@ -58,15 +59,40 @@ test('search and order of the topic list survive a reload', async ({ page, clust
   await expect(page.getByText(`No name contains “${MARKUP}”`)).toBeVisible();
 });
 
-test('a long list has pages', async ({ page, cluster }) => {
-  await cluster.createTopic('wide', { partitions: 53, replication_factor: 1 });
+test('the page of a long list is in the URL', async ({ page, cluster }) => {
+  await cluster.createTopic('wide', { partitions: 203, replication_factor: 1 });
   await page.goto('/ui/topics/wide/partitions');
-  await page.getByRole('button', { name: 'Next page' }).click();
-  await expect(page.getByText('51–53 of 53')).toBeVisible();
-  await page.getByRole('button', { name: 'Previous page' }).click();
-  await expect(page.getByText('1–50 of 53')).toBeVisible();
+  await button(page, 'Next page').click();
+  await expect(page).toHaveURL(/page=2/);
+  await page.reload();
+  await expect(rows(page, 'Partitions').first()).toHaveText(/^50Broker/);
+  await button(page, 'First page').click();
+  await expect(page.getByText('1–50 of 203')).toBeVisible();
+  await page.goto('/ui/topics/wide/partitions?page=9');
+  await expect(page).toHaveURL(/page=5/);
+  await expect(rows(page, 'Partitions')).toHaveCount(3);
+
+  await cluster.produce(
+    'wide',
+    [7, 202].map((partition) => ({ partition })),
+  );
+  await page.getByRole('link', { name: 'Records' }).click();
+  await expect(rows(page, 'Records')).toHaveCount(2);
+  await page.getByRole('spinbutton', { name: 'Partition' }).fill('202');
+  await expect(rows(page, 'Records')).toHaveText([/^202/]);
+
+  await cluster.commit('wide-reader', 'wide', Array<number>(203).fill(0));
+  await page.goto('/ui/groups/wide-reader?page=2');
+  await expect(rows(page, 'Lag by partition')).toHaveCount(50);
+  await button(page, 'Partition').click();
+  await expect(page).toHaveURL('/ui/groups/wide-reader?sort=partition&order=desc');
+  await expect(rows(page, 'Lag by partition').first()).toHaveText(/^wide202/);
+
+  await page.goto('/ui/topics/wide/partitions');
+  await expect(button(page, 'Delete topic')).toBeVisible();
   await cluster.api('DELETE', '/topics/wide');
   await expect(page.getByText('Not found', { exact: true })).toBeVisible();
+  await expect(button(page, 'Delete topic')).toBeHidden();
 });
 
 test('a read-only node offers no writes and refuses them', async ({ page, cluster }) => {

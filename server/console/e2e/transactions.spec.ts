@@ -1,5 +1,6 @@
 // An open transaction: its records, and aborting it.
 import { checkPage, confirmByName, expect, test } from './support/fixtures';
+import { rows } from './support/locators';
 
 test('an open transaction is listed and aborted', async ({ page, cluster }) => {
   const id = 'ledger/<b>1</b>';
@@ -7,6 +8,13 @@ test('an open transaction is listed and aborted', async ({ page, cluster }) => {
   await cluster.openTransaction(id, 'ledger');
   await page.goto('/ui/topics/ledger/records');
   await expect(page.getByText('No records yet')).toBeVisible();
+  await page.getByLabel('Include uncommitted').check();
+  await expect(async () => {
+    await page.getByRole('button', { name: 'Reload from the start' }).click();
+    expect(await rows(page, 'Records').allTextContents()).toContainEqual(
+      expect.stringContaining('uncommitted'),
+    );
+  }).toPass();
 
   const row = page.getByRole('row').filter({ hasText: id });
   await page.goto(`${cluster.readOnlyUrl}/ui/transactions`);

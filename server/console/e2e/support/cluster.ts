@@ -7,8 +7,11 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import type * as Api from '../../src/api/types';
 import { binary, kill, Node } from './node';
+import { oauthFlags } from './oauth';
 
 export const ADMIN = { user: 'admin', password: 'admin-password-1' };
+
+const REPLICA_CHECKS = ['quorum', 'brokers', 'offline_partitions', 'under_replicated_partitions'];
 
 const encode = encodeURIComponent;
 
@@ -24,6 +27,7 @@ export class Cluster {
     writeFileSync(user, `${ADMIN.user}:${ADMIN.password}`, { mode: 0o600 });
     writeFileSync(secret, crypto.randomUUID(), { mode: 0o600 });
     const security = ['--bootstrap-user-file', user, '--peer-secret-file', secret, '--authorize'];
+    security.push(...oauthFlags(join(this.directory, 'jwks.json')));
     const flags = (node: Node) => [
       ...['--node', String(node.id), '--rack', `zone-${node.id}`, '--disk-reserve', '256MiB'],
       ...['--cluster', this.nodes.map(({ id, peer }) => `${id}@${peer}`).join(',')],
@@ -44,12 +48,19 @@ export class Cluster {
     return this.node(3).url;
   }
 
-  /** Starts the nodes that do not run, and waits until node 1 sees all three. */
+  /** Starts the nodes that do not run, and waits until every replica is in sync. */
   async start() {
     await Promise.all(this.nodes.map((node) => node.start()));
+    await this.inSync();
+  }
+
+  /** Until then, killing a node could take a partition offline. */
+  async inSync(options?: { timeout: number }) {
     await expect(async () => {
-      expect((await this.api<Api.Cluster>('GET', '/cluster')).live_brokers).toBe(3);
-    }).toPass({ timeout: 60_000 });
+      const { checks } = await this.api<Api.Health>('GET', '/cluster/health');
+      const passed = checks.filter(({ status }) => ['ok', 'notice'].includes(status));
+      expect(passed.map(({ name }) => name)).toEqual(expect.arrayContaining(REPLICA_CHECKS));
+    }).toPass(options);
   }
 
   async stopClients() {
@@ -97,7 +108,7 @@ export class Cluster {
       const path = `/topics/${name}/partitions?limit=1000`;
       const { items } = await this.api<Api.Page<Api.PartitionSummary>>('GET', path);
       expect(items.filter((each) => each.end_offset === null)).toEqual([]);
-    }).toPass({ timeout: 30_000 });
+    }).toPass();
   }
 
   async produce(topic: string, records: Api.NewRecord[]): Promise<Api.Produced> {
@@ -108,10 +119,11 @@ export class Cluster {
 
   /** Commits `offsets[p]` for partition p, which creates a group without members. */
   async commit(group: string, topic: string, offsets: number[]) {
-    for (const [partition, offset] of offsets.entries()) {
-      const position = ['--topic', `${topic}:${partition}`, '--to-offset', String(offset)];
-      await this.cli('group', 'reset', group, ...position);
-    }
+    const body = offsets.map((offset, partition) => ({ topic, partition, offset }));
+    // The first group of a cluster waits for the offsets topic.
+    await expect(() =>
+      this.api('POST', `/groups/${encode(group)}/offsets/reset`, { to: 'offsets', offsets: body }),
+    ).toPass();
   }
 
   private client(command: string, args: string[]): ChildProcess {
@@ -128,7 +140,7 @@ export class Cluster {
     await expect(async () => {
       const { state } = await this.api<Api.Group>('GET', `/groups/${encode(group)}`);
       expect(state).toBe('Stable');
-    }).toPass({ timeout: 30_000 });
+    }).toPass();
     return { stop: () => kill(child, 'SIGTERM') };
   }
 
@@ -140,6 +152,6 @@ export class Cluster {
     await expect(async () => {
       const { state } = await this.api<Api.Transaction>('GET', `/transactions/${encode(id)}`);
       expect(state).toBe('Ongoing');
-    }).toPass({ timeout: 30_000 });
+    }).toPass();
   }
 }

@@ -44,9 +44,9 @@ function watch(page: Page): string[] {
 
 export const test = base.extend<{ cluster: Cluster }, { open: Cluster; secured: Cluster }>({
   // eslint-disable-next-line no-empty-pattern -- Playwright reads dependencies from the pattern
-  open: [({}, run) => withCluster(false, run), { scope: 'worker', timeout: 120_000 }],
+  open: [({}, run) => withCluster(false, run), { scope: 'worker', timeout: 300_000 }],
   // eslint-disable-next-line no-empty-pattern -- as above
-  secured: [({}, run) => withCluster(true, run), { scope: 'worker', timeout: 120_000 }],
+  secured: [({}, run) => withCluster(true, run), { scope: 'worker', timeout: 300_000 }],
   cluster: async ({ open }, run) => {
     await run(open);
     await open.stopClients();

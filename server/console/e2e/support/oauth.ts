@@ -1,0 +1,21 @@
+// An issuer of OAuth tokens, whose key set is a file.
+import { generateKeyPairSync, sign } from 'node:crypto';
+import { writeFileSync } from 'node:fs';
+
+const { publicKey, privateKey } = generateKeyPairSync('ed25519');
+const CLAIMS = { iss: 'https://issuer.example', aud: 'jangbu' };
+
+/** Writes the key set to `file`, and returns the flags that make a node trust it. */
+export function oauthFlags(file: string): string[] {
+  const key = { ...publicKey.export({ format: 'jwk' }), kid: 'test' };
+  writeFileSync(file, JSON.stringify({ keys: [key] }));
+  return ['--oauth-jwks', file, '--oauth-issuer', CLAIMS.iss, '--oauth-audience', CLAIMS.aud];
+}
+
+export function token(user: string): string {
+  const claims = { ...CLAIMS, sub: user, exp: Math.floor(Date.now() / 1000) + 3600 };
+  const signed = [{ alg: 'EdDSA', kid: 'test' }, claims]
+    .map((part) => Buffer.from(JSON.stringify(part)).toString('base64url'))
+    .join('.');
+  return `${signed}.${sign(null, Buffer.from(signed), privateKey).toString('base64url')}`;
+}
