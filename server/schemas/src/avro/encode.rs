@@ -25,6 +25,8 @@ const PAYLOAD_STEPS_MAX: usize = 50_000_000;
 /// The steps for all defaults of a schema.
 const DEFAULTS_STEPS_MAX: usize = 1_000_000;
 const STEP_BYTES: usize = 8;
+/// A payload of this size takes no further default.
+const DEFAULTED_BYTES_MAX: usize = 32 << 20;
 
 /// The notation of a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,6 +72,8 @@ pub(super) fn check_defaults(graph: &Graph) -> Result<(), InvalidSchema> {
 struct Encoder<'a> {
     graph: &'a Graph,
     out: &'a mut Vec<u8>,
+    /// Where the payload begins in `out`.
+    start: usize,
     steps_left: usize,
     /// What was chosen for a union and the address of an object. Without it, each retry of an outer
     /// branch would repeat the search in all unions below. It has at most one entry per step.
@@ -78,7 +82,7 @@ struct Encoder<'a> {
 
 impl<'a> Encoder<'a> {
     fn new(graph: &'a Graph, out: &'a mut Vec<u8>, steps_left: usize) -> Self {
-        Self { graph, out, steps_left, choices: HashMap::new() }
+        Self { graph, start: out.len(), out, steps_left, choices: HashMap::new() }
     }
 
     fn spend(&mut self, steps: usize) -> Result<(), Fault> {
@@ -144,6 +148,10 @@ impl<'a> Encoder<'a> {
     ) -> Result<(), Fault> {
         match (value, &field.default) {
             (Some(value), _) => self.value(field.id, value, how, depth),
+            (None, Some(_)) if self.out.len() > self.start + DEFAULTED_BYTES_MAX => {
+                let limit = DEFAULTED_BYTES_MAX >> 20;
+                Err(Fault::new(format!("with its defaults, the value exceeds {limit} MiB")))
+            }
             (None, Some(default)) => self.value(field.id, default, Notation::Default, depth),
             (None, None) if how != Notation::Default && self.graph.is_nullable(field.id) => {
                 self.value(field.id, &Value::Null, how, depth)

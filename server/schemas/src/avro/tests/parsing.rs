@@ -189,6 +189,13 @@ fn defaults_that_expand_exponentially_are_refused() {
 }
 
 #[test]
+fn defaults_cannot_inflate_a_payload_without_bound() {
+    let schema = parse(&array(defaulted(json!("string"), json!("x".repeat(1 << 19)))));
+    assert!(encode(&schema, &json!(vec![json!({}); 60])).is_ok());
+    assert_refused(encode(&schema, &json!(vec![json!({}); 70])), "exceeds 32 MiB");
+}
+
+#[test]
 fn a_namespace_cannot_be_multiplied_without_bound() {
     let schema = fixed(&format!("{}.F", "n".repeat(990)), 1);
     let aliased = with(schema, "aliases", vec!["a"; 20_000].into());
