@@ -82,6 +82,8 @@ pub(crate) struct GroupOffset {
     /// The member that the partition is assigned to.
     #[schema(required)]
     member_id: Option<String>,
+    /// The lag at each time of the group's `trend`. Empty without samples, and in a group of more than 1,000 partitions.
+    trend: Vec<Option<i64>>,
 }
 
 /// A group's total lag at one time.
@@ -147,9 +149,14 @@ impl Operation for DescribeGroup {
         if ends.len() < partitions.len() {
             warnings.push(UNKNOWN_LAG.to_owned());
         }
-        let offsets: Vec<_> =
-            rows.into_iter().map(|(id, row)| row.with_end(ends.get(&id))).collect();
-        let trend = groups.trends.of(&id, overview.topics.iter().map(|offsets| offsets.topic.id));
+        let topics = overview.topics.iter().map(|offsets| offsets.topic.id);
+        let mut trend = groups.trends.of(&id, topics);
+        let complete = |(id, row): (PartitionId, GroupOffset)| GroupOffset {
+            trend: trend.partitions.remove(&id).unwrap_or_default(),
+            ..row.with_end(ends.get(&id))
+        };
+        let offsets: Vec<_> = rows.into_iter().map(complete).collect();
+        let samples = trend.totals.into_iter().map(|(time_ms, lag)| LagSample { time_ms, lag });
         let group = Group {
             id,
             state: overview.state.to_owned(),
@@ -159,7 +166,7 @@ impl Operation for DescribeGroup {
             lag: total(offsets.iter().filter(|row| row.committed.is_some()).map(|row| row.lag)),
             members: members.into_iter().map(Member::from).collect(),
             offsets,
-            trend: trend.into_iter().map(|(time_ms, lag)| LagSample { time_ms, lag }).collect(),
+            trend: samples.collect(),
             warnings,
         };
         Ok((group, Bytes::new()))
@@ -183,7 +190,7 @@ fn hide_denied(access: &Access, group: &mut Description) -> Option<String> {
     Some(MEMBERS_WITHHELD.to_owned())
 }
 
-/// One row, without its end offset, for each existing partition that is assigned or has a committed offset.
+/// One row, without its end offset and trend, for each existing partition that is assigned or has a committed offset.
 fn rows(topics: &[TopicOffsets], members: &[MemberDescription]) -> Vec<(PartitionId, GroupOffset)> {
     let mut owners: HashMap<&str, BTreeMap<i32, &str>> = HashMap::new();
     for member in members {
@@ -206,6 +213,7 @@ fn rows(topics: &[TopicOffsets], members: &[MemberDescription]) -> Vec<(Partitio
                     end_offset: None,
                     lag: None,
                     member_id: owner.map(|id| (*id).to_owned()),
+                    trend: Vec::new(),
                 };
                 rows.push((placed.group, row));
             }
