@@ -5,6 +5,7 @@
 //! - The work and memory for one record are bounded (`meter.rs`).
 //! - Only the variables and fields that the expression names are converted (`variables.rs`).
 
+mod coerce;
 mod compile;
 mod json;
 mod meter;
@@ -111,6 +112,7 @@ impl Matcher {
 fn evaluate(program: &Program, record: &RawRecord<'_>, decoder: &Decoder) -> Result<bool, String> {
     let sources = Sources::new(&program.uses, record, decoder);
     let variables = sources.bind()?;
+    coerce::IS_TYPED.set(sources.is_typed());
     let root: &cel::Context<'_, '_> = &program.context;
     let mut scope = root.new_inner_scope();
     scope.set_variable_resolver(&variables);

@@ -9,10 +9,11 @@ use cel::common::ast::{
 };
 use cel::{Context, IdedExpr};
 
+use super::coerce::{self, string_literal};
 use super::meter::{self, COPY, LOOP, READ};
 use super::pattern::Patterns;
 use super::syntax::{self, DEPTH_MAX, FUNCTIONS, METHODS, TYPES};
-use super::variables::{NAMES, Uses};
+use super::variables::{PUBLIC_NAMES, Uses};
 
 const ARITHMETIC: [&str; 6] =
     [op::ADD, op::SUBSTRACT, op::MULTIPLY, op::DIVIDE, op::MODULO, op::NEGATE];
@@ -137,7 +138,11 @@ impl Compiler<'_> {
         let is_known = self.locals.iter().any(|local| local == name)
             || self.uses.add(name, path.iter().rev(), is_read)
             || TYPES.contains(&name);
-        if is_known { Ok(()) } else { Err(syntax::unknown(self.source, "variable", name, &NAMES)) }
+        if is_known {
+            Ok(())
+        } else {
+            Err(syntax::unknown(self.source, "variable", name, PUBLIC_NAMES))
+        }
     }
 
     /// Visits `node` and passes its value through the function `charge`.
@@ -146,13 +151,15 @@ impl Compiler<'_> {
         // The interpreter recognizes a macro's accumulator and appends in place only if both operands are left as they are.
         match &node.expr {
             Expr::Literal(_) | Expr::List(_) | Expr::Map(_) => {}
-            Expr::Ident(name) if name.starts_with('@') => {}
+            Expr::Ident(name) if name.starts_with('@') && self.locals.contains(name) => {}
             _ => wrap(node, charge, None),
         }
         Ok(())
     }
 
     fn call(&mut self, call: &mut CallExpr, depth: u16) -> Result<(), String> {
+        let is_comparison = COMPARISONS.contains(&call.func_name.as_str());
+        let mut conversions = coerce::adapt(call, is_comparison, &self.locals)?.into_iter();
         let name = call.func_name.as_str();
         let is_operator =
             [&ARITHMETIC[..], &CONTROL, &COMPARISONS].iter().any(|all| all.contains(&name));
@@ -167,10 +174,11 @@ impl Compiler<'_> {
         let is_bounded_by_literal = [op::EQUALS, op::NOT_EQUALS].contains(&name)
             && call.args.iter().any(|each| matches!(each.expr, Expr::Literal(_)));
         let is_free = CONTROL.contains(&name) || is_bounded_by_literal;
-        let only_reads =
-            COMPARISONS.contains(&name) || PREDICATES.contains(&name) || name == "size";
+        let only_reads = is_comparison || PREDICATES.contains(&name) || name == "size";
         for operand in call.target.as_deref_mut().into_iter().chain(&mut call.args) {
-            if is_free {
+            if let Some(conversion) = conversions.next().flatten() {
+                self.operand(operand, depth, conversion)?;
+            } else if is_free {
                 self.visit(operand, depth)?;
             } else {
                 self.operand(operand, depth, if only_reads { READ } else { COPY })?;
@@ -224,13 +232,6 @@ fn wrap(node: &mut IdedExpr, function: &str, argument: Option<LiteralValue>) {
     args.extend(argument.map(|literal| IdedExpr { id, expr: Expr::Literal(literal) }));
     let call = CallExpr { func_name: function.to_owned(), target: None, args };
     *node = IdedExpr { id, expr: Expr::Call(call) };
-}
-
-fn string_literal(node: &IdedExpr) -> Option<&str> {
-    match &node.expr {
-        Expr::Literal(LiteralValue::String(text)) => Some(text.inner()),
-        _ => None,
-    }
 }
 
 /// False if the type of `node` is known and is not `bool`.

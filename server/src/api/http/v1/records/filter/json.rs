@@ -13,6 +13,7 @@ use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, Seq
 
 /// The values that are converted for one key or value.
 pub(super) const VALUES_MAX: usize = 200_000;
+const ESCAPE_BYTES: usize = r"\u0000".len();
 
 /// The parts of a value that an expression reads.
 #[derive(Debug, Default)]
@@ -154,4 +155,31 @@ impl<'de> Visitor<'de> for Name {
     fn visit_str<E>(self, name: &str) -> Result<Self::Value, E> {
         Ok(Cow::Owned(name.to_owned()))
     }
+}
+
+/// `text` with the `\u` escapes of non-ASCII characters resolved if it looks like JSON, because many serializers write them.
+pub(super) fn unescape(text: &str) -> Cow<'_, str> {
+    if !text.trim_start().starts_with(['{', '[', '"']) || !text.contains("\\u") {
+        return Cow::Borrowed(text);
+    }
+    let unit = |text: &str| u16::from_str_radix(text.strip_prefix("\\u")?.get(..4)?, 16).ok();
+    let (mut out, mut rest) = (String::with_capacity(text.len()), text);
+    while let Some(at) = rest.find('\\') {
+        out.push_str(&rest[..at]);
+        rest = &rest[at..];
+        let units = [unit(rest), rest.get(ESCAPE_BYTES..).and_then(unit)];
+        let taken = match char::decode_utf16(units.into_iter().map_while(|unit| unit)).next() {
+            Some(Ok(character)) if !character.is_ascii() => {
+                out.push(character);
+                ESCAPE_BYTES * character.len_utf16()
+            }
+            _ => {
+                let taken = if rest.starts_with("\\\\") { 2 } else { 1 };
+                out.push_str(&rest[..taken]);
+                taken
+            }
+        };
+        rest = &rest[taken..];
+    }
+    Cow::Owned(out + rest)
 }

@@ -13,6 +13,8 @@ use cel::common::types::{CelBytes, CelInt, CelList, CelMap, CelString, DYN_TYPE,
 use cel::common::value::{CowVal, Val};
 use cel::{Env, ExecutionError};
 
+use super::coerce::{self, NUMBER, TIME};
+
 /// Charges for a value that is compared or searched.
 pub(super) const READ: &str = "@read";
 /// Charges for a value that becomes part of a new one.
@@ -40,13 +42,15 @@ static ENVIRONMENT: LazyLock<Arc<Env>> = LazyLock::new(|| {
         env.add_extension(cel::extensions::strings),
         env.add_overload(READ, READ, vec![DYN_TYPE], read),
         env.add_overload(COPY, COPY, vec![DYN_TYPE], copy),
+        env.add_overload(NUMBER, NUMBER, vec![DYN_TYPE], coerce::number),
+        env.add_overload(TIME, TIME, vec![DYN_TYPE], coerce::time),
         env.add_overload(LOOP, LOOP, vec![DYN_TYPE, INT_TYPE], iterate),
     ];
     declared.into_iter().collect::<Result<(), _>>().expect("the names are distinct");
     Arc::new(env)
 });
 
-/// CEL's functions and those of the meter.
+/// CEL's functions and those that the compiler inserts.
 pub(super) fn environment() -> Arc<Env> {
     Arc::clone(&ENVIRONMENT)
 }
@@ -95,7 +99,9 @@ fn bytes_of(value: &dyn Val) -> usize {
     VALUE_BYTES + content
 }
 
-fn read<'b, 'v>(mut args: Vec<CowVal<'b, 'v>>) -> Result<CowVal<'b, 'v>, ExecutionError> {
+pub(super) fn read<'b, 'v>(
+    mut args: Vec<CowVal<'b, 'v>>,
+) -> Result<CowVal<'b, 'v>, ExecutionError> {
     let value = args.swap_remove(0);
     charge(|| bytes_of(value.as_ref()))?;
     Ok(value)

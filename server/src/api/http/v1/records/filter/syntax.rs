@@ -80,6 +80,10 @@ fn hint(source: &str) -> &'static str {
         "; compare with =="
     } else if has_word("and") || has_word("or") || has_word("not") {
         "; the logical operators are &&, || and !"
+    } else if !code.is_ascii() || code.contains(".in") {
+        r#"; write value["name"] for a field whose name is no identifier"#
+    } else if source.contains('\\') {
+        r#"; write a pattern as a raw string, such as r"\d+""#
     } else {
         ""
     }
@@ -90,6 +94,9 @@ pub(super) fn unknown(source: &str, kind: &str, name: &str, known: &[&str]) -> S
     let similarity = |each: &str| strsim::jaro_winkler(&each.to_lowercase(), &name.to_lowercase());
     let closest = known.iter().max_by(|a, b| similarity(a).total_cmp(&similarity(b)));
     let advice = match closest.filter(|closest| similarity(closest) > 0.85) {
+        _ if kind == "variable" && without_strings(source).contains(&format!("-{name}")) => {
+            r#"write value["a-b"] for a field with a hyphen"#.to_owned()
+        }
         Some(closest) => format!("did you mean '{closest}'?"),
         None if kind == "variable" => format!(
             "write value.{} for a field, or quote a string; the variables are {}",

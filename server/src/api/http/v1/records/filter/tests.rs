@@ -43,6 +43,10 @@ fn conditions_see_every_part_of_a_record() {
         "headers['trace-id'] == 't1' && headers.empty == '' && !has(headers.other)",
         "size(headers) == 2 && partition == 2 && offset == 7 && type(value.total) == double",
         "timestamp == timestamp('2026-01-31T12:00:00Z') && timestamp.getHours('Asia/Seoul') == 21",
+        "timestamp_ms == 1769860800000 && timestamp >= 1769860800000 && 1769860800001 > timestamp",
+        "timestamp == '2026-01-31T21:00:00+09:00' && [1].all(timestamp, timestamp == 1)",
+        "key == '42' && key in ['41', '42'] && key.startsWith('4') && value.contains('Kim')",
+        "timestamp > '2026-01-31' && timestamp < timestamp('2026-01-31T12:00:01')",
         "timestamp - duration('1h') < timestamp && matches(value_text, r'(?i)KIM\\s')",
     ] {
         assert_eq!(run(source, ORDER), Ok(true), "{source}");
@@ -106,6 +110,33 @@ fn fields_of_decoded_values_are_matched() {
 }
 
 #[test]
+fn logical_types_compare_with_numbers_and_times_but_json_strings_are_no_numbers() {
+    let text = r#"{"type":"record","name":"R","fields":[
+        {"name":"price","type":{"type":"bytes","logicalType":"decimal","precision":6,"scale":2}},
+        {"name":"at","type":{"type":"long","logicalType":"timestamp-millis"}}]}"#;
+    let decoder = Decoder::with_schema(7, Schema::parse(SchemaType::Avro, text, &[]).unwrap());
+    let typed = record(Some(b"\0\0\0\0\x07\x04\x30\x39\x04"));
+    for source in [
+        "value.price > 100 && value.price == 123.45 && value.price == '123.45' && -1 < value.price",
+        "value.at == 2 && value.at > timestamp('1970-01-01') && value['at'] < timestamp",
+        "value.at < timestamp - duration('1h')",
+    ] {
+        let matched = Filter::parse(source).unwrap().matcher().matches(&typed, &decoder);
+        assert_eq!(matched, Ok(true), "{source}");
+    }
+    let plain = br#"{"price": "123", "at": "2026-01-31T21:00:00+09:00"}"#;
+    assert_eq!(run("value.price != 123 && value.at == timestamp", plain), Ok(true));
+}
+
+#[test]
+fn text_is_searched_as_json_readers_show_it() {
+    let escaped = br#"["\u00e9\ud83d\ude00", "\\u00e9 \u0022 \ud83d \u12"]"#;
+    let expected = r#"value_text == r'["é😀", "\\u00e9 \u0022 \ud83d \u12"]'"#;
+    assert_eq!(run(expected, escaped), Ok(true));
+    assert_eq!(run("value == 'é' && value_text == '\"é\"'", br#""\u00e9""#), Ok(true));
+}
+
+#[test]
 fn mistakes_are_refused_with_their_position() {
     for (source, expected) in [
         (" ", "it is empty"),
@@ -121,6 +152,10 @@ fn mistakes_are_refused_with_their_position() {
         ),
         ("len(key) > 1", "unknown function 'len' at line 1, column 1"),
         ("[1].all(x, true) && x", "unknown variable 'x'"),
+        ("value.user-id == 1", "for a field with a hyphen"),
+        ("value.이름 == 1", "whose name is no identifier"),
+        ("key.matches('\\d')", "as a raw string"),
+        ("timestamp > 'yesterday'", "'yesterday' is not a time"),
         ("offset + 1", "is not a condition"),
         ("value.items.map(i, true)", "is not a condition"),
         ("key.matches(value)", "at line 1, column 5 needs a string literal"),

@@ -12,7 +12,7 @@ use serde::de::DeserializeSeed;
 use serde_json::Value;
 
 use super::super::payload::{Content, Decoded, Decoder, RawRecord, Side, is_readable};
-use super::json::{Fields, Projection, VALUES_MAX};
+use super::json::{Fields, Projection, VALUES_MAX, unescape};
 
 #[derive(Debug, Clone, Copy)]
 enum Variable {
@@ -22,27 +22,51 @@ enum Variable {
     ValueText,
     Headers,
     Timestamp,
+    TimestampMs,
     Partition,
     Offset,
+    KeyString,
+    ValueString,
 }
 
-const ALL: [Variable; 8] = [
+const COUNT: usize = 11;
+const ALL: [Variable; COUNT] = [
     Variable::Key,
     Variable::Value,
     Variable::KeyText,
     Variable::ValueText,
     Variable::Headers,
     Variable::Timestamp,
+    Variable::TimestampMs,
     Variable::Partition,
     Variable::Offset,
+    Variable::KeyString,
+    Variable::ValueString,
 ];
+pub(super) const TIMESTAMP_MS: &str = "timestamp_ms";
+/// What `key` and `value` stand for where a string is expected.
+pub(super) const KEY_STRING: &str = "@key";
+pub(super) const VALUE_STRING: &str = "@value";
 /// In the order of [`Variable`].
-pub(super) const NAMES: [&str; 8] =
-    ["key", "value", "key_text", "value_text", "headers", "timestamp", "partition", "offset"];
+const NAMES: [&str; COUNT] = [
+    "key",
+    "value",
+    "key_text",
+    "value_text",
+    "headers",
+    "timestamp",
+    TIMESTAMP_MS,
+    "partition",
+    "offset",
+    KEY_STRING,
+    VALUE_STRING,
+];
+/// Those that an expression can spell.
+pub(super) const PUBLIC_NAMES: &[&str] = NAMES.split_at(Variable::KeyString as usize).0;
 
 /// What an expression reads of each [`Variable`].
 #[derive(Debug, Default)]
-pub(super) struct Uses([Option<Fields>; 8]);
+pub(super) struct Uses([Option<Fields>; COUNT]);
 
 impl Uses {
     /// Adds a field of the variable `name`, as [`Fields::add`] does. False if there is no such variable.
@@ -63,8 +87,8 @@ impl Uses {
 
     fn has(&self, side: Side) -> bool {
         let variables = match side {
-            Side::Key => [Variable::Key, Variable::KeyText],
-            Side::Value => [Variable::Value, Variable::ValueText],
+            Side::Key => [Variable::Key, Variable::KeyText, Variable::KeyString],
+            Side::Value => [Variable::Value, Variable::ValueText, Variable::ValueString],
         };
         variables.into_iter().any(|variable| self.0[variable as usize].is_some())
     }
@@ -79,7 +103,7 @@ pub(super) struct Sources<'a> {
 }
 
 /// The values of the used variables, in the order of [`Variable`].
-pub(super) struct Variables<'a>([Option<Box<dyn Val + 'a>>; 8]);
+pub(super) struct Variables<'a>([Option<Box<dyn Val + 'a>>; COUNT]);
 
 impl VariableResolver for Variables<'_> {
     fn resolve<'b>(&'b self, name: &str) -> Option<CowVal<'b, 'b>> {
@@ -92,6 +116,11 @@ impl<'a> Sources<'a> {
     pub(super) fn new(uses: &'a Uses, record: &'a RawRecord<'a>, decoder: &Decoder) -> Self {
         let decode = |side| if uses.has(side) { decoder.decode(record, side) } else { None };
         Self { uses, record, key: decode(Side::Key), value: decode(Side::Value) }
+    }
+
+    /// Whether a schema has decoded the key or value from a binary form.
+    pub(super) fn is_typed(&self) -> bool {
+        self.key.iter().chain(&self.value).any(|each| matches!(each.content, Content::Value(_)))
     }
 
     /// # Errors
@@ -114,11 +143,14 @@ impl<'a> Sources<'a> {
             Variable::Value => structured(self.value.as_ref(), fields)?,
             Variable::KeyText => Box::new(CelString::from(text(self.key.as_ref())?)),
             Variable::ValueText => Box::new(CelString::from(text(self.value.as_ref())?)),
+            Variable::KeyString => string(self.key.as_ref())?,
+            Variable::ValueString => string(self.value.as_ref())?,
             Variable::Headers => Box::new(headers(record, fields)),
             Variable::Timestamp => match DateTime::from_timestamp_millis(record.timestamp) {
                 Some(time) => Box::new(CelTimestamp::from(time.fixed_offset())),
                 None => Box::new(CelNull),
             },
+            Variable::TimestampMs => Box::new(CelInt::from(record.timestamp)),
             Variable::Partition => Box::new(CelInt::from(i64::from(record.partition))),
             Variable::Offset => Box::new(CelInt::from(record.offset)),
         })
@@ -161,11 +193,23 @@ fn text<'a>(decoded: Option<&'a Decoded<'a>>) -> Result<Cow<'a, str>, String> {
     let Some(decoded) = decoded else { return Ok(Cow::Borrowed("")) };
     require_decoded(decoded, false)?;
     Ok(match &decoded.content {
-        Content::Text(text) => Cow::Borrowed(*text),
+        Content::Text(text) => unescape(text),
         Content::Value(Value::String(text)) => Cow::Borrowed(text.as_str()),
         Content::Value(value) => Cow::Owned(value.to_string()),
         Content::Bytes => String::from_utf8_lossy(decoded.stored),
     })
+}
+
+/// The content of a JSON string, and otherwise the text.
+fn string<'a>(decoded: Option<&'a Decoded<'a>>) -> Result<Box<dyn Val + 'a>, String> {
+    let Some(content) = decoded.map(|decoded| &decoded.content) else {
+        return Ok(Box::new(CelNull));
+    };
+    let quoted = match content {
+        Content::Text(text) if text.starts_with('"') => serde_json::from_str::<String>(text).ok(),
+        _ => None,
+    };
+    Ok(Box::new(CelString::from(quoted.map_or_else(|| text(decoded), |it| Ok(it.into()))?)))
 }
 
 /// The last header of a name counts, and a null value is the empty string.
