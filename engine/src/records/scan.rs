@@ -3,7 +3,7 @@
 //! A record that lies within one chunk of the stream is parsed as a slice. One that spans chunks is parsed
 //! field by field, and its key, value and headers are skipped. Both ways accept the same records.
 //!
-//! Not here: the codecs (`inflate.rs`), what a producer may send (`server/src/api/kafka/handlers/produce/validate.rs`).
+//! Not here: the codecs (`inflate.rs`), what a producer may send (`server/src/api/produce/validate.rs`).
 
 #[cfg(test)]
 mod tests;

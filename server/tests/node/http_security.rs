@@ -31,6 +31,8 @@ const DELETE: i8 = 6;
 const DESCRIBE: i8 = 8;
 const ALTER_CONFIGS: i8 = 11;
 const CLUSTER: &str = "kafka-cluster";
+const JSON: &str = "Content-Type: application/json\r\n";
+const ROOT_LOGIN: &str = r#"{"user": "root", "password": "root:secret"}"#;
 const PROTECTED: [&str; 7] = [
     "/metrics",
     "/topics/t/keys",
@@ -235,6 +237,10 @@ async fn a_bearer_token_names_the_principal() {
     let foreign = get(&node, "/metrics", &bearer(Issuer::new("key").token("root"))).await;
     assert_eq!(foreign.status, 401);
     assert!(foreign.head.contains("www-authenticate: Bearer"), "{foreign:?}");
+    let body = format!(r#"{{"token": "{}"}}"#, issuer.token("root"));
+    let session = send(node.http_addr(), "POST /api/v1/session", JSON, &body).await;
+    let cookie = session.head.split("set-cookie: ").nth(1).unwrap().split(';').next().unwrap();
+    assert_eq!(get(&node, "/metrics", &format!("Cookie: {cookie}\r\n")).await.status, 200);
     node.shutdown().await;
 }
 
@@ -273,6 +279,9 @@ async fn https_takes_client_certificates_and_tells_plaintext_clients_why_it_refu
     let page = metrics(Some(&ops), "").await.unwrap().body;
     let expiry = "jangbu_certificate_expiry_timestamp_seconds{file=\"tls_cert\"}";
     assert_eq!(metric(&page, expiry), 4_102_444_800);
+    let (stream, body) = (ca.connect(node.http_addr(), None).await.unwrap(), ROOT_LOGIN);
+    let session = exchange(stream, "POST /api/v1/session", JSON, body).await.unwrap();
+    assert!(session.head.contains("SameSite=Strict; Secure"), "{session:?}");
     let plaintext = get(&node, "/healthz", "").await;
     assert!(plaintext.status == 400 && plaintext.body.contains("https://"), "{plaintext:?}");
     node.shutdown().await;

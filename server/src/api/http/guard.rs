@@ -103,7 +103,8 @@ pub(super) fn protect(headers: &mut HeaderMap, rule: Rule) {
     }
 }
 
-/// `None` for a route that needs no principal. Its connection stays evictable, because anyone can send such requests.
+/// `None` for a request that does not count as in progress, so that its connection stays evictable: one that anyone can
+/// send, and a scrape, which must succeed also when the port is overloaded.
 async fn admit(
     shared: &Shared,
     rule: Rule,
@@ -119,7 +120,7 @@ async fn admit(
     let (broker, services) = (shared.status.broker(), shared.status.services());
     let (principal, grant) = match is_secured(shared.status.security()) {
         true => {
-            let broker = broker.ok_or_else(starting)?;
+            let broker = broker.ok_or_else(|| starting(&shared.status))?;
             authenticate(broker, &services.sessions, connection, &head.headers).await?
         }
         false => (Principal::anonymous(), Grant::default()),
@@ -134,6 +135,9 @@ async fn admit(
         return Err(Kind::ReadOnly.error("this node was started with --console-read-only"));
     }
     head.extensions.insert(grant);
+    if matches!(rule, Rule::Cluster(_)) {
+        return Ok(None);
+    }
     let full = || ApiError::busy("too many HTTP requests are in progress; retry");
     connection.begin_request().map(Some).ok_or_else(full)
 }

@@ -15,6 +15,7 @@ use crate::config::http::{AllowedHost, host_name, split_origin};
 
 const SITE: &str = "sec-fetch-site";
 const MODE: &str = "sec-fetch-mode";
+const PRIVATE_DOMAINS: [&str; 5] = ["internal", "lan", "local", "localdomain", "svc"];
 const HOST_NAME_FILE: &str = "/proc/sys/kernel/hostname";
 
 /// The names and origins under which this node may be reached.
@@ -38,8 +39,9 @@ impl Origins {
     pub(super) fn check(&self, head: &Parts, rule: Rule, client: IpAddr) -> Result<(), String> {
         let headers = &head.headers;
         let host = text(headers, header::HOST.as_str()).unwrap_or_default();
-        // On loopback, the API does not depend on recognizing a browser.
-        if (is_browser(headers) || (rule.is_api() && client.is_loopback())) && !self.knows(host) {
+        // On loopback, the defence against a public name does not depend on recognizing a browser.
+        let is_suspect = rule.is_api() && client.is_loopback() && !is_private(&host_name(host));
+        if (is_browser(headers) || is_suspect) && !self.knows(host) {
             return Err(format!(
                 "the host name '{:.255}' is not allowed; add it to --http-allowed-hosts",
                 host_name(host)
@@ -82,6 +84,11 @@ impl Origins {
             && split_origin(&format!("{scheme}://{host}")).is_some_and(|own| own.1 == authority);
         is_same || self.allowed.contains(&AllowedHost::Origin { is_https, authority })
     }
+}
+
+/// Whether public DNS cannot hold `name`, as with the service names of Docker and Kubernetes.
+fn is_private(name: &str) -> bool {
+    name.rsplit_once('.').is_none_or(|(_, last)| PRIVATE_DOMAINS.contains(&last))
 }
 
 /// A header's first value. One that is not text matches nothing, but is present.
@@ -164,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn other_clients_may_use_any_name_except_for_the_api_on_loopback() {
+    fn other_clients_may_use_any_name_except_a_public_one_for_the_api_on_loopback() {
         for client in [
             "user-agent: curl/8.5.0",
             "user-agent: Mozilla/5.0 (Windows NT 10.0) WindowsPowerShell/5.1",
@@ -174,6 +181,11 @@ mod tests {
             assert!(allows(&[], Rule::Api, REMOTE, &headers), "{client}");
             assert!(allows(&[], Rule::Subjects, [127, 0, 0, 1], &headers), "{client}");
             assert!(!allows(&[], Rule::Api, [127, 0, 0, 1], &headers), "{client}");
+        }
+        for host in ["jangbu:9600", "host.docker.internal", "jangbu.ns.svc.cluster.local."] {
+            let from = |agent| format!("host: {host}|user-agent: {agent}");
+            assert!(allows(&[], Rule::Api, [127, 0, 0, 1], &from("curl")), "{host}");
+            assert!(!allows(&[], Rule::Api, [127, 0, 0, 1], &from("Mozilla/5.0")), "{host}");
         }
         assert!(!allows(&[], Rule::Subjects, REMOTE, "host: other.example|accept-language: en"));
     }

@@ -19,3 +19,9 @@ const CONTENT_TYPE: &str = "application/vnd.kafka.v2+json";
 fn respond(body: &Value) -> Response {
     ([(header::CONTENT_TYPE, CONTENT_TYPE)], body.to_string()).into_response()
 }
+
+/// The response to the parts of REST Proxy that jangbu does not have.
+pub(super) fn unsupported() -> Response {
+    let message = "REST Proxy's consumers and API v3 are not supported; use /api/v1";
+    error::Code::Unsupported.error(message).into_response()
+}

@@ -11,6 +11,7 @@ use axum::routing::{MethodRouter, any, get};
 use utoipa_axum::router::OpenApiRouter;
 
 use super::v1::error::{ApiError, Kind};
+use super::v1::parameters::{self, Declared};
 use super::{Shared, console, guard, keys, proxy, readyz, registry, show_metrics, v1};
 use crate::config::http::HttpConfig;
 use crate::security::acl::Operation;
@@ -84,10 +85,19 @@ pub(super) fn router(shared: Shared) -> Router {
     let mut router = Router::new();
     for (path, rule, handler) in ROUTES.iter().filter(|route| route.1.is_enabled(settings)) {
         router = router.route(path, handler().layer(guard(*rule)));
+        // REST Proxy ignores a trailing slash.
+        if *rule == Rule::Proxy {
+            router = router.route(&format!("{path}/"), handler().layer(guard(*rule)));
+        }
     }
     if Rule::Api.is_enabled(settings) {
         let guarded = |routes: OpenApiRouter<Shared>, rule| {
-            Router::from(routes).method_not_allowed_fallback(wrong_method).route_layer(guard(rule))
+            let (routes, document) = routes.split_for_parts();
+            let known = from_fn_with_state(Declared::by(&document), parameters::check);
+            routes
+                .method_not_allowed_fallback(wrong_method)
+                .route_layer(known)
+                .route_layer(guard(rule))
         };
         let api = guarded(v1::routes(), Rule::Api);
         router = router.nest(v1::PREFIX, api.merge(guarded(v1::public_routes(), Rule::Public)));
@@ -100,9 +110,10 @@ async fn wrong_method(request: Request) -> ApiError {
 }
 
 async fn unknown_path(request: Request) -> Response {
-    let mut response = match request.uri().path().starts_with("/api/") {
-        true => ApiError::not_found("this node serves no such path").into_response(),
-        false => StatusCode::NOT_FOUND.into_response(),
+    let mut response = match request.uri().path().split('/').nth(1) {
+        Some("api") => ApiError::not_found("this node serves no such path").into_response(),
+        Some("consumers" | "v3") => proxy::unsupported(),
+        _ => StatusCode::NOT_FOUND.into_response(),
     };
     guard::protect(response.headers_mut(), Rule::Public);
     response

@@ -13,6 +13,7 @@ pub(crate) mod extract;
 pub(crate) mod groups;
 mod openapi;
 pub(crate) mod page;
+pub(crate) mod parameters;
 pub(crate) mod produce;
 pub(crate) mod records;
 pub(crate) mod security;

@@ -163,12 +163,15 @@ impl Events {
     }
 
     async fn next_event(&mut self) -> Option<Event> {
+        let mut searched = 0;
         loop {
             let body = &mut self.response.body;
-            let Some(end) = body.windows(2).position(|pair| pair == b"\n\n") else {
+            let Some(end) = body[searched..].windows(2).position(|pair| pair == b"\n\n") else {
+                searched = body.len().saturating_sub(1);
                 self.read_chunk().await?;
                 continue;
             };
+            let end = end + std::mem::take(&mut searched);
             let block = String::from_utf8(body.drain(..end + 2).collect()).unwrap();
             let (mut event, mut data) = (Event::default(), String::new());
             for (field, value) in block.lines().filter_map(|line| line.split_once(':')) {

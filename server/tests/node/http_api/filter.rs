@@ -90,3 +90,32 @@ async fn keys_that_only_look_framed_do_not_hide_values_and_bad_filters_are_refus
     }
     node.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_is_looked_up_through_its_schema() {
+    let dir = tempdir().unwrap();
+    let node = start(dir.path()).await;
+    let http = Http::new(&node);
+    let topic = json!({"name": "t", "configs": {"cleanup.policy": "compact"}});
+    http.post("/api/v1/topics", &topic).await.expect(201);
+    register(&http, "t-key").await;
+    let string = json!({"schema": r#""string""#});
+    http.post("/registry/subjects/names/versions", &string).await.expect(200);
+    let keys = [
+        json!({"format": "schema", "data": {"n": 1}}),
+        json!({"format": "schema", "data": r#""12""#, "subject": "names"}),
+    ];
+    let records = keys.map(|key| json!({"key": key, "value": bytes(&[b"v"])}));
+    http.post("/api/v1/topics/t/records", &json!({"records": records})).await.expect(200);
+    let history = async |query: &str| http.get(&format!("/api/v1/topics/t/history?{query}")).await;
+    for (query, key) in [
+        ("key_schema=t-key&key=%7B%22n%22:1%7D", json!({"n": 1})),
+        ("key_schema=names&key_schema_version=1&key=12", json!("12")),
+    ] {
+        assert_eq!(history(query).await.expect(200)["records"][0]["key"]["data"], key);
+    }
+    for query in ["key_schema=t-key&key=a", "key_schema=none&key=a", "key_schema=t-key"] {
+        history(query).await.expect(400);
+    }
+    node.shutdown().await;
+}

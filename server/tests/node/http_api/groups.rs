@@ -29,6 +29,10 @@ async fn commit(http: &Http, group: &str, topic: &str, offset: i64) {
     reset(http, group, json!({"to": "offset", "value": offset, "topic": topic})).await.expect(200);
 }
 
+fn at(partition: i32, offset: i64) -> Value {
+    json!({"topic": "t", "partition": partition, "offset": offset})
+}
+
 /// The items of a list, once every coordinator and leader has responded.
 async fn listed(http: &Http, query: &str) -> Value {
     until("a complete list", async || {
@@ -82,6 +86,10 @@ async fn a_reset_commits_what_its_preview_shows_and_kafka_clients_see_it() {
     assert_eq!((&described["id"], &described["lag"]), (&json!("a/b"), &json!(1)));
     let all = preview(&http, "a%2Fb", json!({"to": "latest"})).await.expect(200);
     assert_eq!(column(&all["changes"], "current"), json!([3, 0]));
+    let each = json!({"to": "offsets", "offsets": [at(1, 9), at(0, 2)]});
+    let applied = reset(&http, "a%2Fb", each).await.expect(200);
+    assert_eq!(column(&applied["changes"], "target"), json!([2, 0]));
+    assert_eq!(http.get(&path).await.expect(200)["lag"], 2);
     http.delete(&path).await.expect(204);
     http.get(&path).await.expect(404);
     http.delete(&path).await.expect(404);
@@ -102,6 +110,12 @@ async fn an_invalid_reset_creates_no_group() {
         (400, json!({"to": "latest", "partitions": [0]})),
         (400, json!({"to": "latest", "topic": "t", "partitions": []})),
         (404, json!({"to": "latest", "topic": "t", "partitions": [0, 2]})),
+        (400, json!({"to": "offsets"})),
+        (400, json!({"to": "offsets", "offsets": [at(0, 1), at(0, 2)]})),
+        (400, json!({"to": "offsets", "offsets": [at(0, -1)]})),
+        (400, json!({"to": "offsets", "offsets": [at(0, 1)], "topic": "t"})),
+        (400, json!({"to": "latest", "offsets": [at(0, 1)]})),
+        (404, json!({"to": "offsets", "offsets": [at(0, 1), at(2, 1)]})),
         (404, json!({"to": "latest", "topic": "missing"})),
         (404, json!({"to": "latest"})),
         (409, json!({"to": "shift", "value": 1, "topic": "t"})),
@@ -257,6 +271,7 @@ async fn lag_and_its_trend_cover_only_topics_that_the_caller_may_describe() {
     let described = alice.get(&path).await.expect(200);
     assert_eq!((&described["lag"], &described["trend"][0]["lag"]), (&json!(1), &json!(1)));
     assert_eq!(column(&described["offsets"], "topic"), json!(["public", "public"]));
+    assert_eq!(column(&described["offsets"], "trend")[0][0], 1);
     assert_eq!(described["members"], json!([]));
     assert_eq!(described["warnings"].as_array().unwrap().len(), 1);
     stop_all(nodes).await;

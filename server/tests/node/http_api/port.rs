@@ -52,6 +52,9 @@ async fn every_failure_of_the_api_has_the_same_format() {
         (http.get("/api/v1/nothing").await, 404, "not_found"),
         (http.send("PUT", TOPICS, b"").await, 405, "method_not_allowed"),
         (http.get("/api/v1/topics?limit=x").await, 400, "invalid_request"),
+        (http.get("/api/v1/topics?search=x").await, 400, "invalid_request"),
+        (http.get("/api/v1/topics/t/records?where=true").await, 400, "invalid_request"),
+        (http.get("/api/v1/topics/t/records?limit=1&_=1").await, 404, "not_found"),
         (http.get("/api/v1/topics/%ff").await, 400, "invalid_request"),
         (http.send("POST", TOPICS, b"{}").await, 415, "unsupported_media_type"),
         (typed.send("POST", TOPICS, b"{").await, 400, "invalid_request"),
@@ -61,6 +64,10 @@ async fn every_failure_of_the_api_has_the_same_format() {
         assert_eq!(response.expect(status)["error"]["code"], code);
         assert_eq!(response.header("cache-control"), Some("no-store"));
     }
+    assert_eq!(http.get("/topics/").await.expect(200), json!([]));
+    assert_eq!(http.get("/v3/clusters").await.expect(404)["error_code"], 404);
+    let zipped = typed.header("content-encoding", "gzip");
+    zipped.send("POST", "/api/v1/topics/t/records", b"{}").await.expect(415);
     assert!(http.get("/api/v1/openapi.json").await.expect(200)["paths"][TOPICS].is_object());
     node.shutdown().await;
 }
@@ -142,7 +149,7 @@ async fn the_console_and_the_api_can_be_turned_off() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_that_never_send_their_body_do_not_lock_out_the_probes() {
+async fn requests_that_never_send_their_body_do_not_lock_out_probes_and_metrics() {
     let dir = tempdir().unwrap();
     let node = start(dir.path()).await;
     let head = "POST /api/v1/topics HTTP/1.1\r\nhost: localhost\r\nexpect: 100-continue\r\n\
@@ -157,6 +164,7 @@ async fn requests_that_never_send_their_body_do_not_lock_out_the_probes() {
     let http = Http::new(&node);
     assert_eq!(http.get(TOPICS).await.expect(429)["error"]["code"], "too_many_requests");
     until("readiness", async || (http.get("/readyz").await.status == 200).then_some(())).await;
+    assert_eq!(http.get("/metrics").await.status, 200);
     drop(slow);
     until("room again", async || (http.get(TOPICS).await.status == 200).then_some(())).await;
     node.shutdown().await;

@@ -9,7 +9,7 @@ use super::read::{T, append, single, three};
 use crate::forming::{Plan, stop_all};
 use crate::harness::{Client, noise, start_cluster_with};
 use crate::keys::{compacted, write};
-use crate::replication::{create, topic};
+use crate::replication::{create, topic, until};
 use crate::transaction_client::leader_node;
 
 async fn record(events: &mut Events) -> Event {
@@ -77,7 +77,7 @@ async fn a_filtered_tail_includes_added_partitions_and_ends_with_its_topic() {
     append(&nodes, 69, &records).await;
     let (first, last) = (record(&mut events).await, record(&mut events).await);
     assert_eq!((&first.data["offset"], &last.data["offset"]), (&json!(1), &json!(2)));
-    assert!(last.id.is_some(), "the last record of a batch has an id");
+    assert!(first.id.is_some() && first.id != last.id);
     client.delete_topic("t").await;
     let failure = events.next().await.unwrap();
     assert_eq!(
@@ -133,6 +133,45 @@ async fn a_search_resumes_through_every_budget_on_any_node_and_keeps_its_end() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_search_whose_reader_stalls_through_a_failover_sends_each_record_once() {
+    let plan = Plan::new();
+    let mut nodes = three(&plan, 3).await;
+    // More than the socket buffers take, so that the search is unfinished when its leader stops.
+    let (value, count) = (noise(1, 512 << 10), 48);
+    for _ in 0..count {
+        append(&nodes, 0, &[(None, Some(value.as_str()), 1)]).await;
+    }
+    let leader = leader_node(&nodes, "t", 0).await.id();
+    nodes.sort_by_key(|node| node.id() == leader);
+    let mut events = Http::new(&nodes[0]).events(&format!("{T}/search?time_ms_max=600000")).await;
+    nodes.pop().unwrap().shutdown().await;
+    append(&nodes, 0, &[(None, Some("after the end"), 1)]).await;
+    let mut offsets = Vec::new();
+    while let Some(Event { name, data, .. }) = events.next().await {
+        assert!(name != "failure" && (name != "end" || data["reason"] == "complete"), "{data}");
+        offsets.extend(data["offset"].as_i64());
+    }
+    assert_eq!(offsets, Vec::from_iter(0..count));
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn streams_are_limited_and_a_disconnect_frees_its_place() {
+    let (_dir, node, _, http) = single(1).await;
+    let mut tails = Vec::new();
+    for _ in 0..(jangbu_engine::open_files_limit() / 16).min(512).div_ceil(4) {
+        tails.push(http.events(&format!("{T}/tail")).await);
+    }
+    let search = format!("{T}/search");
+    assert_eq!(http.get(&search).await.expect(429)["error"]["code"], "too_many_requests");
+    assert_eq!(http.get("/readyz").await.status, 200);
+    http.get(&format!("{T}/records")).await.expect(200);
+    tails.pop();
+    until("a free place", async || (http.get(&search).await.status == 200).then_some(())).await;
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_search_by_key_finds_the_same_with_and_without_the_index() {
     let (_dir, node, mut client, http) = single(1).await;
     assert_eq!(create(&node, compacted("c", 1, 1)).await.0, 0);
@@ -157,7 +196,8 @@ async fn reading_needs_the_read_acl_and_revoking_it_ends_a_tail() {
     allow(&nodes, "reader", "describe", "topic", "t").await;
     let http = Http::new(&nodes[0]).user("reader");
     for route in ["records", "tail", "search", "history?key=k"] {
-        http.get(&format!("{T}/{route}")).await.expect(403);
+        let denial = http.get(&format!("{T}/{route}")).await.expect(403).to_string();
+        assert!(denial.contains("User:reader lacks Read on topic 't'"), "{denial}");
         http.get(&format!("/api/v1/topics/none/{route}")).await.expect(403);
     }
     allow(&nodes, "reader", "read", "topic", "t").await;

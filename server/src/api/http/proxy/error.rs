@@ -11,6 +11,7 @@ use crate::coordinator::schemas;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Code {
     Malformed = 400,
+    Unsupported = 404,
     Unprocessable = 422,
     Denied = 40301,
     TopicNotFound = 40401,

@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 
 use super::error::{Code, Error};
 use super::respond;
-use crate::api::http::v1::context::Context;
+use crate::api::http::v1::context::{Context, require};
 use crate::api::http::v1::error::ApiError;
 use crate::api::http::v1::extract::Path;
 use crate::api::http::v1::topics::described;
@@ -43,8 +43,7 @@ pub(in crate::api::http) async fn topic(
 ) -> Result<Response, Error> {
     let (context, Path(name)) = (context?, path?);
     let topic = described(&context, &name).await?;
-    let allowed = context.access.check(Operation::DescribeConfigs, Resource::Topic(&name));
-    allowed.map_err(ApiError::from)?;
+    require(&context.access, Operation::DescribeConfigs, Resource::Topic(&name))?;
     let ask = Ask { keys: None, synonyms: false, documentation: false };
     let rows =
         describe_topic(&topic.configs, context.broker.controller.image().own_configs(), &ask);

@@ -5,7 +5,8 @@
 use axum::http::{HeaderMap, header};
 use base64::Engine;
 use jangbu_schemas::SchemaType;
-use serde::Deserialize;
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
 use super::error::{Code, Error};
@@ -48,8 +49,10 @@ struct Body<'a> {
     #[serde(borrow, deserialize_with = "json::records")]
     records: Vec<Record<'a>>,
     key_schema: Option<String>,
+    #[serde(default, deserialize_with = "integer")]
     key_schema_id: Option<i32>,
     value_schema: Option<String>,
+    #[serde(default, deserialize_with = "integer")]
     value_schema_id: Option<i32>,
 }
 
@@ -60,7 +63,15 @@ struct Record<'a> {
     key: Option<&'a RawValue>,
     #[serde(borrow)]
     value: Option<&'a RawValue>,
+    #[serde(default, deserialize_with = "integer")]
     partition: Option<i32>,
+}
+
+/// REST Proxy also takes a number in quotes.
+fn integer<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<i32>, D::Error> {
+    let Some(given) = Option::<&RawValue>::deserialize(deserializer)? else { return Ok(None) };
+    let parsed = given.get().trim_matches('"').parse().map(Some);
+    parsed.map_err(|_| D::Error::custom(format!("{:.32} is not an integer", given.get())))
 }
 
 /// How a request names a schema.
@@ -170,6 +181,13 @@ mod tests {
         for literal in ["1234", r#""a""#, r#""ä""#, "{}"] {
             assert!(put_binary(literal, &mut Vec::new()).is_err(), "{literal}");
         }
+    }
+
+    #[test]
+    fn integers_may_be_quoted() {
+        let body = parse(br#"{"value_schema_id": "6", "records": [{"partition": 1}]}"#).unwrap();
+        assert_eq!((body.value_schema_id, body.records[0].partition), (Some(6), Some(1)));
+        assert!(parse(br#"{"records": [{"partition": "first"}]}"#).is_err());
     }
 
     proptest! {

@@ -89,7 +89,7 @@ pub(crate) fn cancel(status: &Status, from: i32, id: u64) {
 }
 
 async fn run(status: &Status, from: i32, relay: Relay) -> Outcome<Bytes> {
-    let broker = status.broker().ok_or_else(starting)?;
+    let broker = status.broker().ok_or_else(|| starting(status))?;
     let node = broker.id();
     if from == node || !broker.controller.image().brokers.contains_key(&from) {
         let text = format!("broker {node} does not know node {from} as another broker");

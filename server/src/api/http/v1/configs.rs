@@ -14,7 +14,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::cluster::liveness::{down_brokers, registered};
-use super::context::Context;
+use super::context::{Context, require};
 use super::error::ApiError;
 use super::extract::{Json, Path};
 use super::topics::{existing, require_quorum};
@@ -128,7 +128,7 @@ async fn get_broker_configs(
     context: Context,
     Path(id): Path<i32>,
 ) -> Result<Json<Configs>, ApiError> {
-    context.access.check(DescribeConfigs, Resource::Cluster)?;
+    require(&context.access, DescribeConfigs, Resource::Cluster)?;
     registered(&context.broker, id)?;
     let (configs, _) = context.call(id, DescribeBroker {}, Bytes::new(), DESCRIBE_TIMEOUT).await?;
     Ok(Json(configs))
@@ -146,7 +146,7 @@ async fn alter_broker_configs(
     Path(id): Path<i32>,
     Json(changes): Json<ConfigChanges>,
 ) -> Result<Json<Configs>, ApiError> {
-    context.access.check(AlterConfigs, Resource::Cluster)?;
+    require(&context.access, AlterConfigs, Resource::Cluster)?;
     registered(&context.broker, id)?;
     let name = id.to_string();
     let wish = changes.wish(RESOURCE_BROKER, &name);
@@ -169,7 +169,7 @@ async fn alter_broker_configs(
 #[utoipa::path(get, path = "/cluster/configs", operation_id = "get_cluster_configs", tag = "configs",
     responses((status = 200, description = "The configs", body = Configs)))]
 async fn get_cluster_configs(context: Context) -> Result<Json<Configs>, ApiError> {
-    context.access.check(DescribeConfigs, Resource::Cluster)?;
+    require(&context.access, DescribeConfigs, Resource::Cluster)?;
     Ok(Json(cluster_configs(own_configs(&context))))
 }
 
@@ -196,7 +196,7 @@ impl Operation for DescribeBroker {
     type Output = Configs;
 
     async fn run(self, context: Context, _: Bytes) -> Result<(Configs, Bytes), ApiError> {
-        context.access.check(DescribeConfigs, Resource::Cluster)?;
+        require(&context.access, DescribeConfigs, Resource::Cluster)?;
         Ok((broker_configs(own_configs(&context)), Bytes::new()))
     }
 }

@@ -3,6 +3,7 @@
 //! Not here: calls to other nodes (`relay.rs`), authentication (`guard.rs`).
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
@@ -14,11 +15,18 @@ use super::session::store::Sessions;
 use crate::api::http::Shared;
 use crate::api::http::relay::Running;
 use crate::api::status::Status;
-use crate::broker::Broker;
 use crate::broker::access::Access;
+use crate::broker::{Broker, topics};
 use crate::config::http::HttpConfig;
 use crate::coordinator::Coordinators;
 use crate::resources::descriptors::Descriptors;
+use crate::resources::quotas::Client;
+use crate::security::acl::{Operation, Resource};
+
+/// The client id that quotas see.
+const CLIENT_ID: &str = "jangbu-http";
+/// How long a read waits for the metadata quorum before it uses what this node knows.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The state that the HTTP API keeps on a node.
 #[derive(Default)]
@@ -79,8 +87,8 @@ impl Context {
     /// 503 while the node starts or after it has stopped.
     pub(crate) fn new(status: &Status, access: Access, grant: Grant) -> Result<Self, ApiError> {
         Ok(Self {
-            broker: Arc::clone(status.broker().ok_or_else(starting)?),
-            coordinators: status.coordinators().ok_or_else(starting)?,
+            broker: Arc::clone(status.broker().ok_or_else(|| starting(status))?),
+            coordinators: status.coordinators().ok_or_else(|| starting(status))?,
             access,
             services: Arc::clone(status.services()),
             grant,
@@ -99,6 +107,11 @@ impl Context {
         Ok(())
     }
 
+    /// The caller as quotas see it.
+    pub(crate) fn client(&self) -> Client<'_> {
+        Client { user: self.access.caller().principal.name(), id: CLIENT_ID }
+    }
+
     /// Admits one more event stream.
     ///
     /// # Errors
@@ -110,15 +123,45 @@ impl Context {
     }
 }
 
-pub(crate) fn starting() -> ApiError {
-    ApiError::unavailable("the node is starting; retry")
+/// Checks an ACL.
+///
+/// # Errors
+/// 403, with what is missing.
+pub(crate) fn require(
+    access: &Access,
+    operation: Operation,
+    resource: Resource<'_>,
+) -> Result<(), ApiError> {
+    access.check(operation, resource).map_err(|code| {
+        let what = match resource {
+            Resource::Topic(name) => format!("topic '{name:.249}'"),
+            Resource::Group(id) => format!("group '{id:.249}'"),
+            Resource::TransactionalId(id) => format!("transactional id '{id:.249}'"),
+            Resource::Cluster => "the cluster".to_owned(),
+        };
+        let who = &access.caller().principal;
+        ApiError::kafka(code, format!("authorization failed: {who} lacks {operation:?} on {what}"))
+    })
+}
+
+/// Applies the metadata changes that other brokers have acknowledged, unless the quorum is slow to respond.
+pub(crate) async fn catch_up(broker: &Broker) {
+    if !broker.has_stale_metadata() {
+        let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, topics::catch_up(broker)).await;
+    }
+}
+
+/// The error until the node's parts run, with what it waits for.
+pub(crate) fn starting(status: &Status) -> ApiError {
+    let what = status.waiting().map(|what| format!(" and is waiting for {what}"));
+    ApiError::unavailable(format!("the node is starting{}; retry", what.unwrap_or_default()))
 }
 
 impl FromRequestParts<Shared> for Context {
     type Rejection = ApiError;
 
     async fn from_request_parts(head: &mut Parts, shared: &Shared) -> Result<Self, ApiError> {
-        let access = head.extensions.get::<Access>().ok_or_else(starting)?;
+        let access = head.extensions.get::<Access>().ok_or_else(|| starting(&shared.status))?;
         let grant = head.extensions.get::<Grant>().cloned().unwrap_or_default();
         Self::new(&shared.status, access.clone(), grant)
     }

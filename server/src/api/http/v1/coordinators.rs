@@ -10,18 +10,16 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::context::Context;
+use super::context::{Context, catch_up};
 use super::error::ApiError;
 use crate::api::http::relay::Operation;
-use crate::broker::{Broker, topics};
+use crate::broker::Broker;
 use crate::coordinator::runtime::partition_of;
 
 const PATIENCE: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// How long a list waits for a broker.
 const LIST_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a read waits for the metadata quorum before it uses what this node knows.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 /// The estimated size of one broker's part of a list.
 const SHARE_BYTES_MAX: usize = 4 << 20;
 
@@ -66,11 +64,6 @@ impl<T> Share<T> {
     pub(super) fn warn(&mut self, warning: &str) {
         self.warnings.push(warning.to_owned());
     }
-}
-
-/// Applies the metadata changes that other brokers have acknowledged, unless the quorum is slow to respond.
-pub(super) async fn catch_up(broker: &Broker) {
-    let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, topics::catch_up(broker)).await;
 }
 
 /// The partition count of an internal topic, which is created on first use; `None` before that.

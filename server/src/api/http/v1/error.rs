@@ -233,6 +233,7 @@ impl From<ResponseError> for ApiError {
     fn from(code: ResponseError) -> Self {
         let message = match code {
             ResponseError::UnknownTopicOrPartition => "the topic or partition does not exist",
+            ResponseError::NotController => "no controller is available; retry",
             code if Kind::of(code) == Kind::Forbidden => denial_message(code),
             code => return Self::kafka(code, format!("{code} (Kafka error {})", code.code())),
         };

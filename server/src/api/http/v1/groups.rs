@@ -14,7 +14,7 @@ use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::context::Context;
+use super::context::{Context, require};
 use super::coordinators::{self, Coordinated};
 use super::error::ApiError;
 use super::extract::Path;
@@ -97,8 +97,7 @@ impl Coordinated for DeleteGroup {
 
 /// Checks the caller's ACL on a group, then the group's id.
 fn authorize(access: &Access, operation: acl::Operation, group: &str) -> Result<(), ApiError> {
-    let denied = |code| ApiError::kafka(code, format!("this needs {operation:?} on the group"));
-    access.check(operation, Resource::Group(group)).map_err(denied)?;
+    require(access, operation, Resource::Group(group))?;
     if !(1..=STRING_BYTES_MAX).contains(&group.len()) {
         return Err(ApiError::invalid(format!("a group id has 1 to {STRING_BYTES_MAX} bytes")));
     }

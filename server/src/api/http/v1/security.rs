@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::context::Context;
+use super::context::{Context, require};
 use super::error::ApiError;
 use super::extract::Json;
 use crate::api::http::Shared;
@@ -50,6 +50,5 @@ async fn describe_security(context: Context) -> Json<SecurityState> {
 }
 
 fn authorize(context: &Context, operation: Operation) -> Result<(), ApiError> {
-    let denied = |code| ApiError::kafka(code, format!("this needs {operation:?} on the cluster"));
-    context.access.check(operation, Resource::Cluster).map_err(denied)
+    require(&context.access, operation, Resource::Cluster)
 }

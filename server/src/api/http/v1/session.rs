@@ -126,7 +126,7 @@ async fn log_in(
         (None, None, Some(token)) => Credentials::Bearer(token.trim()),
         _ => return Err(ApiError::invalid("give either user and password, or token")),
     };
-    let broker = status.broker().ok_or_else(starting)?;
+    let broker = status.broker().ok_or_else(|| starting(status))?;
     let (principal, grant) = verify(broker, &connection, &credentials).await?;
     let sessions = &status.services().sessions;
     if let Some(former) = cookie::read(broker, &headers) {
@@ -143,7 +143,7 @@ async fn log_out(
     State(shared): State<Shared>,
     headers: HeaderMap,
 ) -> Result<(StatusCode, HeaderMap), ApiError> {
-    let broker = shared.status.broker().ok_or_else(starting)?;
+    let broker = shared.status.broker().ok_or_else(|| starting(&shared.status))?;
     if let Some(id) = cookie::read(broker, &headers) {
         shared.status.services().sessions.close(id);
     }

@@ -8,7 +8,6 @@ mod summary;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::http::StatusCode;
 use kafka_protocol::ResponseError;
@@ -18,7 +17,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use self::summary::{PartitionSummary, TopicSummary};
-use super::context::Context;
+use super::context::{Context, catch_up, require};
 use super::error::ApiError;
 use super::extract::{Json, Path, Query};
 use super::page::{Page, Paging, matches};
@@ -26,12 +25,9 @@ use crate::api::http::Shared;
 use crate::broker::Broker;
 use crate::broker::topics::creation::{self, Spec};
 use crate::broker::topics::growth::{self, Growth};
-use crate::broker::topics::{catch_up, deletion, factor, is_internal, wait_until_ready};
+use crate::broker::topics::{deletion, factor, is_internal, wait_until_ready};
 use crate::controller::Topic;
 use crate::security::acl::{Operation, Resource};
-
-/// How long a read waits for the metadata of a topic that another node may have just created.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) fn routes() -> OpenApiRouter<Shared> {
     OpenApiRouter::default()
@@ -224,7 +220,7 @@ async fn add_partitions(
     Json(wanted): Json<PartitionCount>,
 ) -> Result<Json<TopicSummary>, ApiError> {
     let (broker, access) = (&context.broker, &context.access);
-    access.check(Operation::Alter, Resource::Topic(&name))?;
+    require(access, Operation::Alter, Resource::Topic(&name))?;
     require_quorum(broker).await?;
     let growth = Growth { name: &name, count: wanted.count, assignments: None };
     growth::add_partitions(broker, access, &growth, false).await?;
@@ -249,7 +245,7 @@ pub(super) fn visible(context: &Context) -> Vec<Arc<Topic>> {
 /// # Errors
 /// 403 whether or not it exists; otherwise 404.
 pub(crate) async fn described(context: &Context, name: &str) -> Result<Arc<Topic>, ApiError> {
-    context.access.check(Operation::Describe, Resource::Topic(name))?;
+    require(&context.access, Operation::Describe, Resource::Topic(name))?;
     existing(&context.broker, name).await
 }
 
@@ -258,9 +254,8 @@ pub(crate) async fn described(context: &Context, name: &str) -> Result<Arc<Topic
 /// # Errors
 /// 404.
 pub(super) async fn existing(broker: &Broker, name: &str) -> Result<Arc<Topic>, ApiError> {
-    if broker.topic(name).is_none() && !broker.has_stale_metadata() {
-        // After a timeout, the local metadata decides.
-        let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, catch_up(broker)).await;
+    if broker.topic(name).is_none() {
+        catch_up(broker).await;
     }
     broker.topic(name).ok_or_else(|| missing(name))
 }

@@ -12,7 +12,7 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::context::Context;
+use super::context::{Context, require};
 use super::coordinators::{self, Coordinated, Share};
 use super::error::ApiError;
 use super::extract::{Json, Path, Query};
@@ -182,9 +182,7 @@ async fn admit(context: &Context, operation: acl::Operation, id: &str) -> Result
 }
 
 fn authorize(access: &Access, operation: acl::Operation, id: &str) -> Result<(), ApiError> {
-    let denied =
-        |code| ApiError::kafka(code, format!("this needs {operation:?} on the transactional id"));
-    access.check(operation, Resource::TransactionalId(id)).map_err(denied)
+    require(access, operation, Resource::TransactionalId(id))
 }
 
 fn failure(code: ResponseError, id: &str) -> ApiError {

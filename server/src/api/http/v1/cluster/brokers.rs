@@ -11,7 +11,7 @@ use utoipa::ToSchema;
 
 use super::liveness::{controller_id, down_brokers, registered};
 use crate::api::http::relay::Operation;
-use crate::api::http::v1::context::Context;
+use crate::api::http::v1::context::{Context, require};
 use crate::api::http::v1::error::ApiError;
 use crate::api::http::v1::extract::{Json, Path, Query};
 use crate::api::http::v1::page::{Page, Paging};
@@ -148,7 +148,7 @@ impl Operation for ReadDisk {
     type Output = DiskUsage;
 
     async fn run(self, context: Context, _: Bytes) -> Result<(DiskUsage, Bytes), ApiError> {
-        context.access.check(Describe, Resource::Cluster)?;
+        require(&context.access, Describe, Resource::Cluster)?;
         let broker = &context.broker;
         let groups: Vec<_> = broker.controller.image().placements().map(|p| p.group).collect();
         let replicas = groups.into_iter().map(|group| broker.replicas.get(group)).collect();

@@ -9,7 +9,7 @@ use prost::Message;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::api::http::v1::context::Context;
+use crate::api::http::v1::context::{Context, require};
 use crate::api::http::v1::error::ApiError;
 use crate::api::http::v1::extract::Json;
 use crate::broker::survey::Observer;
@@ -68,7 +68,7 @@ struct HealthFinding {
 #[utoipa::path(get, path = "/cluster/health", operation_id = "get_health", tag = "cluster",
     responses((status = 200, description = "The verdict", body = Health)))]
 pub(super) async fn get_health(context: Context) -> Result<Json<Health>, ApiError> {
-    context.access.check(Operation::Describe, Resource::Cluster)?;
+    require(&context.access, Operation::Describe, Resource::Cluster)?;
     let broker = &*context.broker;
     let view = broker.views.iter().find(|view| view.is_primary);
     let (Some(evaluate), Some(view)) = (context.services.settings.health_evaluator, view) else {

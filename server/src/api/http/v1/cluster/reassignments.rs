@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::api::http::relay::Operation;
-use crate::api::http::v1::context::Context;
+use crate::api::http::v1::context::{Context, require};
 use crate::api::http::v1::error::ApiError;
 use crate::api::http::v1::extract::{Json, Query};
 use crate::api::http::v1::page::{Page, Paging};
@@ -47,7 +47,7 @@ pub(super) async fn list_reassignments(
     context: Context,
     Query(paging): Query<Paging>,
 ) -> Result<Json<Page<Reassignment>>, ApiError> {
-    context.access.check(Describe, Resource::Cluster)?;
+    require(&context.access, Describe, Resource::Cluster)?;
     let Page { items, total, next_cursor, .. } =
         paging.page(moving(&context.broker), Vec::new())?;
     let (groups, mut items): (Vec<u32>, Vec<Reassignment>) = items.into_iter().unzip();
@@ -104,7 +104,7 @@ impl Operation for ReadExtents {
     type Output = Vec<Option<(i64, i64)>>;
 
     async fn run(self, context: Context, _: Bytes) -> Result<(Self::Output, Bytes), ApiError> {
-        context.access.check(Describe, Resource::Cluster)?;
+        require(&context.access, Describe, Resource::Cluster)?;
         let extent = |group: u32| {
             let replica = context.broker.replicas.get(PartitionId(group))?;
             Some((replica.bounds().log_start.0, replica.end().0))

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::api::http::relay::Operation;
-use crate::api::http::v1::context::Context;
+use crate::api::http::v1::context::{Context, require};
 use crate::api::http::v1::error::ApiError;
 use crate::api::http::v1::extract::{Json, Query};
 use crate::broker::now_ms;
@@ -64,7 +64,7 @@ pub(super) async fn get_metrics(
     context: Context,
     Query(query): Query<SeriesQuery>,
 ) -> Result<Json<Series>, ApiError> {
-    context.access.check(Describe, Resource::Cluster)?;
+    require(&context.access, Describe, Resource::Cluster)?;
     let window_ms = query.window_ms.unwrap_or(WINDOW_MS_DEFAULT);
     if !(1..=WINDOW_MS_MAX).contains(&window_ms) {
         return Err(ApiError::invalid(format!("window_ms must be from 1 to {WINDOW_MS_MAX}")));
@@ -127,7 +127,7 @@ impl Operation for ReadSamples {
     type Output = Vec<Interval>;
 
     async fn run(self, context: Context, _: Bytes) -> Result<(Self::Output, Bytes), ApiError> {
-        context.access.check(Describe, Resource::Cluster)?;
+        require(&context.access, Describe, Resource::Cluster)?;
         Ok((context.services.throughput.since(self.since_ms), Bytes::new()))
     }
 }

@@ -13,7 +13,7 @@ use utoipa::ToSchema;
 
 use super::{authorize, detail, failure};
 use crate::api::http::relay::Operation;
-use crate::api::http::v1::context::Context;
+use crate::api::http::v1::context::{Context, catch_up, require};
 use crate::api::http::v1::coordinators::{self, Coordinated};
 use crate::api::http::v1::error::ApiError;
 use crate::api::http::v1::extract::{Json, Path};
@@ -34,6 +34,19 @@ pub(crate) struct OffsetReset {
     /// Only these partitions of `topic`.
     #[schema(min_items = 1)]
     partitions: Option<Vec<i32>>,
+    /// Only for `offsets`, in place of the other fields. This applies exactly what a preview has shown.
+    #[schema(min_items = 1)]
+    offsets: Option<Vec<NewOffset>>,
+}
+
+/// The offset to commit for one partition.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct NewOffset {
+    topic: String,
+    partition: i32,
+    #[schema(minimum = 0)]
+    offset: i64,
 }
 
 /// How the new offsets are chosen.
@@ -45,6 +58,7 @@ pub(crate) enum ResetTarget {
     Offset,
     Timestamp,
     Shift,
+    Offsets,
 }
 
 /// What a reset does.
@@ -68,11 +82,13 @@ pub(crate) struct OffsetChange {
 }
 
 /// A validated target.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug)]
 enum Target {
     Offset(i64),
     Timestamp(i64),
     Shift(i64),
+    /// By topic and partition.
+    Each(BTreeMap<(String, i32), i64>),
 }
 
 /// Preview an offset reset.
@@ -98,7 +114,7 @@ pub(super) async fn preview_offsets(
 
 /// Reset a group's offsets.
 ///
-/// Needs Read on the group and on the topics. A group with members gives 409. With `topic`, a missing group is created.
+/// Needs Read on the group and on the topics. A group with members gives 409. With `topic` or `offsets`, a missing group is created.
 #[utoipa::path(
     post,
     path = "/groups/{group}/offsets/reset",
@@ -117,8 +133,7 @@ pub(super) async fn reset_offsets(
     let changes = plan(&context, &group, &reset).await?;
     let mut offsets = Vec::with_capacity(changes.len());
     for OffsetChange { topic, partition, target, .. } in &changes {
-        let denied = |code| ApiError::kafka(code, format!("this needs Read on topic '{topic}'"));
-        context.access.check(acl::Operation::Read, Resource::Topic(topic)).map_err(denied)?;
+        require(&context.access, acl::Operation::Read, Resource::Topic(topic))?;
         offsets.push((topic.clone(), *partition, *target));
     }
     find_or_create(&context.broker).await?;
@@ -132,22 +147,24 @@ async fn plan(
     reset: &OffsetReset,
 ) -> Result<Vec<OffsetChange>, ApiError> {
     let target = reset.target()?;
+    let names_scope = reset.topic.is_some() || reset.offsets.is_some();
     let is_missing = |error: &ApiError| error.kafka_error() == Some(ResponseError::GroupIdNotFound);
     let rows = match detail::describe(context, group).await {
         Ok(group) => group.offsets,
-        Err(error) if is_missing(&error) && reset.topic.is_some() => Vec::new(),
+        Err(error) if is_missing(&error) && names_scope => Vec::new(),
         Err(error) => return Err(error),
     };
     let committed: BTreeMap<(String, i32), i64> = rows
         .into_iter()
         .filter_map(|row| Some(((row.topic, row.partition), row.committed?)))
         .collect();
-    let scope = match &reset.topic {
-        Some(topic) => partitions_of(context, topic, reset.partitions.as_deref()).await?,
-        None if committed.is_empty() => {
+    let scope = match (&reset.topic, &target) {
+        (_, Target::Each(offsets)) => existing(context, offsets.keys()).await?,
+        (Some(topic), _) => partitions_of(context, topic, reset.partitions.as_deref()).await?,
+        _ if committed.is_empty() => {
             return Err(ApiError::conflict("the group has no committed offsets; name a topic"));
         }
-        None => committed.keys().cloned().collect(),
+        _ => committed.keys().cloned().collect(),
     };
     // Looked up first, so that the bounds cover what was found.
     let at_time = match target {
@@ -158,23 +175,37 @@ async fn plan(
     let mut changes = Vec::with_capacity(scope.len());
     for ((key, bounds), at_time) in scope.into_iter().zip(bounds).zip(at_time) {
         let current = committed.get(&key).copied();
-        let (topic, partition) = key;
-        let name = || format!("partition {partition} of topic '{topic}'");
+        let name = || format!("partition {} of topic '{}'", key.1, key.0);
         let no_leader =
             || ApiError::unavailable(format!("the leader of {} did not respond", name()));
         let bounds = bounds.ok_or_else(no_leader)?;
-        let wanted = match (target, current) {
-            (Target::Offset(offset), _) => offset,
+        let wanted = match (&target, current) {
+            (Target::Offset(offset), _) => *offset,
+            (Target::Each(offsets), _) => offsets[&key],
             (Target::Timestamp(_), _) => at_time.ok_or_else(no_leader)?,
-            (Target::Shift(records), Some(current)) => current.saturating_add(records),
+            (Target::Shift(records), Some(current)) => current.saturating_add(*records),
             (Target::Shift(_), None) => {
                 return Err(ApiError::conflict(format!("{} has no offset to shift", name())));
             }
         };
         let target = wanted.min(bounds.end).max(bounds.start);
+        let (topic, partition) = key;
         changes.push(OffsetChange { topic, partition, current, target, end_offset: bounds.end });
     }
     Ok(changes)
+}
+
+/// The sorted `partitions`, once each is known to exist.
+async fn existing(
+    context: &Context,
+    partitions: impl Iterator<Item = &(String, i32)>,
+) -> Result<Vec<(String, i32)>, ApiError> {
+    let partitions: Vec<_> = partitions.cloned().collect();
+    for topic in partitions.chunk_by(|a, b| a.0 == b.0) {
+        let indexes: Vec<i32> = topic.iter().map(|(_, index)| *index).collect();
+        partitions_of(context, &topic[0].0, Some(&indexes)).await?;
+    }
+    Ok(partitions)
 }
 
 /// The `chosen` partitions of a topic, or all of them, in order and each once.
@@ -197,8 +228,11 @@ async fn partitions_of(
 
 impl OffsetReset {
     fn target(&self) -> Result<Target, ApiError> {
-        use ResetTarget::{Earliest, Latest, Offset, Shift, Timestamp};
+        use ResetTarget::{Earliest, Latest, Offset, Offsets, Shift, Timestamp};
         let message = match (self.to, self.value, self.partitions.as_deref()) {
+            (Offsets, None, None) if self.topic.is_none() => return self.each(),
+            (Offsets, ..) => "offsets cannot be combined with value, topic or partitions",
+            _ if self.offsets.is_some() => r#"offsets needs "to": "offsets""#,
             (.., Some([])) => "partitions must not be empty",
             (.., Some(_)) if self.topic.is_none() => "partitions needs a topic",
             (Earliest | Latest, Some(_), _) => "earliest and latest take no value",
@@ -209,6 +243,22 @@ impl OffsetReset {
             (Offset, Some(offset), _) => return Ok(Target::Offset(offset)),
             (Timestamp, Some(time_ms), _) => return Ok(Target::Timestamp(time_ms)),
             (Shift, Some(records), _) => return Ok(Target::Shift(records)),
+        };
+        Err(ApiError::invalid(message))
+    }
+
+    fn each(&self) -> Result<Target, ApiError> {
+        let given = self.offsets.as_deref().unwrap_or_default();
+        let entries = given.iter().map(|one| ((one.topic.clone(), one.partition), one.offset));
+        let offsets: BTreeMap<_, _> = entries.collect();
+        let message = if given.is_empty() {
+            "offsets must not be empty"
+        } else if offsets.len() < given.len() {
+            "offsets names a partition twice"
+        } else if offsets.values().any(|offset| *offset < 0) {
+            "an offset must not be negative"
+        } else {
+            return Ok(Target::Each(offsets));
         };
         Err(ApiError::invalid(message))
     }
@@ -237,7 +287,7 @@ impl Operation for CommitOffsets {
     async fn run(self, context: Context, _: Bytes) -> Result<((), Bytes), ApiError> {
         let Self { group, offsets } = self;
         if offsets.iter().any(|(topic, ..)| context.broker.topic(topic).is_none()) {
-            coordinators::catch_up(&context.broker).await;
+            catch_up(&context.broker).await;
         }
         let reset = context.coordinators.groups.reset(&context.access, &group, offsets).await;
         reset.map_err(|code| failure(code, &group))?;

@@ -9,7 +9,8 @@ use serde_json::value::RawValue;
 
 use super::json::put_compact;
 use crate::api::http::v1::context::Context;
-use crate::coordinator::schemas::{Code, Error, Request};
+use crate::api::http::v1::error::{ApiError, Kind};
+use crate::coordinator::schemas::{Code, Error, Form, Query, Request, Selector, Visibility};
 
 /// How Avro values are spelled.
 #[derive(Debug, Clone, Copy)]
@@ -49,6 +50,18 @@ impl Encoder {
         Self::by_id(context, id).await
     }
 
+    /// A version of `subject`; by default the latest.
+    pub(crate) async fn by_subject(
+        context: &Context,
+        subject: String,
+        version: Option<i32>,
+    ) -> Result<Self, Error> {
+        let selector = version.map_or(Selector::Latest, Selector::Number);
+        let (visibility, form) = (Visibility::Live, Form::default());
+        let query = Query::Version { subject, selector, visibility, form };
+        Self::by_request(context, Request::Query(query)).await
+    }
+
     pub(crate) fn kind(&self) -> SchemaType {
         self.schema.kind()
     }
@@ -84,5 +97,14 @@ impl Encoder {
             }
         };
         encoded.map_err(|violation| violation.to_string())
+    }
+}
+
+/// The API's error for one of the registry. It has the `kind` if the request named a wrong schema.
+pub(crate) fn refusal(error: Error, kind: Kind) -> ApiError {
+    match error.status() {
+        403 => ApiError::forbidden(error.message),
+        500.. => ApiError::unavailable(error.message),
+        _ => kind.error(error.message),
     }
 }

@@ -3,23 +3,23 @@
 use std::collections::HashMap;
 
 use base64::Engine;
-use serde::Deserialize;
-use serde::de::IgnoredAny;
+use serde::de::{Error, IgnoredAny};
+use serde::{Deserialize, Deserializer};
+use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use super::batches::{Entry, Span, Staged};
-use super::encoder::{Encoder, Notation};
+use super::encoder::{Encoder, Notation, refusal};
 use super::json::{self, BASE64};
 use super::producer::Producer;
-use crate::api::http::v1::error::ApiError;
-use crate::coordinator::schemas::{self, Form, Query, Request, Selector, Visibility};
+use crate::api::http::v1::error::{ApiError, Kind};
 
 /// Distinct subject versions in one request.
 const SCHEMAS_MAX: usize = 16;
 
 /// Records to write.
 #[derive(Debug, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "an object with records")]
 pub(super) struct NewRecords {
     #[serde(deserialize_with = "json::records")]
     #[schema(min_items = 1, max_items = 50_000)]
@@ -28,7 +28,7 @@ pub(super) struct NewRecords {
 
 /// A record. An absent or null value is a tombstone.
 #[derive(Debug, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "a record, with key and value")]
 pub(super) struct NewRecord {
     /// By default the murmur2 hash of the key decides; the records without a key share one random partition.
     #[schema(minimum = 0)]
@@ -44,9 +44,12 @@ pub(super) struct NewRecord {
 
 /// A key or value.
 #[derive(Debug, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = r#"an object such as {"format": "text", "data": "a"}"#)]
 pub(super) struct NewPayload {
     format: NewPayloadFormat,
+    /// A string is the text of the payload. Any other JSON value but null stands for its own text.
+    #[serde(deserialize_with = "text_or_json")]
+    #[schema(value_type = Value)]
     data: String,
     /// For the format `schema`; by default `TOPIC-key` or `TOPIC-value`.
     subject: Option<String>,
@@ -69,10 +72,18 @@ pub(super) enum NewPayloadFormat {
 
 /// A record header.
 #[derive(Debug, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "a header, with key and value")]
 pub(super) struct NewHeader {
     key: String,
     value: Option<String>,
+}
+
+fn text_or_json<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
+    match <&RawValue>::deserialize(deserializer)?.get() {
+        text if text.starts_with('"') => serde_json::from_str(text).map_err(D::Error::custom),
+        "null" => Err(D::Error::custom("data must not be null; leave out the key or value")),
+        json => Ok(json.to_owned()),
+    }
 }
 
 /// The schemas of a request, by whether they are for keys, and their subject and version as given.
@@ -162,13 +173,9 @@ impl NewPayload {
     }
 
     async fn find_schema(&self, producer: &Producer, is_key: bool) -> Result<Encoder, ApiError> {
-        let query = Query::Version {
-            subject: self.subject.clone().unwrap_or_else(|| producer.subject(is_key)),
-            selector: self.version.map_or(Selector::Latest, Selector::Number),
-            visibility: Visibility::Live,
-            form: Form::default(),
-        };
-        Encoder::by_request(&producer.context, Request::Query(query)).await.map_err(registry_error)
+        let subject = self.subject.clone().unwrap_or_else(|| producer.subject(is_key));
+        let found = Encoder::by_subject(&producer.context, subject, self.version).await;
+        found.map_err(|error| refusal(error, Kind::InvalidRecord))
     }
 
     fn stage(&self, is_key: bool, schemas: &Schemas, staged: &mut Staged) -> Result<Span, String> {
@@ -194,13 +201,5 @@ impl NewPayload {
                 Ok(())
             }
         })
-    }
-}
-
-fn registry_error(error: schemas::Error) -> ApiError {
-    match error.status() {
-        403 => ApiError::forbidden(error.message),
-        500.. => ApiError::unavailable(error.message),
-        _ => ApiError::invalid_record(error.message),
     }
 }

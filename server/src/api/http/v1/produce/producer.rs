@@ -20,12 +20,11 @@ use super::batches::{ENCODED_BYTES_MAX, Packing, Staged};
 use super::deliver::deliver;
 use super::quota::Throttle;
 use super::report::Report;
-use crate::api::http::v1::context::Context;
-use crate::api::http::v1::error::ApiError;
+use crate::api::http::v1::context::{Context, catch_up, require};
+use crate::api::http::v1::error::{ApiError, Kind};
 use crate::api::http::v1::extract::{UPLOAD_BYTES_MAX, Upload};
 use crate::api::http::{Shared, body};
 use crate::api::produce::check_writable;
-use crate::broker::topics::catch_up;
 use crate::broker::{Broker, now_ms};
 use crate::controller::Topic;
 use crate::coordinator::auto_create::auto_create_missing;
@@ -71,7 +70,7 @@ impl Producer {
     ) -> Result<(Self, F), ApiError> {
         let declared = request.body().size_hint().exact().and_then(|n| usize::try_from(n).ok());
         let charged = declared.filter(|bytes| *bytes <= UPLOAD_BYTES_MAX).unwrap_or(0);
-        let format = format(request.headers());
+        let format = require_identity(request.headers()).and_then(|()| format(request.headers()));
         let format = match admit(&context, &name, charged, format).await {
             Ok(format) => format,
             Err(error) => {
@@ -200,13 +199,22 @@ impl Producer {
     }
 }
 
+fn require_identity(headers: &HeaderMap) -> Result<(), ApiError> {
+    match headers.get(header::CONTENT_ENCODING) {
+        Some(encoding) if !encoding.as_bytes().eq_ignore_ascii_case(b"identity") => {
+            Err(Kind::UnsupportedMediaType.error("a compressed request body is not supported"))
+        }
+        _ => Ok(()),
+    }
+}
+
 async fn admit<F>(
     context: &Context,
     name: &str,
     bytes: usize,
     format: Result<F, ApiError>,
 ) -> Result<F, ApiError> {
-    context.access.check(Operation::Write, Resource::Topic(name))?;
+    require(&context.access, Operation::Write, Resource::Topic(name))?;
     check_writable(name).map_err(|refusal| ApiError::forbidden(refusal.message))?;
     let format = format?;
     context.services.produce.throttle.admit(context, bytes).await?;

@@ -17,8 +17,6 @@ use crate::api::http::v1::error::ApiError;
 use crate::resources::descriptors::Descriptors;
 use crate::resources::quotas::{Client, Kind, Quotas, Scope, Table, as_number};
 
-/// The client id that quotas see.
-const CLIENT_ID: &str = "jangbu-http";
 /// A request that would have to wait longer is refused.
 const WAIT_MAX: Duration = Duration::from_secs(20);
 /// How soon a waiting request notices a changed quota.
@@ -51,7 +49,7 @@ impl Throttle {
     /// # Errors
     /// 429 if the wait is too long, or too many requests wait.
     pub(super) async fn admit(&self, context: &Context, bytes: usize) -> Result<(), ApiError> {
-        let (broker, client) = (&context.broker, client(context));
+        let (broker, client) = (&context.broker, context.client());
         let (deadline, mut waiter) = (Instant::now() + WAIT_MAX, None);
         while let Some(table) = broker.quotas_set() {
             let now = Instant::now();
@@ -74,12 +72,8 @@ impl Throttle {
         let Some(table) = context.broker.quotas_set() else { return };
         let charge = (Kind::Request, spent.as_secs_f64() * 100.0);
         let (quotas, now) = (&context.broker.quotas, Instant::now());
-        self.pauses.lock().charge(quotas, &table, client(context), charge, now);
+        self.pauses.lock().charge(quotas, &table, context.client(), charge, now);
     }
-}
-
-fn client(context: &Context) -> Client<'_> {
-    Client { user: context.access.caller().principal.name(), id: CLIENT_ID }
 }
 
 impl Pauses {
@@ -151,7 +145,7 @@ mod tests {
     fn a_pause_holds_every_request_of_its_user_until_it_ends_or_the_quota_changes() {
         let (quotas, mut pauses, now) = (Quotas::default(), Pauses::default(), Instant::now());
         let mut admit = |limit, user, bytes, at| {
-            pauses.admit(&quotas, &per_user(limit), Client { user, id: CLIENT_ID }, bytes, at)
+            pauses.admit(&quotas, &per_user(limit), Client { user, id: "c" }, bytes, at)
         };
         assert_eq!(admit(100.0, "alice", 100_000, now), Ok(()));
         let end = admit(100.0, "alice", 1, now).unwrap_err();

@@ -30,6 +30,21 @@ pub(super) struct StreamWarning {
     message: String,
 }
 
+/// One server-sent event. This type only describes the stream in the OpenAPI document.
+#[derive(ToSchema)]
+#[expect(dead_code, reason = "events are written field by field")]
+pub(super) struct StreamEvent {
+    /// The name of the event. A frame that only moves the id has none.
+    #[schema(nullable = false)]
+    event: Option<String>,
+    /// A cursor, which resumes after this event.
+    #[schema(nullable = false)]
+    id: Option<String>,
+    /// One line of JSON, whose type depends on `event`.
+    #[schema(nullable = false)]
+    data: Option<String>,
+}
+
 /// Buffers events until they are flushed.
 pub(super) struct Events {
     sender: mpsc::Sender<Bytes>,

@@ -50,7 +50,10 @@ pub(super) async fn history(
     Query(view): Query<ViewParams>,
 ) -> Result<Response, ApiError> {
     let topic = params::readable(&context, &name).await?;
-    let key = key.key()?.ok_or_else(|| ApiError::invalid("key or key_base64 is required"))?;
+    let key = key
+        .key(&context)
+        .await?
+        .ok_or_else(|| ApiError::invalid("key or key_base64 is required"))?;
     let limit = params::limit("limit", size.limit)?;
     let cursor =
         Cursor { direction: Direction::Backward, ..view.cursor(&topic, Position::Latest)? };

@@ -8,12 +8,15 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use chrono::DateTime;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
 
 use super::cursor::{Cursor, Direction, Position, Span};
 use super::payload::Rendering;
-use crate::api::http::v1::context::Context;
-use crate::api::http::v1::error::ApiError;
+use super::workers::Lane;
+use crate::api::http::v1::context::{Context, require};
+use crate::api::http::v1::error::{ApiError, Kind};
+use crate::api::http::v1::produce::encoder::{Encoder, Notation, refusal};
 use crate::api::http::v1::topics;
 use crate::controller::Topic;
 use crate::security::acl::{Operation, Resource};
@@ -75,19 +78,24 @@ pub(super) struct StartParams {
     isolation: Option<IsolationLevel>,
 }
 
-#[derive(Debug, Deserialize, IntoParams)]
+#[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(super) struct KeyParams {
     /// The exact key, as text.
     key: Option<String>,
     /// The exact key, in Base64.
     key_base64: Option<String>,
+    /// Encodes `key` with the schema of this subject. The key is JSON then, but a string needs no quotes.
+    key_schema: Option<String>,
+    /// The version of `key_schema`. The default is the latest.
+    #[param(minimum = 1)]
+    key_schema_version: Option<i32>,
 }
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(super) struct FilterParams {
-    /// A CEL expression over `key`, `value`, `key_text`, `value_text`, `headers`, `timestamp`, `partition` and `offset`.
+    /// A CEL expression over `key`, `value`, `key_text`, `value_text`, `headers`, `timestamp`, `timestamp_ms`, `partition` and `offset`.
     r#where: Option<String>,
 }
 
@@ -96,7 +104,7 @@ pub(super) struct FilterParams {
 /// # Errors
 /// 403 whether or not it exists; otherwise 404.
 pub(super) async fn readable(context: &Context, name: &str) -> Result<Arc<Topic>, ApiError> {
-    context.access.check(Operation::Read, Resource::Topic(name))?;
+    require(&context.access, Operation::Read, Resource::Topic(name))?;
     topics::existing(&context.broker, name).await
 }
 
@@ -238,7 +246,30 @@ impl StartParams {
 }
 
 impl KeyParams {
-    pub(super) fn key(self) -> Result<Option<Vec<u8>>, ApiError> {
+    /// The stored bytes of the key.
+    pub(super) async fn key(self, context: &Context) -> Result<Option<Vec<u8>>, ApiError> {
+        let (subject, version, key) = match self {
+            Self { key_schema: None, key_schema_version: None, .. } => return self.plain(),
+            Self { key_schema: Some(subject), key: Some(key), key_base64: None, .. } => {
+                (subject, self.key_schema_version, key)
+            }
+            _ => return Err(ApiError::invalid("a key schema needs key_schema and key")),
+        };
+        let encoder = Encoder::by_subject(context, subject, version).await;
+        let encoder = encoder.map_err(|error| refusal(error, Kind::InvalidRequest))?;
+        let work = move || {
+            let encode = |text: &str| {
+                let mut out = Vec::new();
+                encoder.encode(text, Notation::Plain { message: None }, &mut out).map(|()| out)
+            };
+            let quoted = || encode(&Value::from(key.as_str()).to_string());
+            encode(&key).or_else(|reason| quoted().or(Err(reason)))
+        };
+        let invalid = |why| ApiError::invalid(format!("the key does not match its schema: {why}"));
+        context.services.records.run(Lane::Plain, work).await?.map(Some).map_err(invalid)
+    }
+
+    fn plain(self) -> Result<Option<Vec<u8>>, ApiError> {
         match (self.key, self.key_base64) {
             (Some(_), Some(_)) => Err(ApiError::invalid("give only one of key and key_base64")),
             (key, None) => Ok(key.map(String::into_bytes)),
@@ -286,8 +317,8 @@ mod tests {
     #[test]
     fn a_base64_key_may_use_either_alphabet() {
         for text in ["+/8=", " /8=", "-_8"] {
-            let params = KeyParams { key: None, key_base64: Some(text.to_owned()) };
-            assert_eq!(params.key(), Ok(Some(vec![0xfb, 0xff])), "{text}");
+            let params = KeyParams { key_base64: Some(text.to_owned()), ..KeyParams::default() };
+            assert_eq!(params.plain(), Ok(Some(vec![0xfb, 0xff])), "{text}");
         }
     }
 }

@@ -28,11 +28,9 @@ use crate::broker::isolation::Isolation;
 use crate::broker::offsets::look_up;
 use crate::controller::Topic;
 use crate::replication::partition::Partition;
-use crate::resources::quotas::{Client, Kind, Quotas, as_number, at_most};
+use crate::resources::quotas::{Kind, Quotas, as_number, at_most};
 use crate::security::acl::Operation;
 
-/// The client id that quotas see.
-const CLIENT_ID: &str = "jangbu-http";
 /// Partitions that are opened at a time: a lookup by time may need a Raft round.
 const TOGETHER_MAX: usize = 32;
 
@@ -246,7 +244,8 @@ impl Reader {
     /// The most that the caller's quota lets it fetch at once.
     pub(super) fn burst_bytes(&self) -> usize {
         let table = self.context.broker.quotas_set();
-        let burst = table.and_then(|table| Quotas::burst(&table, Kind::Fetch, self.client()));
+        let burst =
+            table.and_then(|table| Quotas::burst(&table, Kind::Fetch, self.context.client()));
         burst.and_then(|most| usize::try_from(at_most(i32::MAX, most)).ok()).unwrap_or(usize::MAX)
     }
 
@@ -254,7 +253,7 @@ impl Reader {
     pub(super) fn charge(&self, bytes: usize) -> Duration {
         let broker = &self.context.broker;
         broker.quotas_set().map_or(Duration::ZERO, |table| {
-            broker.quotas.charge(&table, Kind::Fetch, self.client(), as_number(bytes))
+            broker.quotas.charge(&table, Kind::Fetch, self.context.client(), as_number(bytes))
         })
     }
 
@@ -262,9 +261,5 @@ impl Reader {
     pub(super) fn count_sent(&self, bytes: usize) {
         self.context.broker.metrics.fetched(0, bytes);
         self.topic.traffic.fetched_bytes.add(bytes as u64);
-    }
-
-    fn client(&self) -> Client<'_> {
-        Client { user: self.context.access.caller().principal.name(), id: CLIENT_ID }
     }
 }

@@ -27,8 +27,10 @@ use crate::api::http::v1::error::ApiError;
 use crate::controller::Topic;
 use crate::security::acl::Operation;
 
-/// With more partitions a cursor is too long for every event, and only the last record of a round has an id.
-const EXACT_PARTITIONS_MAX: usize = 64;
+/// Up to this many partitions, every record has an id.
+const EXACT_PARTITIONS_MAX: usize = 256;
+/// With more, the positions in all ids of a round. An id has one for each partition.
+const ID_POSITIONS_MAX: usize = 256 << 10;
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 /// A tail that has caught up lets commits accumulate this long, and longer for many partitions.
 const LINGER: Duration = Duration::from_millis(10);
@@ -250,10 +252,10 @@ impl Rounds {
         count_max: u64,
     ) -> u64 {
         let count = usize::try_from(count_max).unwrap_or(usize::MAX).min(records.len());
-        let is_exact = self.cursor.spans.len() <= EXACT_PARTITIONS_MAX;
+        let stride = id_stride(self.cursor.spans.len(), count);
         for (index, record) in records[..count].iter().enumerate() {
             self.cursor.seek(record.partition, record.offset.saturating_add(1));
-            let id = (is_exact || index + 1 == count).then(|| self.cursor.encode());
+            let id = (count - 1 - index).is_multiple_of(stride).then(|| self.cursor.encode());
             events.send("record", id.as_deref(), &record.json).await;
         }
         if count == records.len() {
@@ -262,5 +264,24 @@ impl Rounds {
             }
         }
         count as u64
+    }
+}
+
+/// Every how many records of a round one has an id.
+fn id_stride(partitions: usize, records: usize) -> usize {
+    if partitions <= EXACT_PARTITIONS_MAX {
+        return 1;
+    }
+    (partitions * records).div_ceil(ID_POSITIONS_MAX).max(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ids_are_left_out_only_in_large_rounds_over_many_partitions() {
+        assert_eq!(id_stride(EXACT_PARTITIONS_MAX, 100_000), 1);
+        assert_eq!([0, 26, 27, 5_000].map(|records| id_stride(10_000, records)), [1, 1, 2, 191]);
     }
 }

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use super::cursor::Position;
-use super::events::{self, Events};
+use super::events::{self, Events, StreamEvent};
 use super::leader::Budget;
 use super::params::{self, FilterParams, KeyParams, Selection, StartParams, ViewParams};
 use super::relay::unavailable;
@@ -126,7 +126,7 @@ impl SearchParams {
         ViewParams,
         ("Last-Event-ID" = Option<String>, Header, nullable = false, description = "Resumes after this event"),
     ),
-    responses((status = 200, description = "An event stream", content_type = "text/event-stream", body = String)),
+    responses((status = 200, description = "An event stream", content_type = "text/event-stream", body = StreamEvent)),
 )]
 #[expect(clippy::too_many_arguments, reason = "each is an extractor")]
 pub(super) async fn search(
@@ -145,7 +145,7 @@ pub(super) async fn search(
     if !cursor.has_end() {
         cursor.set_end(until.or(Some(Position::Latest)));
     }
-    let ((budget, time), key) = (limits.budgets()?, key.key()?);
+    let ((budget, time), key) = (limits.budgets()?, key.key(&context).await?);
     let permit = context.stream_permit()?;
     let filter = filter.checked(&context).await?;
     let selection = Selection { isolation: start.isolation(), key, filter, ..view.selection() };

@@ -8,7 +8,7 @@ use axum::http::HeaderMap;
 use axum::response::Response;
 
 use super::cursor::Position;
-use super::events::{self, Events};
+use super::events::{self, Events, StreamEvent};
 use super::leader::Budget;
 use super::params::{self, FilterParams, Selection, StartParams, ViewParams};
 use super::relay::unavailable;
@@ -38,7 +38,7 @@ const ID_INTERVAL: Duration = Duration::from_secs(1);
         ViewParams,
         ("Last-Event-ID" = Option<String>, Header, nullable = false, description = "Resumes after this event"),
     ),
-    responses((status = 200, description = "An endless event stream", content_type = "text/event-stream", body = String)),
+    responses((status = 200, description = "An endless event stream", content_type = "text/event-stream", body = StreamEvent)),
 )]
 pub(super) async fn tail(
     context: Context,

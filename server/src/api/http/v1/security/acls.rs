@@ -10,8 +10,8 @@ use utoipa_axum::routes;
 
 use super::authorize;
 use crate::api::http::Shared;
-use crate::api::http::v1::context::Context;
-use crate::api::http::v1::coordinators::{catch_up, scan};
+use crate::api::http::v1::context::{Context, catch_up};
+use crate::api::http::v1::coordinators::scan;
 use crate::api::http::v1::error::ApiError;
 use crate::api::http::v1::extract::{Json, Query};
 use crate::api::http::v1::page::{Page, Paging, matches};

@@ -13,8 +13,7 @@ use zeroize::Zeroizing;
 
 use super::authorize;
 use crate::api::http::Shared;
-use crate::api::http::v1::context::Context;
-use crate::api::http::v1::coordinators::catch_up;
+use crate::api::http::v1::context::{Context, catch_up};
 use crate::api::http::v1::error::ApiError;
 use crate::api::http::v1::extract::{Json, Path, Query};
 use crate::api::http::v1::page::{Page, Paging, matches};

@@ -91,10 +91,14 @@ pub(super) fn decode<'a>(
     })
 }
 
-/// `text` without the white space between its tokens; `None` unless it is JSON of a depth that clients can parse.
+/// `text` without the white space between its tokens; `None` unless it is JSON that clients can parse.
 pub(super) fn one_line_json(text: &str) -> Option<Box<RawValue>> {
     let json: &RawValue = serde_json::from_str(text).ok()?;
     let text = json.get();
+    // Many parsers reject a lone surrogate, and with it the whole response.
+    if text.contains(r"\ud") || text.contains(r"\uD") {
+        serde_json::from_str::<Value>(text).ok()?;
+    }
     let (mut compact, mut copied) = (String::new(), 0);
     let (mut depth, mut is_in_string, mut is_escaped) = (0, false, false);
     for (at, byte) in text.bytes().enumerate() {

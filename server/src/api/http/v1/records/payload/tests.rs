@@ -105,3 +105,9 @@ proptest! {
         assert!(!serde_json::to_string(&view).unwrap().contains(['\n', '\r']));
     }
 }
+
+#[test]
+fn json_with_a_lone_surrogate_is_not_embedded() {
+    assert!(super::one_line_json(r#"{"a":"\ud800"}"#).is_none());
+    assert!(super::one_line_json(r#"{"a":"\uD83D\uDE00"}"#).is_some());
+}
