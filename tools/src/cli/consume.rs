@@ -37,7 +37,7 @@ Filters (--where) are CEL expressions over:
   key, value             decoded by their schema or as JSON, otherwise text or bytes; null if absent
   key_text, value_text   the same as strings
   headers                a map of strings
-  timestamp, partition, offset
+  timestamp, timestamp_ms, partition, offset
 A record that lacks a field does not match.
 
 Template placeholders (as in kcat -f):

@@ -43,6 +43,12 @@ fn failure(cluster: &Cluster, args: &[&str]) -> String {
     String::from_utf8(output.stderr).unwrap()
 }
 
+fn registry_url(cluster: &Cluster) -> String {
+    let configs = cluster.ok(&["config", "describe", "broker", "1", "--all"]);
+    let url = configs.split_whitespace().find(|word| word.starts_with("http://"));
+    url.unwrap_or_else(|| panic!("{configs}")).to_owned()
+}
+
 #[test]
 fn matches_are_printed_as_a_plain_consume_prints_them() {
     let cluster = cluster(3);
@@ -117,14 +123,19 @@ fn failures_are_reported() {
     other.ok(&["topic", "create", "t"]);
     produce(&cluster, 0..2);
     let consume = ["consume", "t", "--from-beginning", "--where"];
-    for (cluster, more, expected) in [
-        (&cluster, &["value.n > 'a'"][..], "the filter failed on 2 of the records"),
-        (&cluster, &["true", "--group", "g"], "cannot be used with"),
-        (&cluster, &["true", "--partition", "9"], "partition 9"),
-        (&cluster, &[" "], "--where needs an expression"),
-        (&other, &["true"], "--no-http-api"),
+    for (cluster, more, code, expected) in [
+        (&cluster, &["value.n > 'a'"][..], 1, "the filter failed on 2 of the records"),
+        (&cluster, &["true", "--group", "g"], 2, "cannot be used with"),
+        (&cluster, &["true", "--partition", "9"], 5, "partition 9"),
+        (&cluster, &[" "], 2, "--where needs an expression"),
+        (&cluster, &["value.n = 1"], 2, "compare with =="),
+        (&other, &["true"], 1, "--no-http-api"),
     ] {
-        let error = failure(cluster, &[&consume[..], more].concat());
-        assert!(error.contains(expected), "{error}");
+        let output = cluster.run(&[&consume[..], more].concat());
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(error.contains(expected) && output.status.code() == Some(code), "{output:?}");
     }
+    let urls = [&other, &cluster].map(registry_url).join(",");
+    let found = cluster.ok(&[&consume[..], &["true", "--registry", &urls]].concat());
+    assert_eq!(found.lines().count(), 2, "a node without the API is passed over");
 }

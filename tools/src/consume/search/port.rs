@@ -9,6 +9,7 @@ use jangbu_client::schema::{self as api, HttpPorts, Streamed};
 use serde_json::Value;
 
 use crate::cli::ConsumeArgs;
+use crate::explain::{BadUsage, NotFound};
 use crate::{output, registry};
 
 /// A stream has keep-alives, so a longer silence means that the node is stuck.
@@ -51,6 +52,12 @@ impl Fault {
             (Some(code), Some(message)) if TRANSIENT.contains(&code) => {
                 Self::Transient(output::visible(message))
             }
+            (Some("not_found"), Some(message)) => {
+                Self::Fatal(NotFound(output::visible(message)).into())
+            }
+            (Some("invalid_request"), Some(message)) => Self::Fatal(
+                anyhow!(output::visible(message)).context(BadUsage("the broker refused --where")),
+            ),
             (_, Some(message)) => Self::Fatal(anyhow!(output::visible(message))),
             _ => Self::Fatal(anyhow!(NO_API)),
         }
@@ -100,10 +107,7 @@ impl Port {
     }
 
     async fn check_one(&self, path: &str) -> Result<(), Fault> {
-        let mut response = self.get("/api/v1/cluster", None).await?;
-        if response.status() == 404 {
-            return Err(anyhow!(NO_API).into());
-        }
+        let mut response = self.cluster().await?;
         let cluster: Value =
             serde_json::from_slice(&self.body(&mut response).await?).unwrap_or_default();
         if cluster["cluster_id"].as_str().is_some_and(|id| id != self.cluster_id) {
@@ -113,13 +117,27 @@ impl Port {
         self.open(path, None).await.map(drop)
     }
 
+    /// The description of the cluster. Another node may have the API if this one lacks it.
+    async fn cluster(&self) -> Result<Streamed, Fault> {
+        let response = self.get("/api/v1/cluster", None).await?;
+        if response.status() == 404 {
+            return Err(Fault::Transient(format!("{}: {NO_API}", self.url())));
+        }
+        Ok(response)
+    }
+
     /// Opens a stream, after the event `cursor` if there is one.
     pub(super) async fn open(&self, path: &str, cursor: Option<&str>) -> Result<Streamed, Fault> {
         let mut response = self.get(path, cursor).await?;
         match response.status() {
             200 => Ok(response),
             502 => Err(Fault::Transient(format!("{} responded with HTTP 502", self.url()))),
-            _ => Err(Fault::of_body(&self.body(&mut response).await?)),
+            status => {
+                if status == 404 {
+                    self.cluster().await?;
+                }
+                Err(Fault::of_body(&self.body(&mut response).await?))
+            }
         }
     }
 
