@@ -10,6 +10,7 @@ Example:
 
 import argparse
 import itertools
+import json
 import os
 import random
 import shutil
@@ -25,7 +26,7 @@ from cluster.load import STRICT, Load
 from cluster.rig import PATIENCE_SECONDS, Rig, Server, open_rig, until
 
 VERSION_METRIC = "jangbu_metadata_version"
-OLD_VERSION, NEW_VERSION = 1, 6
+OLD_VERSION, NEW_VERSION = 1, 7
 # How long an old binary is watched for taking part. An accepted one is ready within a few seconds.
 REFUSAL_SECONDS = 20
 
@@ -96,6 +97,13 @@ class Upgrade:
             if "upgrade every broker first" not in done.stderr:
                 raise Failed(f"{node} does not refuse a config that an old node does not know: {done.stderr}")
 
+    def check_partial_http(self) -> None:
+        """An old node cannot run relayed requests, so a list names it instead of failing."""
+        for node in (node for node in self.rig.nodes if node.binary != self.released):
+            page = json.loads(node.get("/api/v1/brokers"))
+            if page["total"] != len(self.rig.nodes) or "older release" not in str(page["warnings"]):
+                raise Failed(f"{node} lists the brokers as {page}")
+
     def wait_healthy(self, *options: str) -> None:
         if self.versioned:
             self.rig.run("cluster", "health", *options, "--wait", f"{PATIENCE_SECONDS}s")
@@ -160,6 +168,7 @@ class Upgrade:
                 raise Failed(f"while versions are mixed, {problem}")
             if self.versioned:
                 self.check_new_config_refused()
+                self.check_partial_http()
         self.install(last, new)
         if self.versioned:
             until(lambda: self.wrong_version(NEW_VERSION), "the metadata version rises")
