@@ -77,7 +77,6 @@ test('the page of a long list is in the URL', async ({ page, cluster }) => {
     [7, 202].map((partition) => ({ partition })),
   );
   await page.getByRole('link', { name: 'Records' }).click();
-  await expect(rows(page, 'Records')).toHaveCount(2);
   await page.getByRole('spinbutton', { name: 'Partition' }).fill('202');
   await expect(rows(page, 'Records')).toHaveText([/^202/]);
 

@@ -147,6 +147,7 @@ export class Cluster {
   /** A transaction that has written to `topic` and stays open. */
   async openTransaction(id: string, topic: string) {
     const args = ['-P', '-b', this.node(1).kafka, '-t', topic, '-X', `transactional.id=${id}`];
+    args.push('-X', 'transaction.timeout.ms=900000');
     // kcat sends nothing until it has filled its input buffer.
     this.client('kcat', args).stdin?.write(`${'uncommitted '.repeat(200)}\n`.repeat(3));
     await expect(async () => {

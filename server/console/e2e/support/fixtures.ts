@@ -24,7 +24,7 @@ async function serveBundle(context: BrowserContext, directory: string) {
 }
 
 /** Collects uncaught errors, CSP violations, native dialogs and requests to other origins. */
-function watch(page: Page): string[] {
+function watch(page: Page, cluster: Cluster): string[] {
   const problems: string[] = [];
   page.on('pageerror', (error) => problems.push(`uncaught: ${error.message}`));
   page.on('dialog', (dialog) => {
@@ -36,8 +36,8 @@ function watch(page: Page): string[] {
     if (message.type() === 'error' && !isHttpError) problems.push(`console: ${message.text()}`);
   });
   page.on('request', (request) => {
-    const isForeign = new URL(request.url()).origin !== new URL(page.url()).origin;
-    if (isForeign && !request.isNavigationRequest()) problems.push(`request: ${request.url()}`);
+    const isForeign = !cluster.nodes.some(({ url }) => url === new URL(request.url()).origin);
+    if (isForeign) problems.push(`request: ${request.url()}`);
   });
   return problems;
 }
@@ -53,9 +53,9 @@ export const test = base.extend<{ cluster: Cluster }, { open: Cluster; secured: 
     await open.start();
   },
   baseURL: ({ cluster }, run) => run(cluster.node(1).url),
-  page: async ({ page, context }, run) => {
+  page: async ({ page, context, cluster }, run) => {
     if (process.env.CONSOLE_DIST) await serveBundle(context, process.env.CONSOLE_DIST);
-    const problems = watch(page);
+    const problems = watch(page, cluster);
     await run(page);
     expect(problems).toEqual([]);
   },

@@ -1,5 +1,5 @@
 // The configs of a topic, a broker or the cluster, beside their defaults.
-import { useState } from 'react';
+import { Fragment, useState } from 'react';
 import { api } from '../../api/client';
 import { useApi } from '../../api/hooks';
 import { useSession } from '../../api/session';
@@ -13,20 +13,31 @@ import {
   Field,
   FormDialog,
   Loaded,
+  LocalTable,
   SearchBox,
-  Table,
   Visible,
   type Column,
 } from '../../components';
 import { formatLabel, NONE, sentence } from '../../lib/format';
-import { useUrlState } from '../../lib/url';
+import { useListView, useUrlState } from '../../lib/url';
 import { readable } from './values';
+import './configs.css';
 
 interface Props {
   title: string;
   url: string;
   /** The `source` of a value that is set on this resource. */
   level: ConfigEntry['source'];
+}
+
+/** Lets a line break after each period. */
+function Dotted({ name }: { name: string }) {
+  return name.split(/(?<=\.)/).map((part, index) => (
+    <Fragment key={index}>
+      {part}
+      <wbr />
+    </Fragment>
+  ));
 }
 
 function Value({ name, value }: { name: string; value: string | null }) {
@@ -85,9 +96,10 @@ function columnsOf(level: Props['level']): Column<ConfigEntry>[] {
   return [
     {
       header: 'Name',
+      className: 'config-name',
       cell: (row) => (
         <span className="name" title={row.documentation ?? undefined}>
-          {row.name}
+          <Dotted name={row.name} />
         </span>
       ),
     },
@@ -116,6 +128,7 @@ export function ConfigEditor({ title, url, level }: Props) {
   const { read_only } = useSession();
   const query = useApi<Configs>(url);
   const [search, setSearch] = useUrlState('q');
+  const view = useListView();
   const [editing, setEditing] = useState<ConfigEntry | null>(null);
   const edit: Column<ConfigEntry> = {
     header: 'Actions',
@@ -144,7 +157,8 @@ export function ConfigEditor({ title, url, level }: Props) {
     >
       <Loaded query={query}>
         {({ configs }) => (
-          <Table
+          <LocalTable
+            view={view}
             label={title}
             columns={read_only ? columnsOf(level) : [...columnsOf(level), edit]}
             rows={select(configs)}

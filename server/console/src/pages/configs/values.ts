@@ -1,9 +1,12 @@
 // Config values as people read and type them.
 import { formatBytes, formatDuration } from '../../lib/format';
 
+/** Of a long and of a double. */
+const LARGEST = ['9223372036854775807', '1.7976931348623157E308'];
+
 /** A duration or size in a readable unit, or null if that would add nothing. */
 export function readable(name: string, value: string | null): string | null {
-  if (value === '9223372036854775807') return 'unlimited';
+  if (value !== null && LARGEST.includes(value)) return 'unlimited';
   const unit = /\.(ms|bytes)$/.exec(name)?.[1];
   if (!unit || value === null || !/^-?\d+$/.test(value)) return null;
   if (value === '-1' && name.includes('retention')) return 'unlimited';

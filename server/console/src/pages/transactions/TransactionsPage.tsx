@@ -114,7 +114,7 @@ export function TransactionsPage() {
     <>
       <PageHeader title="Transactions" />
       <div className="toolbar">
-        <SearchBox label="Search transactional ids" value={q} onChange={setQ} />
+        <SearchBox label="Search ids" value={q} onChange={setQ} />
         <select aria-label="State" value={state} onChange={(event) => setState(event.target.value)}>
           <option value="">All states</option>
           {Object.keys(TONES).map((each) => (
