@@ -89,7 +89,7 @@ test('a user sees what its ACLs allow, until its password changes', async ({ pag
   await link(page, 'shared').click();
   await button(page, 'Produce').click();
   await button(page, 'Produce record').click();
-  await expect(page.getByRole('dialog').getByRole('alert')).toContainText('authorization failed');
+  await expect(page.getByRole('dialog').getByRole('alert')).toContainText('lacks Write');
   await page.goto('/ui/topics/private/records');
   await expect(page.getByText('Not authorized', { exact: true })).toBeVisible();
 
