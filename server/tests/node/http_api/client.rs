@@ -208,6 +208,17 @@ impl Events {
     }
 }
 
+/// How many changes `nodes` have written to their audit logs.
+pub(crate) async fn audited_changes(nodes: &[Node]) -> u64 {
+    let mut total = 0;
+    for node in nodes {
+        let page = Http::new(node).get("/metrics").await.text();
+        let count = page.lines().find_map(|line| line.strip_prefix("jangbu_audit_changes_total "));
+        total += count.unwrap().parse::<u64>().unwrap();
+    }
+    total
+}
+
 /// ACLs on, and HTTP requires credentials. `root`, and the Kafka port's anonymous user, are super users.
 pub(crate) fn secured() -> SecurityConfig {
     let mut settings = security(&["PLAINTEXT"]);

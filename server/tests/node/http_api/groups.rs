@@ -8,7 +8,7 @@ use kafka_protocol::messages::{OffsetFetchRequest, SyncGroupRequest};
 use serde_json::{Value, json};
 use tempfile::tempdir;
 
-use super::client::{Http, Response, add_users, allow, secured};
+use super::client::{Http, Response, add_users, allow, audited_changes, secured};
 use crate::consumer_groups::{beats, coordinator, group, heard, joins};
 use crate::forming::{Plan, stop_all};
 use crate::groups::joining;
@@ -84,6 +84,7 @@ async fn a_reset_commits_what_its_preview_shows_and_kafka_clients_see_it() {
     let path = format!("{GROUPS}/a%2Fb");
     let described = http.get(&path).await.expect(200);
     assert_eq!((&described["id"], &described["lag"]), (&json!("a/b"), &json!(1)));
+    let audited = audited_changes(std::slice::from_ref(&node)).await;
     let all = preview(&http, "a%2Fb", json!({"to": "latest"})).await.expect(200);
     assert_eq!(column(&all["changes"], "current"), json!([3, 0]));
     let each = json!({"to": "offsets", "offsets": [at(1, 9), at(0, 2)]});
@@ -93,6 +94,7 @@ async fn a_reset_commits_what_its_preview_shows_and_kafka_clients_see_it() {
     http.delete(&path).await.expect(204);
     http.get(&path).await.expect(404);
     http.delete(&path).await.expect(404);
+    assert_eq!(audited_changes(std::slice::from_ref(&node)).await, audited + 2);
     node.shutdown().await;
 }
 

@@ -221,6 +221,7 @@ async fn acls_and_quotas_apply_to_the_callers_user() {
     let alice = http.user("alice");
     until("the quota", async || (alice.post("/topics/t", &body).await.status == 429).then_some(()))
         .await;
+    assert_ne!(alice.post("/topics/t", &body).await.header("retry-after").unwrap(), "1");
     http.user("root").post("/topics/t", &body).await.expect(200);
     assert_eq!(alter(&mut admin, &user, "producer_byte_rate", None).await, 0);
     alice.post("/topics/t", &body).await.expect(200);

@@ -210,6 +210,9 @@ async fn the_fetch_quota_holds_across_connections() {
     assert_eq!(alter(&mut client, &entity, "consumer_byte_rate", Some(10.0)).await, 0);
     let path = format!("{T}/records");
     until("a refusal", async || (http.get(&path).await.status == 429).then_some(())).await;
+    assert_ne!(http.get(&path).await.header("retry-after").unwrap(), "1");
+    let warning = http.events(&format!("{T}/tail?from=earliest")).await.next().await.unwrap();
+    assert!(warning.data["message"].as_str().unwrap().contains("quota"), "{warning:?}");
     assert_eq!(alter(&mut client, &entity, "consumer_byte_rate", None).await, 0);
     assert_eq!(field(&page(&http, "").await, "offset"), [0]);
     node.shutdown().await;
@@ -221,7 +224,8 @@ async fn bad_parameters_are_refused_and_extreme_ones_are_harmless() {
     write(&mut client, "t", 0, &[(None, Some("v"), 1)]).await;
     let invalid = "records?limit=0 records?last=1001 records?last=1&offset=0 records?offset=-1 \
         records?offset=0&from=latest records?timestamp=soon records?cursor=x records?partition=a \
-        records?isolation=none tail?where=1%2B search?limit=0 search?time_ms_max=600001 \
+        records?isolation=none tail?where=1%2B search?limit=0 search?bytes_max=-1 \
+        search?limit=9223372036854775808 search?time_ms_max=600001 \
         search?key=a&key_base64=YQ search?key_base64=* search?until=never history";
     for path in invalid.split(' ') {
         assert_eq!(http.get(&format!("{T}/{path}")).await.status, 400, "{path}");

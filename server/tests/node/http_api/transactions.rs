@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::client::{Http, add_users, allow, secured};
+use super::client::{Http, add_users, allow, audited_changes, secured};
 use crate::forming::{Plan, stop_all};
 use crate::harness::start_cluster_with;
 use crate::replication::{create, topic, until};
@@ -33,7 +33,9 @@ async fn an_aborted_transaction_cannot_commit_and_releases_its_partitions() {
             (page["warnings"] == json!([])).then_some(page)
         });
         assert_eq!(ongoing.await["items"], json!([described]));
+        let audited = audited_changes(&nodes).await;
         http.send("POST", &abort, b"").await.expect(204);
+        assert_eq!(audited_changes(&nodes).await, audited + 1);
         stable_end(&nodes, "t", 0).await;
         assert_ne!(producer.try_end(&nodes, true).await, 0);
         http.send("POST", &abort, b"").await.expect(409);

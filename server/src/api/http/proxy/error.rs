@@ -29,7 +29,7 @@ impl Code {
     pub(super) fn error(self, message: impl Into<String>) -> Error {
         // Bounds the message.
         let message = ApiError::invalid(message).message().to_owned();
-        Error { code: self as u16, message }
+        Error { code: self as u16, message, retry_after: None }
     }
 
     /// The code in the result of a record.
@@ -47,6 +47,7 @@ impl Code {
 pub(crate) struct Error {
     code: u16,
     message: String,
+    retry_after: Option<HeaderValue>,
 }
 
 impl From<ApiError> for Error {
@@ -58,7 +59,8 @@ impl From<ApiError> for Error {
             Kind::Internal => Code::Kafka as u16,
             _ => error.status().as_u16(),
         };
-        Self { code, message: error.message().to_owned() }
+        let retry_after = (error.kind() == Kind::TooManyRequests).then(|| error.retry_after());
+        Self { code, message: error.message().to_owned(), retry_after }
     }
 }
 
@@ -75,13 +77,11 @@ impl From<schemas::Error> for Error {
 
 impl IntoResponse for Error {
     fn into_response(self) -> Response {
-        let Self { code, message } = self;
+        let Self { code, message, retry_after } = self;
         let status = StatusCode::from_u16(if code < 1000 { code } else { code / 100 });
         let mut response = super::respond(&json!({"error_code": code, "message": message}));
         *response.status_mut() = status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-        if response.status() == StatusCode::TOO_MANY_REQUESTS {
-            response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
-        }
+        response.headers_mut().extend(retry_after.map(|value| (header::RETRY_AFTER, value)));
         response
     }
 }

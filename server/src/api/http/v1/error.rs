@@ -1,6 +1,7 @@
 //! The one error type of `/api/v1`, and how Kafka's error codes map to HTTP statuses.
 
 use std::fmt;
+use std::time::Duration;
 
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -117,7 +118,7 @@ impl Kind {
         {
             message.replace_range(end.., "...");
         }
-        ApiError { kind: self, message, kafka_code: None, is_in_doubt: false }
+        ApiError { kind: self, message, kafka_code: None, is_in_doubt: false, retry_after_s: 1 }
     }
 }
 
@@ -128,6 +129,7 @@ pub(crate) struct ApiError {
     message: String,
     kafka_code: Option<i16>,
     is_in_doubt: bool,
+    retry_after_s: u64,
 }
 
 impl ApiError {
@@ -164,6 +166,13 @@ impl ApiError {
     /// 429.
     pub(crate) fn busy(message: impl Into<String>) -> Self {
         Kind::TooManyRequests.error(message)
+    }
+
+    /// 429 for a caller whose quota makes it wait for `pause`.
+    pub(crate) fn throttled(pause: Duration) -> Self {
+        let seconds = pause.as_secs() + 1;
+        let error = Self::busy(format!("the quota is exceeded; retry in {seconds} s"));
+        Self { retry_after_s: seconds, ..error }
     }
 
     /// 500.
@@ -217,6 +226,11 @@ impl ApiError {
         matches!(self.kind, Kind::TooManyRequests | Kind::Unavailable | Kind::Timeout)
     }
 
+    /// The value of the `Retry-After` header.
+    pub(crate) fn retry_after(&self) -> HeaderValue {
+        self.retry_after_s.into()
+    }
+
     pub(crate) fn body(&self) -> ErrorBody {
         let code = self.kind.status_and_code().1.to_owned();
         ErrorBody { error: ErrorDetail { code, message: self.message.clone() } }
@@ -254,7 +268,7 @@ impl IntoResponse for ApiError {
         }
         let mut response = (self.status(), axum::Json(self.body())).into_response();
         if self.is_retriable() && !self.is_in_doubt {
-            response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
+            response.headers_mut().insert(header::RETRY_AFTER, self.retry_after());
         }
         response
     }

@@ -6,6 +6,7 @@
 //! - Nothing is allocated per record.
 
 use std::ops::Range;
+use std::time::{Duration, Instant};
 
 use bytes::{BufMut, Bytes};
 use jangbu_engine::batch::{self, HEADER_BYTES, MAGIC};
@@ -14,6 +15,8 @@ use crate::broker::lookup::Partitioner;
 
 /// The keys, values and headers of a request, once encoded. Schema defaults can make them larger than its body.
 pub(crate) const ENCODED_BYTES_MAX: usize = 16 << 20;
+/// A schema can make a small record slow to encode.
+const ENCODE_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// A key, a value or the encoded headers of a record, as a range of [`Staged`].
 pub(crate) type Span = Range<usize>;
@@ -34,6 +37,7 @@ pub(crate) struct Entry {
 pub(crate) struct Staged {
     bytes: Vec<u8>,
     entries: Vec<Entry>,
+    deadline: Instant,
 }
 
 /// How records become batches.
@@ -65,7 +69,8 @@ pub(super) struct Packed {
 
 impl Staged {
     pub(crate) fn with_capacity(records: usize, bytes: usize) -> Self {
-        Self { bytes: Vec::with_capacity(bytes), entries: Vec::with_capacity(records) }
+        let deadline = Instant::now() + ENCODE_TIME_MAX;
+        Self { bytes: Vec::with_capacity(bytes), entries: Vec::with_capacity(records), deadline }
     }
 
     /// Stages the key or value that `write` appends.
@@ -94,10 +99,14 @@ impl Staged {
     /// Adds a record.
     ///
     /// # Errors
-    /// A message, once the records exceed [`ENCODED_BYTES_MAX`].
+    /// A message, once the records exceed [`ENCODED_BYTES_MAX`] or [`ENCODE_TIME_MAX`].
     pub(crate) fn push(&mut self, entry: Entry) -> Result<(), String> {
         if self.bytes.len() > ENCODED_BYTES_MAX {
             return Err(format!("the encoded records exceed {ENCODED_BYTES_MAX} bytes"));
+        }
+        if Instant::now() >= self.deadline {
+            let seconds = ENCODE_TIME_MAX.as_secs();
+            return Err(format!("the records take more than {seconds} s to encode; send fewer"));
         }
         self.entries.push(entry);
         Ok(())
@@ -281,6 +290,14 @@ mod tests {
             Ok::<_, Infallible>(())
         });
         bytes.map(|_| span)
+    }
+
+    #[test]
+    fn no_record_is_added_after_the_deadline() {
+        let mut staged = Staged::with_capacity(0, 0);
+        staged.push(Entry::default()).unwrap();
+        staged.deadline = Instant::now();
+        assert!(staged.push(Entry::default()).unwrap_err().contains("to encode"));
     }
 
     proptest! {

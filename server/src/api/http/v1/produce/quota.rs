@@ -59,8 +59,7 @@ impl Throttle {
             };
             waiter = waiter.or_else(|| self.waiters.try_acquire().ok());
             if end > deadline || waiter.is_none() || broker.draining.is_cancelled() {
-                let seconds = (end - now).as_secs() + 1;
-                return Err(ApiError::busy(format!("the quota is exceeded; retry in {seconds} s")));
+                return Err(ApiError::throttled(end - now));
             }
             sleep_until(end.min(now + CHECK_INTERVAL)).await;
         }

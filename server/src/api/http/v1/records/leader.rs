@@ -121,10 +121,7 @@ impl Operation for ReadRecords {
         let mut opened = reader.open(&self.spans, expected).await;
         let mut pause = reader.charge(0);
         let (records, cutoff) = match self.mode {
-            Mode::Page { .. } if !pause.is_zero() => {
-                let seconds = pause.as_secs() + 1;
-                return Err(ApiError::busy(format!("the quota is exceeded; retry in {seconds} s")));
-            }
+            Mode::Page { .. } if !pause.is_zero() => return Err(ApiError::throttled(pause)),
             Mode::Page { direction, limit } => {
                 let merge =
                     page(&mut reader, &mut opened, Merge::new(direction, limit, None)).await?;

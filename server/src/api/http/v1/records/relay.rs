@@ -70,7 +70,8 @@ pub(super) struct Gathered {
     pub(super) rounds: Vec<(Round, Vec<Rendered>)>,
     /// Partitions that were not read, or not completely, with the reason.
     pub(super) failures: BTreeMap<i32, String>,
-    is_throttled: bool,
+    /// A leader's refusal because of a quota.
+    throttled: Option<ApiError>,
 }
 
 impl Gathered {
@@ -81,8 +82,9 @@ impl Gathered {
         let any = reached.any(|one| !self.failures.contains_key(&one.partition))
             || self.rounds.iter().any(|(_, records)| !records.is_empty());
         match unavailable(&self.failures).filter(|_| !any) {
-            Some(message) if self.is_throttled => Err(ApiError::busy(message)),
-            Some(message) => Err(ApiError::unavailable(message)),
+            Some(message) => {
+                Err(self.throttled.clone().unwrap_or_else(|| ApiError::unavailable(message)))
+            }
             None => Ok(()),
         }
     }
@@ -125,11 +127,13 @@ pub(super) async fn gather(
                     gathered.rounds.push((round, records));
                 }
                 Err(error) if error.is_retriable() => {
-                    gathered.is_throttled |= error.kind() == Kind::TooManyRequests;
                     gathered
                         .failures
                         .extend(spans.iter().map(|s| (s.partition, error.to_string())));
                     pending.extend(spans);
+                    if error.kind() == Kind::TooManyRequests {
+                        gathered.throttled = Some(error);
+                    }
                 }
                 Err(error) => return Err(error),
             }

@@ -50,6 +50,8 @@ pub(super) struct Rounds {
     pub(super) cursor: Cursor,
     /// The offset at which each partition was first resolved.
     pub(super) origins: BTreeMap<i32, i64>,
+    /// When `advance` stops waiting for a leader.
+    pub(super) deadline: Option<Instant>,
     context: Context,
     topic_name: String,
     selection: Selection,
@@ -64,6 +66,7 @@ pub(super) struct Rounds {
     turns: BTreeMap<i32, usize>,
     /// Not yet sent.
     warnings: Vec<String>,
+    was_throttled: bool,
 }
 
 impl Rounds {
@@ -79,6 +82,7 @@ impl Rounds {
         let mut rounds = Self {
             cursor,
             origins: BTreeMap::new(),
+            deadline: None,
             context,
             topic_name: topic.name.clone(),
             selection,
@@ -88,6 +92,7 @@ impl Rounds {
             stalled: BTreeMap::new(),
             turns: BTreeMap::new(),
             warnings: Vec::new(),
+            was_throttled: false,
         };
         for (round, _) in &located.rounds {
             rounds.resolve(round);
@@ -123,10 +128,14 @@ impl Rounds {
             });
             ready.map_or(Poll::Pending, Poll::Ready)
         });
+        let deadline = self.deadline;
         let (index, joined) = tokio::select! {
             finished = finished => finished,
             Ok(()) = self.changes.changed() => return Ok(None),
             () = sleep(RETRY_DELAY), if is_stalled => return Ok(None),
+            () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {
+                return Ok(None);
+            }
         };
         let Call { leader, partitions, .. } = self.calls.remove(index);
         self.authorized_topic()?;
@@ -215,6 +224,9 @@ impl Rounds {
         }
         for (partition, reason) in &round.failures {
             self.stall(*partition, reason);
+        }
+        if !round.pause.is_zero() && !std::mem::replace(&mut self.was_throttled, true) {
+            self.warnings.push("the consumer_byte_rate quota slows this stream down".to_owned());
         }
         let delay = if round.reached.iter().any(|one| one.from < one.next && one.next < one.end) {
             Duration::ZERO

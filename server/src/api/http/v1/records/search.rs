@@ -4,11 +4,12 @@
 //! - The end is fixed when the search starts and is part of its cursor, so a resumed search ends at the same offsets.
 //! - Budgets are checked after a round, so even the smallest budget makes progress.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use axum::http::HeaderMap;
 use axum::response::Response;
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 use utoipa::{IntoParams, ToSchema};
 
 use super::cursor::Position;
@@ -36,13 +37,13 @@ pub(super) struct SearchParams {
     until: Option<String>,
     /// Ends after this many matches.
     #[param(minimum = 1)]
-    limit: Option<u64>,
+    limit: Option<i64>,
     /// Ends after about this time. The default is 30 s.
     #[param(minimum = 1, maximum = 600000)]
     time_ms_max: Option<u64>,
     /// Ends after scanning about this many uncompressed bytes. The default is 1 GiB.
     #[param(minimum = 1)]
-    bytes_max: Option<u64>,
+    bytes_max: Option<i64>,
 }
 
 /// The data of a `progress` event. A resumed search counts from zero over what is left.
@@ -100,11 +101,13 @@ impl SearchParams {
                 "time_ms_max must be between 1 and {TIME_MAX_MS}"
             )));
         }
-        match (self.limit.unwrap_or(u64::MAX), self.bytes_max.unwrap_or(BYTES_DEFAULT)) {
-            (0, _) => Err(ApiError::invalid("limit must be at least 1")),
-            (_, 0) => Err(ApiError::invalid("bytes_max must be at least 1")),
-            (matches, bytes) => Ok((Budget { matches, bytes }, Duration::from_millis(time_ms))),
-        }
+        let positive = |name: &str, given: Option<i64>, default: u64| match given {
+            Some(..=0) => Err(ApiError::invalid(format!("{name} must be at least 1"))),
+            given => Ok(given.map_or(default, i64::unsigned_abs)),
+        };
+        let matches = positive("limit", self.limit, u64::MAX)?;
+        let bytes = positive("bytes_max", self.bytes_max, BYTES_DEFAULT)?;
+        Ok((Budget { matches, bytes }, Duration::from_millis(time_ms)))
     }
 }
 
@@ -175,7 +178,7 @@ impl Search {
     }
 
     async fn scan(&mut self, events: &mut Events) -> Result<SearchEndReason, ApiError> {
-        let (mut reported, mut has_begun) = (Instant::now(), false);
+        let mut reported = Instant::now();
         loop {
             let left = self.rounds.cursor.spans.iter().filter(|span| !span.is_finished()).count();
             let outage = self.rounds.stalled_for(OUTAGE_TIME);
@@ -187,11 +190,11 @@ impl Search {
                 return Ok(SearchEndReason::Bytes);
             } else if let Some(message) = unavailable(&outage).filter(|_| outage.len() >= left) {
                 return Err(ApiError::unavailable(message));
-            } else if has_begun && Instant::now() >= self.deadline {
+            } else if self.rounds.deadline.is_some_and(|deadline| Instant::now() >= deadline) {
                 return Ok(SearchEndReason::Time);
             }
             if let Some((matches, tally)) = self.rounds.advance(events, self.budget).await? {
-                has_begun = true;
+                self.rounds.deadline = Some(self.deadline);
                 self.count(matches, tally);
             }
             if reported.elapsed() >= PROGRESS_INTERVAL {

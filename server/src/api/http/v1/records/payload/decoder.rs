@@ -24,6 +24,8 @@ const FAILURES_MAX: usize = 64;
 const FAILURE_AGE: Duration = Duration::from_secs(5);
 /// The time for all look-ups of one call.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
+/// A key or value of this size without a known schema is probably a 64-bit integer, and no error.
+const LONG_BYTES: usize = 8;
 
 /// The key or the value of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -121,6 +123,7 @@ impl Decoder {
             Tag::Id(id) => Some(id),
             Tag::Guid(_) => None,
         };
+        let is_long = named.is_some() && stored.len() == LONG_BYTES;
         Some(match self.sides[side as usize].entries.get(&tag) {
             Some(Entry::Resolved(id, schema)) => match content::decode(schema, indexes, payload) {
                 Ok((format, content)) => {
@@ -132,8 +135,11 @@ impl Decoder {
                     Decoded::failed(stored, Some(*id), failure)
                 }
             },
-            Some(Entry::Failed(failure)) => Decoded::failed(stored, named, failure.clone()),
-            Some(Entry::Noted) | None => {
+            Some(Entry::Failed(failure)) if failure.is_inconclusive || !is_long => {
+                Decoded::failed(stored, named, failure.clone())
+            }
+            _ if is_long => Decoded::plain(stored),
+            _ => {
                 let reason = "the schema was not looked up: the records name too many schemas";
                 Decoded::failed(stored, named, Failure::new(reason))
             }

@@ -35,6 +35,7 @@ fn formats_are_detected() {
         (b"<a>\n</a>\n", "xml", json!("<a>\n</a>\n")),
         (b"\xff\xfe", "binary", json!("//4=")),
         (b"\0\0\0\0\0\0\0\x01", "binary", json!("AAAAAAAAAAE=")),
+        (b"\0\0\x01\x9c\x13\0\0\0", "binary", json!("AAABnBMAAAA=")),
         (deep.as_bytes(), "text", json!(deep)),
     ] {
         assert_eq!(plain(stored), json!({"format": format, "size": stored.len(), "data": data}));
