@@ -78,15 +78,8 @@ impl Mock {
     }
 
     async fn start() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let mock = Self { port: listener.local_addr().unwrap().port(), state: Arc::default() };
-        let accepting = mock.clone();
-        tokio::spawn(async move {
-            while let Ok((stream, _)) = listener.accept().await {
-                tokio::spawn(accepting.clone().serve(stream));
-            }
-        });
-        mock
+        let mock = |port| Self { port, state: Arc::default() };
+        listen(mock, |mock, asked| async move { Some(mock.state().respond(&asked)) }).await
     }
 
     pub(crate) fn address(&self) -> String {
@@ -101,18 +94,40 @@ impl Mock {
     pub(crate) fn count<R: Request>(&self) -> usize {
         self.state().received.iter().filter(|key| **key == R::KEY).count()
     }
+}
 
-    async fn serve(self, stream: TcpStream) {
+/// Serves a loopback port with the broker that `new` makes for it. As in Kafka, a connection handles one request at a time.
+/// It is closed when `respond` gives no response.
+pub(crate) async fn listen<B, F>(new: impl FnOnce(u16) -> B, respond: fn(B, Asked) -> F) -> B
+where
+    B: Clone + Send + 'static,
+    F: Future<Output = Option<Bytes>> + Send + 'static,
+{
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let broker = new(listener.local_addr().unwrap().port());
+    let serve = move |broker: B, stream: TcpStream| async move {
         let (reader, mut writer) = stream.into_split();
         let mut frames = Frames::new(reader, 1 << 20);
         while let Ok(Some(mut body)) = frames.next().await {
             let header = decode_request_header_from_buffer(&mut body).unwrap();
-            let response = self.state().respond(&Asked { header, body });
-            if writer.write_all(&response).await.is_err() {
-                return;
-            }
+            let response = respond(broker.clone(), Asked { header, body }).await?;
+            writer.write_all(&response).await.ok()?;
         }
-    }
+        Some(())
+    };
+    let accepting = broker.clone();
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            tokio::spawn(serve(accepting.clone(), stream));
+        }
+    });
+    broker
+}
+
+/// The response of a broker that supports these API keys, each up to a version.
+pub(crate) fn api_versions(newest: &[(i16, i16)]) -> ApiVersionsResponse {
+    let api = |&(key, max)| ApiVersion::default().with_api_key(key).with_max_version(max);
+    ApiVersionsResponse::default().with_api_keys(newest.iter().map(api).collect())
 }
 
 impl State {
@@ -187,7 +202,7 @@ impl State {
 }
 
 fn versions() -> ApiVersionsResponse {
-    let newest = [
+    api_versions(&[
         (MetadataRequest::KEY, 12),
         (FindCoordinatorRequest::KEY, 3),
         (InitProducerIdRequest::KEY, 4),
@@ -195,10 +210,7 @@ fn versions() -> ApiVersionsResponse {
         (ListOffsetsRequest::KEY, 7),
         (OffsetCommitRequest::KEY, 8),
         (DeleteTopicsRequest::KEY, 5),
-    ];
-    let apis =
-        newest.map(|(key, max)| ApiVersion::default().with_api_key(key).with_max_version(max));
-    ApiVersionsResponse::default().with_api_keys(apis.to_vec())
+    ])
 }
 
 /// A request that a mock has received.

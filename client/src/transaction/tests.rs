@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
-use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey};
+use bytes::{Buf, Bytes};
+use kafka_protocol::messages::api_versions_response::FinalizedFeatureKey;
 use kafka_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
@@ -13,17 +13,13 @@ use kafka_protocol::messages::produce_response::{PartitionProduceResponse, Topic
 use kafka_protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, EndTxnRequest, EndTxnResponse, FindCoordinatorRequest,
     FindCoordinatorResponse, InitProducerIdRequest, InitProducerIdResponse, MetadataRequest,
-    MetadataResponse, ProduceRequest, ProduceResponse, RequestHeader, ResponseHeader,
-    TxnOffsetCommitRequest, TxnOffsetCommitResponse,
+    MetadataResponse, ProduceRequest, ProduceResponse, TxnOffsetCommitRequest,
+    TxnOffsetCommitResponse,
 };
-use kafka_protocol::protocol::{
-    Decodable, Encodable, HeaderVersion, Request, decode_request_header_from_buffer,
-};
-use tokio::io::AsyncWriteExt;
-use tokio::net::{TcpListener, TcpStream};
+use kafka_protocol::protocol::Request;
 
 use crate::client::topic_name;
-use crate::frame::Frames;
+use crate::mock::{Asked, api_versions, listen};
 use crate::{Client, Config, GroupMetadata, Record, TopicPartition, TransactionConfig};
 
 const EPOCH_MAX: i16 = i16::MAX - 1;
@@ -41,54 +37,29 @@ struct Broker {
 
 impl Broker {
     async fn start(loses_response: bool) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let port = listener.local_addr().unwrap().port();
-        let broker = Self { port, loses_response, log: Arc::default() };
-        let accepting = broker.clone();
-        tokio::spawn(async move {
-            while let Ok((stream, _)) = listener.accept().await {
-                tokio::spawn(accepting.clone().serve(stream));
-            }
-        });
-        broker
+        let broker = |port| Self { port, loses_response, log: Arc::default() };
+        listen(broker, |broker, asked| async move { broker.respond(&asked) }).await
     }
 
-    async fn serve(self, stream: TcpStream) {
-        let (reader, mut writer) = stream.into_split();
-        let mut frames = Frames::new(reader, 1 << 20);
-        while let Ok(Some(body)) = frames.next().await {
-            let Some(response) = self.respond(body) else { return };
-            if writer.write_all(&response).await.is_err() {
-                return;
-            }
-        }
-    }
-
-    fn respond(&self, mut body: Bytes) -> Option<Bytes> {
-        let header = decode_request_header_from_buffer(&mut body).unwrap();
-        let version = header.request_api_version;
-        Some(match header.request_api_key {
-            ApiVersionsRequest::KEY => frame(&header, &versions()),
-            MetadataRequest::KEY => frame(&header, &self.metadata()),
+    fn respond(&self, asked: &Asked) -> Option<Bytes> {
+        Some(match asked.header.request_api_key {
+            ApiVersionsRequest::KEY => asked.answer(&versions()),
+            MetadataRequest::KEY => asked.answer(&self.metadata()),
             FindCoordinatorRequest::KEY => {
-                frame(&header, &FindCoordinatorResponse::default().with_node_id(1.into()))
+                asked.answer(&FindCoordinatorResponse::default().with_node_id(1.into()))
             }
             InitProducerIdRequest::KEY => {
                 self.note("init".to_owned());
                 let response = InitProducerIdResponse::default().with_producer_id(7.into());
-                frame(&header, &response.with_producer_epoch(EPOCH_MAX))
+                asked.answer(&response.with_producer_epoch(EPOCH_MAX))
             }
-            ProduceRequest::KEY => {
-                frame(&header, &self.produce(&ProduceRequest::decode(&mut body, version).unwrap()))
-            }
+            ProduceRequest::KEY => asked.answer(&self.produce(&asked.read())),
             TxnOffsetCommitRequest::KEY => {
-                let request = TxnOffsetCommitRequest::decode(&mut body, version).unwrap();
+                let request: TxnOffsetCommitRequest = asked.read();
                 self.note(format!("offsets {}/{}", request.producer_id.0, request.producer_epoch));
-                frame(&header, &TxnOffsetCommitResponse::default())
+                asked.answer(&TxnOffsetCommitResponse::default())
             }
-            EndTxnRequest::KEY => {
-                frame(&header, &self.end(&EndTxnRequest::decode(&mut body, version).unwrap())?)
-            }
+            EndTxnRequest::KEY => asked.answer(&self.end(&asked.read())?),
             key => panic!("unexpected API key {key}"),
         })
     }
@@ -143,26 +114,10 @@ fn versions() -> ApiVersionsResponse {
         (TxnOffsetCommitRequest::KEY, 5),
         (EndTxnRequest::KEY, 5),
     ];
-    let apis =
-        newest.map(|(key, max)| ApiVersion::default().with_api_key(key).with_max_version(max));
     let feature = FinalizedFeatureKey::default()
         .with_name("transaction.version".into())
         .with_max_version_level(2);
-    ApiVersionsResponse::default()
-        .with_api_keys(apis.to_vec())
-        .with_finalized_features(vec![feature])
-}
-
-fn frame<R: Encodable + HeaderVersion>(request: &RequestHeader, response: &R) -> Bytes {
-    let version = request.request_api_version;
-    let mut frame = BytesMut::new();
-    frame.put_i32(0);
-    let header = ResponseHeader::default().with_correlation_id(request.correlation_id);
-    header.encode(&mut frame, R::header_version(version)).unwrap();
-    response.encode(&mut frame, version).unwrap();
-    let length = i32::try_from(frame.len() - 4).unwrap();
-    frame[..4].copy_from_slice(&length.to_be_bytes());
-    frame.freeze()
+    api_versions(&newest).with_finalized_features(vec![feature])
 }
 
 /// The requests of three transactions, each with a record and an offset.

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
 use kafka_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
@@ -18,15 +17,13 @@ use kafka_protocol::messages::{
     OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse, SyncGroupRequest,
     SyncGroupResponse,
 };
-use kafka_protocol::protocol::{Request, StrBytes, decode_request_header_from_buffer};
-use tokio::io::AsyncWriteExt;
-use tokio::net::{TcpListener, TcpStream};
+use kafka_protocol::protocol::{Request, StrBytes};
 use tokio::sync::watch;
 
 use crate::client::topic_name;
 use crate::consumer::group::protocol::{Partitions, Subscription, encode_assignment, flat};
-use crate::frame::Frames;
 pub(super) use crate::mock::Asked;
+use crate::mock::{api_versions, listen};
 use crate::{ErrorCode, TopicPartition};
 
 /// The broker's own number.
@@ -72,17 +69,9 @@ pub(super) struct Broker {
 
 impl Broker {
     pub(super) async fn start(rules: Rules) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let port = listener.local_addr().unwrap().port();
         let broker =
-            Self { port, rules: watch::Sender::new(rules), notes: watch::Sender::default() };
-        let accepting = broker.clone();
-        tokio::spawn(async move {
-            while let Ok((stream, _)) = listener.accept().await {
-                tokio::spawn(accepting.clone().serve(stream));
-            }
-        });
-        broker
+            |port| Self { port, rules: watch::Sender::new(rules), notes: watch::Sender::default() };
+        listen(broker, |broker, asked| async move { Some(broker.answer(asked).await) }).await
     }
 
     pub(super) fn address(&self) -> String {
@@ -113,21 +102,7 @@ impl Broker {
         let _ = notes.wait_for(|notes| count(notes) > before).await;
     }
 
-    /// Answers one request after the other, as Kafka does.
-    async fn serve(self, stream: TcpStream) {
-        let (reader, mut writer) = stream.into_split();
-        let mut frames = Frames::new(reader, 1 << 20);
-        while let Ok(Some(body)) = frames.next().await {
-            let answer = self.answer(body).await;
-            if writer.write_all(&answer).await.is_err() {
-                return;
-            }
-        }
-    }
-
-    async fn answer(&self, mut body: Bytes) -> Bytes {
-        let header = decode_request_header_from_buffer(&mut body).unwrap();
-        let asked = Asked { header, body };
+    async fn answer(&self, asked: Asked) -> Bytes {
         match asked.header.request_api_key {
             ApiVersionsRequest::KEY => asked.answer(&self.versions()),
             MetadataRequest::KEY => asked.answer(&self.metadata(&asked.read())),
@@ -146,7 +121,7 @@ impl Broker {
 
     fn versions(&self) -> ApiVersionsResponse {
         let is_old = self.rules.borrow().is_old;
-        let newest = [
+        api_versions(&[
             (MetadataRequest::KEY, 4),
             (FindCoordinatorRequest::KEY, 2),
             (JoinGroupRequest::KEY, if is_old { 5 } else { 9 }),
@@ -155,11 +130,7 @@ impl Broker {
             (LeaveGroupRequest::KEY, if is_old { 2 } else { 5 }),
             (OffsetCommitRequest::KEY, if is_old { 7 } else { 8 }),
             (OffsetFetchRequest::KEY, if is_old { 5 } else { 7 }),
-        ];
-        let known = newest.map(|(key, version)| {
-            ApiVersion::default().with_api_key(key).with_max_version(version)
-        });
-        ApiVersionsResponse::default().with_api_keys(known.to_vec())
+        ])
     }
 
     fn metadata(&self, request: &MetadataRequest) -> MetadataResponse {
