@@ -72,7 +72,8 @@ struct ParquetRows {
 
 /// Reads the footer and checks that the key column exists.
 pub(super) fn open(file: File, options: &Options) -> anyhow::Result<Box<dyn Reader>> {
-    let (batches, members) = Batches::open(file, options.row_bytes_max, options.counter.clone())?;
+    let (batches, members) = Batches::open(file, options.row_bytes_max, options.counter.clone())
+        .map_err(|error| options.bad(0, error.to_string()))?;
     if let Some(name) = shape::repeated_name(&members) {
         return Err(options.bad(0, format!("two columns are named {name:?}; rename one of them")));
     }

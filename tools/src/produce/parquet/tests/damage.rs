@@ -7,7 +7,7 @@ use proptest::prelude::{any, proptest};
 use proptest::sample::Index;
 
 use super::{column, file, file_with, open, read, texts};
-use crate::produce::input::Options;
+use crate::produce::input::{BadRow, Options};
 
 fn assert_refused(bytes: &[u8], options: &Options, number: u64, reason: &str) {
     let (rows, bad) = read(bytes, options);
@@ -91,6 +91,7 @@ fn a_truncated_file_is_refused_on_opening() {
     for length in 0..bytes.len() {
         let error = open(&bytes[..length], &Options::for_test(&[])).err().unwrap();
         assert!(error.to_string().contains("truncated"), "{error}");
+        assert!(error.is::<BadRow>());
     }
 }
 
