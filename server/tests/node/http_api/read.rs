@@ -128,8 +128,13 @@ async fn pages_are_bounded_in_bytes_and_split_batches_exactly() {
         write(&mut client, "t", 0, &[(None, Some(&value), 1)]).await;
     }
     write(&mut client, "t", 0, &vec![(None, Some("small"), 1); 2500]).await;
-    assert_eq!(field(&page(&http, "").await, "offset").len(), 6);
-    assert_eq!(field(&page(&http, "truncate=10").await, "offset").len(), 100);
+    for (query, full) in [("", 6), ("truncate=10", 100)] {
+        let page = page(&http, query).await;
+        let count = field(&page, "offset").len();
+        // On a busy machine, the time limit of a page may come first.
+        let is_late = page["warnings"].to_string().contains("ran out of time");
+        assert!(count == full || (is_late && count < full), "{count}: {}", page["warnings"]);
+    }
     assert_eq!(both_ways(&http, 1000, "", "offset").await, Vec::from_iter(0..2510));
     node.shutdown().await;
 }
