@@ -109,17 +109,39 @@ fn target(partition: &OngoingPartitionReassignment) -> Vec<BrokerId> {
     stay.map(|broker| BrokerId(broker.0)).collect()
 }
 
+/// The broker that a request goes to.
+#[derive(Clone, Copy)]
+enum Asked {
+    Any,
+    Controller,
+}
+
 impl Client {
     /// The brokers of the cluster, also those that are dead.
     ///
     /// # Errors
     /// Those of the connection.
     pub async fn describe_cluster(&self) -> Result<ClusterDescription> {
+        self.describe_cluster_at(Asked::Any).await
+    }
+
+    /// The brokers as the controller has them. Another broker may not yet show what [`Client::set_draining`] has changed.
+    ///
+    /// # Errors
+    /// Those of the connection.
+    pub async fn describe_cluster_at_controller(&self) -> Result<ClusterDescription> {
+        self.describe_cluster_at(Asked::Controller).await
+    }
+
+    async fn describe_cluster_at(&self, asked: Asked) -> Result<ClusterDescription> {
         let all = DescribeClusterRequest::default().with_include_fenced_brokers(true);
         let about = || "describe cluster";
         let (answer, is_told) = self
             .retry(about, async || {
-                let connection = self.cluster().any().await?;
+                let connection = match asked {
+                    Asked::Any => self.cluster().any().await?,
+                    Asked::Controller => self.cluster().controller().await?,
+                };
                 // Older brokers tell only of those that are alive.
                 let tells_all = connection.version::<DescribeClusterRequest>()? >= 2;
                 let request =

@@ -16,10 +16,10 @@ use kafka_protocol::messages::metadata_response::{
 use kafka_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
 use kafka_protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
-    FindCoordinatorRequest, FindCoordinatorResponse, InitProducerIdRequest, InitProducerIdResponse,
-    ListOffsetsRequest, ListOffsetsResponse, MetadataRequest, MetadataResponse,
-    OffsetCommitRequest, OffsetCommitResponse, ProduceRequest, ProduceResponse, RequestHeader,
-    ResponseHeader,
+    DescribeClusterRequest, DescribeClusterResponse, FindCoordinatorRequest,
+    FindCoordinatorResponse, InitProducerIdRequest, InitProducerIdResponse, ListOffsetsRequest,
+    ListOffsetsResponse, MetadataRequest, MetadataResponse, OffsetCommitRequest,
+    OffsetCommitResponse, ProduceRequest, ProduceResponse, RequestHeader, ResponseHeader,
 };
 use kafka_protocol::protocol::{
     Decodable, Encodable, HeaderVersion, Request, decode_request_header_from_buffer,
@@ -150,6 +150,7 @@ impl State {
                 let topic = ListOffsetsTopicResponse::default().with_partitions(vec![partition]);
                 asked.answer(&ListOffsetsResponse::default().with_topics(vec![topic]))
             }
+            DescribeClusterRequest::KEY => asked.answer(&DescribeClusterResponse::default()),
             OffsetCommitRequest::KEY => asked.answer(&OffsetCommitResponse::default()),
             DeleteTopicsRequest::KEY => {
                 self.topics.clear();
@@ -210,6 +211,7 @@ fn versions() -> ApiVersionsResponse {
         (ListOffsetsRequest::KEY, 7),
         (OffsetCommitRequest::KEY, 8),
         (DeleteTopicsRequest::KEY, 5),
+        (DescribeClusterRequest::KEY, 2),
     ])
 }
 

@@ -8,8 +8,8 @@ use kafka_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 use kafka_protocol::messages::{
-    ApiVersionsResponse, BrokerId, MetadataRequest, MetadataResponse, TopicName,
-    api_versions_response::ApiVersion,
+    ApiVersionsResponse, BrokerId, DescribeClusterRequest, MetadataRequest, MetadataResponse,
+    TopicName, api_versions_response::ApiVersion,
 };
 use kafka_protocol::protocol::{Encodable, HeaderVersion, Request};
 use proptest::prelude::{any, proptest};
@@ -240,4 +240,14 @@ async fn topics_can_be_listed_at_the_controller_whichever_connections_are_open()
     for _ in 0..3 {
         assert_eq!(client.list_topics_at_controller().await.unwrap()[0].name, "current");
     }
+}
+
+#[tokio::test]
+async fn the_cluster_can_be_described_at_the_controller_whichever_connections_are_open() {
+    let [controller, other] = Mock::cluster().await;
+    let client = Client::connect(Config::for_brokers(&other.address())).await.unwrap();
+    for _ in 0..3 {
+        client.describe_cluster_at_controller().await.unwrap();
+    }
+    assert_eq!([controller, other].map(|mock| mock.count::<DescribeClusterRequest>()), [3, 0]);
 }

@@ -24,7 +24,7 @@ pub(super) struct View {
 
 impl View {
     pub(super) async fn of(client: &Client) -> anyhow::Result<Self> {
-        let cluster = client.describe_cluster().await?;
+        let cluster = client.describe_cluster_at_controller().await?;
         // A moving partition lists both its old and its new replicas, so it must not be taken for one at rest.
         let before = client.moving().await?;
         let topics = client.list_topics_at_controller().await?;

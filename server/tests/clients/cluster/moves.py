@@ -28,6 +28,8 @@ SLOW = 20_000
 RATE = "leader.replication.throttled.rate"
 # Seconds for whatever moves as fast as it can.
 SOON = 120
+# Seconds by which a broker's metadata may trail the controller's.
+METADATA_LAG = 5
 
 
 class Moves:
@@ -74,8 +76,13 @@ class Moves:
         return sum(node.number in brokers for brokers in self.replicas().values())
 
     def hold_nothing(self, node):
-        if self.held(node):
-            raise Failed(f"broker {node.number} still holds {self.held(node)} replicas")
+        wait_for(lambda: not self.held(node), METADATA_LAG,
+                 lambda: f"broker {node.number} holds no replicas (it has {self.held(node)})")
+
+    def add(self, node):
+        if not json.loads(self.command("add", node, "--json"))["moved"]:
+            raise Failed("`jangbu cluster add` moved nothing")
+        wait_for(lambda: self.held(node), METADATA_LAG, f"broker {node.number} holds replicas")
 
     # Moves, and crashes while they are under way.
 
@@ -204,9 +211,7 @@ class Moves:
             broker = next(b for b in self.status()["brokers"] if b["id"] == node.number)
             if not broker["draining"]:
                 raise Failed("a broker that was restarted has forgotten that it drains")
-            self.command("add", node)
-            if not self.held(node):
-                raise Failed("`jangbu cluster add` gave the broker nothing")
+            self.add(node)
             goes_on(self.writers)
             self.command("rebalance")
             self.level()
@@ -251,9 +256,7 @@ class Moves:
             goes_on(self.writers)
             node.start(self.cluster.list)
             self.cluster.wait_ready()
-            self.command("add", node)
-            if not self.held(node):
-                raise Failed("`jangbu cluster add` gave the broker nothing")
+            self.add(node)
             goes_on(self.writers)
 
     def send_off(self):
