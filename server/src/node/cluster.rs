@@ -40,7 +40,7 @@ use crate::controller::Controller;
 use crate::coordinator::transactions::serve_markers;
 use crate::node::error::Error;
 use crate::protocol::proto::peer::{
-    Get, Got, Leading, Led, Prefer, Preferred, Relay, VerifyTransaction,
+    Detour, Get, Got, Leading, Led, Prefer, Preferred, Relay, VerifyTransaction, detour,
 };
 use crate::protocol::version;
 use crate::replication::consensus::Network;
@@ -260,6 +260,15 @@ impl Cluster {
         });
     }
 
+    /// Counts against the same limit as the request that it carries.
+    fn detour(self: &Arc<Self>, incoming: Incoming, detour: Detour) {
+        let is_verification = matches!(detour.body, Some(detour::Body::VerifyTransaction(_)));
+        let permits = if is_verification { &self.verifications } else { &self.requests };
+        self.spawn_within(permits, incoming, async move |cluster| {
+            cluster.peers.serve_detour(detour).await
+        });
+    }
+
     fn relay(self: &Arc<Self>, incoming: Incoming, request: Relay) {
         let serving = relay::serve(Arc::clone(&self.status), incoming.from, request);
         self.spawn_within(&self.relays, incoming, async move |_| {
@@ -359,6 +368,7 @@ impl Service for Answers {
             Request::WriteMarkers(request) => cluster.spawn(incoming, async move |cluster| {
                 Ok(Response::ErrorCodes(serve_markers(&*cluster.broker()?, request).await))
             }),
+            Request::Detour(detour) => cluster.detour(incoming, detour),
             Request::Relay(request) => cluster.relay(incoming, request),
             Request::CancelRelay(request) => cluster.cancel_relay(incoming, request.id),
             Request::Quorum(_) => incoming.reply.send(cluster.answer_quorum()),

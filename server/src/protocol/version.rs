@@ -11,7 +11,7 @@
 //! | 4 | The schema registry and its topic configs |
 //! | 5 | Transactions: markers, their partition state, and the peer requests of the coordinator |
 //! | 6 | Users, ACLs and the brokers' listeners in the metadata |
-//! | 7 | Relayed requests of the HTTP API, and the peer connection that carries them |
+//! | 7 | Relayed requests of the HTTP API, and the peer connection that carries them; detours of transaction requests |
 //!
 //! Send a new peer request only if `Peers::version` allows it. Propose a new command, or store a new format, only if
 //! `Image::metadata_version` does.
@@ -31,7 +31,7 @@ pub(crate) const SCHEMAS: u32 = 4;
 pub(crate) const TRANSACTIONS: u32 = 5;
 /// The first version with users, ACLs and several listeners per broker.
 pub(crate) const SECURITY: u32 = 6;
-/// The first version that relays requests of the HTTP API.
+/// The first version that relays requests of the HTTP API, and serves detours.
 pub(crate) const RELAY: u32 = 7;
 
 /// The version in a protobuf field that version 1 does not set.

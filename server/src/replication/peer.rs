@@ -17,6 +17,7 @@ mod book;
 mod caller;
 mod causes;
 mod connect;
+mod detour;
 mod dial;
 mod elements;
 mod frame;

@@ -84,7 +84,7 @@ def run(options: argparse.Namespace) -> None:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("jangbu")
-    parser.add_argument("--minutes", type=float, help="random faults for this long, instead of five fixed rounds")
+    parser.add_argument("--minutes", type=float, help="random faults for this long, instead of six fixed rounds")
     parser.add_argument("--seed", type=int, default=random.randrange(1 << 30), help="default: random")
     parser.add_argument(
         "--faults", type=lambda text: text.split(","), help=f"with --minutes: of {','.join(faults.NAMES)}"

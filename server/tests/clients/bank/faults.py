@@ -1,4 +1,4 @@
-"""The faults of the bank workload: those of `cluster/mixed_faults.py` aimed at a coordinator or leader, and three more."""
+"""The faults of the bank workload: those of `cluster/mixed_faults.py` aimed at a coordinator or leader, and some more."""
 
 import contextlib
 import random
@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 from cluster import direct, mixed_faults
 from cluster.failed import Failed
+from cluster.network import both_ways
 from cluster.rig import Rig, Server, until
 
 from bank.checker import Attempt, Write
@@ -14,7 +15,7 @@ from bank.client import ClientError
 from bank.load import Bank
 from bank.teller import LEDGERS, PARTITIONS, TABLES, Teller
 
-OF_NODES = ["slow", "hang", "partition", "pause", "kill", "power", "power-two", "power-all", "stop"]
+OF_NODES = ["slow", "hang", "partition", "link", "pause", "kill", "power", "power-two", "power-all", "stop"]
 OF_CLIENTS = ["kill-clients", "pause-clients", "abandon"]
 NAMES = [*OF_NODES, *OF_CLIENTS, "rebuild"]
 TARGETS = ["transaction coordinator", "group coordinator", "leader"]
@@ -23,6 +24,7 @@ SHORT = [
     (["kill-clients", "kill"], "transaction coordinator"),
     (["abandon", "pause"], "leader"),
     (["partition"], "group coordinator"),
+    (["link"], "transaction coordinator"),
     (["rebuild"], "leader"),
     (["power-all"], "leader"),
 ]
@@ -62,6 +64,14 @@ class Round(mixed_faults.Round):
 
         until(not_found, f"a {target} is known")
         note(f"{self.victim} is the {target} of {partition if target == 'leader' else teller.name}")
+
+    def link(self) -> None:
+        """Both ends still reach the controller, so they keep their leaderships."""
+        controller = direct.metadata(self.victim.kafka).controller
+        one, other = [node for node in self.rig.nodes if node.number != controller][:2]
+        self.note(f"drop the peer traffic between {one} and {other}")
+        self.rig.network.cut(both_ways(one.place.number, [other.place.number]))
+        self.undo.callback(self.rig.network.heal)
 
     def kill_clients(self) -> None:
         self.note("kill the clients")
