@@ -22,12 +22,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use jangbu_engine::EntryKind;
-use openraft::RaftState;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::Fatal;
 use openraft::impls::ProgressResponder;
 use openraft::raft::ClientWriteResult;
 use openraft::type_config::alias::OneshotReceiverOf;
+use openraft::{RaftState, ServerState};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::oneshot;
 
@@ -212,6 +212,18 @@ impl<M: StateMachine> Group<M> {
     /// [`Error::Stopped`].
     pub(super) async fn begin_anew(&self) -> Result<(), Error> {
         to_the_end(Arc::clone(&self.switch).begin_anew()).await
+    }
+
+    /// Starts [`Switch::drop_stale_leadership`] if the metrics suggest it. They do so too while a new leader syncs its vote.
+    pub(super) fn check_for_stale_leadership(&self) {
+        let is_suspect = self.running().is_some_and(|raft| {
+            let metrics = raft.server_metrics();
+            let metrics = metrics.borrow_watched();
+            metrics.state == ServerState::Leader && !metrics.vote.is_committed()
+        });
+        if is_suspect {
+            tokio::spawn(Arc::clone(&self.switch).drop_stale_leadership());
+        }
     }
 
     /// Stops the Raft instance until one is needed, if nothing is under way and no other replica could

@@ -24,6 +24,7 @@ const HANDING_MAX: Duration = Duration::from_millis(500);
 impl<M: StateMachine> Group<M> {
     /// Asks the other voters whether they would elect this replica, and stands for election if a majority would.
     pub(crate) async fn elect(&self) {
+        self.check_for_stale_leadership();
         if self.has_abdicated() || self.replica.stand_if_slow(Cause::Vacancy) {
             return;
         }

@@ -1,6 +1,7 @@
 //! Three replicas on three nodes are one log, whoever leads and whatever breaks.
 
 mod cluster;
+mod own_vote;
 mod power_cut;
 
 use std::time::Duration;

@@ -93,6 +93,25 @@ impl<M: StateMachine> Switch<M> {
         self.restart().await
     }
 
+    /// Restarts an instance that still acts as the leader of an earlier term.
+    ///
+    /// A campaign collects votes for the next term while openraft may yet win the current one. The followers then respond with
+    /// this replica's own later vote. openraft adopts it without stepping down, stops replicating, and ignores every election.
+    pub(super) async fn drop_stale_leadership(self: Arc<Self>) {
+        let Ok(_changing) = self.changing.try_lock() else { return };
+        let Some(raft) = self.replica.running() else { return };
+        let is_stale = |state: &RaftState<Types>| {
+            state.server_state == ServerState::Leader && !state.vote_ref().is_committed()
+        };
+        let stale = raft.call(move |core| async move { core.with_raft_state(is_stale).await });
+        if stale.await.is_ok_and(|stale| stale) {
+            tracing::debug!(partition = %self.log().id(), "restarting a leader of an earlier term");
+            raft.shutdown().await;
+            // A failure is logged.
+            let _ = self.restart().await;
+        }
+    }
+
     /// Starts another instance after the last one was shut down.
     async fn restart(&self) -> Result<(), Error> {
         let failed = |reason: &str| self.failed("failed to restart a Raft group", reason);
