@@ -174,9 +174,11 @@ fn candidates(broker: &Broker) -> Vec<Candidate> {
 async fn build(broker: &Broker) {
     let candidates = candidates(broker);
     let building = |one: &&Candidate| one.partition.key_index() == KeyIndex::Building;
-    let mut left = candidates.iter().filter(building).count();
+    // Fixed here, because a snapshot can make another index start building meanwhile.
+    let pending: Vec<_> = candidates.iter().filter(building).collect();
+    let mut left = pending.len();
     let due = |one: &&Candidate| building(one) && !broker.compaction.waits(one.partition.id());
-    for one in candidates.iter().filter(due) {
+    for one in pending.into_iter().filter(due) {
         broker.compaction.building(left);
         left -= 1;
         let mut step_bytes = SMALL_STEP_BYTES / BUILD_PARTS;
