@@ -5,38 +5,36 @@
 //! - When the last [`Engine`] and [`crate::PartitionLog`] is dropped, or `close` is called, the threads
 //!   end and RocksDB's lock is released.
 
+mod renumber;
+
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread::{self, JoinHandle};
-use std::time::Instant;
 
 use parking_lot::Mutex;
 
-use crate::bucket::Buckets;
-use crate::command::{Command, Op};
-use crate::core::Core;
-use crate::db::{Db, failed};
-use crate::descriptors::{self, Budget};
-use crate::handle::{Handle, Known};
-use crate::journal::Journal;
-use crate::keys::{self};
-use crate::read_error::is_damage;
-use crate::stats::{self, EngineStats, StoreStats};
-use crate::{
-    Error, Options, PartitionId, PartitionLog, Result, RetentionClass, format, log, recovery,
-    relaxed, rows, space, writer,
-};
+use crate::encoding::{keys, rows};
+use crate::error::{Error, Result};
+use crate::ids::PartitionId;
+use crate::log::handle::{Handle, Known};
+use crate::log::logs::Engine;
+use crate::log::{self, PartitionLog, recovery};
+use crate::metrics::stats::{EngineStats, StoreStats};
+use crate::options::{Options, RetentionClass};
+use crate::state::command::Op;
+use crate::store::bucket::Buckets;
+use crate::store::db::{Db, failed, stats};
+use crate::store::descriptors::{self, Budget};
+use crate::store::format;
+use crate::store::journal::Journal;
+use crate::store::read_error::is_damage;
+use crate::write::core::Core;
+use crate::write::{relaxed, writer};
 
 /// One syncs while the other writes.
 const LOG_THREADS: usize = 2;
-
-/// The engine of one node. Clones share it.
-#[derive(Debug, Clone)]
-pub struct Engine {
-    pub(crate) handle: Arc<Handle>,
-}
 
 impl Engine {
     /// Opens or creates the engine in `dir`.
@@ -150,26 +148,6 @@ impl Engine {
         self.handle.logs.lock().get(&id).map(|known| known.replica)
     }
 
-    /// All logs, opened, except those that are too damaged to open.
-    pub(crate) fn open_logs(&self) -> Result<Vec<PartitionLog>> {
-        let mut logs = Vec::new();
-        for id in self.partitions() {
-            let _opening = self.handle.opening.lock();
-            if let Some(partition) = space::live(self.handle.existing(id))?.flatten() {
-                logs.push(PartitionLog::new(Arc::clone(&self.handle), partition));
-            }
-        }
-        Ok(logs)
-    }
-
-    /// The logs that exist on disk.
-    #[must_use]
-    pub fn partitions(&self) -> Vec<PartitionId> {
-        let mut ids: Vec<_> = self.handle.logs.lock().keys().copied().collect();
-        ids.sort_unstable();
-        ids
-    }
-
     /// The logs in which reads or the scrub have met damage since the start.
     #[must_use]
     pub fn damaged(&self) -> BTreeSet<PartitionId> {
@@ -213,16 +191,6 @@ impl Engine {
         self.through_writer(op, value.len())
     }
 
-    /// Does what belongs to no partition, durable on return; `bytes` of room have been taken for it.
-    pub(crate) fn through_writer(&self, op: Op, bytes: usize) -> Result<()> {
-        log::wait(|done| {
-            let (done, accepted) = (Some(done), Instant::now());
-            let command =
-                Command { partition: None, seq: 0, op, bytes, done, accepted, relaxed: false };
-            self.handle.core.commands.push(command).map_err(|_| Error::Closed)
-        })
-    }
-
     /// What [`Engine::set_node_value`] stored.
     ///
     /// # Errors
@@ -242,7 +210,7 @@ impl Engine {
     pub fn sync_latency(&self) -> std::time::Duration {
         let core = &self.handle.core;
         // A writer that waits for a flush starts no write that could show the hang.
-        let flush = core.flush_wait.overdue(crate::latency::FLUSH_WAIT_MAX);
+        let flush = core.flush_wait.overdue(crate::metrics::latency::FLUSH_WAIT_MAX);
         core.sync_latency.current().max(core.write_latency.current()).max(flush)
     }
 
@@ -353,4 +321,18 @@ fn start_threads(
     let relaxed = thread::Builder::new().name("engine-relaxed".to_owned());
     threads.push(relaxed.spawn(move || relaxed::run(&core, &db))?);
     Ok(threads)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::hardware_crc::has_hardware_crc;
+
+    #[test]
+    fn the_linked_rocksdb_reports_its_checksums() {
+        let dir = tempfile::tempdir().unwrap();
+        assert_eq!(has_hardware_crc(dir.path()), None);
+        let _engine = Engine::open(dir.path(), Options::default(), Arc::new(|_| {})).unwrap();
+        assert!(has_hardware_crc(dir.path()).is_some());
+    }
 }

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::path::PathBuf;
 
-use crate::{Index, Offset, PartitionId};
+use crate::ids::{Index, Offset, PartitionId};
 
 /// The engine's result.
 pub type Result<T> = std::result::Result<T, Error>;

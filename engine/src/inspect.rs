@@ -17,15 +17,19 @@ use bytes::Bytes;
 use rocksdb::{Direction, IteratorMode, ReadOptions};
 use rustix::fs::{FlockOperation, fcntl_lock};
 
-use crate::batch::Header;
-use crate::db::{Db, failed};
-use crate::keys::{self, BucketId, Tag};
-use crate::payload::{self, Payloads};
-use crate::record::{self, Body};
-use crate::rows::{self, BucketRow, BucketState};
-use crate::watermark::{self, Stated};
-use crate::{Aborted, Entry, EntryKind, Error, Index, Offset, PartitionId, Result};
-use crate::{aborted, at_rest, format, recovery};
+use crate::encoding::at_rest;
+use crate::encoding::batch::Header;
+use crate::encoding::entry::{Aborted, Entry, EntryKind};
+use crate::encoding::keys::{self, BucketId, Tag};
+use crate::encoding::record::{self, Body};
+use crate::encoding::rows::{self, BucketRow, BucketState};
+use crate::error::{Error, Result};
+use crate::ids::{Index, Offset, PartitionId};
+use crate::log::{aborted, recovery};
+use crate::store::db::{Db, failed};
+use crate::store::format;
+use crate::store::payload::{self, Payloads};
+use crate::store::watermark::{self, Stated};
 
 pub use repair::{Repair, repair};
 pub use verify::{Problem, Report};
@@ -187,7 +191,7 @@ impl Store {
             let mode = IteratorMode::From(&start, Direction::Forward);
             for item in self.db.raw().iterator_cf_opt(&family, options, mode) {
                 let entry = item
-                    .map_err(crate::db::unreadable(id, segment.first))
+                    .map_err(crate::store::db::unreadable(id, segment.first))
                     .and_then(|(key, value)| self.decoded(segment.bucket, id, &key, &value));
                 let go_on = match &entry {
                     Ok(entry) => each(Ok((entry, Header::parse(&entry.payload).ok()))),

@@ -6,27 +6,35 @@
 //!
 //! Not here: reading the disk (`read.rs`), sizes and retention (`size.rs`), the state itself (`state.rs`), writing (`writer.rs`).
 
+pub(crate) mod aborted;
+pub(crate) mod handle;
+pub(crate) mod logs;
+pub(crate) mod read;
+pub(crate) mod recovery;
+pub(crate) mod size;
+pub(crate) mod table;
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
-use crate::aborted::transactional_data;
-use crate::command::{Done, Op};
-use crate::handle::Handle;
-use crate::keys::{self, Tag};
-use crate::partition::Partition;
-use crate::read::{Walk, Want};
-use crate::read_error::{ENTRIES_RETRY_MAX, WRITE_RETRY_MAX, retry};
-use crate::record::Head;
-use crate::rows::SPARSE_BYTES;
-use crate::sparse::SparseIndex;
+use self::aborted::transactional_data;
+use self::handle::Handle;
+use self::read::{Walk, Want};
+use crate::encoding::entry::{Entry, EntryKind, Epoch, LogId, LogState, NewEntry, PayloadPart};
+use crate::encoding::keys::{self, Tag};
+use crate::encoding::record::Head;
+use crate::encoding::rows::{self, SPARSE_BYTES};
+use crate::encoding::table::row::KeyRows;
+use crate::error::{Error, Result};
+use crate::ids::{Index, Offset, PartitionId};
+use crate::options::RetentionClass;
+use crate::state::command::{Done, Op};
+use crate::state::partition::Partition;
+use crate::state::sparse::SparseIndex;
 use crate::state::{Change, Prepared, State};
-use crate::table::row::KeyRows;
-use crate::{
-    Entry, EntryKind, Epoch, Error, Index, LogId, LogState, NewEntry, Offset, PartitionId,
-    PayloadPart, Result, RetentionClass, recovery, rows,
-};
+use crate::store::read_error::{ENTRIES_RETRY_MAX, WRITE_RETRY_MAX, retry};
 
 /// One partition's log. Clones share it.
 #[derive(Debug, Clone)]

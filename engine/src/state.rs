@@ -5,27 +5,43 @@
 //! - Every change of durable state leaves as one [`Op`], in the order of `seq`.
 //! - Nothing here does I/O or blocks.
 
+pub(crate) mod aborted;
+pub(crate) mod append_times;
+pub(crate) mod command;
+pub(crate) mod cursors;
+pub(crate) mod partition;
+pub(crate) mod recent;
+pub(crate) mod sparse;
+pub(crate) mod survey;
+pub(crate) mod tail;
+pub(crate) mod unexpired;
+pub(crate) mod unindexed;
+pub(crate) mod view;
+
 use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
 
-use crate::aborted::{self, cache::Cache};
-use crate::append_times::AppendTimes;
-use crate::command::{Home, Op, RowChange, SparseCut, StoredRecord};
-use crate::cursors::{Oldest, Sweep};
-use crate::keys::{self, Area, Tag};
-use crate::record::{self, Head, RECORD_HEADER_BYTES};
-use crate::rows::{self, PurgedRow, SPARSE_BYTES, SparseRow, TableRow, Truncated};
-use crate::savings::Savings;
-use crate::table::KeyIndex;
-use crate::table::readiness;
-use crate::table::row::KeyRows;
-use crate::table::starts::Bounds;
-use crate::table::unexpired::Unexpired;
-use crate::table::unindexed::Unindexed;
-use crate::tail::Tail;
-use crate::{EntryKind, Epoch, Index, LogId, LogState, NewEntry, Offset, PartitionId, Term};
-use crate::{at_rest, clock};
+use self::aborted::Cache;
+use self::append_times::AppendTimes;
+use self::command::{Home, Op, RowChange, SparseCut, StoredRecord};
+use self::cursors::{Oldest, Sweep};
+use self::tail::Tail;
+use self::unexpired::Unexpired;
+use self::unindexed::Unindexed;
+use crate::clock;
+use crate::encoding::at_rest;
+use crate::encoding::entry::{EntryKind, Epoch, LogId, LogState, NewEntry};
+use crate::encoding::keys::{self, Area, Tag};
+use crate::encoding::record::{self, Head, RECORD_HEADER_BYTES};
+use crate::encoding::rows::{
+    self, PurgedRow, SPARSE_BYTES, Segment, SparseRow, TableRow, Truncated,
+};
+use crate::encoding::savings::Savings;
+use crate::encoding::table::row::KeyRows;
+use crate::encoding::table::{KeyIndex, readiness};
+use crate::ids::{Index, Offset, PartitionId, Term};
+use crate::store::starts::Bounds;
 
 /// Records that were truncated in format 3, which noted none, lay at most so far behind the end: they were not committed.
 const UNCOMMITTED_MAX: i64 = 1 << 20;
@@ -162,6 +178,25 @@ pub(crate) struct State {
     pub(crate) oldest_dirty: Option<(Offset, i64)>,
 }
 
+/// What is on disk of a log.
+#[derive(Debug)]
+pub(crate) struct Found {
+    pub(crate) purged: Option<PurgedRow>,
+    pub(crate) log_start: Offset,
+    pub(crate) epochs: Vec<Epoch>,
+    pub(crate) vote: Option<Bytes>,
+    pub(crate) committed: Option<Bytes>,
+    /// The first entry that can be there, by the directory.
+    pub(crate) first: Option<Index>,
+    /// The last entry that is not purged.
+    pub(crate) last: Option<Head>,
+    pub(crate) segments: Vec<Segment>,
+    pub(crate) table: Option<TableRow>,
+    /// What was truncated of a table; `None` when that is not known, as it was written in format 3.
+    pub(crate) truncated: Option<Truncated>,
+    pub(crate) savings: Savings,
+}
+
 /// What a change frees or takes in the tail cache.
 #[derive(Debug)]
 pub(crate) struct Change {
@@ -223,7 +258,7 @@ impl State {
     }
 
     /// A log as found on disk.
-    pub(crate) fn recovered(found: crate::recovery::Found) -> Self {
+    pub(crate) fn recovered(found: Found) -> Self {
         let purged_index = found.purged.map(|row| row.purged.index.0.saturating_add(1));
         let end =
             found.last.map_or(found.purged.map_or(Offset(0), |row| row.next_offset), |last| {

@@ -1,9 +1,10 @@
-//! Lets `--log-filter` name the server's modules without their layer: `jangbu_server::consensus` for
+//! Lets `--log-filter` name the modules of the server and the engine without their layer: `jangbu_server::consensus` for
 //! `jangbu_server::replication::consensus`. Released versions know only the short names.
 
 use tracing::level_filters::LevelFilter;
 
 const SERVER: &str = "jangbu_server::";
+const ENGINE: &str = "jangbu_engine::";
 
 /// Short names and the modules that they stand for. A module added since needs no entry.
 const ALIASES: &[(&str, &str)] = &[
@@ -45,6 +46,20 @@ const ALIASES: &[(&str, &str)] = &[
     ("status", "api::status"),
 ];
 
+/// The same for the modules of the engine that log.
+const ENGINE_ALIASES: &[(&str, &str)] = &[
+    ("bucket", "store::bucket"),
+    ("corrupt", "store::corrupt"),
+    ("db", "store::db"),
+    ("format", "store::format"),
+    ("payload", "store::payload"),
+    ("scrub", "maintenance::scrub"),
+    ("space", "log::logs"),
+    ("space", "maintenance::space"),
+    ("sync", "write::sync"),
+    ("watermark", "store::watermark"),
+];
+
 /// `filter` with a directive for each module that one of its directives names by a short name.
 ///
 /// As in `EnvFilter`, a target matches by prefix, the longest match wins, and of two equal targets the later one.
@@ -53,15 +68,17 @@ pub(crate) fn expand(filter: &str) -> String {
     directives.sort_by_key(|(target, _)| target.len());
     let mut expanded = Vec::from_iter(cluster_apart_from_node(&directives));
     for (target, rest) in directives {
-        let Some(name) = target.strip_prefix(SERVER).filter(|name| !name.is_empty()) else {
+        let (root, aliases) =
+            if target.starts_with(ENGINE) { (ENGINE, ENGINE_ALIASES) } else { (SERVER, ALIASES) };
+        let Some(name) = target.strip_prefix(root).filter(|name| !name.is_empty()) else {
             continue;
         };
-        for (short, module) in ALIASES {
+        for (short, module) in aliases {
             match name.strip_prefix(short) {
                 Some(below) if below.starts_with("::") => {
-                    expanded.push(format!("{SERVER}{module}{below}{rest}"))
+                    expanded.push(format!("{root}{module}{below}{rest}"))
                 }
-                _ if short.starts_with(name) => expanded.push(format!("{SERVER}{module}{rest}")),
+                _ if short.starts_with(name) => expanded.push(format!("{root}{module}{rest}")),
                 _ => {}
             }
         }
@@ -154,6 +171,12 @@ mod tests {
         ] {
             assert_eq!(expand(filter), filter);
         }
+    }
+
+    #[test]
+    fn engine_modules_keep_their_short_names() {
+        let filter = "jangbu_engine::db=debug";
+        assert_eq!(expand(filter), format!("jangbu_engine::store::db=debug,{filter}"));
     }
 
     #[test]

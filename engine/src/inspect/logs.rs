@@ -3,9 +3,13 @@
 use bytes::Bytes;
 
 use super::Store;
-use crate::db::failed;
+use crate::encoding::entry::LogState;
+use crate::encoding::{keys, rows};
+use crate::error::Result;
+use crate::ids::PartitionId;
+use crate::log::recovery;
 use crate::state::State;
-use crate::{LogState, PartitionId, Result, keys, recovery, rows};
+use crate::store::db::failed;
 
 impl Store {
     /// Every log with the number of its replica, by id.

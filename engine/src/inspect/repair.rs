@@ -15,9 +15,11 @@ use std::ffi::OsString;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
-use crate::db::{Db, Refused};
-use crate::payload::recovery::{self, Recorded};
-use crate::{Result, format};
+use crate::error::Result;
+use crate::store::db::Db;
+use crate::store::db::open::Refused;
+use crate::store::format;
+use crate::store::payload::recovery::{self, Recorded};
 
 /// Exists in the data directory while a repair is unfinished: the store may open by then, and still lack rows.
 const UNFINISHED: &str = "jangbu-repairing";
@@ -77,9 +79,11 @@ pub fn repair(dir: &Path) -> Result<Repair> {
 fn set_unfinished(dir: &Path, is_unfinished: bool) -> Result<()> {
     let file = dir.join(UNFINISHED);
     let changed = if is_unfinished { fs::write(file, b"") } else { fs::remove_file(file) };
-    changed.and_then(|()| File::open(dir)?.sync_all()).map_err(|error| crate::Error::Directory {
-        dir: dir.to_owned(),
-        reason: format!("{UNFINISHED}: {error}"),
+    changed.and_then(|()| File::open(dir)?.sync_all()).map_err(|error| {
+        crate::error::Error::Directory {
+            dir: dir.to_owned(),
+            reason: format!("{UNFINISHED}: {error}"),
+        }
     })
 }
 
@@ -89,7 +93,7 @@ fn lost_dir(dir: &Path) -> PathBuf {
 
 /// The names of the files in `store/lost`, sorted, without logs: those were read into tables.
 fn set_aside(dir: &Path) -> Result<Vec<OsString>> {
-    let unusable = |error: std::io::Error| crate::Error::Directory {
+    let unusable = |error: std::io::Error| crate::error::Error::Directory {
         dir: dir.to_owned(),
         reason: format!("store/lost: {error}"),
     };

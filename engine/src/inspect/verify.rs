@@ -16,12 +16,15 @@ use std::collections::{BTreeMap, HashMap};
 use rocksdb::{DBRawIterator, IteratorMode, ReadOptions};
 
 use super::Store;
-use crate::keys::{self, BucketId, DATA_KEY_BYTES, Tag};
-use crate::payload::Payloads;
-use crate::payload::recovery::Recorded;
-use crate::record::{self, Body, Head};
-use crate::rows::{self, PurgedRow, Segment, TableRow};
-use crate::{EntryKind, Epoch, Index, Offset, PartitionId, Result, Term, batch};
+use crate::encoding::batch;
+use crate::encoding::entry::{EntryKind, Epoch};
+use crate::encoding::keys::{self, BucketId, DATA_KEY_BYTES, Tag};
+use crate::encoding::record::{self, Body, Head};
+use crate::encoding::rows::{self, PurgedRow, Segment, TableRow};
+use crate::error::Result;
+use crate::ids::{Index, Offset, PartitionId, Term};
+use crate::store::payload::Payloads;
+use crate::store::payload::recovery::Recorded;
 
 /// Problems that are told one by one; more are only counted.
 const PROBLEMS_MAX: usize = 200;

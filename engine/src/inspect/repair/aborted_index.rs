@@ -10,12 +10,16 @@ use std::ops::Range;
 
 use rocksdb::{Direction, IteratorMode, ReadOptions, WriteBatch};
 
-use crate::batch::{Header, Marker};
-use crate::db::{Db, unreadable};
-use crate::keys::{self, BucketId};
-use crate::record::{self, Body, Head};
+use crate::encoding::batch::{Header, Marker};
+use crate::encoding::entry::{Aborted, EntryKind};
+use crate::encoding::keys::{self, BucketId};
+use crate::encoding::record::{self, Body, Head};
+use crate::encoding::rows;
+use crate::error::{Error, Result};
+use crate::ids::{Index, Offset, PartitionId};
+use crate::log::recovery;
 use crate::state::State;
-use crate::{Aborted, EntryKind, Error, Index, Offset, PartitionId, Result, recovery, rows};
+use crate::store::db::{Db, unreadable};
 
 /// Rows in one write batch.
 const ROWS_MAX: usize = 4096;

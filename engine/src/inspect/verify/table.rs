@@ -8,12 +8,13 @@ use std::collections::HashMap;
 use rocksdb::{IteratorMode, ReadOptions};
 
 use super::{Rows, Verify, row_name};
-use crate::batch::Header;
-use crate::keys::{self, Area};
-use crate::record::{self, Head, RECORD_HEADER_BYTES};
-use crate::rows::{TableRow, decode_offset};
-use crate::table::row::{self, KeyRows, Mark, Part, RowKey, RowValue};
-use crate::{EntryKind, Index, Offset, PartitionId};
+use crate::encoding::batch::Header;
+use crate::encoding::entry::EntryKind;
+use crate::encoding::keys::{self, Area};
+use crate::encoding::record::{self, Head, RECORD_HEADER_BYTES};
+use crate::encoding::rows::{TableRow, decode_offset};
+use crate::encoding::table::row::{self, KeyRows, Mark, Part, RowKey, RowValue};
+use crate::ids::{Index, Offset, PartitionId};
 
 /// Bytes of a row's value that name a Raft entry, which a settled batch has no more.
 const INDEX_AT: std::ops::Range<usize> = 2..10;

@@ -3,12 +3,14 @@
 //! An abort marker without a row is no problem: it may end an empty transaction, or not have been applied yet.
 
 use super::Verify;
-use crate::aborted::{self, transactional_data};
-use crate::batch::Marker;
-use crate::keys::Area;
-use crate::record::Head;
-use crate::table::{committed, markers, row};
-use crate::{EntryKind, Offset, PartitionId};
+use crate::encoding::batch::Marker;
+use crate::encoding::entry::EntryKind;
+use crate::encoding::keys::Area;
+use crate::encoding::record::Head;
+use crate::encoding::table::row;
+use crate::ids::{Offset, PartitionId};
+use crate::log::aborted::{self, transactional_data};
+use crate::log::table::{committed, markers};
 
 impl<P: FnMut(u64, u64)> Verify<'_, P> {
     /// Reads the cursors of the keyed logs. One that does not decode is reported with the other rows of the key index.

@@ -1,0 +1,144 @@
+//! What the engine and its logs share: the directory of logs, and the threads that end with the last reference.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::thread::{self, JoinHandle, ThreadId};
+
+use parking_lot::Mutex;
+
+use crate::encoding::keys::{self, Tag};
+use crate::encoding::rows;
+use crate::error::{Error, Result};
+use crate::ids::{Offset, PartitionId};
+use crate::log::table::committed;
+use crate::log::{aborted, recovery};
+use crate::options::RetentionClass;
+use crate::state::aborted::Cache;
+use crate::state::append_times::AppendTimes;
+use crate::state::command::Op;
+use crate::state::partition::Partition;
+use crate::state::{Change, State};
+use crate::write::core::Core;
+
+/// A log that exists.
+#[derive(Debug)]
+pub(crate) struct Known {
+    pub(crate) class: RetentionClass,
+    /// The number of the replica it was created for.
+    pub(crate) replica: u32,
+    /// Set once it has been opened.
+    pub(crate) partition: Option<Arc<Partition>>,
+}
+
+/// What keeps the engine running: dropping the last one closes it.
+#[derive(Debug)]
+pub(crate) struct Handle {
+    pub(crate) core: Arc<Core>,
+    pub(crate) logs: Mutex<HashMap<PartitionId, Known>>,
+    /// Held while a log is opened, created or deleted, also over the I/O this takes.
+    pub(crate) opening: Mutex<()>,
+    pub(crate) threads: Mutex<Vec<JoinHandle<()>>>,
+    pub(crate) thread_ids: Vec<ThreadId>,
+}
+
+impl Handle {
+    pub(crate) fn existing(&self, id: PartitionId) -> Result<Option<Arc<Partition>>> {
+        let kind = match self.logs.lock().get(&id) {
+            None => return Ok(None),
+            Some(Known { partition: Some(partition), .. }) => {
+                return Ok(Some(Arc::clone(partition)));
+            }
+            Some(Known { class, replica, .. }) => (*class, *replica),
+        };
+        let mut found = recovery::find(&*self.core.read()?, id)
+            .inspect_err(|error| self.core.corrupt_reads.note_if_new(error))?;
+        let segments = std::mem::take(&mut found.segments);
+        let is_noted = found.truncated.is_some();
+        let mut state = State::recovered(found);
+        let (append_times, has_time_row) = AppendTimes::recover(&*self.core.read()?, id)
+            .inspect_err(|error| self.core.corrupt_reads.note_if_new(error))?;
+        state.append_times = append_times;
+        state.aborted = aborted::recover(&*self.core.read()?, id)?;
+        // Only a store that has lost entries has rows beyond its end.
+        let lost = state.truncate_aborted(id, state.end);
+        if state.table.keyed {
+            state.unindexed = committed::recover(&*self.core.read()?, state.area(id), state.end)?;
+            self.core.starts.set(id, state.bounds());
+        }
+        let truncated = rows::truncated(&state.truncated);
+        let partition = Arc::new(Partition::new(id, kind, state, segments));
+        if let Some(lost) = lost {
+            self.core.submit(&partition, 0, None, |state| {
+                let seq = state.next_seq();
+                Ok(Some(Change { op: Op::Rows(vec![lost]), seq, cached: 0, freed: 0 }))
+            })?;
+        }
+        if !is_noted {
+            let row = (keys::one(Tag::Truncated, id), truncated);
+            self.core.submit_row(&partition, row, None, |_, _| ())?;
+        }
+        if !has_time_row {
+            self.core.submit_row(&partition, append_times.unknown_row(id), None, |_, _| ())?;
+        }
+        self.remember(&partition);
+        Ok(Some(partition))
+    }
+
+    /// As [`Handle::existing`], but damage is no reason to keep a log: what is known of its place is deleted.
+    pub(crate) fn deletable(&self, id: PartitionId) -> Result<Option<Arc<Partition>>> {
+        match self.existing(id) {
+            Err(Error::Corrupt { .. }) => {}
+            other => return other,
+        }
+        let Some(kind) = self.logs.lock().get(&id).map(|known| (known.class, known.replica)) else {
+            return Ok(None);
+        };
+        let segments = recovery::segments(&*self.core.read()?, id).unwrap_or_default();
+        // It may have been a table, too: all rows of one go.
+        let mut state = State::new();
+        state.table.keyed = true;
+        state.aborted = Cache::with_rows_below(Offset(i64::MAX));
+        Ok(Some(Arc::new(Partition::new(id, kind, state, segments))))
+    }
+
+    pub(crate) fn create(
+        &self,
+        id: PartitionId,
+        class: RetentionClass,
+        replica: u32,
+    ) -> Result<Arc<Partition>> {
+        let partition = Arc::new(Partition::new(id, (class, replica), State::new(), Vec::new()));
+        for row in [partition.row(), AppendTimes::default().unknown_row(id)] {
+            self.core.submit_row(&partition, row, None, |_, _| ())?;
+        }
+        self.remember(&partition);
+        Ok(partition)
+    }
+
+    fn remember(&self, partition: &Arc<Partition>) {
+        let (class, replica) = (partition.class(), partition.replica.load(Ordering::Relaxed));
+        let known = Known { class, replica, partition: Some(Arc::clone(partition)) };
+        self.logs.lock().insert(partition.id, known);
+    }
+
+    pub(crate) fn close(&self) {
+        self.core.stop_taking();
+        if self.thread_ids.contains(&thread::current().id()) {
+            // From a completion: the threads end by themselves, and RocksDB with the last of them.
+            return;
+        }
+        for thread in self.threads.lock().drain(..) {
+            if thread.join().is_err() {
+                self.core.fail(&Error::Closed);
+            }
+        }
+        self.core.drop_database();
+    }
+}
+
+impl Drop for Handle {
+    fn drop(&mut self) {
+        self.close();
+    }
+}

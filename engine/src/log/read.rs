@@ -1,0 +1,319 @@
+//! Reading a log: from the tail cache where it holds the start, from RocksDB and the payload files before that.
+//!
+//! Invariants:
+//! - A read is one state of the log: when a truncation, purge, reset or deletion crosses it, it starts over.
+//! - Iterators live for one read and are bounded on both sides.
+//! - No lock of the partition is held while the disk is read.
+//!
+//! Not here: where a read best begins and ends (`sparse.rs`).
+
+use bytes::Bytes;
+use rocksdb::{DBRawIterator, ReadOptions};
+
+use crate::encoding::entry::{Entry, EntryKind, PayloadPart};
+use crate::encoding::keys::{self, BucketId};
+use crate::encoding::record::{self, Body, Head, Pointer};
+use crate::encoding::rows::Segment;
+use crate::encoding::{at_rest, batch};
+use crate::error::{Error, Result};
+use crate::ids::Index;
+use crate::state::partition::Partition;
+use crate::store::db::{Db, unreadable};
+use crate::store::read_gate::Place;
+use crate::write::core::Core;
+
+/// What to do with an entry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Want {
+    /// Go on to the next.
+    Skip,
+    /// Return it, with this much of its payload.
+    Take(PayloadPart),
+    /// Return it, and look at nothing behind it.
+    Last(PayloadPart),
+    /// Return what was taken.
+    Stop,
+}
+
+/// The most that is read from a table at once, beside the block that is asked for: a sync waits for it.
+pub(crate) const READ_AT_ONCE_MAX: usize = 512 << 10;
+
+/// One read of one log.
+pub(crate) struct Walk<'a> {
+    pub(crate) core: &'a Core,
+    pub(crate) partition: &'a Partition,
+    /// The generation in which `start` was found.
+    pub(crate) generation: u64,
+    /// What the read is likely to take: as much is read from a table at once behind the block that is asked for, up to
+    /// the read's end.
+    pub(crate) bytes: usize,
+    /// Whether the tail cache serves entries that are written, and data blocks enter the block cache. Index blocks always do.
+    pub(crate) uses_caches: bool,
+}
+
+/// Whether a read goes on behind what it has seen.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Next {
+    More,
+    Enough,
+}
+
+/// The entries that a read has taken from one segment and whose batches are still in the payload file.
+#[derive(Default)]
+struct Unread {
+    /// Their places among the entries taken.
+    places: Vec<usize>,
+    pointers: Vec<Pointer>,
+}
+
+impl Walk<'_> {
+    /// Offers the entries `start..end` to `want` and returns those it takes; `None` when the log
+    /// changed under the read, which then starts over.
+    pub(crate) fn run(
+        &self,
+        start: Index,
+        end: Index,
+        want: impl FnMut(&Head) -> Want,
+    ) -> Result<Option<Vec<Entry>>> {
+        let Some(mut taken) = self.run_stored(start, end, want)? else { return Ok(None) };
+        for at in 0..taken.len() {
+            let entry = &mut taken[at];
+            if entry.kind != EntryKind::Batch || !at_rest::is_compressed(&entry.payload) {
+                continue;
+            }
+            match at_rest::expand(&entry.payload) {
+                Ok(batch) => entry.payload = batch,
+                Err(why) => {
+                    let error = self.partition.corrupt(entry.index, format!("batch ({why})"));
+                    self.core.corrupt_reads.note(&error);
+                    taken.truncate(at);
+                    return if taken.is_empty() { Err(error) } else { Ok(Some(taken)) };
+                }
+            }
+        }
+        Ok(Some(taken))
+    }
+
+    /// As [`Walk::run`], but batches that are compressed at rest stay so.
+    pub(crate) fn run_stored(
+        &self,
+        start: Index,
+        end: Index,
+        mut want: impl FnMut(&Head) -> Want,
+    ) -> Result<Option<Vec<Entry>>> {
+        let mut taken = Vec::new();
+        let mut at = start;
+        loop {
+            let state = self.partition.live()?;
+            if state.generation != self.generation {
+                return Ok(None);
+            }
+            let end = end.min(state.next_index());
+            at = at.max(state.first);
+            if at >= end {
+                return Ok(Some(taken));
+            }
+            let cached_from = match self.uses_caches {
+                true => state.tail.first(),
+                false => state.tail.first_behind(state.written_seq).map(|entry| entry.index),
+            };
+            if let Some(entries) = state.tail.iter_from(at)
+                && cached_from.is_some_and(|first| first <= at)
+            {
+                collect_cached(
+                    entries.take_while(|entry| entry.index < end),
+                    &mut want,
+                    &mut taken,
+                );
+                return Ok(Some(taken));
+            }
+            let disk_end = cached_from.unwrap_or(end).min(end);
+            drop(state);
+            let next = self.disk(at, disk_end, &mut want, &mut taken);
+            if self.partition.live()?.generation != self.generation {
+                return Ok(None);
+            }
+            match next {
+                Ok(Next::More) => {}
+                Ok(Next::Enough) => return Ok(Some(taken)),
+                Err(error @ Error::Corrupt { .. }) => {
+                    self.core.corrupt_reads.note(&error);
+                    // What lies before the damage is whole; the next read begins at it.
+                    return if taken.is_empty() { Err(error) } else { Ok(Some(taken)) };
+                }
+                Err(error) => return Err(error),
+            }
+            at = disk_end;
+        }
+    }
+
+    fn disk(
+        &self,
+        start: Index,
+        end: Index,
+        want: &mut impl FnMut(&Head) -> Want,
+        taken: &mut Vec<Entry>,
+    ) -> Result<Next> {
+        let db = self.core.read()?;
+        let mut at = start;
+        for (segment, from, to) in self.partition.parts(start, end) {
+            if from != at {
+                return Err(self.partition.corrupt(at, "segment directory (gap)"));
+            }
+            // In this order: a read that holds tables may wait at the gate again.
+            let _tables = db.reserve_tables(segment.bucket)?;
+            let mut place = self.core.read_gate.enter(self.bytes.min(READ_AT_ONCE_MAX));
+            let mut unread = Unread::default();
+            let next =
+                self.segment(&db, &segment, from..to, &mut place, want, (taken, &mut unread));
+            self.read_batches(&db, segment.bucket, &unread, &mut place, taken)?;
+            if next? == Next::Enough {
+                return Ok(Next::Enough);
+            }
+            at = to;
+        }
+        if at == end {
+            Ok(Next::More)
+        } else {
+            Err(self.partition.corrupt(at, "segment directory (incomplete)"))
+        }
+    }
+
+    /// Fills in the batches that are in the payload file. On an error, only the entries before it stay in `taken`.
+    fn read_batches(
+        &self,
+        db: &Db,
+        bucket: BucketId,
+        unread: &Unread,
+        place: &mut Place<'_>,
+        taken: &mut Vec<Entry>,
+    ) -> Result<()> {
+        if unread.places.is_empty() {
+            return Ok(());
+        }
+        let mut filled = 0;
+        let read = db.payloads.reader(bucket).and_then(|file| {
+            file.batches(&unread.pointers, |batch| {
+                place.read(batch.len());
+                taken[unread.places[filled]].payload = batch;
+                filled += 1;
+            })
+        });
+        read.map_err(|error| {
+            let index = taken[unread.places[filled]].index;
+            taken.truncate(unread.places[filled]);
+            db.payloads.unreadable((self.partition.id, index), bucket, &error)
+        })
+    }
+
+    fn segment(
+        &self,
+        db: &Db,
+        segment: &Segment,
+        range: std::ops::Range<Index>,
+        place: &mut Place<'_>,
+        want: &mut impl FnMut(&Head) -> Want,
+        (taken, unread): (&mut Vec<Entry>, &mut Unread),
+    ) -> Result<Next> {
+        let id = self.partition.id;
+        let mut iterator = self.iterator(db, segment, &range)?;
+        for index in range.start.0..range.end.0 {
+            let index = Index(index);
+            let Some((key, value)) = iterator.item() else {
+                iterator.status().map_err(unreadable(id, index))?;
+                return Err(self.partition.corrupt(index, "entry (missing)"));
+            };
+            if keys::data_index(id, key) != Some(index) {
+                return Err(self.partition.corrupt(index, "entry (missing)"));
+            }
+            let head = record::decode(id, index, value).map_err(|what| {
+                let what = format!("{what} in {}", segment.bucket.family());
+                self.partition.corrupt(index, what)
+            })?;
+            let wanted = want(&head);
+            if let Want::Take(part) | Want::Last(part) = wanted {
+                let payload = match (record::body(value), part) {
+                    (Body::Inline(stored), _) => Bytes::copy_from_slice(kept(&head, part, stored)),
+                    (Body::External(pointer), PayloadPart::Header) => {
+                        Bytes::copy_from_slice(&pointer.header)
+                    }
+                    (Body::External(pointer), PayloadPart::Full) => {
+                        unread.places.push(taken.len());
+                        unread.pointers.push(pointer);
+                        Bytes::new()
+                    }
+                };
+                taken.push(head.entry(payload));
+            }
+            if matches!(wanted, Want::Last(_) | Want::Stop) {
+                return Ok(Next::Enough);
+            }
+            place.read(value.len());
+            iterator.next();
+        }
+        Ok(Next::More)
+    }
+
+    pub(crate) fn iterator<'db>(
+        &self,
+        db: &'db Db,
+        segment: &Segment,
+        range: &std::ops::Range<Index>,
+    ) -> Result<DBRawIterator<'db>> {
+        let id = self.partition.id;
+        let missing = || self.partition.corrupt(range.start, "bucket (missing)");
+        let family = db.bucket(segment.bucket).ok_or_else(missing)?;
+        let start = keys::data(id, range.start);
+        let mut options = ReadOptions::default();
+        options.set_iterate_lower_bound(start);
+        options.set_iterate_upper_bound(keys::data(id, range.end));
+        options.set_prefix_same_as_start(true);
+        options.set_verify_checksums(true);
+        // One read for all blocks of the run, which ends with the bound above.
+        options.set_readahead_size(self.bytes.min(READ_AT_ONCE_MAX));
+        options.set_auto_readahead_size(true);
+        options.set_background_purge_on_iterator_cleanup(true);
+        if !self.uses_caches {
+            // Without its indexes in the cache, every iterator over the bucket would read them all again. A seek past the
+            // last key loads them and no data block.
+            let mut indexes = ReadOptions::default();
+            indexes.set_total_order_seek(true);
+            indexes.set_background_purge_on_iterator_cleanup(true);
+            db.raw().raw_iterator_cf_opt(&family, indexes).seek([u8::MAX; keys::DATA_KEY_BYTES]);
+            options.fill_cache(false);
+        }
+        let mut iterator = db.raw().raw_iterator_cf_opt(&family, options);
+        iterator.seek(start);
+        Ok(iterator)
+    }
+}
+
+fn collect_cached<'e>(
+    entries: impl Iterator<Item = &'e Entry>,
+    want: &mut impl FnMut(&Head) -> Want,
+    taken: &mut Vec<Entry>,
+) {
+    for entry in entries {
+        let head = Head::of(entry);
+        let wanted = want(&head);
+        match wanted {
+            Want::Skip | Want::Stop => {}
+            Want::Take(part) | Want::Last(part) => {
+                taken.push(head.entry(entry.payload.slice_ref(kept(&head, part, &entry.payload))));
+            }
+        }
+        if matches!(wanted, Want::Last(_) | Want::Stop) {
+            return;
+        }
+    }
+}
+
+/// The part of an entry's stored payload that a read returns.
+pub(crate) fn kept<'p>(head: &Head, part: PayloadPart, stored: &'p [u8]) -> &'p [u8] {
+    match part {
+        PayloadPart::Header if head.kind == EntryKind::Batch => {
+            &stored[..batch::head_bytes(stored)]
+        }
+        PayloadPart::Header | PayloadPart::Full => stored,
+    }
+}

@@ -1,0 +1,9 @@
+//! Background work, in steps that the caller paces: retention, reclamation, compaction and the scrub.
+
+pub(crate) mod active_segment;
+pub(crate) mod build;
+pub(crate) mod clean;
+pub(crate) mod expiry;
+pub(crate) mod relocate;
+pub(crate) mod scrub;
+pub(crate) mod space;

@@ -1,0 +1,165 @@
+//! Key lookups stay correct while RocksDB compacts the key index.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kafka_protocol::records::Compression;
+
+use crate::encoding::entry::{EntryKind, NewEntry};
+use crate::encoding::keys::{self, Tag};
+use crate::encoding::records::tests::batch_of;
+use crate::encoding::rows::{self, Truncated};
+use crate::encoding::table::{CleanRules, row};
+use crate::ids::{Index, Offset, PartitionId, Term};
+use crate::log::logs::Engine;
+use crate::log::{PartitionLog, wait};
+use crate::options::{Options, RetentionClass};
+use crate::store::starts::Bounds;
+
+const ID: PartitionId = PartitionId(3);
+const KEYS: Range<i32> = 0..10;
+
+fn open(dir: &std::path::Path) -> (Engine, PartitionLog) {
+    let engine = Engine::open(dir, Options::default(), Arc::new(|_| ())).expect("it opens");
+    let log = engine.log(ID, RetentionClass::from_retention_ms(-1)).expect("it opens");
+    (engine, log)
+}
+
+/// Appends a batch for each round, which is its index, too.
+fn append(log: &PartitionLog, rounds: Range<i32>, keys: &Range<i32>) {
+    for round in rounds {
+        let (index, payload) = (Index(u64::from(round.unsigned_abs())), batch(round, keys));
+        let entry = NewEntry { index, term: Term(1), kind: EntryKind::Batch, payload };
+        wait(|done| log.append(vec![entry], done)).expect("it is appended");
+    }
+}
+
+fn known(log: &PartitionLog) -> Bounds {
+    log.handle.core.starts.0.read()[&ID]
+}
+
+#[test]
+fn what_was_truncated_is_known_after_a_restart() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (engine, log) = open(dir.path());
+    log.set_keyed(true).expect("it gets an index");
+    append(&log, 0..9, &KEYS);
+    for last in [6, 4] {
+        log.truncate_after(Some(Index(last))).expect("it is truncated");
+    }
+    let truncated = Truncated { from: Offset(50), until: Offset(90) };
+    assert_eq!(known(&log).truncated, truncated);
+    engine.close().expect("it closes");
+    let (_engine, log) = open(dir.path());
+    assert_eq!(known(&log), Bounds { truncated, ..Bounds::default() });
+}
+
+#[test]
+fn of_a_table_of_format_3_everything_may_have_been_truncated() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (engine, log) = open(dir.path());
+    log.set_keyed(true).expect("it gets an index");
+    append(&log, 0..9, &KEYS);
+    {
+        let db = log.handle.core.read().expect("it is open");
+        let mut row = rows::table(&log.partition.live().expect("it is there").table);
+        row[0] = 1;
+        row.truncate(1 + 14 * 8);
+        db.raw().put_cf(&db.meta(), keys::one(Tag::Table, ID), row).expect("it is written");
+    }
+    engine.close().expect("it closes");
+    for _ in 0..2 {
+        let (engine, log) = open(dir.path());
+        assert!([0, 50, 90, 1000].iter().all(|at| known(&log).truncated.holds(Offset(*at))));
+        // The row is written anew, and what was not known stays so.
+        log.set_keyed(false).expect("it loses its index");
+        log.set_keyed(true).expect("it gets an index");
+        engine.close().expect("it closes");
+    }
+}
+
+#[test]
+fn a_log_that_is_created_again_has_no_rows_in_common_with_the_one_before() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (engine, log) = open(dir.path());
+    let area = |log: &PartitionLog| {
+        log.set_keyed(true).expect("it gets an index");
+        log.partition.live().expect("it is there").area(ID)
+    };
+    let before = area(&log);
+    engine.delete(ID).expect("it is deleted");
+    let log = engine.log(ID, RetentionClass::from_retention_ms(-1)).expect("it opens");
+    assert!(before.number < area(&log).number);
+}
+
+/// A batch with a record of each key.
+fn batch(round: i32, keys: &Range<i32>) -> Bytes {
+    let bytes = |number: i32| Bytes::copy_from_slice(&number.to_be_bytes());
+    let record = |key| (i64::from(round), Some(bytes(key)), bytes(round));
+    batch_of(keys.clone().map(record), Compression::None).freeze()
+}
+
+/// Compacts the key index, or the files with anything between two keys.
+fn compact(log: &PartitionLog, between: Option<(Vec<u8>, Vec<u8>)>) {
+    let db = log.handle.core.read().expect("it is open");
+    let (start, end) = between.unzip();
+    db.raw().compact_range_cf(&db.keys(), start, end);
+}
+
+fn count_rows(log: &PartitionLog) -> usize {
+    let db = log.handle.core.read().expect("it is open");
+    let area = log.partition.live().expect("it is there").area(ID);
+    let (start, end) = row::all_rows(area);
+    let mut rows = db.key_rows(end);
+    rows.seek(start);
+    std::iter::from_fn(|| rows.valid().then(|| rows.next())).count()
+}
+
+fn clean(log: &PartitionLog, until: i64) {
+    let (now_ms, delete_retention_ms, kept, bytes_max) = (0, 0, Vec::new(), 1 << 20);
+    let until = Offset(until);
+    let rules = CleanRules { until, now_ms, delete_retention_ms, kept, bytes_max };
+    while !log.clean(&rules).expect("it is cleaned").is_finished {}
+}
+
+/// The round of the newest record of each key.
+fn newest(log: &PartitionLog) -> Vec<Option<i32>> {
+    let end = log.state().end_offset;
+    let get = |key: i32| log.get(&key.to_be_bytes(), end).expect("it is read");
+    let round = |value: Bytes| i32::from_be_bytes(value.as_ref().try_into().expect("a round"));
+    KEYS.map(|key| get(key)?.value.map(round)).collect()
+}
+
+#[test]
+fn rows_of_records_that_went_stay_until_compaction_and_no_longer() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (_engine, log) = open(dir.path());
+    log.set_keyed(true).expect("it gets an index");
+    append(&log, 0..20, &KEYS);
+    clean(&log, 200);
+    assert_eq!(count_rows(&log), 200, "nobody deletes them");
+    compact(&log, None);
+    assert_eq!(count_rows(&log), 10, "one for each key");
+    assert_eq!(newest(&log), [Some(19); 10]);
+}
+
+#[test]
+fn a_compaction_without_the_deletions_of_truncated_rows_takes_no_others_for_them() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (_engine, log) = open(dir.path());
+    log.set_keyed(true).expect("it gets an index");
+    append(&log, 0..2, &(0..11));
+    append(&log, 2..3, &KEYS);
+    compact(&log, None);
+    log.truncate_after(Some(Index(1))).expect("it is truncated");
+    append(&log, 2..4, &(100..110));
+    clean(&log, 42);
+    assert_eq!(count_rows(&log), 42, "of two rounds of each");
+    // A key that lies in the file with the first rows, and not in the memtable with all that came later.
+    let area = log.partition.live().expect("it is there").area(ID);
+    let rows = row::rows_of(area, &10_i32.to_be_bytes());
+    compact(&log, Some((rows.clone(), keys::behind(rows))));
+    assert_eq!(count_rows(&log), 31, "the older ones of the first keys are gone");
+    assert_eq!(newest(&log), [Some(1); 10]);
+}

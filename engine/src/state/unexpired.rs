@@ -1,0 +1,76 @@
+//! Runs of marks whose delete retention time has not passed, which a sweep skips without reading them. No I/O.
+//!
+//! Every compacted transaction leaves such a mark for `delete.retention.ms`. Runs are kept in memory only: the first sweep after a
+//! restart reads all marks.
+//!
+//! Invariant: all marks within a run are counted in it. Writing a mark there forgets the run.
+
+use std::collections::BTreeMap;
+
+use crate::ids::Offset;
+
+/// Marks in a run: a sweep reads them all again when one of them expires or a mark is written among them.
+const MARKS_MAX: u64 = 4096;
+/// Shorter runs are not remembered.
+const MARKS_MIN: u64 = 64;
+/// Runs of one log: about 256 KiB for 16 million marks. Marks beyond that are read by every sweep.
+const RUNS_MAX: usize = 4096;
+
+/// Consecutive marks of tombstones or transaction markers that have not expired.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Run {
+    /// The offset of the first.
+    pub(crate) start: Offset,
+    /// The offset after the last.
+    pub(crate) end: Offset,
+    pub(crate) count: u64,
+    /// The earliest expiry time, ms.
+    pub(crate) horizon: i64,
+}
+
+impl Run {
+    /// One mark.
+    pub(crate) fn of(offset: Offset, horizon: i64) -> Self {
+        Self { start: offset, end: Offset(offset.0.saturating_add(1)), count: 1, horizon }
+    }
+
+    /// Appends the marks that directly follow; false if the run would get too long.
+    pub(crate) fn extend(&mut self, next: Self) -> bool {
+        let count = self.count + next.count;
+        if count <= MARKS_MAX {
+            *self = Self { end: next.end, count, horizon: self.horizon.min(next.horizon), ..*self };
+        }
+        count <= MARKS_MAX
+    }
+}
+
+/// The known runs of one log, by their start.
+#[derive(Debug, Default)]
+pub(crate) struct Unexpired(BTreeMap<Offset, Run>);
+
+impl Unexpired {
+    /// Removes and returns the run that starts at `offset`, unless one of its marks has expired.
+    pub(crate) fn take(&mut self, offset: Offset, now_ms: i64) -> Option<Run> {
+        self.0.remove(&offset).filter(|run| run.horizon > now_ms)
+    }
+
+    /// Remembers runs that overlap no known one.
+    pub(crate) fn remember(&mut self, runs: &[Run]) {
+        let room = RUNS_MAX.saturating_sub(self.0.len());
+        let long = runs.iter().filter(|run| run.count >= MARKS_MIN);
+        self.0.extend(long.take(room).map(|run| (run.start, *run)));
+    }
+
+    /// Forgets the run that contains `offset`.
+    pub(crate) fn forget(&mut self, offset: Offset) {
+        let before = self.0.range(..=offset).next_back().map(|(_, run)| *run);
+        if let Some(run) = before.filter(|run| offset < run.end) {
+            self.0.remove(&run.start);
+        }
+    }
+
+    /// Forgets the runs that start below the log start offset, where RocksDB's compaction drops marks.
+    pub(crate) fn trim(&mut self, log_start: Offset) {
+        self.0 = self.0.split_off(&log_start);
+    }
+}

@@ -1,0 +1,34 @@
+//! What one step of cleaning works on.
+
+use std::ops::Range;
+
+use crate::encoding::keys::Area;
+use crate::encoding::rows::TableRow;
+use crate::ids::{Index, Offset};
+
+/// A table as a step finds it.
+pub(crate) struct View {
+    pub(crate) area: Area,
+    pub(crate) epoch: u64,
+    pub(crate) table: TableRow,
+    pub(crate) log_start: Offset,
+    pub(crate) first: Index,
+    /// Bytes of all batches that were purged.
+    pub(crate) purged: u64,
+    /// What has a newer record of its key below it goes. Nothing behind it is settled.
+    pub(crate) until: Offset,
+    /// The offset of a record that stays whatever it is.
+    pub(crate) last_record: Option<Offset>,
+}
+
+impl View {
+    /// From where the pass began to its bound.
+    pub(crate) fn pass(&self) -> Range<Offset> {
+        self.table.passed()..self.until
+    }
+
+    /// The first record that is yet to be settled.
+    pub(crate) fn floor(&self) -> Offset {
+        self.table.settled.max(self.log_start)
+    }
+}

@@ -1,0 +1,15 @@
+//! RocksDB and the files of the data directory. Knows nothing of the state of a log.
+
+pub(crate) mod bucket;
+pub(crate) mod corrupt;
+pub(crate) mod db;
+pub(crate) mod descriptors;
+pub(crate) mod format;
+pub(crate) mod hardware_crc;
+pub(crate) mod journal;
+pub(crate) mod payload;
+pub(crate) mod read_error;
+pub(crate) mod read_gate;
+pub(crate) mod room;
+pub(crate) mod starts;
+pub(crate) mod watermark;

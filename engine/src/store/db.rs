@@ -1,0 +1,351 @@
+//! RocksDB: its column families, and nothing about logs.
+//!
+//! The options are in `options.rs`. In short: buckets are never compacted
+//! (level 0 only), and every trigger of RocksDB's own write stalls is out of reach: what holds the
+//! writer back is its own wait for memtables (`writer.rs`). WAL files are recycled so that a sync
+//! writes no inode; recovery stops at the first torn record of the WAL's unsynced end.
+
+mod backlog;
+mod merge;
+pub(crate) mod open;
+mod options;
+pub(crate) mod stats;
+mod tables;
+mod trash;
+mod wal_gaps;
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use rocksdb::{
+    BoundColumnFamily, DB, DBRawIterator, FlushOptions, ReadOptions, WriteBatch,
+    WriteBufferManager, WriteOptions,
+};
+
+use self::backlog::Backlog;
+use self::options::Kinds;
+use self::trash::Trash;
+
+use crate::encoding::keys::{self, BucketId, META};
+use crate::error::{Error, Result};
+use crate::ids::{Index, PartitionId};
+use crate::store::corrupt::CorruptReads;
+use crate::store::descriptors::Budget;
+use crate::store::payload::Payloads;
+use crate::store::read_error::is_damage;
+use crate::store::room::Room;
+use crate::store::starts::Starts;
+use crate::store::watermark::Watermark;
+
+/// A block of a bucket's table ends behind the entry that makes it this large.
+pub(crate) const BLOCK_BYTES: u64 = 32 << 10;
+
+pub(crate) const KEYS: &str = "keys";
+pub(crate) const COMPACTED: &str = "compacted";
+
+/// An open RocksDB.
+pub(crate) struct Db {
+    inner: DB,
+    bucket_options: rocksdb::Options,
+    /// Counts the memory of all memtables.
+    memtables: WriteBufferManager,
+    /// None when open read only.
+    watermark: Option<Watermark>,
+    /// None when open read only.
+    trash: Option<Trash>,
+    lost_changes: u64,
+    pub(crate) payloads: Payloads,
+    /// Where logs with a key index begin, for compaction to drop rows below that.
+    pub(crate) starts: Starts,
+    pub(crate) budget: Budget,
+    /// Tables that reads of buckets hold open.
+    reading: Room,
+    /// Buckets created since the start; RocksDB keeps a directory open for each.
+    created: Mutex<HashSet<BucketId>>,
+    pub(crate) backlog: Backlog,
+    pub(crate) corrupt_reads: Arc<CorruptReads>,
+    /// Column families that must not be compacted, because they have a damaged file.
+    pub(crate) uncompacted: Mutex<HashSet<String>>,
+}
+
+/// A column family of an open RocksDB.
+pub(crate) type Family<'db> = Arc<BoundColumnFamily<'db>>;
+
+impl std::fmt::Debug for Db {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Db").field("path", &self.inner.path()).finish_non_exhaustive()
+    }
+}
+
+/// Wraps what RocksDB said into the engine's error.
+pub(crate) fn failed(operation: &'static str) -> impl FnOnce(rocksdb::Error) -> Error {
+    move |source| Error::Storage { operation, source }
+}
+
+/// Wraps what RocksDB said about entries from `index` on: blocks that cannot be read or fail RocksDB's checksum are as
+/// corrupt as entries that fail ours.
+pub(crate) fn unreadable(
+    partition: PartitionId,
+    index: Index,
+) -> impl FnOnce(rocksdb::Error) -> Error {
+    move |source| {
+        if !is_damage(&source) {
+            return Error::Storage { operation: "reading stored data", source };
+        }
+        Error::Corrupt { partition, index, what: format!("block ({source})").into() }
+    }
+}
+
+impl Db {
+    fn new(
+        (inner, payloads): (DB, Payloads),
+        kinds: Kinds,
+        memtables: WriteBufferManager,
+        budget: Budget,
+    ) -> Self {
+        Self {
+            inner,
+            bucket_options: kinds.bucket,
+            memtables,
+            watermark: None,
+            trash: None,
+            lost_changes: 0,
+            payloads,
+            starts: kinds.starts,
+            budget,
+            reading: Room::new(budget.reading()),
+            created: Mutex::default(),
+            backlog: Backlog::default(),
+            corrupt_reads: Arc::default(),
+            uncompacted: Mutex::default(),
+        }
+    }
+
+    /// Changes that were acknowledged and are not there, as far as the watermark knew when the store was opened.
+    pub(crate) fn lost_changes(&self) -> u64 {
+        self.lost_changes
+    }
+
+    /// RocksDB itself, for iterators.
+    pub(crate) fn raw(&self) -> &DB {
+        &self.inner
+    }
+
+    /// The family of node values.
+    pub(crate) fn node(&self) -> Family<'_> {
+        self.inner.cf_handle("default").expect("RocksDB always has it")
+    }
+
+    /// The family of everything that is no entry.
+    pub(crate) fn meta(&self) -> Family<'_> {
+        self.inner.cf_handle(META).expect("the database was opened with it")
+    }
+
+    /// The family of the key indexes.
+    pub(crate) fn keys(&self) -> Family<'_> {
+        self.inner.cf_handle(KEYS).expect("the database was opened with it")
+    }
+
+    /// The family of settled batches.
+    pub(crate) fn compacted(&self) -> Family<'_> {
+        self.inner.cf_handle(COMPACTED).expect("the database was opened with it")
+    }
+
+    /// The families that are no buckets.
+    pub(crate) fn others(&self) -> [Family<'_>; 4] {
+        [self.meta(), self.keys(), self.compacted(), self.node()]
+    }
+
+    /// The family of a bucket, if the bucket exists.
+    pub(crate) fn bucket(&self, id: BucketId) -> Option<Family<'_>> {
+        self.inner.cf_handle(&id.family())
+    }
+
+    /// Creates a bucket's family.
+    pub(crate) fn create_bucket(&self, id: BucketId) -> Result<()> {
+        fail::fail_point!("engine-roll-before-create", |_| Err(Error::Closed));
+        self.created.lock().insert(id);
+        self.inner.create_cf(id.family(), &self.bucket_options).map_err(failed("creating a bucket"))
+    }
+
+    /// Drops a bucket's family and payload file. Its space comes back a little later.
+    pub(crate) fn drop_bucket(&self, id: BucketId) -> Result<()> {
+        fail::fail_point!("engine-drop-before", |_| Err(injected("dropping a bucket")));
+        let family = id.family();
+        if let Some(trash) = &self.trash {
+            let tables = self.inner.live_files().map_err(failed("listing SST files"))?;
+            for table in tables.iter().filter(|table| table.column_family_name == family) {
+                trash.take(&self.inner.path().join(table.name.trim_start_matches('/')));
+            }
+        }
+        self.created.lock().remove(&id);
+        self.inner.drop_cf(&family).map_err(failed("dropping a bucket"))?;
+        fail::fail_point!("engine-drop-before-payloads", |_| Err(Error::Closed));
+        if let Some(trash) = self.trash.as_ref().filter(|_| self.payloads.size(id).is_some()) {
+            trash.take(&self.payloads.path(id));
+        }
+        self.payloads.remove(id)
+    }
+
+    /// Starts writing a closed bucket's memtable to disk.
+    pub(crate) fn flush_bucket(&self, id: BucketId) -> Result<()> {
+        fail::fail_point!("engine-flush-before", |_| Err(injected("flushing a bucket")));
+        let Some(family) = self.bucket(id) else { return Ok(()) };
+        let mut options = FlushOptions::default();
+        options.set_wait(false);
+        self.backlog.partial_flush();
+        self.inner.flush_cf_opt(&family, &options).map_err(failed("flushing a bucket"))
+    }
+
+    /// Memory of all memtables, those that are being flushed included.
+    pub(crate) fn memtables_bytes(&self) -> usize {
+        self.memtables.get_usage()
+    }
+
+    /// Whether memtables of `buckets` or of the other families are on their way to disk. (Full ones of the key index may wait for
+    /// more of them.)
+    pub(crate) fn is_flushing(&self, buckets: &[BucketId]) -> bool {
+        let buckets = buckets.iter().filter_map(|id| self.bucket(*id));
+        let pending =
+            |family: Family<'_>| self.property(&family, "rocksdb.mem-table-flush-pending") > 0;
+        buckets.chain(self.others()).any(pending)
+            || self.property(&self.node(), "rocksdb.num-running-flushes") > 0
+    }
+
+    /// Errors of flushes and compactions since the start.
+    pub(crate) fn background_errors(&self) -> u64 {
+        self.property(&self.node(), "rocksdb.background-errors")
+    }
+
+    /// Starts writing every memtable that holds anything to disk, and waits for it with `wait`.
+    pub(crate) fn flush_all(&self, buckets: &[BucketId], wait: bool) -> Result<()> {
+        self.backlog.clear();
+        if wait {
+            // So that several are written at the same time.
+            self.flush(buckets, false)?;
+        }
+        self.flush(buckets, wait)
+    }
+
+    /// Starts flushing the families that are not buckets.
+    pub(crate) fn flush_others(&self) -> Result<()> {
+        self.backlog.partial_flush();
+        self.flush(&[], false)
+    }
+
+    fn flush(&self, buckets: &[BucketId], wait: bool) -> Result<()> {
+        let mut options = FlushOptions::default();
+        options.set_wait(wait);
+        let buckets = buckets.iter().filter_map(|id| self.bucket(*id));
+        for family in buckets.chain(self.others()).filter(|family| self.is_unflushed(family)) {
+            self.inner.flush_cf_opt(&family, &options).map_err(failed("flushing"))?;
+        }
+        Ok(())
+    }
+
+    fn is_unflushed(&self, family: &Family<'_>) -> bool {
+        let holds = |name| self.property(family, name) > 0;
+        holds("rocksdb.num-entries-active-mem-table") || holds("rocksdb.num-immutable-mem-table")
+    }
+
+    /// Whether a flush of everything frees at least `bytes_min` of memory, or disk space: old log files, or what cleaning has
+    /// deleted.
+    pub(crate) fn is_worth_flushing(&self, bytes_min: u64) -> bool {
+        self.backlog.bytes() >= bytes_min
+            || self.backlog.partial_flushes() > 0
+            || self.is_unflushed(&self.compacted())
+    }
+
+    /// Bytes of a bucket on disk and in memory.
+    pub(crate) fn bucket_bytes(&self, id: BucketId) -> u64 {
+        let rows = self.bucket(id).map_or(0, |family| self.family_bytes(&family));
+        rows + self.payloads.size(id).unwrap_or(0)
+    }
+
+    /// Bytes of a family on disk and in memory.
+    pub(crate) fn family_bytes(&self, family: &Family<'_>) -> u64 {
+        ["rocksdb.total-sst-files-size", "rocksdb.cur-size-all-mem-tables"]
+            .iter()
+            .map(|name| self.property(family, name))
+            .sum()
+    }
+
+    /// A number that RocksDB keeps of a family; 0 when it has none of that name.
+    pub(crate) fn property(&self, family: &Family<'_>, name: &str) -> u64 {
+        self.inner.property_int_value_cf(family, name).ok().flatten().unwrap_or(0)
+    }
+
+    /// Goes through rows of the key index up to `end`.
+    pub(crate) fn key_rows(&self, end: Vec<u8>) -> DBRawIterator<'_> {
+        self.key_rows_with(ReadOptions::default(), end)
+    }
+
+    /// The same for rows that are read once, one after the other: they take the place of no others in the cache.
+    pub(crate) fn key_rows_once(&self, end: Vec<u8>) -> DBRawIterator<'_> {
+        let mut options = ReadOptions::default();
+        options.fill_cache(false);
+        self.key_rows_with(options, end)
+    }
+
+    fn key_rows_with(&self, mut options: ReadOptions, end: Vec<u8>) -> DBRawIterator<'_> {
+        options.set_iterate_upper_bound(end);
+        options.set_background_purge_on_iterator_cleanup(true);
+        self.inner.raw_iterator_cf_opt(&self.keys(), options)
+    }
+
+    /// As [`unreadable`], and marks the log if the error is damage.
+    pub(crate) fn unreadable(
+        &self,
+        partition: PartitionId,
+        index: Index,
+    ) -> impl FnOnce(rocksdb::Error) -> Error {
+        move |source| self.noted(unreadable(partition, index)(source))
+    }
+
+    /// Marks the log that `error` names, if it is damage.
+    pub(crate) fn noted(&self, error: Error) -> Error {
+        self.corrupt_reads.note(&error);
+        error
+    }
+
+    /// Reads a partition's row of `meta`.
+    pub(crate) fn row(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
+        let id = keys::partition(key).unwrap_or_default();
+        self.inner.get_cf(&self.meta(), key).map_err(self.unreadable(id, Index(0)))
+    }
+
+    /// Writes a batch as far as the page cache, without a sync.
+    pub(crate) fn write(&self, batch: WriteBatch) -> Result<()> {
+        fail::fail_point!("engine-write-before", |_| Err(injected("writing")));
+        if let Some(watermark) = &self.watermark {
+            watermark.written(batch.size_in_bytes());
+        }
+        self.backlog.written(batch.size_in_bytes());
+        self.inner.write_opt(batch, &WriteOptions::default()).map_err(failed("writing"))?;
+        self.inner.flush_wal(false).map_err(failed("writing"))?;
+        fail::fail_point!("engine-write-after", |_| Err(injected("writing")));
+        Ok(())
+    }
+
+    /// Makes everything written durable.
+    pub(crate) fn sync(&self) -> Result<()> {
+        fail::fail_point!("engine-sync-before", |_| Err(injected("syncing the write-ahead log")));
+        let sequence = self.inner.latest_sequence_number();
+        self.inner.flush_wal(true).map_err(failed("syncing the write-ahead log"))?;
+        if let Some(watermark) = &self.watermark {
+            watermark.synced(sequence);
+        }
+        fail::fail_point!("engine-sync-after", |_| Err(injected("syncing the write-ahead log")));
+        Ok(())
+    }
+}
+
+/// An error as RocksDB gives it, for fault points: opening what is not there.
+#[cfg(feature = "failpoints")]
+fn injected(operation: &'static str) -> Error {
+    match DB::list_cf(&rocksdb::Options::default(), "/dev/null/jangbu") {
+        Err(source) => Error::Storage { operation, source },
+        Ok(_) => Error::Closed,
+    }
+}

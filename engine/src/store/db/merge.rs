@@ -1,0 +1,73 @@
+//! Merges small table files with RocksDB's own compactions.
+//!
+//! Not here: the usual way to merge a bucket's tables, which is relocation (`space.rs`). A compaction that meets a damaged
+//! block stops all writes, whereas a relocation only leaves that bucket in place.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use rocksdb::{
+    BottommostLevelCompaction, ColumnFamilyDescriptor, CompactOptions, DB, LiveFile,
+    WaitForCompactOptions,
+};
+
+use super::options::{Kinds, database_options, merging_options};
+use super::{Db, failed};
+use crate::encoding::keys::BucketId;
+use crate::error::Result;
+use crate::options::Options;
+use crate::store::descriptors::Budget;
+use crate::store::format;
+
+/// Adjacent small tables of a leveled family are merged once there are this many, ...
+const RUN_MIN: usize = 8;
+/// ... and at most this many at a time.
+const RUN_MAX: usize = 32;
+
+/// Merges the tables of `buckets` in a closed store, a few at a time, until each bucket is readable within `budget`.
+///
+/// The store is opened for this alone, so that a compaction that fails does not affect the engine.
+pub(super) fn wide_buckets(
+    dir: &Path,
+    options: &Options,
+    budget: Budget,
+    buckets: &[BucketId],
+) -> std::result::Result<(), rocksdb::Error> {
+    let (store, kinds) = (format::store(dir), Kinds::new(options)?);
+    let database = database_options(false, options, budget)?;
+    let merging = merging_options(&kinds.bucket, budget)?;
+    let describe = |name: String| match BucketId::from_family(&name) {
+        Some(id) if buckets.contains(&id) => ColumnFamilyDescriptor::new(name, merging.clone()),
+        _ => kinds.descriptor(name),
+    };
+    let families = DB::list_cf(&database, &store)?.into_iter().map(describe);
+    let db = DB::open_cf_descriptors(&database, &store, families)?;
+    db.wait_for_compact(&WaitForCompactOptions::default())
+}
+
+impl Db {
+    /// Merges one run of small tables in each level of the leveled families. RocksDB moves a table that overlaps no other
+    /// down the levels without rewriting it, so keys that only grow would leave one file for each flush.
+    pub(crate) fn merge_small_tables(&self, small_bytes: u64) -> Result<()> {
+        let mut levels: BTreeMap<(String, i32), Vec<LiveFile>> = BTreeMap::new();
+        for table in self.inner.live_files().map_err(failed("listing SST files"))? {
+            if table.level > 0 && !self.uncompacted.lock().contains(&table.column_family_name) {
+                let level = (table.column_family_name.clone(), table.level);
+                levels.entry(level).or_default().push(table);
+            }
+        }
+        let mut options = CompactOptions::default();
+        options.set_bottommost_level_compaction(BottommostLevelCompaction::Force);
+        for ((name, _), mut tables) in levels {
+            tables.sort_by(|a, b| a.start_key.cmp(&b.start_key));
+            let mut runs = tables.split(|table| table.size as u64 >= small_bytes);
+            let Some(run) = runs.find(|run| run.len() >= RUN_MIN) else { continue };
+            let Some(family) = self.inner.cf_handle(&name) else { continue };
+            let (first, last) = (&run[0], &run[run.len().min(RUN_MAX) - 1]);
+            let (start, end) = (first.start_key.as_ref(), last.end_key.as_ref());
+            self.inner.compact_range_cf_opt(&family, start, end, &options);
+            self.backlog.partial_flush();
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,242 @@
+//! Opens RocksDB: for a node, for a repair, or read-only.
+
+use std::fs::File;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+
+use rocksdb::{DB, DBRecoveryMode, ErrorKind, WriteBufferManager};
+
+use super::options::{Kinds, database_options};
+use super::trash::Trash;
+use super::{COMPACTED, Db, KEYS, failed, merge, tables, wal_gaps};
+use crate::encoding::keys::{self, BucketId, META};
+use crate::encoding::rows;
+use crate::error::{Error, Result};
+use crate::options::Options;
+use crate::store::descriptors::{self, Budget};
+use crate::store::format;
+use crate::store::payload::{self, Payloads};
+use crate::store::read_error::is_damage;
+use crate::store::watermark::{self, Stated, Watermark};
+
+/// The node value that every opening writes: the number of the last change it found.
+const OPENED: &str = "opened";
+
+/// Whether RocksDB refuses to open a store, and why.
+pub(crate) enum Refused {
+    No,
+    Yes(String),
+}
+
+impl Db {
+    /// Opens or creates RocksDB in the data directory `dir`; returns the buckets found too.
+    pub(crate) fn open(
+        dir: &Path,
+        options: &Options,
+        budget: Budget,
+    ) -> Result<(Self, Vec<BucketId>)> {
+        let (db, buckets) = Self::open_as_it_is(dir, options, budget)?;
+        let is_wide = |id: &BucketId| db.bucket_tables(*id) > budget.readable_tables_max();
+        let wide: Vec<_> = buckets.iter().copied().filter(is_wide).collect();
+        if wide.is_empty() {
+            return Ok((db, buckets));
+        }
+        let lost_changes = db.lost_changes;
+        drop(db);
+        tracing::info!(buckets = wide.len(), "merging SST files to fit the open files limit");
+        if let Err(error) = merge::wide_buckets(dir, options, budget, &wide) {
+            tracing::error!(%error, "failed to merge SST files; raise the open files limit");
+        }
+        let (mut db, buckets) = Self::open_as_it_is(dir, options, budget)?;
+        db.lost_changes += lost_changes;
+        Ok((db, buckets))
+    }
+
+    fn open_as_it_is(
+        dir: &Path,
+        options: &Options,
+        budget: Budget,
+    ) -> Result<(Self, Vec<BucketId>)> {
+        let store = format::store(dir);
+        let direct_io = options.direct_io && supports_direct_io(dir);
+        let kinds = Kinds::new(options).map_err(failed("building RocksDB options"))?;
+        let mut database_options = database_options(direct_io, options, budget)
+            .map_err(failed("building RocksDB options"))?;
+        let memtables =
+            WriteBufferManager::new_write_buffer_manager(options.memtables_bytes_max, false);
+        database_options.set_write_buffer_manager(&memtables);
+        let existing = if store.join("CURRENT").exists() {
+            DB::list_cf(&database_options, &store).map_err(|error| refused(dir, error))?
+        } else {
+            Vec::new()
+        };
+        let buckets: Vec<_> =
+            existing.iter().filter_map(|name| BucketId::from_family(name)).collect();
+        let others = ["default", META, KEYS, COMPACTED].map(str::to_owned);
+        let names = buckets.iter().map(|id| id.family()).chain(others);
+        let families = names.map(|name| kinds.descriptor(name));
+        wal_gaps::guard(dir)?;
+        let inner = DB::open_cf_descriptors(&database_options, &store, families)
+            .map_err(|error| refused(dir, error))?;
+        tables::check_present(dir, &inner)?;
+        fail::fail_point!("engine-open-after-store", |_| Err(Error::Closed));
+        let payloads = Payloads::open(dir, direct_io)?;
+        payload::recovery::replay(&inner, &payloads, options.accept_loss)?;
+        let (watermark, lost_changes) = keep_watermark(dir, &inner, options.accept_loss)?;
+        let trash = Trash::start(budget.trash).map_err(|error| Error::Directory {
+            dir: dir.to_owned(),
+            reason: format!("cannot start a thread: {error}"),
+        })?;
+        let (watermark, trash) = (Some(watermark), Some(trash));
+        let db = Self::new((inner, payloads), kinds, memtables, budget);
+        Ok((Self { watermark, trash, lost_changes, ..db }, buckets))
+    }
+
+    /// Opens RocksDB in `dir` as far as it opens, so that its log is written to tables. Whether a node would be refused.
+    pub(crate) fn flush_log(dir: &Path) -> Result<Refused> {
+        let (store, options) = (format::store(dir), Options::default());
+        let budget = Budget::new(descriptors::default_share());
+        let open = |paranoid| {
+            let mut database = database_options(false, &options, budget)?;
+            // Opening every table shows whether one is damaged.
+            database.set_max_open_files(tables::open_all_if_possible(&store, budget));
+            database.create_if_missing(false);
+            database.set_paranoid_checks(paranoid);
+            let names = DB::list_cf(&database, &store)?.into_iter();
+            let kinds = Kinds::new(&options)?;
+            let families = names.map(|name| kinds.descriptor(name));
+            DB::open_cf_descriptors(&database, &store, families)
+        };
+        wal_gaps::guard(dir)?;
+        let Err(error) = open(true) else { return Ok(Refused::No) };
+        if error.kind() != ErrorKind::Corruption {
+            return Err(refused(dir, error));
+        }
+        let reason = error.to_string();
+        if let Err(error) = open(false) {
+            tracing::warn!(%error, "cannot flush the write-ahead log; it will be repaired with the rest of the store");
+        }
+        Ok(Refused::Yes(reason))
+    }
+
+    /// Has RocksDB make a new manifest of the tables that it can read; the others go to `lost`.
+    pub(crate) fn repair(dir: &Path) -> Result<()> {
+        let budget = Budget::new(descriptors::default_share());
+        let database = database_options(false, &Options::default(), budget);
+        let database = database.map_err(failed("building RocksDB options"))?;
+        let repaired = DB::repair(&database, format::store(dir));
+        repaired.map_err(|source| Error::Storage { operation: "repairing the store", source })
+    }
+
+    /// Opens RocksDB in `dir` to complete a repair. The watermark is left as it is, so the next start still reports the loss.
+    pub(crate) fn open_repaired(dir: &Path) -> Result<Self> {
+        let (store, options) = (format::store(dir), Options::default());
+        let budget = Budget::new(descriptors::default_share());
+        let kinds = Kinds::new(&options).map_err(failed("building RocksDB options"))?;
+        let database = database_options(false, &options, budget);
+        let database = database.map_err(failed("building RocksDB options"))?;
+        let mut names = DB::list_cf(&database, &store).map_err(|error| refused(dir, error))?;
+        names.retain(|name| BucketId::from_family(name).is_some());
+        names.extend(["default", META, KEYS, COMPACTED].map(str::to_owned));
+        let families = names.into_iter().map(|name| kinds.descriptor(name));
+        let inner = DB::open_cf_descriptors(&database, &store, families)
+            .map_err(|error| refused(dir, error))?;
+        let bytes = options.memtables_bytes_max;
+        let memtables = WriteBufferManager::new_write_buffer_manager(bytes, false);
+        Ok(Self::new((inner, Payloads::open(dir, false)?), kinds, memtables, budget))
+    }
+
+    /// Opens RocksDB in `dir` to look at it: nothing is written, and a damaged file is no reason not to open.
+    pub(crate) fn open_read_only(dir: &Path) -> Result<(Self, Vec<BucketId>)> {
+        let (store, options) = (format::store(dir), Options::default());
+        let kinds = Kinds::new(&options).map_err(failed("building RocksDB options"))?;
+        let bytes = options.memtables_bytes_max;
+        let memtables = WriteBufferManager::new_write_buffer_manager(bytes, false);
+        let list = || DB::list_cf(&rocksdb::Options::default(), &store);
+        let existing = list().map_err(|error| refused(dir, error))?;
+        let buckets = existing.iter().filter_map(|name| BucketId::from_family(name)).collect();
+        let budget = Budget::new(descriptors::default_share());
+        let open = |paranoid| {
+            let mut database = rocksdb::Options::default();
+            database.set_paranoid_checks(paranoid);
+            database.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
+            // The manifest has them, and RocksDB crashes when it recovers such a store without being told.
+            database.set_track_and_verify_wals_in_manifest(true);
+            database.set_max_open_files(tables::open_all_if_possible(&store, budget));
+            let names = existing.iter().cloned();
+            let families = names.map(|name| kinds.descriptor(name));
+            DB::open_cf_descriptors_read_only(&database, &store, families, false)
+        };
+        // As a node would, which stops at the first bad record of the log; if not even that goes, whatever can be read.
+        let opened = open(true).or_else(|_| open(false));
+        let inner = opened.map_err(|error| refused(dir, error))?;
+        let payloads = Payloads::open(dir, false)?;
+        Ok((Self::new((inner, payloads), kinds, memtables, budget), buckets))
+    }
+}
+
+/// Checks that the store holds what the watermark says it held, and keeps the watermark from now on. Returns
+/// how many changes are missing, if that is accepted.
+fn keep_watermark(dir: &Path, db: &DB, accept_loss: bool) -> Result<(Watermark, u64)> {
+    let unusable = |error: std::io::Error| Error::Directory {
+        dir: dir.to_owned(),
+        reason: format!("{}: {error}", watermark::path(dir).display()),
+    };
+    let identity = db.get_db_identity().map_err(failed("reading the store ID"))?;
+    let (store, latest) = (watermark::store_id(&identity), db.latest_sequence_number());
+    let mut lost = 0;
+    match watermark::read(dir).map_err(unusable)? {
+        Stated::Mark(mark) => {
+            if let Some(reason) = watermark::loss(&mark, store, latest) {
+                tracing::error!(dir = %dir.display(), reason, accept_loss, "acknowledged records are missing");
+                if !accept_loss {
+                    return Err(Error::Lost { dir: dir.to_owned(), reason });
+                }
+                lost = mark.sequence.saturating_sub(latest).max(1);
+            }
+        }
+        Stated::Unreadable => tracing::error!(
+            dir = %dir.display(),
+            "cannot decode the watermark file (durable sequence number); write-ahead log \
+             truncation cannot be detected"
+        ),
+        Stated::Nothing if latest > 0 => tracing::warn!(
+            dir = %dir.display(),
+            "the watermark file (durable sequence number) is missing; write-ahead log \
+             truncation cannot be detected"
+        ),
+        Stated::Nothing => {}
+    }
+    // What recovery found in the log RocksDB has written to tables by now, and synced them; but a number whose change
+    // left nothing behind (a family that was dropped since) is remembered nowhere. A row that stays makes it last.
+    db.put(keys::node(OPENED), rows::opaque(&latest.to_be_bytes())).map_err(failed("writing"))?;
+    db.flush_wal(true).map_err(failed("syncing the write-ahead log"))?;
+    let watermark = Watermark::start(dir, store, db.latest_sequence_number()).map_err(unusable)?;
+    Ok((watermark, lost))
+}
+
+fn refused(dir: &Path, source: rocksdb::Error) -> Error {
+    let text = source.to_string();
+    let dir = dir.to_owned();
+    if text.contains("lock file") || text.contains("lock hold by") {
+        return Error::Locked { dir };
+    }
+    let denied = ["Permission denied", "Read-only file system", "Not a directory", "While mkdir"];
+    if source.kind() == ErrorKind::IOError && denied.iter().any(|part| text.contains(part)) {
+        return Error::Directory { dir, reason: text };
+    }
+    if is_damage(&source) {
+        return Error::Damaged { dir, reason: text };
+    }
+    Error::Storage { operation: "opening the data directory", source }
+}
+
+/// Whether files in `dir` can be opened past the page cache. Some file systems in memory cannot.
+fn supports_direct_io(dir: &Path) -> bool {
+    let path = dir.join("direct-io-probe");
+    let flags = rustix::fs::OFlags::DIRECT.bits().cast_signed();
+    let opened =
+        File::options().write(true).create(true).truncate(true).custom_flags(flags).open(&path);
+    let _ = std::fs::remove_file(&path);
+    opened.is_ok()
+}

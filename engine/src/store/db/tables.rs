@@ -1,0 +1,73 @@
+//! Table files: counting them, checking that they exist, and bounding how many are open.
+//!
+//! Not here: the numbers of the budget (`descriptors.rs`), merging tables (`merge.rs`).
+
+use std::fs;
+use std::path::Path;
+
+use rocksdb::DB;
+
+use super::options::max_open_files;
+use super::{Db, failed};
+use crate::encoding::keys::BucketId;
+use crate::error::{Error, Result};
+use crate::store::descriptors::{Budget, open_files_limit};
+use crate::store::room::Room;
+
+/// The tables that one read may hold open.
+#[derive(Debug)]
+pub(crate) struct Reserved<'db> {
+    reading: &'db Room,
+    tables: usize,
+}
+
+impl Drop for Reserved<'_> {
+    fn drop(&mut self) {
+        self.reading.give_back(self.tables);
+    }
+}
+
+impl Db {
+    /// The number of a bucket's table files.
+    pub(crate) fn bucket_tables(&self, id: BucketId) -> usize {
+        let count = |family| self.property(&family, "rocksdb.num-files-at-level0");
+        usize::try_from(self.bucket(id).map_or(0, count)).unwrap_or(usize::MAX)
+    }
+
+    /// Waits until the budget allows an iterator over a bucket. A thread holds one reservation at a time.
+    pub(crate) fn reserve_tables(&self, id: BucketId) -> Result<Reserved<'_>> {
+        let tables = self.bucket_tables(id) + usize::from(self.payloads.size(id).is_some());
+        self.reading.take(tables)?;
+        Ok(Reserved { reading: &self.reading, tables })
+    }
+
+    /// See [`crate::Engine::descriptors`].
+    pub(crate) fn descriptors(&self) -> usize {
+        self.budget.total() + self.created.lock().len()
+    }
+}
+
+/// Refuses a store with a missing or truncated table. RocksDB notices that only in the few tables that it opens at the start.
+pub(super) fn check_present(dir: &Path, db: &DB) -> Result<()> {
+    for table in db.live_files().map_err(failed("listing SST files"))? {
+        let path = db.path().join(table.name.trim_start_matches('/'));
+        let problem = match fs::metadata(&path) {
+            Ok(found) if found.len() >= table.size as u64 => continue,
+            Ok(found) => format!("has {} bytes, expected {}", found.len(), table.size),
+            Err(error) => format!("cannot be read: {error}"),
+        };
+        // A compaction may have replaced it since it was listed.
+        let live = db.live_files().map_err(failed("listing SST files"))?;
+        if live.iter().any(|other| other.name == table.name) {
+            let reason = format!("SST file {} {problem}", path.display());
+            return Err(Error::Damaged { dir: dir.to_owned(), reason });
+        }
+    }
+    Ok(())
+}
+
+/// RocksDB's `max_open_files` for offline tools: no limit if the process can open all files of `store` at once.
+pub(super) fn open_all_if_possible(store: &Path, budget: Budget) -> i32 {
+    let files = fs::read_dir(store).map_or(0, Iterator::count);
+    if files < open_files_limit() / 2 { -1 } else { max_open_files(budget) }
+}

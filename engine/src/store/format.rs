@@ -1,0 +1,98 @@
+//! The data directory: making it, and the file that says in which format it is written.
+//!
+//! Invariant: the format is on stable storage before RocksDB writes anything, and is checked before
+//! RocksDB is opened, so that a version that does not know it touches nothing.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use crate::error::{Error, Result};
+
+/// The format of a new store, and the newest that this version reads.
+pub(crate) const FORMAT: u32 = 5;
+/// The format without payload files and compression at rest. A store keeps it until it needs either, so that the release that wrote it
+/// can still open it during a rolling upgrade.
+const INLINE_FORMAT: u32 = 4;
+/// Formats that become [`INLINE_FORMAT`] by opening the store. 2 lacks only families that are empty at first, 3 has rows of tables that
+/// are still read.
+const EARLIER: [u32; 2] = [2, 3];
+
+const FILE: &str = "jangbu-format";
+const FILE_NEW: &str = "jangbu-format.new";
+const PREFIX: &str = "jangbu storage format ";
+
+/// Where RocksDB lies in `dir`.
+pub(crate) fn store(dir: &Path) -> PathBuf {
+    dir.join("store")
+}
+
+/// Makes `dir` if it is not there, and checks or writes its format, which is returned.
+pub(crate) fn prepare(dir: &Path) -> Result<u32> {
+    let unusable =
+        |error: io::Error| Error::Directory { dir: dir.to_owned(), reason: error.to_string() };
+    fs::create_dir_all(dir).map_err(unusable)?;
+    match fs::read_to_string(dir.join(FILE)) {
+        Ok(text) if stated(&text).parse().is_ok_and(|stated| EARLIER.contains(&stated)) => {
+            let from = stated(&text);
+            tracing::info!(dir = %dir.display(), from, to = INLINE_FORMAT, "upgrading the storage format");
+            // First of all: a version that does not know what is new must touch nothing once that may be there.
+            write(dir, INLINE_FORMAT).map_err(unusable)?;
+            Ok(INLINE_FORMAT)
+        }
+        Ok(text) => check(dir, &text),
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => check(dir, "not text"),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(unusable(error)),
+        Err(_) if store(dir).exists() => check(dir, "none"),
+        Err(_) => write(dir, FORMAT).map(|()| FORMAT).map_err(unusable),
+    }
+}
+
+/// Raises the format of an open store to [`FORMAT`].
+pub(crate) fn upgrade(dir: &Path) -> Result<()> {
+    let (from, to) = (INLINE_FORMAT, FORMAT);
+    tracing::info!(dir = %dir.display(), from, to, "upgrading the storage format");
+    write(dir, FORMAT)
+        .map_err(|error| Error::Directory { dir: dir.to_owned(), reason: error.to_string() })
+}
+
+/// Checks the format of a directory that must exist, and changes nothing.
+pub(crate) fn check_existing(dir: &Path) -> Result<()> {
+    match fs::read_to_string(dir.join(FILE)) {
+        Ok(text) => check(dir, &text).map(drop),
+        Err(_) if store(dir).exists() => check(dir, "none").map(drop),
+        Err(error) => {
+            let reason = format!("{FILE}: {error}");
+            Err(Error::Directory { dir: dir.to_owned(), reason })
+        }
+    }
+}
+
+/// The number that a format file states.
+fn stated(text: &str) -> &str {
+    text.trim_end().strip_prefix(PREFIX).unwrap_or("unreadable")
+}
+
+fn check(dir: &Path, text: &str) -> Result<u32> {
+    let stated = stated(text);
+    if let Ok(format @ (INLINE_FORMAT | FORMAT)) = stated.parse() {
+        return Ok(format);
+    }
+    let found = if text == "none" { "(no format file)" } else { stated };
+    Err(Error::UnknownFormat { dir: dir.to_owned(), found: found.to_owned(), known: FORMAT })
+}
+
+fn write(dir: &Path, format: u32) -> io::Result<()> {
+    let path = dir.join(FILE_NEW);
+    let mut file = File::create(&path)?;
+    writeln!(file, "{PREFIX}{format}")?;
+    file.sync_all()?;
+    fail::fail_point!("engine-format-before-rename", |_| Err(io::Error::other("injected")));
+    fs::rename(&path, dir.join(FILE))?;
+    fail::fail_point!("engine-format-after-rename", |_| Err(io::Error::other("injected")));
+    File::open(dir)?.sync_all()?;
+    if let Some(parent) = dir.parent().filter(|parent| !parent.as_os_str().is_empty()) {
+        File::open(parent)?.sync_all()?;
+    }
+    Ok(())
+}

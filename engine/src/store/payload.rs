@@ -1,0 +1,263 @@
+//! Payload files: one per bucket, with the large batches that the bucket's rows point to.
+//!
+//! A payload file is also a redo log for those rows, so a large batch is written once and acknowledged after one sync
+//! (`docs/design.md`, "Large batches are written once").
+//!
+//! Invariants:
+//! - A file is only appended to, and is removed with its bucket.
+//! - RocksDB gets a pointer only after the batch is synced.
+//! - A batch that is read is checked against its CRC and the header in its row.
+//!
+//! Not here: the layout (`payload/frame.rs`), startup (`payload/recovery.rs`), which batches go here (`writer/frames.rs`).
+
+pub(crate) mod buffer;
+pub(crate) mod frame;
+pub(crate) mod recovery;
+
+use std::collections::BTreeMap;
+use std::fs::{self, File, OpenOptions};
+use std::io;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use self::buffer::{BLOCK_BYTES, Buffers};
+use crate::encoding::at_rest;
+use crate::encoding::keys::BucketId;
+use crate::encoding::record::Pointer;
+use crate::error::Error;
+use crate::ids::{Index, PartitionId};
+use crate::store::read_error::is_file_damage;
+
+const DIRECTORY: &str = "payloads";
+/// The most that one request reads: a sync waits for it.
+const REQUEST_BYTES_MAX: usize = 512 << 10;
+/// Two batches are read together if no more than this lies between them.
+const GAP_BYTES_MAX: u64 = 16 << 10;
+
+/// The payload files of a data directory.
+#[derive(Debug)]
+pub(crate) struct Payloads {
+    data_dir: PathBuf,
+    is_direct: bool,
+    sizes: Mutex<BTreeMap<BucketId, u64>>,
+    buffers: Buffers,
+}
+
+impl Payloads {
+    /// Lists the payload files of `data_dir`, and changes nothing.
+    pub(crate) fn open(data_dir: &Path, is_direct: bool) -> Result<Self, Error> {
+        let (sizes, buffers) = Default::default();
+        let payloads = Self { data_dir: data_dir.to_owned(), is_direct, sizes, buffers };
+        match payloads.list() {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                let reason = format!("{DIRECTORY}: {error}");
+                Err(Error::Directory { dir: data_dir.to_owned(), reason })
+            }
+            _ => Ok(payloads),
+        }
+    }
+
+    fn list(&self) -> io::Result<()> {
+        for entry in fs::read_dir(self.directory())? {
+            let entry = entry?;
+            if let Some(bucket) = entry.file_name().to_str().and_then(BucketId::from_family) {
+                self.set_size(bucket, fs::metadata(entry.path())?.len());
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn data_dir(&self) -> &Path {
+        &self.data_dir
+    }
+
+    fn directory(&self) -> PathBuf {
+        self.data_dir.join(DIRECTORY)
+    }
+
+    /// The name of a bucket's file, relative to the data directory.
+    pub(crate) fn name(bucket: BucketId) -> String {
+        format!("{DIRECTORY}/{}", bucket.family())
+    }
+
+    pub(crate) fn path(&self, bucket: BucketId) -> PathBuf {
+        self.data_dir.join(Self::name(bucket))
+    }
+
+    /// The size of a bucket's file, if it has one.
+    pub(crate) fn size(&self, bucket: BucketId) -> Option<u64> {
+        self.sizes.lock().get(&bucket).copied()
+    }
+
+    pub(crate) fn sizes(&self) -> BTreeMap<BucketId, u64> {
+        self.sizes.lock().clone()
+    }
+
+    fn set_size(&self, bucket: BucketId, bytes: u64) {
+        self.sizes.lock().insert(bucket, bytes);
+    }
+
+    /// The engine's error for a failed operation on a bucket's file.
+    pub(crate) fn failed(&self, operation: &str, bucket: BucketId, error: &io::Error) -> Error {
+        let reason = format!("{operation} {} failed: {error}", Self::name(bucket));
+        Error::Directory { dir: self.data_dir.clone(), reason }
+    }
+
+    /// The engine's error for an entry that could not be read from a bucket's file.
+    pub(crate) fn unreadable(
+        &self,
+        (partition, index): (PartitionId, Index),
+        bucket: BucketId,
+        error: &io::Error,
+    ) -> Error {
+        if !is_file_damage(error) {
+            return self.failed("reading", bucket, error);
+        }
+        let what = format!("batch in {} ({error})", Self::name(bucket)).into();
+        Error::Corrupt { partition, index, what }
+    }
+
+    fn options(&self) -> OpenOptions {
+        let mut options = File::options();
+        if self.is_direct {
+            options.custom_flags(rustix::fs::OFlags::DIRECT.bits().cast_signed());
+        }
+        options
+    }
+
+    /// Opens a bucket's file for writing. A new file's name is durable on return.
+    fn open_or_create(&self, bucket: BucketId) -> io::Result<File> {
+        if self.size(bucket).is_some() {
+            match self.options().write(true).open(self.path(bucket)) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                opened => return opened,
+            }
+        }
+        fs::create_dir_all(self.directory())?;
+        // Opened first: a shortage of descriptors must not leave a file whose name is not synced.
+        let parents = [File::open(self.directory())?, File::open(&self.data_dir)?];
+        let file = self.options().write(true).create(true).open(self.path(bucket))?;
+        fail::fail_point!("engine-payload-after-create", |_| Err(io::Error::other("injected")));
+        parents.iter().try_for_each(File::sync_all)?;
+        self.sizes.lock().entry(bucket).or_insert(0);
+        Ok(file)
+    }
+
+    /// Removes a bucket's file, if it has one.
+    pub(crate) fn remove(&self, bucket: BucketId) -> Result<(), Error> {
+        if self.sizes.lock().remove(&bucket).is_none() {
+            return Ok(());
+        }
+        match fs::remove_file(self.path(bucket)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                Err(self.failed("removing", bucket, &error))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Opens a bucket's file for one read of the log.
+    pub(crate) fn reader(&self, bucket: BucketId) -> io::Result<Reader<'_>> {
+        let file = self.options().read(true).open(self.path(bucket))?;
+        Ok(Reader { file, buffers: &self.buffers })
+    }
+
+    /// Frees the read buffers that are not in use.
+    pub(crate) fn release_memory(&self) {
+        self.buffers.release();
+    }
+}
+
+/// An open payload file.
+#[derive(Debug)]
+pub(crate) struct Reader<'a> {
+    file: File,
+    buffers: &'a Buffers,
+}
+
+impl Reader<'_> {
+    /// Reads and verifies one batch, in its stored form.
+    pub(crate) fn batch(&self, pointer: &Pointer) -> io::Result<Bytes> {
+        verified(pointer, self.read(pointer.position, pointer.bytes)?)
+    }
+
+    /// Reads and verifies batches and passes them to `each`, in order, up to the first error. Neighbors share a request.
+    pub(crate) fn batches(
+        &self,
+        mut pointers: &[Pointer],
+        mut each: impl FnMut(Bytes),
+    ) -> io::Result<()> {
+        while let Some(first) = pointers.first() {
+            let run;
+            (run, pointers) = pointers.split_at(adjacent(pointers));
+            let offset = |position| usize::try_from(position - first.position).unwrap_or(0);
+            let bytes = run.last().map_or(0, |last| offset(last.end()));
+            // After a failure the batches are read one by one, which locates a bad sector.
+            let together = self.read(first.position, bytes).ok();
+            for pointer in run {
+                let range = offset(pointer.position)..offset(pointer.end());
+                each(match &together {
+                    Some(bytes) => verified(pointer, bytes.slice(range))?,
+                    None => self.batch(pointer)?,
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads any range of the file, in whole blocks as direct I/O requires.
+    fn read(&self, position: u64, bytes: usize) -> io::Result<Bytes> {
+        let mut skipped = usize::try_from(position % BLOCK_BYTES as u64).unwrap_or(0);
+        let mut at = position - skipped as u64;
+        let request_bytes = (skipped + bytes).next_multiple_of(BLOCK_BYTES).min(REQUEST_BYTES_MAX);
+        let mut out = Vec::with_capacity(bytes);
+        self.buffers.with(request_bytes, |buffer| {
+            while out.len() < bytes {
+                let needed = (skipped + bytes - out.len()).min(buffer.len());
+                let blocks = &mut buffer[..needed.next_multiple_of(BLOCK_BYTES)];
+                read_at_least(&self.file, blocks, at, needed)?;
+                out.extend_from_slice(&blocks[skipped..needed]);
+                (at, skipped) = (at + needed as u64, 0);
+            }
+            Ok(())
+        })?;
+        Ok(out.into())
+    }
+}
+
+fn read_at_least(file: &File, blocks: &mut [u8], at: u64, needed: usize) -> io::Result<()> {
+    let mut filled = 0;
+    while filled < needed {
+        let read = match file.read_at(&mut blocks[filled..], at + filled as u64) {
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+            read => read?,
+        };
+        filled += read;
+        if filled < needed && (read == 0 || !filled.is_multiple_of(BLOCK_BYTES)) {
+            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the file is truncated"));
+        }
+    }
+    Ok(())
+}
+
+/// How many of the first `pointers` are read together; at least one.
+fn adjacent(pointers: &[Pointer]) -> usize {
+    let limit = pointers.first().map_or(0, |first| first.position + REQUEST_BYTES_MAX as u64);
+    let joins = |pair: &&[Pointer]| {
+        let gap = pair[1].position.checked_sub(pair[0].end());
+        gap.is_some_and(|gap| gap <= GAP_BYTES_MAX) && pair[1].end() <= limit
+    };
+    1 + pointers.windows(2).take_while(joins).count()
+}
+
+fn verified(pointer: &Pointer, stored: Bytes) -> io::Result<Bytes> {
+    let invalid = |reason: String| io::Error::new(io::ErrorKind::InvalidData, reason);
+    if !stored.starts_with(&pointer.header) {
+        return Err(invalid("batch header mismatch".to_owned()));
+    }
+    at_rest::verify(&stored).map_err(|reason| invalid(reason.to_string()))?;
+    Ok(stored)
+}

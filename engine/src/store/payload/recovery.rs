@@ -1,0 +1,232 @@
+//! Payload files at startup: replaying the frames whose rows RocksDB lost with the unsynced end of its WAL.
+//!
+//! Invariants:
+//! - Groups are replayed in order and without a gap, so the store is always a prefix of what was written.
+//! - Every start takes a new opening number, so a frame that was not replayed never will be.
+//! - No byte of a file is changed. What an interrupted write left stays, unreferenced, until the bucket is dropped.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io;
+use std::path::Path;
+
+use rocksdb::{DB, WriteBatch, WriteOptions};
+
+use super::buffer::BLOCK_BYTES;
+use super::frame::Found;
+use super::{DIRECTORY, Payloads};
+use crate::encoding::keys::{self, BucketId};
+use crate::encoding::rows::{self, GroupRow};
+use crate::error::{Error, Result};
+use crate::store::read_error::{is_damage, is_file_damage};
+
+/// Exists from a repair until the next start. The repaired store may be at any earlier group, so no frame is replayed.
+const NO_REPLAY: &str = "no-replay";
+
+/// What RocksDB's `meta` column family says about payload files.
+#[derive(Debug, Default)]
+pub(crate) struct Recorded {
+    /// The last write group.
+    group: GroupRow,
+    /// How far each file was written by then.
+    ends: BTreeMap<BucketId, u64>,
+}
+
+/// A payload file that is missing, or shorter than what was synced.
+#[derive(Debug)]
+pub(crate) struct Shortfall {
+    pub(crate) bucket: BucketId,
+    expected: u64,
+    found: Option<u64>,
+}
+
+impl std::fmt::Display for Shortfall {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let name = Payloads::name(self.bucket);
+        match self.found {
+            Some(found) => write!(f, "file {name} has {found} bytes, expected {}", self.expected),
+            None => write!(f, "file {name} is missing"),
+        }
+    }
+}
+
+impl Shortfall {
+    /// Extends the file with a hole. Reads of the lost batches then fail as corrupt, and their positions are not reused.
+    pub(crate) fn fill(&self, payloads: &Payloads) -> Result<()> {
+        let filled = payloads.open_or_create(self.bucket).and_then(|file| {
+            file.set_len(self.expected)?;
+            file.sync_all()
+        });
+        filled.map_err(|error| payloads.failed("extending", self.bucket, &error))?;
+        payloads.set_size(self.bucket, self.expected);
+        Ok(())
+    }
+}
+
+impl Recorded {
+    /// Reads the rows of the files that exist and of `buckets`. With `skips_damage`, a damaged row counts as absent.
+    pub(crate) fn read(
+        db: &DB,
+        payloads: &Payloads,
+        buckets: &[BucketId],
+        skips_damage: bool,
+    ) -> Result<Self> {
+        let mut recorded = Self::default();
+        let Some(meta) = db.cf_handle(keys::META) else { return Ok(recorded) };
+        let row = |key: &[u8]| match db.get_cf(&meta, key) {
+            Err(source) if !is_damage(&source) => {
+                Err(Error::Storage { operation: "reading payload file metadata", source })
+            }
+            Err(source) if !skips_damage => {
+                let reason = format!("cannot read the state of the payload files: {source}");
+                Err(Error::Lost { dir: payloads.data_dir().to_owned(), reason })
+            }
+            row => Ok(row.ok().flatten().unwrap_or_default()),
+        };
+        recorded.group = rows::decode_group(&row(&keys::GROUP)?).unwrap_or_default();
+        for bucket in payloads.sizes().keys().chain(buckets) {
+            let end = rows::decode_payload_file(&row(&keys::payload_file(*bucket))?);
+            recorded.ends.extend(end.map(|end| (*bucket, end)));
+        }
+        Ok(recorded)
+    }
+
+    /// The files of `buckets` that lack synced bytes.
+    pub(crate) fn shortfalls(&self, payloads: &Payloads, buckets: &[BucketId]) -> Vec<Shortfall> {
+        let shortfall = |bucket: &BucketId| {
+            let (expected, found) = (*self.ends.get(bucket)?, payloads.size(*bucket));
+            (found < Some(expected)).then_some(Shortfall { bucket: *bucket, expected, found })
+        };
+        buckets.iter().filter_map(shortfall).collect()
+    }
+
+    /// The frames that continue after the last group, in order. Syncs the files that have any: after a crash of the process alone,
+    /// they may be only in the disk's cache.
+    fn pending(&self, payloads: &Payloads, accept_loss: bool) -> Result<Vec<Found>> {
+        let tolerate = |bucket, error: io::Error| match is_file_damage(&error) {
+            true if accept_loss => Ok(()),
+            true => {
+                let reason = format!("cannot read the end of {}: {error}", Payloads::name(bucket));
+                Err(Error::Lost { dir: payloads.data_dir().to_owned(), reason })
+            }
+            false => Err(payloads.failed("recovering", bucket, &error)),
+        };
+        let mut frames = BTreeMap::new();
+        for (bucket, size) in payloads.sizes() {
+            let scanned = self.scan(payloads, (bucket, size), &mut frames);
+            scanned.or_else(|error| tolerate(bucket, error))?;
+        }
+        let mut chain: Vec<_> =
+            (self.group.number + 1..).map_while(|number| frames.remove(&number)).collect();
+        // A frame is written after the previous one is synced, so only the last can be torn.
+        if let Some((bucket, last)) = chain.last() {
+            let is_complete = payloads.reader(*bucket).and_then(|file| last.is_complete(&file));
+            if !is_complete.or_else(|error| tolerate(*bucket, error).map(|()| false))? {
+                chain.pop();
+            }
+        }
+        Ok(chain.into_iter().map(|(_, frame)| frame).collect())
+    }
+
+    /// Adds the frames with rows behind the recorded end of a file to `frames`, by group number.
+    fn scan(
+        &self,
+        payloads: &Payloads,
+        (bucket, size): (BucketId, u64),
+        frames: &mut BTreeMap<u64, (BucketId, Found)>,
+    ) -> io::Result<()> {
+        let end = self.ends.get(&bucket).copied().unwrap_or(0);
+        if size <= end {
+            return Ok(());
+        }
+        File::open(payloads.path(bucket))?.sync_all()?;
+        let (file, mut at) = (payloads.reader(bucket)?, end.next_multiple_of(BLOCK_BYTES as u64));
+        while let Some(frame) = Found::read(&file, at, size)? {
+            at = frame.end();
+            let GroupRow { opening, number } = frame.group();
+            if opening == self.group.opening && number > self.group.number && !frame.rows.is_empty()
+            {
+                frames.insert(number, (bucket, frame));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn unreplayed(db: &DB, payloads: &Payloads, accept_loss: bool) -> Result<Vec<Found>> {
+    if payloads.sizes().is_empty() {
+        return Ok(Vec::new());
+    }
+    if payloads.directory().join(NO_REPLAY).exists() {
+        tracing::warn!("skipping the replay of payload files, because a repair was run");
+        return Ok(Vec::new());
+    }
+    Recorded::read(db, payloads, &[], accept_loss)?.pending(payloads, accept_loss)
+}
+
+/// Whether the next start will replay frames.
+pub(crate) fn awaits_replay(db: &DB, payloads: &Payloads) -> Result<bool> {
+    Ok(!unreplayed(db, payloads, true)?.is_empty())
+}
+
+/// Writes the rows of the frames that RocksDB lacks, without a sync: the frames stay valid until [`reopen`].
+pub(crate) fn replay(db: &DB, payloads: &Payloads, accept_loss: bool) -> Result<()> {
+    let frames = unreplayed(db, payloads, accept_loss)?;
+    if !frames.is_empty() {
+        tracing::info!(frames = frames.len(), "replaying payload file frames");
+    }
+    let mut options = WriteOptions::default();
+    // A repair may have lost a bucket. That is reported when the buckets are loaded.
+    options.set_ignore_missing_column_families(true);
+    for frame in frames {
+        let operation = "replaying a payload file";
+        let written = db.write_opt(WriteBatch::from_data(&frame.rows), &options);
+        written.map_err(|source| Error::Storage { operation, source })?;
+        fail::fail_point!("engine-replay-after-frame", |_| Err(Error::Closed));
+    }
+    Ok(())
+}
+
+/// Sets whether the next start replays frames; durable on return.
+pub(crate) fn allow_replay(data_dir: &Path, is_allowed: bool) -> Result<()> {
+    let directory = data_dir.join(DIRECTORY);
+    let marker = directory.join(NO_REPLAY);
+    let changed = if is_allowed { fs::remove_file(marker) } else { fs::write(marker, b"") };
+    match changed.and_then(|()| File::open(directory)?.sync_all()) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            let reason = format!("{DIRECTORY}/{NO_REPLAY}: {error}");
+            Err(Error::Directory { dir: data_dir.to_owned(), reason })
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Checks the files against the `buckets` that exist, and removes those of other buckets. Returns the first group number of a new
+/// opening, and the rows that must be durable before a frame is written.
+pub(crate) fn reopen(
+    db: &DB,
+    payloads: &Payloads,
+    buckets: &[BucketId],
+    accept_loss: bool,
+) -> Result<(GroupRow, WriteBatch)> {
+    let recorded = Recorded::read(db, payloads, buckets, accept_loss)?;
+    for shortfall in recorded.shortfalls(payloads, buckets) {
+        let reason = shortfall.to_string();
+        if !accept_loss {
+            return Err(Error::Damaged { dir: payloads.data_dir().to_owned(), reason });
+        }
+        tracing::error!(reason, "batches are lost; reads of them fail");
+        shortfall.fill(payloads)?;
+    }
+    let (meta, mut batch) = (db.cf_handle(keys::META).ok_or(Error::Closed)?, WriteBatch::default());
+    for (bucket, size) in payloads.sizes() {
+        if !buckets.contains(&bucket) {
+            payloads.remove(bucket)?;
+        } else if recorded.ends.get(&bucket) != Some(&size) {
+            batch.put_cf(&meta, keys::payload_file(bucket), rows::payload_file(size));
+        }
+    }
+    let group = GroupRow { opening: recorded.group.opening + 1, number: 0 };
+    batch.put_cf(&meta, keys::GROUP, rows::group(group));
+    Ok((group, batch))
+}

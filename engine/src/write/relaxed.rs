@@ -1,0 +1,152 @@
+//! Syncs of the WAL that no command waits for, on a thread of their own: soon after relaxed logs have answered, and now and then
+//! after frames, which bounds their replay.
+//!
+//! Invariants:
+//! - At most [`SYNC_DELAY_MAX`] after such an answer the sync that covers it begins.
+//! - Its bytes count as accepted and not durable until then, so that a slow disk holds callers back; they are synced
+//!   at once when they take up a good part of that room, so that the delay itself does not.
+//! - Whoever syncs takes over what is held *before* the sync, so that the sync covers it.
+
+use std::time::{Duration, Instant};
+
+use parking_lot::{Condvar, Mutex};
+
+use crate::store::db::Db;
+use crate::write::core::Core;
+use crate::write::sync;
+
+/// How long what is answered before its sync waits for it.
+const SYNC_DELAY_MAX: Duration = Duration::from_millis(50);
+/// What is held is synced at once when it is one part in this many of the room for what is not durable.
+const HELD_PART: usize = 4;
+/// The rows of a frame are synced after this long, ...
+const FRAME_DELAY_MAX: Duration = Duration::from_secs(1);
+/// ... or after this many bytes of frames.
+const FRAME_BYTES_MAX: u64 = 64 << 20;
+
+#[derive(Debug, Default)]
+struct Held {
+    /// When it must be synced; `None` when nothing is held.
+    due: Option<Instant>,
+    bytes: usize,
+    frame_bytes: u64,
+    closed: bool,
+}
+
+/// What is written and answered, and not yet synced.
+#[derive(Debug)]
+pub(crate) struct Unsynced {
+    held: Mutex<Held>,
+    changed: Condvar,
+    bytes_max: usize,
+}
+
+impl Unsynced {
+    /// Holds nothing; `room_bytes` is the room for what is accepted and not durable.
+    pub(crate) fn new(room_bytes: usize) -> Self {
+        let (held, changed) = (Mutex::default(), Condvar::new());
+        Self { held, changed, bytes_max: room_bytes / HELD_PART }
+    }
+
+    /// Holds `bytes` more, which are written.
+    pub(crate) fn hold(&self, bytes: usize) {
+        let mut held = self.held.lock();
+        held.bytes += bytes;
+        let is_full = held.bytes >= self.bytes_max;
+        self.schedule(&mut held, if is_full { Duration::ZERO } else { SYNC_DELAY_MAX });
+    }
+
+    /// Notes a frame of `bytes` whose rows are written.
+    pub(crate) fn add_frame(&self, bytes: u64) {
+        let mut held = self.held.lock();
+        held.frame_bytes += bytes;
+        let is_full = held.frame_bytes >= FRAME_BYTES_MAX;
+        self.schedule(&mut held, if is_full { Duration::ZERO } else { FRAME_DELAY_MAX });
+    }
+
+    fn schedule(&self, held: &mut Held, delay: Duration) {
+        let due = Instant::now() + delay;
+        if held.due.is_none_or(|earlier| due < earlier) {
+            held.due = Some(due);
+            self.changed.notify_one();
+        }
+    }
+
+    /// Takes over what is held, for a sync that begins now: its bytes.
+    pub(crate) fn take(&self) -> usize {
+        let mut held = self.held.lock();
+        (held.due, held.frame_bytes) = (None, 0);
+        std::mem::take(&mut held.bytes)
+    }
+
+    /// Ends the thread; what is held is left to the last sync of the log threads.
+    pub(crate) fn close(&self) {
+        self.held.lock().closed = true;
+        self.changed.notify_all();
+    }
+
+    /// Waits until something is due. False when it is closed.
+    fn wait(&self) -> bool {
+        let mut held = self.held.lock();
+        while !held.closed {
+            match held.due {
+                None => self.changed.wait(&mut held),
+                Some(due) if due <= Instant::now() => return true,
+                Some(due) => {
+                    self.changed.wait_until(&mut held, due);
+                }
+            }
+        }
+        false
+    }
+}
+
+/// Runs until the engine is closed or has failed.
+pub(crate) fn run(core: &Core, db: &Db) {
+    while core.unsynced.wait() {
+        let syncing = core.syncing.lock();
+        let bytes = core.unsynced.take();
+        // A failure latches, and the log threads tell it.
+        let _ = sync::sync(core, db);
+        drop(syncing);
+        core.room.give_back(bytes);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Whether a sync is due by `then`.
+    fn is_due(unsynced: &Unsynced, then: Instant) -> bool {
+        unsynced.held.lock().due.is_some_and(|due| due <= then)
+    }
+
+    #[test]
+    fn what_is_held_waits_unless_it_takes_up_a_quarter_of_the_room() {
+        let unsynced = Unsynced::new(4_000);
+        unsynced.hold(999);
+        let begun = Instant::now();
+        assert!(is_due(&unsynced, begun + SYNC_DELAY_MAX));
+        unsynced.hold(1);
+        assert!(is_due(&unsynced, Instant::now()), "at once");
+        assert!(unsynced.wait());
+        assert_eq!(unsynced.take(), 1_000);
+        unsynced.hold(5_000);
+        assert!(is_due(&unsynced, Instant::now()), "at once");
+        unsynced.close();
+        assert!(!unsynced.wait());
+    }
+
+    #[test]
+    fn frames_schedule_a_sync_and_do_not_delay_that_of_a_relaxed_log() {
+        let unsynced = Unsynced::new(4_000);
+        unsynced.add_frame(1);
+        assert!(is_due(&unsynced, Instant::now() + FRAME_DELAY_MAX));
+        unsynced.hold(1);
+        unsynced.add_frame(1);
+        assert!(is_due(&unsynced, Instant::now() + SYNC_DELAY_MAX));
+        unsynced.add_frame(FRAME_BYTES_MAX);
+        assert!(is_due(&unsynced, Instant::now()), "at once");
+    }
+}

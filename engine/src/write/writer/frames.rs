@@ -1,0 +1,238 @@
+//! Commits a write group: through the WAL, or, if large batches make up most of it, as frames in payload files.
+//!
+//! A frame is written and synced, and only then are its rows given to RocksDB, unsynced. All of this happens within the turn.
+//!
+//! Invariant: a frame can be replayed only on top of every earlier group. So its commands are complete once it is synced and the
+//! WAL is synced up to the last group that has no frame.
+
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use rocksdb::WriteBatch;
+
+use super::Writer;
+use crate::encoding::batch;
+use crate::encoding::keys::{self, BucketId};
+use crate::encoding::record::{self, RECORD_HEADER_BYTES};
+use crate::encoding::rows::{self, GroupRow};
+use crate::error::Result;
+use crate::options::RetentionClass;
+use crate::state::command::{Command, Op, StoredRecord};
+use crate::state::partition::Partition;
+use crate::store::db::Family;
+use crate::store::journal::Journal;
+use crate::store::payload::buffer::Buffer;
+use crate::store::payload::frame::Frame;
+use crate::store::read_error::is_resource_shortage;
+
+/// Smaller batches stay inline, where a flush sorts them by partition: each would cost a read of its own in a payload file.
+/// Full batches of the Java client, which are just under 16 KiB by default, count as large.
+const BATCH_BYTES_MIN: usize = 8 << 10;
+/// A frame needs this many bytes of large batches. Its sync also commits file system metadata, which that of a recycled WAL does not.
+const FRAME_BYTES_MIN: usize = 32 << 10;
+/// What the row that records a frame's end adds to a write batch, at most.
+const END_ROW_BYTES: usize = 32;
+/// After a sync that took this long, relaxed logs avoid frames, whose sync would delay their next append, ...
+const SLOW_SYNC: Duration = Duration::from_millis(5);
+/// ... for this many times its duration.
+const SLOW_SYNC_FACTOR: u32 = 1000;
+const RELAXED_INLINE_MAX: Duration = Duration::from_secs(600);
+
+/// Where the batches of one group go.
+#[derive(Debug, Default)]
+pub(super) struct Placement {
+    /// The classes whose large batches go to payload files.
+    classes: Vec<RetentionClass>,
+    /// The size of those batches.
+    pub(super) bytes: usize,
+    includes_relaxed: bool,
+    frames: Vec<Frame>,
+}
+
+/// How a group became durable, or will.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Route {
+    /// With the next sync of the WAL.
+    Wal,
+    /// In a frame, which is synced.
+    Frame,
+}
+
+/// A control batch never is: reads of headers return it whole, without the payload file.
+fn is_large(record: &StoredRecord) -> bool {
+    record.value.len() >= BATCH_BYTES_MIN
+        && record::stored_batch(&record.value).is_some_and(|stored| !batch::is_control(stored))
+}
+
+fn records(command: &Command) -> &[StoredRecord] {
+    match &command.op {
+        Op::Append { records, .. } => records,
+        Op::Relocate(piece) => &piece.records,
+        _ => &[],
+    }
+}
+
+/// Whether a command has a batch that is compressed, or large enough for a payload file.
+pub(super) fn may_need_format_5(command: &Command) -> bool {
+    records(command).iter().any(|record| is_large(record) || record::is_compressed(&record.value))
+}
+
+impl Placement {
+    fn of(commands: &[Command], includes_relaxed: bool) -> Self {
+        let mut large: Vec<(RetentionClass, usize)> = Vec::new();
+        for command in commands.iter().filter(|command| includes_relaxed || !command.is_relaxed()) {
+            let sizes = records(command).iter().filter(|record| is_large(record));
+            let bytes: usize = sizes.map(|record| record.value.len()).sum();
+            let Some(partition) = command.partition.as_ref().filter(|_| bytes > 0) else {
+                continue;
+            };
+            match large.iter_mut().find(|(class, _)| *class == partition.class()) {
+                Some((_, sum)) => *sum += bytes,
+                None => large.push((partition.class(), bytes)),
+            }
+        }
+        large.retain(|(_, bytes)| *bytes >= FRAME_BYTES_MIN);
+        let bytes = large.iter().map(|(_, bytes)| bytes).sum();
+        // The rest is written once more than without a frame.
+        if 2 * bytes < super::bytes_of(commands) {
+            return Self::default();
+        }
+        let classes = large.into_iter().map(|(class, _)| class).collect();
+        Self { classes, bytes, includes_relaxed, frames: Vec::new() }
+    }
+
+    /// Whether the large batches of `command` go to a payload file.
+    pub(super) fn takes(&self, command: &Command, partition: &Partition) -> bool {
+        self.classes.contains(&partition.class())
+            && (self.includes_relaxed || !command.is_relaxed())
+    }
+}
+
+impl Writer<'_> {
+    /// Decides where the batches of the next group go, and upgrades the storage format if they need it.
+    pub(super) fn place(&mut self, commands: &[Command]) -> Result<()> {
+        let mut journal = self.core.journal.lock();
+        self.placement = match self.core.uses_payload_files.load(Ordering::Relaxed) {
+            true => {
+                let until = journal.relaxed_inline_until;
+                Placement::of(commands, until.is_none_or(|until| until <= Instant::now()))
+            }
+            false => Placement::default(),
+        };
+        let is_compressed = |record: &StoredRecord| record::is_compressed(&record.value);
+        if journal.group.is_none()
+            && (!self.placement.classes.is_empty()
+                || commands.iter().flat_map(records).any(is_compressed))
+        {
+            let buckets = self.core.buckets.lock().ids();
+            let _syncing = self.core.syncing.lock();
+            // A sync that failed meanwhile must not be repeated.
+            self.core.failure().map_or_else(|| journal.upgrade(self.db, &buckets), Err)?;
+        }
+        Ok(())
+    }
+
+    /// Puts an entry into `bucket`, as a pointer if it is large and `is_framed`.
+    pub(super) fn put_entry(
+        &mut self,
+        (partition, record): (&Partition, &StoredRecord),
+        (bucket, family): (BucketId, &Family<'_>),
+        is_framed: bool,
+        batch: &mut WriteBatch,
+    ) -> Result<()> {
+        let key = keys::data(partition.id, record.index);
+        let frame = if is_framed && is_large(record) { self.frame(bucket)? } else { None };
+        match frame {
+            Some(frame) => {
+                let position = frame.push(record.value.slice(RECORD_HEADER_BYTES..));
+                let row = record::external(partition.id, record.index, &record.value, position);
+                batch.put_cf(family, key, row);
+            }
+            None => batch.put_cf(family, key, &record.value),
+        }
+        Ok(())
+    }
+
+    /// The group's frame for `bucket`; `None` if the process is out of file descriptors.
+    fn frame(&mut self, bucket: BucketId) -> Result<Option<&mut Frame>> {
+        let frames = &mut self.placement.frames;
+        if !frames.iter().any(|frame| frame.bucket == bucket) {
+            match Frame::begin(&self.db.payloads, bucket) {
+                Ok(frame) => frames.push(frame),
+                Err(error) if is_resource_shortage(&error.to_string()) => {}
+                Err(error) => return Err(self.db.payloads.failed("opening", bucket, &error)),
+            }
+        }
+        Ok(frames.iter_mut().find(|frame| frame.bucket == bucket))
+    }
+
+    /// Hands the group's rows to RocksDB, after its frames if it has any. `written` is called between the write and the sync of
+    /// the last frame: from then on, the group survives a crash of the process.
+    pub(super) fn commit(
+        &mut self,
+        mut batch: WriteBatch,
+        written: impl FnOnce(),
+    ) -> Result<Route> {
+        let frames = std::mem::take(&mut self.placement).frames;
+        let mut journal = self.core.journal.lock();
+        if let Some(group) = journal.group.as_mut().filter(|_| !batch.is_empty()) {
+            group.number += 1;
+            batch.put_cf(&self.meta, keys::GROUP, rows::group(*group));
+        }
+        let Some(group) = journal.group.filter(|_| !frames.is_empty()) else {
+            let is_change = !batch.is_empty();
+            self.db.write(batch)?;
+            self.core.has_unsynced_group.fetch_or(is_change, Ordering::AcqRel);
+            return Ok(Route::Wal);
+        };
+        let mut ends = Vec::with_capacity(frames.len());
+        for (at, frame) in frames.iter().enumerate() {
+            let is_last = at + 1 == frames.len();
+            let end = frame.end(if is_last { batch.size_in_bytes() + END_ROW_BYTES } else { 0 });
+            batch.put_cf(&self.meta, keys::payload_file(frame.bucket), rows::payload_file(end));
+            ends.push((frame, end));
+        }
+        self.write_frames(&mut journal, (group, batch.data()), &ends, written)?;
+        self.db.write(batch)?;
+        for (frame, end) in ends {
+            self.core.unsynced.add_frame(end - frame.position);
+            // RocksDB's repair keeps only column families that have an SST file, and pointers would take long to fill a memtable.
+            if (frame.position..end).contains(&self.core.memtable_bytes) {
+                self.db.flush_bucket(frame.bucket)?;
+            }
+        }
+        Ok(Route::Frame)
+    }
+
+    /// Writes and syncs `frames`, each up to its end, one after the other. The last one gets the rows.
+    fn write_frames(
+        &self,
+        journal: &mut Journal,
+        (group, rows): (GroupRow, &[u8]),
+        frames: &[(&Frame, u64)],
+        written: impl FnOnce(),
+    ) -> Result<()> {
+        let (payloads, mut written) = (&self.db.payloads, Some(written));
+        for (at, (frame, end)) in frames.iter().enumerate() {
+            let (is_last, begun) = (at + 1 == frames.len(), Instant::now());
+            let failed = |operation| move |error| payloads.failed(operation, frame.bucket, &error);
+            let buffer = journal.buffer.take().map_or_else(Buffer::new, Ok);
+            let buffer = journal.buffer.insert(buffer.map_err(failed("writing"))?);
+            let rows = if is_last { rows } else { &[] };
+            frame.write(payloads, (group, rows), *end, buffer).map_err(failed("writing"))?;
+            if let Some(written) = written.take_if(|_| is_last) {
+                written();
+            }
+            let syncing = Instant::now();
+            frame.sync().map_err(failed("syncing"))?;
+            let took = syncing.elapsed();
+            if took >= SLOW_SYNC {
+                let pause = took.saturating_mul(SLOW_SYNC_FACTOR).min(RELAXED_INLINE_MAX);
+                journal.relaxed_inline_until = Some(syncing + pause);
+            }
+            self.core.counters.sync.observe_duration(begun.elapsed());
+            self.core.read_gate.synced();
+        }
+        Ok(())
+    }
+}
