@@ -27,6 +27,7 @@ pub(crate) struct Disk {
     /// Bytes that may be written until the next look.
     left: AtomicI64,
     short: AtomicBool,
+    refused: AtomicU64,
 }
 
 /// Total bytes of the file system that holds `dir`, and those that are free for this process.
@@ -51,6 +52,7 @@ impl Disk {
             free_bytes: AtomicU64::new(0),
             left: AtomicI64::new(i64::MAX),
             short: AtomicBool::new(false),
+            refused: AtomicU64::new(0),
         };
         disk.look();
         disk
@@ -94,6 +96,7 @@ impl Disk {
         if !self.is_short() && self.left.fetch_sub(twice, Ordering::Relaxed) > 0 {
             return Ok(());
         }
+        self.refused.fetch_add(1, Ordering::Relaxed);
         let reserve = self.reserve_bytes >> 20;
         Err(format!("the broker's disk is nearly full: less than {reserve} MiB free"))
     }
@@ -101,6 +104,27 @@ impl Disk {
     /// Whether records are refused.
     pub(crate) fn is_short(&self) -> bool {
         self.short.load(Ordering::Relaxed)
+    }
+
+    /// Whether writes are refused, or soon will be.
+    pub(crate) fn is_pressed(&self) -> bool {
+        self.is_short() || self.free_bytes() / 3 < self.reserve_bytes / 2
+    }
+
+    /// The bytes that reclamation may write now.
+    pub(crate) fn reclaim_room(&self) -> u64 {
+        self.look();
+        self.free_bytes() / 2
+    }
+
+    /// The size of the ballast file.
+    pub(crate) fn ballast_bytes(&self) -> u64 {
+        self.dir.join("ballast").metadata().map_or(0, |file| file.len())
+    }
+
+    /// Writes refused since the start.
+    pub(crate) fn refused_writes(&self) -> u64 {
+        self.refused.load(Ordering::Relaxed)
     }
 
     /// Bytes below which nothing is taken in.
