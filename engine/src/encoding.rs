@@ -9,3 +9,4 @@ pub mod records;
 pub(crate) mod rows;
 pub(crate) mod savings;
 pub(crate) mod table;
+pub(crate) mod usage;

@@ -7,7 +7,6 @@
 
 mod renumber;
 
-use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,7 +14,6 @@ use std::thread::{self, JoinHandle};
 
 use parking_lot::Mutex;
 
-use crate::encoding::{keys, rows};
 use crate::error::{Error, Result};
 use crate::ids::PartitionId;
 use crate::log::handle::{Handle, Known};
@@ -23,9 +21,8 @@ use crate::log::logs::Engine;
 use crate::log::{self, PartitionLog, recovery};
 use crate::metrics::stats::{EngineStats, StoreStats};
 use crate::options::{Options, RetentionClass};
-use crate::state::command::Op;
-use crate::store::bucket::Buckets;
-use crate::store::db::{Db, failed, stats};
+use crate::store::bucket::{Buckets, spares};
+use crate::store::db::{Db, stats};
 use crate::store::descriptors::{self, Budget};
 use crate::store::format;
 use crate::store::journal::Journal;
@@ -109,10 +106,32 @@ impl Engine {
         self.handle.core.uses_payload_files.store(enabled, Ordering::Relaxed);
     }
 
-    /// The total size of the payload files.
+    /// Starts a thread that creates column families ahead. That takes time linear in their number, during which a write that opens a
+    /// bucket otherwise stops all others. A bucket then exceeds its size until the next one is ready.
+    ///
+    /// # Errors
+    /// If the thread cannot be started.
+    pub fn create_buckets_ahead(&self) -> std::io::Result<()> {
+        let (requests, requested) = std::sync::mpsc::sync_channel(usize::from(u8::MAX));
+        let core = Arc::clone(&self.handle.core);
+        thread::Builder::new().name("engine-buckets".to_owned()).spawn(move || {
+            for class in requested {
+                let Ok(db) = core.read() else { return };
+                if let Err(error) = spares::create(&core.buckets, &db, class) {
+                    core.fail(&error);
+                }
+            }
+        })?;
+        self.handle.core.buckets.lock().spares.requests = Some(requests);
+        Ok(())
+    }
+
+    /// The disk space of the payload files.
     #[must_use]
     pub fn payload_file_bytes(&self) -> u64 {
-        self.handle.core.read().map_or(0, |db| db.payloads.sizes().values().sum())
+        self.handle.core.read().map_or(0, |db| {
+            db.payloads.sizes().into_keys().map(|id| db.payloads.allocated(id)).sum()
+        })
     }
 
     /// The log of `id`, created when it does not exist. The class of an existing log is kept.
@@ -148,12 +167,6 @@ impl Engine {
         self.handle.logs.lock().get(&id).map(|known| known.replica)
     }
 
-    /// The logs in which reads or the scrub have met damage since the start.
-    #[must_use]
-    pub fn damaged(&self) -> BTreeSet<PartitionId> {
-        self.handle.core.corrupt_reads.partitions()
-    }
-
     /// Deletes a log: its rows are gone at once (durable on return), its bytes go with their
     /// buckets. Later calls on the log answer [`Error::Deleted`]. Deleting what does not exist is done.
     ///
@@ -178,30 +191,6 @@ impl Engine {
             drop(opening);
             Ok(())
         })
-    }
-
-    /// A small value of the node itself (cluster id, node id), durable on return.
-    ///
-    /// # Errors
-    /// [`Error::Storage`], [`Error::Closed`].
-    pub fn set_node_value(&self, key: &str, value: &[u8]) -> Result<()> {
-        let core = &self.handle.core;
-        let op = Op::Node { key: keys::node(key), value: rows::opaque(value) };
-        core.room.take(value.len())?;
-        self.through_writer(op, value.len())
-    }
-
-    /// What [`Engine::set_node_value`] stored.
-    ///
-    /// # Errors
-    /// [`Error::Storage`], [`Error::Closed`].
-    pub fn node_value(&self, key: &str) -> Result<Option<Vec<u8>>> {
-        let db = self.handle.core.read()?;
-        let value = db
-            .raw()
-            .get_cf(&db.node(), keys::node(key))
-            .map_err(failed("reading node metadata"))?;
-        Ok(value.as_deref().and_then(rows::decode_opaque).map(<[u8]>::to_vec))
     }
 
     /// How long the last write or sync took, or how long the current one has run if that is longer. Never blocks, so it

@@ -4,6 +4,5 @@ pub(crate) mod active_segment;
 pub(crate) mod build;
 pub(crate) mod clean;
 pub(crate) mod expiry;
-pub(crate) mod relocate;
 pub(crate) mod scrub;
 pub(crate) mod space;

@@ -28,6 +28,15 @@ impl RetentionClass {
         Self(u8::try_from(longer).unwrap_or(u8::MAX))
     }
 
+    /// The class of partitions with a size limit, whose records expire at their own rate.
+    pub const SIZE_LIMITED: Self = Self(9);
+
+    /// The class that takes this one's relocated entries. They have outlived their neighbors, and among new entries they would be
+    /// copied again.
+    pub(crate) fn relocated(self) -> Self {
+        Self(self.0 | 32)
+    }
+
     /// How long partitions of the class keep records at most, in ms; `None` for ever.
     pub(crate) fn time_ms(self) -> Option<u64> {
         CLASSES_MS.get(usize::from(self.0)).and_then(|time| u64::try_from(*time).ok())
@@ -89,7 +98,7 @@ impl Options {
         self.memtables_bytes_max =
             self.memtables_bytes_max.min(part(32).max(2 * self.memtable_bytes));
         self.queue_bytes_max = self.queue_bytes_max.min(part(16).max(4 << 20));
-        self.bucket_bytes_max = self.bucket_bytes_max.min((total_bytes / 16).max(64 << 10));
+        self.bucket_bytes_max = self.bucket_bytes_max.min((total_bytes / 32).max(64 << 10));
         self
     }
 
@@ -99,6 +108,12 @@ impl Options {
     pub fn unwritten_bytes_max(&self) -> u64 {
         let bytes = |size: usize| u64::try_from(size).unwrap_or(u64::MAX);
         bytes(self.queue_bytes_max) * 2 + bytes(self.memtables_bytes_max) * 3
+    }
+
+    /// Dead bytes in buckets that are tolerated however little is retained. A bucket may always take this many bytes of rows, so that
+    /// with uniform retention it expires whole instead of being copied.
+    pub(crate) fn slack_bytes(&self) -> u64 {
+        self.bucket_bytes_max.min(128 << 20)
     }
 
     /// Checks every bound.

@@ -11,6 +11,7 @@ pub(crate) mod command;
 pub(crate) mod cursors;
 pub(crate) mod partition;
 pub(crate) mod recent;
+pub(crate) mod reclamation;
 pub(crate) mod sparse;
 pub(crate) mod survey;
 pub(crate) mod tail;
@@ -345,6 +346,11 @@ impl State {
     /// Whether RocksDB still has rows of the sparse index that a truncation takes away.
     pub(crate) fn has_stale_rows(&self) -> bool {
         self.written_seq < self.truncated_seq
+    }
+
+    /// Whether any command is still queued.
+    pub(crate) fn has_unwritten(&self) -> bool {
+        self.written_seq < self.seq
     }
 
     /// Bytes of all batches up to the end of what was purged.

@@ -39,6 +39,8 @@ pub(crate) enum Tag {
     Sparse = b'i',
     /// A partition's checkpoint.
     Checkpoint = b'k',
+    /// What a bucket holds.
+    Usage = b'm',
     /// A value of the node itself (family `default`).
     Node = b'n',
     /// A partition that exists.
@@ -81,6 +83,7 @@ impl Tag {
             Self::PayloadFile,
             Self::Group,
             Self::Savings,
+            Self::Usage,
         ];
         tags.into_iter().find(|tag| *tag as u8 == byte)
     }
@@ -198,6 +201,13 @@ pub(crate) fn bucket(id: BucketId) -> Vec<u8> {
 pub(crate) fn payload_file(id: BucketId) -> Vec<u8> {
     let mut key = bucket(id);
     key[0] = Tag::PayloadFile as u8;
+    key
+}
+
+/// The key of a bucket's usage row.
+pub(crate) fn usage(id: BucketId) -> Vec<u8> {
+    let mut key = bucket(id);
+    key[0] = Tag::Usage as u8;
     key
 }
 

@@ -448,7 +448,7 @@ pub(crate) fn decode_savings(value: &[u8]) -> Option<Savings> {
     words(value).map(|[from, until, bytes]| Savings { from, until, bytes })
 }
 
-fn join<const N: usize>(words: [u64; N]) -> Vec<u8> {
+pub(crate) fn join<const N: usize>(words: [u64; N]) -> Vec<u8> {
     let mut value = Vec::with_capacity(1 + 8 * N);
     value.push(VERSION);
     for word in words {
@@ -457,7 +457,7 @@ fn join<const N: usize>(words: [u64; N]) -> Vec<u8> {
     value
 }
 
-fn words<const N: usize>(value: &[u8]) -> Option<[u64; N]> {
+pub(crate) fn words<const N: usize>(value: &[u8]) -> Option<[u64; N]> {
     unjoin(value.strip_prefix(&[VERSION])?)
 }
 

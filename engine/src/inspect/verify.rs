@@ -195,12 +195,14 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
             Tag::PayloadFile => {
                 return keys::bucket_id(key).and(rows::decode_payload_file(value)).map(drop);
             }
+            // One that does not decode is measured again.
+            Tag::Usage => return keys::bucket_id(key).map(drop),
             Tag::Group => return rows::decode_group(value).map(drop),
             _ => {}
         }
         let rows = self.rows.entry(keys::partition(key)?).or_default();
         match tag {
-            Tag::Bucket | Tag::PayloadFile | Tag::Group => {}
+            Tag::Bucket | Tag::PayloadFile | Tag::Group | Tag::Usage => {}
             Tag::Savings => drop(rows::decode_savings(value)?),
             Tag::AppendTime => match keys::position(key) {
                 Some(first) => drop(rows::decode_append_time(first, value)?),

@@ -124,6 +124,8 @@ impl Handle {
 
     pub(crate) fn close(&self) {
         self.core.stop_taking();
+        // Ends the thread that creates spares.
+        self.core.buckets.lock().spares.requests = None;
         if self.thread_ids.contains(&thread::current().id()) {
             // From a completion: the threads end by themselves, and RocksDB with the last of them.
             return;

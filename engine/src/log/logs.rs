@@ -2,14 +2,17 @@
 //!
 //! Not here: opening and closing it (`engine.rs`).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Instant;
 
+use crate::encoding::{keys, rows};
 use crate::error::{Error, Result};
 use crate::ids::PartitionId;
 use crate::log::handle::Handle;
 use crate::log::{self, PartitionLog};
 use crate::state::command::{Command, Op};
+use crate::store::db::failed;
 
 /// The engine of one node. Clones share it.
 #[derive(Debug, Clone)]
@@ -20,14 +23,14 @@ pub struct Engine {
 impl Engine {
     /// All logs, opened, except those that are too damaged to open.
     pub(crate) fn open_logs(&self) -> Result<Vec<PartitionLog>> {
-        let mut logs = Vec::new();
-        for id in self.partitions() {
-            let _opening = self.handle.opening.lock();
-            if let Some(partition) = live(self.handle.existing(id))?.flatten() {
-                logs.push(PartitionLog::new(Arc::clone(&self.handle), partition));
-            }
-        }
-        Ok(logs)
+        self.partitions().into_iter().filter_map(|id| live(self.open_log(id)).transpose()).collect()
+    }
+
+    /// Opens a log that exists; [`Error::Deleted`] if it does not.
+    pub(crate) fn open_log(&self, id: PartitionId) -> Result<PartitionLog> {
+        let _opening = self.handle.opening.lock();
+        let partition = self.handle.existing(id)?.ok_or(Error::Deleted(id))?;
+        Ok(PartitionLog::new(Arc::clone(&self.handle), partition))
     }
 
     /// The logs that exist on disk.
@@ -36,6 +39,36 @@ impl Engine {
         let mut ids: Vec<_> = self.handle.logs.lock().keys().copied().collect();
         ids.sort_unstable();
         ids
+    }
+
+    /// The logs in which reads or the scrub have met damage since the start.
+    #[must_use]
+    pub fn damaged(&self) -> BTreeSet<PartitionId> {
+        self.handle.core.corrupt_reads.partitions()
+    }
+
+    /// A small value of the node itself (cluster id, node id), durable on return.
+    ///
+    /// # Errors
+    /// [`Error::Storage`], [`Error::Closed`].
+    pub fn set_node_value(&self, key: &str, value: &[u8]) -> Result<()> {
+        let core = &self.handle.core;
+        let op = Op::Node { key: keys::node(key), value: rows::opaque(value) };
+        core.room.take(value.len())?;
+        self.through_writer(op, value.len())
+    }
+
+    /// What [`Engine::set_node_value`] stored.
+    ///
+    /// # Errors
+    /// [`Error::Storage`], [`Error::Closed`].
+    pub fn node_value(&self, key: &str) -> Result<Option<Vec<u8>>> {
+        let db = self.handle.core.read()?;
+        let value = db
+            .raw()
+            .get_cf(&db.node(), keys::node(key))
+            .map_err(failed("reading node metadata"))?;
+        Ok(value.as_deref().and_then(rows::decode_opaque).map(<[u8]>::to_vec))
     }
 
     /// Does what belongs to no partition, durable on return; `bytes` of room have been taken for it.

@@ -156,3 +156,21 @@ pub struct StoreStats {
     /// Whether RocksDB holds writes back by itself; false as it must be.
     pub writes_stopped: bool,
 }
+
+/// How the engine's disk space is used.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct DiskUsage {
+    /// The retained records as stored, with their entry headers and key indexes.
+    pub retained_bytes: u64,
+    /// Space that deleted, expired and superseded records still occupy.
+    pub reclaimable_bytes: u64,
+    /// What the engine may use beyond 1.25 times `retained_bytes`.
+    pub allowance_bytes: u64,
+    /// Bytes freed since the start.
+    pub reclaimed_bytes: u64,
+    /// Bytes copied to free them.
+    pub relocated_bytes: u64,
+    /// Records deleted before this time (ms since the epoch) are in no file; 0 if unknown.
+    pub erased_before_ms: u64,
+}

@@ -10,6 +10,7 @@ use crate::encoding::keys::BucketId;
 use crate::encoding::rows::{AppendTimeRow, BucketState, PurgedRow, Segment, SparseRow, Truncated};
 use crate::encoding::savings::Savings;
 use crate::encoding::table::row::KeyRows;
+use crate::encoding::usage::UsageRow;
 use crate::encoding::{batch, record};
 use crate::error::Result;
 use crate::ids::{Index, Offset, Term};
@@ -36,6 +37,7 @@ pub(crate) enum Home {
     Meta,
     Keys,
     Compacted,
+    Node,
 }
 
 /// A change of one row, or of many that lie together.
@@ -113,6 +115,8 @@ pub(crate) enum Op {
     Relocate(Piece),
     /// A bucket's next state; none when it is gone.
     Bucket { id: BucketId, to: Option<BucketState> },
+    /// What a sweep has found in a closed bucket.
+    Usage { id: BucketId, usage: UsageRow },
     /// Nothing: waits for what came before.
     Barrier,
     /// Rows of a table.

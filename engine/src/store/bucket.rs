@@ -3,7 +3,10 @@
 //! Invariants:
 //! - Sequence numbers grow over all classes; none is used by two buckets that exist.
 //! - A bucket's row is written in the batch that first writes into the bucket; a column family
-//!   without a row is empty, and is dropped at the next start.
+//!   without a row is empty. It is a spare, or is dropped at the next start.
+//! - Any entry may be in any bucket. Classes only keep together what expires together.
+
+pub(crate) mod spares;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -11,15 +14,22 @@ use std::time::Duration;
 
 use rocksdb::{IteratorMode, WriteBatch};
 
+use self::spares::Spares;
 use crate::clock;
 use crate::encoding::keys::{self, BucketId, Tag};
 use crate::encoding::rows::{self, BucketRow, BucketState};
+use crate::encoding::usage::UsageRow;
 use crate::error::{Error, Result};
 use crate::options::{Options, RetentionClass};
 use crate::store::db::{Db, failed};
 
 /// A bucket is small below this part of what it may hold. Age alone does not close a small bucket.
 const SMALL_PART: u64 = 64;
+const SMALL_BYTES_MAX: u64 = 64 << 20;
+/// SST files are freed only with their bucket, so a bucket's rows are limited to this part of its class, or to the slack.
+const ROWS_PART: u64 = 8;
+/// Rows that a full bucket takes while it waits for a spare, or its own size if that is more.
+const OVERFILL_BYTES: u64 = 32 << 20;
 /// An old bucket is closed once it holds this part of its class's closed buckets. A class then has about this many buckets,
 /// and keeps about this part of its data beyond retention.
 const CLASS_PART: u64 = 16;
@@ -33,14 +43,19 @@ const UNLIMITED_AGE_MAX_MS: u64 = 30 * 86_400_000;
 pub(crate) struct Buckets {
     rows: BTreeMap<BucketId, BucketRow>,
     active: BTreeMap<RetentionClass, BucketId>,
+    usage: BTreeMap<BucketId, UsageRow>,
+    pub(crate) spares: Spares,
     next_seq: u64,
+    slack_bytes: u64,
     bytes_max: u64,
     age_max: Duration,
     /// Bytes appended since the active buckets' tables were counted, and how many are appended between two counts.
     uncounted_bytes: u64,
     count_every_bytes: u64,
-    /// Active buckets that have as many tables as they may.
+    /// Active buckets that have as many tables or rows as they may.
     crowded: Vec<BucketId>,
+    /// Those of them that cannot wait for a spare.
+    overcrowded: Vec<BucketId>,
 }
 
 impl Buckets {
@@ -74,8 +89,13 @@ impl Buckets {
                 rows.insert(id, row);
             }
         }
+        let mut spares = Spares::default();
         for id in families.iter().filter(|id| !rows.contains_key(id)) {
-            db.drop_bucket(*id)?;
+            if db.is_bucket_empty(*id) && !spares.by_class.contains_key(&id.class) {
+                spares.by_class.insert(id.class, Some(*id));
+            } else {
+                db.drop_bucket(*id)?;
+            }
         }
         db.write(batch)?;
         let next_seq = families.iter().chain(rows.keys()).map(|id| id.seq + 1).max().unwrap_or(1);
@@ -85,6 +105,10 @@ impl Buckets {
             .map(|(id, _)| (id.class, *id))
             .collect();
         let mut buckets = Self {
+            usage: rows.keys().map(|id| (*id, read_usage(db, *id))).collect(),
+            spares,
+            slack_bytes: options.slack_bytes(),
+            overcrowded: Vec::new(),
             rows,
             active,
             next_seq,
@@ -110,6 +134,8 @@ impl Buckets {
 
     /// The bucket that takes `bytes` more of `class`. When that is a new one, the rows that say so
     /// are put into `batch` and the closed one is returned too.
+    ///
+    /// While the spare is being created, the full bucket is used, or that of another class.
     pub(crate) fn target(
         &mut self,
         class: RetentionClass,
@@ -121,20 +147,28 @@ impl Buckets {
         if self.uncounted_bytes >= self.count_every_bytes {
             self.count_tables(db);
         }
-        let full = match self.active.get(&class) {
-            Some(id) if !self.is_full(*id) => {
-                let id = *id;
-                self.add(id, bytes);
-                return Ok((id, None));
+        let full = self.active.get(&class).copied();
+        let usable = match full {
+            Some(id) if !self.is_full(id) => Some(id),
+            _ if self.spares.request(class) => {
+                full.or_else(|| self.active().next()).filter(|id| !self.overcrowded.contains(id))
             }
-            other => other.copied(),
+            _ => None,
         };
+        if let Some(id) = usable {
+            self.add(id, bytes);
+            return Ok((id, None));
+        }
         if let Some(row) = full.and_then(|id| self.rows.get_mut(&id)) {
             row.state = BucketState::Closed;
         }
-        let id = BucketId { class, seq: self.next_seq };
-        self.next_seq += 1;
-        db.create_bucket(id)?;
+        let id = match self.spares.take(class) {
+            Some(spare) => spare,
+            None => {
+                let id = self.next_id(class);
+                db.create_bucket(id).map(|()| id)?
+            }
+        };
         fail::fail_point!("engine-roll-after-create", |_| Err(Error::Closed));
         let row =
             BucketRow { state: BucketState::Active, created_ms: clock::unsigned_ms(), bytes: 0 };
@@ -154,20 +188,62 @@ impl Buckets {
         self.active.values().copied()
     }
 
-    /// The buckets and their rows.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (&BucketId, &BucketRow)> {
-        self.rows.iter()
+    /// Whether `class` needs a new bucket and its spare is not ready.
+    pub(crate) fn awaits_spare(&mut self, class: RetentionClass) -> bool {
+        self.active.get(&class).is_none_or(|id| self.is_full(*id)) && self.spares.request(class)
+    }
+
+    fn next_id(&mut self, class: RetentionClass) -> BucketId {
+        self.next_seq += 1;
+        BucketId { class, seq: self.next_seq - 1 }
+    }
+
+    /// The active and closed buckets with their rows.
+    pub(crate) fn snapshot(&self) -> Vec<(BucketId, BucketRow, UsageRow)> {
+        let rows = self.rows.iter().filter(|(_, row)| row.state != BucketState::Dropping);
+        rows.map(|(id, row)| (*id, *row, self.usage(*id))).collect()
+    }
+
+    pub(crate) fn usage(&self, id: BucketId) -> UsageRow {
+        self.usage.get(&id).copied().unwrap_or_default()
+    }
+
+    /// Changes a bucket's usage, and returns its row.
+    pub(crate) fn change_usage(
+        &mut self,
+        id: BucketId,
+        change: impl FnOnce(&mut UsageRow),
+    ) -> Vec<u8> {
+        let usage = self.usage.entry(id).or_default();
+        change(usage);
+        usage.encode()
     }
 
     /// The size below which a bucket is small.
     pub(crate) fn small_bytes(&self) -> u64 {
-        self.bytes_max / SMALL_PART
+        (self.bytes_max / SMALL_PART).min(SMALL_BYTES_MAX)
     }
 
-    /// Finds the active buckets that have as many tables as they may.
+    /// Finds the active buckets that have as many tables or rows as they may.
     pub(crate) fn count_tables(&mut self, db: &Db) {
-        let is_crowded = |id: &BucketId| db.bucket_tables(*id) >= db.budget.bucket_tables_max();
-        self.crowded = self.active().filter(is_crowded).collect();
+        let (mut crowded, mut overcrowded) = (Vec::new(), Vec::new());
+        let tables_max = db.budget.bucket_tables_max();
+        for id in self.active() {
+            let (tables, row_bytes) = (db.bucket_tables(id), self.usage(id).row_bytes);
+            let class = self.usage.iter().filter(|(other, _)| other.class == id.class);
+            let has_its_part =
+                || row_bytes >= class.map(|(_, usage)| usage.stored_bytes).sum::<u64>() / ROWS_PART;
+            if tables >= tables_max || (row_bytes >= self.slack_bytes && has_its_part()) {
+                crowded.push(id);
+            }
+            // It must stay readable within the descriptor budget, and small enough to be copied on a full disk.
+            if tables >= tables_max + tables_max / 4
+                || row_bytes.saturating_sub(self.bytes_max) >= self.bytes_max.max(OVERFILL_BYTES)
+            {
+                overcrowded.push(id);
+            }
+        }
+        (self.crowded, self.overcrowded) = (crowded, overcrowded);
         self.uncounted_bytes = 0;
     }
 
@@ -196,6 +272,7 @@ impl Buckets {
     ) -> Option<BucketId> {
         let Some(to) = to else {
             self.rows.remove(&id);
+            self.usage.remove(&id);
             delete_rows(id, db, batch);
             return None;
         };
@@ -228,6 +305,14 @@ impl Buckets {
 fn delete_rows(id: BucketId, db: &Db, batch: &mut WriteBatch) {
     batch.delete_cf(&db.meta(), keys::bucket(id));
     batch.delete_cf(&db.meta(), keys::payload_file(id));
+    batch.delete_cf(&db.meta(), keys::usage(id));
+}
+
+/// A usage row that is missing or unreadable is replaced by the next sweep.
+fn read_usage(db: &Db, id: BucketId) -> UsageRow {
+    let row_bytes = db.bucket(id).map_or(0, |family| db.family_bytes(&family));
+    let stored = db.raw().get_cf(&db.meta(), keys::usage(id)).ok().flatten();
+    stored.and_then(|value| UsageRow::decode(&value)).unwrap_or(UsageRow::unknown(row_bytes))
 }
 
 /// The buckets that are closed by their rows on disk.

@@ -6,12 +6,14 @@
 //! writes no inode; recovery stops at the first torn record of the WAL's unsynced end.
 
 mod backlog;
+mod families;
 mod merge;
 pub(crate) mod open;
 mod options;
 pub(crate) mod stats;
 mod tables;
 mod trash;
+pub(crate) mod wal_files;
 mod wal_gaps;
 
 use std::collections::HashSet;
@@ -24,6 +26,7 @@ use rocksdb::{
 };
 
 use self::backlog::Backlog;
+use self::families::Families;
 use self::options::Kinds;
 use self::trash::Trash;
 
@@ -46,7 +49,7 @@ pub(crate) const COMPACTED: &str = "compacted";
 
 /// An open RocksDB.
 pub(crate) struct Db {
-    inner: DB,
+    inner: Families,
     bucket_options: rocksdb::Options,
     /// Counts the memory of all memtables.
     memtables: WriteBufferManager,
@@ -105,7 +108,7 @@ impl Db {
         budget: Budget,
     ) -> Self {
         Self {
-            inner,
+            inner: Families::of(inner),
             bucket_options: kinds.bucket,
             memtables,
             watermark: None,
@@ -134,22 +137,22 @@ impl Db {
 
     /// The family of node values.
     pub(crate) fn node(&self) -> Family<'_> {
-        self.inner.cf_handle("default").expect("RocksDB always has it")
+        self.inner.handle("default").expect("RocksDB always has it")
     }
 
     /// The family of everything that is no entry.
     pub(crate) fn meta(&self) -> Family<'_> {
-        self.inner.cf_handle(META).expect("the database was opened with it")
+        self.inner.handle(META).expect("the database was opened with it")
     }
 
     /// The family of the key indexes.
     pub(crate) fn keys(&self) -> Family<'_> {
-        self.inner.cf_handle(KEYS).expect("the database was opened with it")
+        self.inner.handle(KEYS).expect("the database was opened with it")
     }
 
     /// The family of settled batches.
     pub(crate) fn compacted(&self) -> Family<'_> {
-        self.inner.cf_handle(COMPACTED).expect("the database was opened with it")
+        self.inner.handle(COMPACTED).expect("the database was opened with it")
     }
 
     /// The families that are no buckets.
@@ -159,14 +162,14 @@ impl Db {
 
     /// The family of a bucket, if the bucket exists.
     pub(crate) fn bucket(&self, id: BucketId) -> Option<Family<'_>> {
-        self.inner.cf_handle(&id.family())
+        self.inner.handle(&id.family())
     }
 
     /// Creates a bucket's family.
     pub(crate) fn create_bucket(&self, id: BucketId) -> Result<()> {
         fail::fail_point!("engine-roll-before-create", |_| Err(Error::Closed));
         self.created.lock().insert(id);
-        self.inner.create_cf(id.family(), &self.bucket_options).map_err(failed("creating a bucket"))
+        self.inner.create(&id.family(), &self.bucket_options).map_err(failed("creating a bucket"))
     }
 
     /// Drops a bucket's family and payload file. Its space comes back a little later.
@@ -180,7 +183,7 @@ impl Db {
             }
         }
         self.created.lock().remove(&id);
-        self.inner.drop_cf(&family).map_err(failed("dropping a bucket"))?;
+        self.inner.remove(&family).map_err(failed("dropping a bucket"))?;
         fail::fail_point!("engine-drop-before-payloads", |_| Err(Error::Closed));
         if let Some(trash) = self.trash.as_ref().filter(|_| self.payloads.size(id).is_some()) {
             trash.take(&self.payloads.path(id));
@@ -228,12 +231,6 @@ impl Db {
         self.flush(buckets, wait)
     }
 
-    /// Starts flushing the families that are not buckets.
-    pub(crate) fn flush_others(&self) -> Result<()> {
-        self.backlog.partial_flush();
-        self.flush(&[], false)
-    }
-
     fn flush(&self, buckets: &[BucketId], wait: bool) -> Result<()> {
         let mut options = FlushOptions::default();
         options.set_wait(wait);
@@ -260,7 +257,7 @@ impl Db {
     /// Bytes of a bucket on disk and in memory.
     pub(crate) fn bucket_bytes(&self, id: BucketId) -> u64 {
         let rows = self.bucket(id).map_or(0, |family| self.family_bytes(&family));
-        rows + self.payloads.size(id).unwrap_or(0)
+        rows + self.payloads.allocated(id)
     }
 
     /// Bytes of a family on disk and in memory.

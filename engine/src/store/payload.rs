@@ -4,7 +4,7 @@
 //! (`docs/design.md`, "Large batches are written once").
 //!
 //! Invariants:
-//! - A file is only appended to, and is removed with its bucket.
+//! - A file is only appended to while its bucket is active. Then it can get holes, and is removed with the bucket.
 //! - RocksDB gets a pointer only after the batch is synced.
 //! - A batch that is read is checked against its CRC and the header in its row.
 //!
@@ -12,6 +12,7 @@
 
 pub(crate) mod buffer;
 pub(crate) mod frame;
+pub(crate) mod holes;
 pub(crate) mod recovery;
 
 use std::collections::BTreeMap;

@@ -97,6 +97,7 @@ impl CompactionFilterFactory for Starts {
 }
 
 /// The filter of one compaction.
+#[derive(Debug)]
 pub(crate) struct Filter {
     starts: Starts,
     /// The log whose rows were seen last, and what counted of them then: rows that are entered later are in no compaction that
@@ -107,6 +108,11 @@ pub(crate) struct Filter {
 }
 
 impl Filter {
+    /// A filter for the rows of one log.
+    pub(crate) fn of(id: PartitionId, bounds: Bounds) -> Self {
+        Self { at: Some((id, Some(bounds))), ..Starts::default().filter() }
+    }
+
     fn bounds(&mut self, id: PartitionId) -> Option<Bounds> {
         match self.at {
             Some((known, bounds)) if known == id => bounds,
@@ -119,7 +125,7 @@ impl Filter {
     }
 
     /// Whether a row means nothing any more. Those of a key come newest first.
-    fn goes(&mut self, key: &[u8]) -> bool {
+    pub(crate) fn goes(&mut self, key: &[u8]) -> bool {
         let bounds = Area::of(key).and_then(|area| self.bounds(area.id));
         let (Some(bounds), Some(offset)) = (bounds, row::offset_of(key)) else { return false };
         if offset < bounds.start {

@@ -13,10 +13,11 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
 use crate::error::{Error, Result};
 use crate::metrics::latency::Latency;
-use crate::metrics::stats::Counters;
+use crate::metrics::stats::{Counters, DiskUsage};
 use crate::state::command::{Command, Done, Op};
 use crate::state::partition::Partition;
 use crate::state::recent::RecentBatches;
+use crate::state::reclamation::Reclamation;
 use crate::state::survey::Survey;
 use crate::state::{Change, State};
 use crate::store::bucket::Buckets;
@@ -50,7 +51,7 @@ pub(crate) struct Core {
     /// of the writes.
     pub(crate) completing: Mutex<()>,
     pub(crate) unsynced: Unsynced,
-    /// Used only by the log thread that has the turn.
+    /// Used by the log thread that has the turn, which holds it while it writes to RocksDB.
     pub(crate) journal: Mutex<Journal>,
     /// Whether large batches go to payload files.
     pub(crate) uses_payload_files: AtomicBool,
@@ -69,8 +70,10 @@ pub(crate) struct Core {
     pub(crate) read_gate: ReadGate,
     /// Where logs with a key index begin.
     pub(crate) starts: Starts,
-    /// Logs with settled batches have been deleted, whose space compactions have not seen yet.
-    pub(crate) freed: AtomicBool,
+    /// Held for a whole step of reclamation.
+    pub(crate) reclamation: Mutex<Reclamation>,
+    pub(crate) disk_usage: Mutex<DiskUsage>,
+    pub(crate) slack_bytes: u64,
     /// What cleaning knows of the records of the log that it cleaned last.
     pub(crate) survey: Mutex<Survey>,
     pub(crate) recent_batches: RecentBatches,
@@ -107,7 +110,9 @@ impl Core {
         let (starts, corrupt_reads) = (db.starts.clone(), Arc::clone(&db.corrupt_reads));
         Self {
             starts,
-            freed: AtomicBool::new(false),
+            reclamation: Mutex::default(),
+            disk_usage: Mutex::default(),
+            slack_bytes: options.slack_bytes(),
             survey: Mutex::default(),
             recent_batches: RecentBatches::default(),
             db: RwLock::new(Some(db)),

@@ -63,10 +63,11 @@ fn delete_range(batch: &mut WriteBatch, family: &Family<'_>, start: &[u8], end: 
 /// Runs until the engine is closed and everything is durable, or something fails.
 pub(crate) fn run(core: &Core, db: &Db, on_failure: &(dyn Fn(&Error) + Send + Sync)) {
     let end = End { core, db, on_failure };
-    let (meta, keys, compacted) = (db.meta(), db.keys(), db.compacted());
+    let [meta, keys, compacted, node] = db.others();
     let errors = db.background_errors();
     let placement = Placement::default();
-    let mut writer = Writer { core, db, meta, keys, compacted, bucket: None, placement, errors };
+    let mut writer =
+        Writer { core, db, meta, keys, compacted, node, bucket: None, placement, errors };
     while let Some((mut commands, turn)) = next_group(core) {
         let (route, answered) = writer.take_in(&mut commands);
         if commands.iter().all(|command| command.done.is_none()) {
@@ -196,6 +197,7 @@ struct Writer<'db> {
     meta: Family<'db>,
     keys: Family<'db>,
     compacted: Family<'db>,
+    node: Family<'db>,
     /// The bucket written last: looking up a family takes a lock and a string.
     bucket: Option<(BucketId, Family<'db>)>,
     /// Where the batches of the current group go.
@@ -319,10 +321,14 @@ impl<'db> Writer<'db> {
     ) -> Result<()> {
         let partition = command.partition.as_ref();
         match (&command.op, partition) {
-            (Op::Node { key, value }, _) => batch.put_cf(&self.db.node(), key, value),
+            (Op::Node { key, value }, _) => batch.put_cf(&self.node, key, value),
             (Op::Barrier | Op::Relocate(_), _) => {}
             (Op::Bucket { id, to }, _) => {
                 closed.extend(self.core.buckets.lock().change(*id, *to, self.db, batch));
+            }
+            (Op::Usage { id, usage }, _) => {
+                let row = self.core.buckets.lock().change_usage(*id, |known| *known = *usage);
+                batch.put_cf(&self.meta, keys::usage(*id), row);
             }
             (Op::Row { key, value }, _) => batch.put_cf(&self.meta, key, value),
             (Op::Rows(changes), _) => self.change_rows(changes, batch),
@@ -423,6 +429,7 @@ impl<'db> Writer<'db> {
     fn change_rows(&self, changes: &[RowChange], batch: &mut WriteBatch) {
         let family = |home: &Home| match home {
             Home::Meta => &self.meta,
+            Home::Node => &self.node,
             Home::Keys => &self.keys,
             Home::Compacted => &self.compacted,
         };
@@ -621,7 +628,6 @@ impl<'db> Writer<'db> {
             let (start, end) = keys::all_areas(partition.id);
             delete_range(batch, &self.keys, &start, &end);
             delete_range(batch, &self.compacted, &start, &end);
-            self.core.freed.store(true, Ordering::Release);
         }
         for tag in [
             Tag::Partition,

@@ -45,7 +45,7 @@ fn fill(dir: &Path) -> Vec<PathBuf> {
     let engine = open(dir, small());
     let log = log(&engine, 1);
     for index in 0..300 {
-        append(&log, vec![batch_entry(index, 1, 1, 1000)]);
+        append(&log, vec![batch_entry(index, 1, 1, 975)]);
     }
     engine.close().unwrap();
     // A start writes what the write-ahead log held into tables.

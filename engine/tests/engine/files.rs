@@ -78,9 +78,9 @@ fn a_bucket_with_many_small_tables_is_rewritten() {
     trickle(&engine, 0..60, |engine| {
         flush(engine);
         maintain(engine);
-        assert!(tables(engine, "buckets") <= 17);
+        assert!(tables(engine, "buckets") <= 17 + 3, "and one for each of three rewrites");
     });
-    assert_eq!(engine.stats().buckets, 1);
+    assert_eq!(engine.stats().buckets, 2, "one for appends and one for relocated entries");
     engine.close().unwrap();
     assert_whole(&open(dir.path(), options()), 60);
 }

@@ -17,6 +17,7 @@ mod logs;
 mod model;
 mod opening;
 mod payloads;
+mod reclamation;
 mod retention;
 mod scrub;
 mod space;

@@ -265,11 +265,13 @@ fn relocation_copies_batches_and_a_dropped_bucket_takes_its_file_along() {
     append_large(&expired, 0..9);
     let first = payload_files(dir.path())[0].clone();
     expired.purge(LogId { term: Term(1), index: Index(8) }).unwrap();
+    // No holes are punched in a file with a second link.
+    fs::hard_link(&first, dir.path().join("link")).unwrap();
     assert!(engine.relocate(u64::MAX, true).unwrap() > 2 * LARGE as u64);
-    assert_eq!(engine.drop_dead_buckets().unwrap(), 1);
+    assert_eq!(engine.drop_dead_buckets().unwrap(), 2);
     assert!(!first.exists());
     assert_eq!(engine.payload_file_bytes(), size(&payload_files(dir.path())[0]));
-    assert!(engine.payload_file_bytes() > 3 * LARGE as u64, "the copies are in a payload file");
+    assert!(engine.payload_file_bytes() > 2 * LARGE as u64, "the copies are in a payload file");
     assert_eq!(read_all(&kept), [0, 1]);
     engine.close().unwrap();
     assert_eq!(problems(dir.path()), []);

@@ -266,6 +266,7 @@ fn a_bucket_goes_only_behind_the_sync_of_what_was_copied_out_of_it() {
 fn a_crash_at_any_step_of_giving_space_back_loses_nothing_and_is_finished_later() {
     let scenario = FailScenario::setup();
     for point in [
+        "engine-sweep-after-holes",
         "engine-relocate-before",
         "engine-relocate-after",
         "engine-drop-after-mark",

@@ -11,7 +11,7 @@ use rocksdb::{
     WaitForCompactOptions,
 };
 
-use super::options::{Kinds, database_options, merging_options};
+use super::options::{COMPACTION_MEMTABLES, Kinds, database_options, merging_options};
 use super::{Db, failed};
 use crate::encoding::keys::BucketId;
 use crate::error::Result;
@@ -51,23 +51,41 @@ impl Db {
     pub(crate) fn merge_small_tables(&self, small_bytes: u64) -> Result<()> {
         let mut levels: BTreeMap<(String, i32), Vec<LiveFile>> = BTreeMap::new();
         for table in self.inner.live_files().map_err(failed("listing SST files"))? {
-            if table.level > 0 && !self.uncompacted.lock().contains(&table.column_family_name) {
+            if table.level > 0 {
                 let level = (table.column_family_name.clone(), table.level);
                 levels.entry(level).or_default().push(table);
             }
         }
-        let mut options = CompactOptions::default();
-        options.set_bottommost_level_compaction(BottommostLevelCompaction::Force);
         for ((name, _), mut tables) in levels {
             tables.sort_by(|a, b| a.start_key.cmp(&b.start_key));
             let mut runs = tables.split(|table| table.size as u64 >= small_bytes);
             let Some(run) = runs.find(|run| run.len() >= RUN_MIN) else { continue };
-            let Some(family) = self.inner.cf_handle(&name) else { continue };
             let (first, last) = (&run[0], &run[run.len().min(RUN_MAX) - 1]);
-            let (start, end) = (first.start_key.as_ref(), last.end_key.as_ref());
-            self.inner.compact_range_cf_opt(&family, start, end, &options);
-            self.backlog.partial_flush();
+            self.compact(&name, first.start_key.as_deref(), last.end_key.as_deref());
         }
         Ok(())
+    }
+
+    /// Flushes a key range of a leveled family and rewrites all SST files that overlap it, unless the family is damaged.
+    pub(crate) fn compact(&self, name: &str, start: Option<&[u8]>, end: Option<&[u8]>) {
+        let is_damaged = self.uncompacted.lock().contains(name);
+        let Some(family) = self.inner.handle(name).filter(|_| !is_damaged) else { return };
+        let mut options = CompactOptions::default();
+        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+        self.inner.compact_range_cf_opt(&family, start, end, &options);
+        self.backlog.partial_flush();
+    }
+
+    /// The most that the next compaction writes: level 0 with the level below it, which is larger while compactions lag.
+    pub(crate) fn compaction_bytes_max(&self, memtable_bytes: u64) -> u64 {
+        let bytes = |family| {
+            let memtables =
+                COMPACTION_MEMTABLES + self.property(family, "rocksdb.num-files-at-level0");
+            // RocksDB's estimate multiplies the excess of a level by the fan-out.
+            let excess = self.property(family, "rocksdb.estimate-pending-compaction-bytes") / 10;
+            self.property(family, "rocksdb.live-sst-files-size")
+                .min(memtables * memtable_bytes + excess)
+        };
+        self.others().iter().map(bytes).max().unwrap_or(0)
     }
 }

@@ -16,6 +16,8 @@ const NEVER: i32 = 1 << 29;
 const KEYS_MEMTABLE_BYTES: usize = 1 << 20;
 /// Rows of `meta` in a memtable, at most.
 const META_MEMTABLE_BYTES: usize = 32 << 20;
+/// The size of a compaction below level 0, in memtables. They are small on a small disk, and so is the free space that it needs.
+pub(super) const COMPACTION_MEMTABLES: u64 = 6;
 
 pub(super) fn database_options(
     direct_io: bool,
@@ -25,9 +27,10 @@ pub(super) fn database_options(
     // Flush and compaction threads are set apart: the sum setting would give flushes one of four.
     // The rate of delayed writes is out of reach: only full memtables may hold the writer back.
     // Tables are written in pieces of 128 KiB and read in pieces of 512 KiB: what the disk does is what a sync waits for.
+    // No preallocation: each WAL file would take the space of a memtable, however little it holds.
     let mut out = rocksdb::Options::default().get_options_from_string(
         "max_background_flushes=2;max_background_compactions=1;strict_bytes_per_sync=true;\
-         delayed_write_rate=68719476736;\
+         delayed_write_rate=68719476736;allow_fallocate=false;\
          writable_file_max_buffer_size=131072;compaction_readahead_size=524288",
     )?;
     out.create_if_missing(true);
@@ -54,8 +57,10 @@ pub(super) fn database_options(
     out.set_use_direct_reads(direct_io);
     // A start replays the manifest. RocksDB raises this bound to a multiple of the manifest's compacted size.
     out.set_max_manifest_file_size(256 << 10);
-    out.set_max_log_file_size(1 << 20);
-    out.set_keep_log_file_num(10);
+    // At the info level, RocksDB logs the bounds of manual compactions, which contain record keys.
+    out.set_log_level(rocksdb::LogLevel::Warn);
+    out.set_max_log_file_size(512 << 10);
+    out.set_keep_log_file_num(2);
     #[cfg(feature = "failpoints")]
     if fail::eval("engine-flush-slowly", |_| ()).is_some() {
         out.set_ratelimiter(8 << 20, 10_000, 10);
@@ -190,6 +195,10 @@ fn leveled(out: &mut rocksdb::Options, options: &Options, table: &BlockBasedOpti
     out.set_level_compaction_dynamic_level_bytes(true);
     out.set_compression_type(rocksdb::DBCompressionType::None);
     out.set_write_buffer_size(options.memtable_bytes);
+    let memtable_bytes = options.memtable_bytes as u64;
+    out.set_target_file_size_base(memtable_bytes / 2);
+    out.set_max_bytes_for_level_base(4 * memtable_bytes);
+    out.set_max_compaction_bytes(COMPACTION_MEMTABLES * memtable_bytes);
     unstalled(out);
 }
 

@@ -1,7 +1,5 @@
 //! Collects [`StoreStats`] from RocksDB and the file system.
 
-use std::path::Path;
-
 use crate::encoding::keys::BucketId;
 use crate::error::Result;
 use crate::metrics::stats::{LevelStats, StoreStats};
@@ -23,7 +21,7 @@ pub(crate) fn store(db: &Db, buckets: &[BucketId]) -> Result<StoreStats> {
     stats.background_errors = db.background_errors();
     stats.delayed_write_rate = db.property(&db.node(), "rocksdb.actual-delayed-write-rate");
     stats.writes_stopped = db.property(&db.node(), "rocksdb.is-write-stopped") != 0;
-    stats.wal_bytes = wal_bytes(db.raw().path());
+    stats.wal_bytes = db.wal_files().unwrap_or_default().iter().map(|file| file.bytes).sum();
     Ok(stats)
 }
 
@@ -48,15 +46,4 @@ fn levels(db: &Db) -> Result<Vec<LevelStats>> {
         levels[at].bytes += file.size as u64;
     }
     Ok(levels)
-}
-
-/// What cannot be looked at counts as nothing: a file may go away meanwhile.
-fn wal_bytes(store: &Path) -> u64 {
-    let Ok(files) = std::fs::read_dir(store) else { return 0 };
-    files
-        .filter_map(std::io::Result::ok)
-        .filter(|file| file.path().extension().is_some_and(|extension| extension == "log"))
-        .filter_map(|file| file.metadata().ok())
-        .map(|metadata| metadata.len())
-        .sum()
 }

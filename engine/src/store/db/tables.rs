@@ -34,6 +34,29 @@ impl Db {
         usize::try_from(self.bucket(id).map_or(0, count)).unwrap_or(usize::MAX)
     }
 
+    /// Whether nothing was ever written to a bucket.
+    pub(crate) fn is_bucket_empty(&self, id: BucketId) -> bool {
+        self.bucket(id).is_some_and(|family| !self.is_unflushed(&family))
+            && self.bucket_tables(id) == 0
+            && self.payloads.size(id).is_none()
+    }
+
+    /// The rows in a bucket's SST files, including overwritten ones and deletions; `None` if it has more in a memtable.
+    pub(crate) fn flushed_rows(&self, id: BucketId) -> Result<Option<u64>> {
+        if self.bucket(id).is_none_or(|family| self.is_unflushed(&family)) {
+            return Ok(None);
+        }
+        let (name, tables) =
+            (id.family(), self.inner.live_files().map_err(failed("listing SST files"))?);
+        Ok(Some(
+            tables
+                .iter()
+                .filter(|table| table.column_family_name == name)
+                .map(|table| table.num_entries)
+                .sum(),
+        ))
+    }
+
     /// Waits until the budget allows an iterator over a bucket. A thread holds one reservation at a time.
     pub(crate) fn reserve_tables(&self, id: BucketId) -> Result<Reserved<'_>> {
         let tables = self.bucket_tables(id) + usize::from(self.payloads.size(id).is_some());

@@ -11,10 +11,12 @@ use std::time::{Duration, Instant};
 use rocksdb::WriteBatch;
 
 use super::Writer;
+use crate::encoding::at_rest;
 use crate::encoding::batch;
 use crate::encoding::keys::{self, BucketId};
 use crate::encoding::record::{self, RECORD_HEADER_BYTES};
 use crate::encoding::rows::{self, GroupRow};
+use crate::encoding::usage::{self, UsageRow};
 use crate::error::Result;
 use crate::options::RetentionClass;
 use crate::state::command::{Command, Op, StoredRecord};
@@ -47,6 +49,10 @@ pub(super) struct Placement {
     pub(super) bytes: usize,
     includes_relaxed: bool,
     frames: Vec<Frame>,
+    /// What the group adds to each bucket.
+    added: Vec<(BucketId, UsageRow)>,
+    /// Whether it has rows of the cleaner or of a key index build, which contain records.
+    has_table_rows: bool,
 }
 
 /// How a group became durable, or will.
@@ -98,7 +104,21 @@ impl Placement {
             return Self::default();
         }
         let classes = large.into_iter().map(|(class, _)| class).collect();
-        Self { classes, bytes, includes_relaxed, frames: Vec::new() }
+        let has_table_rows =
+            commands.iter().any(|command| matches!(command.op, Op::Rows(_) | Op::Truncate { .. }));
+        Self { classes, bytes, includes_relaxed, has_table_rows, ..Self::default() }
+    }
+
+    /// Counts an entry that is stored in `bucket` as `row`.
+    fn count(&mut self, bucket: BucketId, record: &StoredRecord, row: &[u8]) {
+        let batch_bytes = record::stored_batch(&record.value).map_or(0, at_rest::batch_bytes);
+        let mut entry =
+            UsageRow { weight: usage::weight(1, batch_bytes as u64), ..UsageRow::default() };
+        entry.add_row(row);
+        match self.added.iter_mut().find(|(id, _)| *id == bucket) {
+            Some((_, sum)) => sum.add(&entry),
+            None => self.added.push((bucket, entry)),
+        }
     }
 
     /// Whether the large batches of `command` go to a payload file.
@@ -142,14 +162,13 @@ impl Writer<'_> {
     ) -> Result<()> {
         let key = keys::data(partition.id, record.index);
         let frame = if is_framed && is_large(record) { self.frame(bucket)? } else { None };
-        match frame {
-            Some(frame) => {
-                let position = frame.push(record.value.slice(RECORD_HEADER_BYTES..));
-                let row = record::external(partition.id, record.index, &record.value, position);
-                batch.put_cf(family, key, row);
-            }
-            None => batch.put_cf(family, key, &record.value),
-        }
+        let pointer = frame.map(|frame| {
+            let position = frame.push(record.value.slice(RECORD_HEADER_BYTES..));
+            record::external(partition.id, record.index, &record.value, position)
+        });
+        let row = pointer.as_ref().map_or(&record.value[..], |pointer| pointer);
+        batch.put_cf(family, key, row);
+        self.placement.count(bucket, record, row);
         Ok(())
     }
 
@@ -173,7 +192,14 @@ impl Writer<'_> {
         mut batch: WriteBatch,
         written: impl FnOnce(),
     ) -> Result<Route> {
-        let frames = std::mem::take(&mut self.placement).frames;
+        let Placement { frames, added, has_table_rows, .. } = std::mem::take(&mut self.placement);
+        // The last frame keeps a copy of the rows, with the records of other buckets in them.
+        let is_mixed = has_table_rows || added.len() > 1;
+        for (id, mut added) in added {
+            added.has_residue = is_mixed && frames.last().is_some_and(|frame| frame.bucket == id);
+            let row = self.core.buckets.lock().change_usage(id, |usage| usage.add(&added));
+            batch.put_cf(&self.meta, keys::usage(id), row);
+        }
         let mut journal = self.core.journal.lock();
         if let Some(group) = journal.group.as_mut().filter(|_| !batch.is_empty()) {
             group.number += 1;

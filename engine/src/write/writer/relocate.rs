@@ -27,7 +27,7 @@ impl Writer<'_> {
         let mut batch = WriteBatch::default();
         let bytes: usize = piece.records.iter().map(|record| record.value.len()).sum();
         let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
-        let class = partition.class();
+        let class = partition.class().relocated();
         let target = self.core.buckets.lock().target(class, bytes, self.db, &mut batch);
         let (bucket, closed) = target?;
         let first = piece.records[0].index;

@@ -1,0 +1,163 @@
+//! One step of reclamation: follows the plan within the caller's limits of time and space.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use super::census::Census;
+use super::plan::{Action, Plan};
+use crate::clock;
+use crate::encoding::keys::BucketId;
+use crate::encoding::rows::BucketState;
+use crate::error::{Error, Result};
+use crate::log::logs::Engine;
+use crate::state::reclamation::Reclamation;
+use crate::store::payload::holes::Precision;
+
+/// Work of at least this length is followed by a pause if writes are waiting, ...
+const BURST: Duration = Duration::from_millis(2);
+/// ... which is this many times as long, ...
+const PAUSE_FACTOR: u32 = 5;
+/// ... up to this limit.
+const PAUSE_MAX: Duration = Duration::from_millis(200);
+/// A bucket that could not be read is left alone for this long.
+const RETRY_DELAY: Duration = Duration::from_secs(30);
+
+pub(super) struct Step<'a> {
+    pub(super) engine: &'a Engine,
+    pub(super) state: &'a mut Reclamation,
+    pub(super) census: Census,
+    pub(super) plan: Plan,
+    /// The bytes that may be written now.
+    pub(super) room: &'a dyn Fn() -> u64,
+    pub(super) deadline: Option<Instant>,
+    /// What relocation may still copy.
+    pub(super) bytes_left: u64,
+    pub(super) copied_bytes: u64,
+    /// Buckets that this step has emptied and not dropped.
+    pub(super) emptied: Vec<BucketId>,
+    working_since: Instant,
+}
+
+/// How far the work on a bucket came.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Outcome {
+    Done,
+    /// The step's limit was reached.
+    Unfinished,
+    /// There is not enough free space, or the bucket cannot be read.
+    Blocked,
+}
+
+impl<'a> Step<'a> {
+    /// A step without limits.
+    pub(super) fn new(
+        engine: &'a Engine,
+        state: &'a mut Reclamation,
+        census: Census,
+        pressed: bool,
+    ) -> Result<Self> {
+        let plan = engine.plan(&census, pressed, |weights| weights.held)?;
+        state.emptying.retain(|id| plan.buckets.contains_key(id));
+        state.postponed.retain(|_, until| clock::monotonic() < *until);
+        Ok(Self {
+            engine,
+            state,
+            census,
+            plan,
+            room: &|| u64::MAX,
+            deadline: None,
+            bytes_left: u64::MAX,
+            copied_bytes: 0,
+            emptied: Vec::new(),
+            working_since: Instant::now(),
+        })
+    }
+
+    pub(super) fn is_over(&self) -> bool {
+        self.bytes_left == 0 || self.deadline.is_some_and(|deadline| deadline <= Instant::now())
+    }
+
+    /// Leaves the disk to the writes that are waiting for it, unless space is short.
+    pub(super) fn pace(&mut self) -> Result<()> {
+        let (core, worked) = (&self.engine.handle.core, self.working_since.elapsed());
+        if worked >= BURST {
+            if !self.plan.pressed && core.room.taken() > 0 {
+                std::thread::sleep((worked * PAUSE_FACTOR).min(PAUSE_MAX));
+            }
+            self.working_since = Instant::now();
+        }
+        if core.is_closed() { Err(Error::Closed) } else { Ok(()) }
+    }
+
+    pub(super) fn is_available(&self, id: BucketId) -> bool {
+        !self.census.pinned.contains(&id) && !self.state.postponed.contains_key(&id)
+    }
+
+    /// Follows the plan, and calls `after_each` bucket. Returns whether more can be done at once.
+    pub(super) fn reclaim_buckets(
+        &mut self,
+        after_each: impl Fn(&mut Self) -> Result<()>,
+    ) -> Result<bool> {
+        let mut blocked = BTreeSet::new();
+        while let Some((id, action)) = self.next(&blocked) {
+            let outcome = self.work_on(id, |step| match action {
+                Action::Sweep => step.sweep(id, Precision::Blocks),
+                Action::Empty => step.empty(id),
+            })?;
+            after_each(self)?;
+            if outcome == Outcome::Blocked {
+                blocked.insert(id);
+            } else if self.is_over() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn next(&self, blocked: &BTreeSet<BucketId>) -> Option<(BucketId, Action)> {
+        let is_available = |id| self.is_available(id) && !blocked.contains(&id);
+        match self.state.emptying.iter().find(|id| is_available(**id)) {
+            Some(id) => Some((*id, Action::Empty)),
+            None => self.plan.actions(is_available).first().copied(),
+        }
+    }
+
+    /// Closes a bucket and runs `work` on it. Damage postpones only that bucket.
+    pub(super) fn work_on(
+        &mut self,
+        id: BucketId,
+        work: impl FnOnce(&mut Self) -> Result<Outcome>,
+    ) -> Result<Outcome> {
+        if self.plan.buckets.get(&id).is_some_and(|bucket| bucket.is_active) {
+            self.engine.change_bucket(id, Some(BucketState::Closed))?;
+            self.recount()?;
+        }
+        if !self.is_available(id) {
+            return Ok(Outcome::Blocked);
+        }
+        match work(self) {
+            Err(error @ Error::Corrupt { .. }) => {
+                tracing::warn!(bucket = id.family(), %error, "cannot reclaim a bucket; will retry");
+                self.state.postponed.insert(id, clock::monotonic() + RETRY_DELAY);
+                Ok(Outcome::Blocked)
+            }
+            other => other,
+        }
+    }
+
+    pub(super) fn recount(&mut self) -> Result<()> {
+        self.census = self.engine.census(self.state)?;
+        self.census.rows.retain(|(id, ..)| !self.emptied.contains(id));
+        self.plan = self.engine.plan(&self.census, self.plan.pressed, |weights| weights.held)?;
+        Ok(())
+    }
+
+    /// Drops the buckets that were emptied. One that is still referenced on disk is postponed.
+    pub(super) fn drop_emptied(&mut self) -> Result<()> {
+        let dropped = self.engine.drop_unnamed(self.emptied.clone(), || true)?;
+        for id in self.emptied.drain(..).filter(|id| !dropped.contains(id)) {
+            self.state.postponed.insert(id, clock::monotonic() + RETRY_DELAY);
+        }
+        Ok(())
+    }
+}
