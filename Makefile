@@ -14,8 +14,10 @@ LOADS ?= .
 PARTS ?= run,compaction,groups,cluster,stored,clients
 SIDES ?= kafka,kafka-fsync,nats,nats-always,jangbu
 PAGE =
+# Options of `make bench-space`.
+OPTIONS =
 
-.PHONY: help demo cluster-demo check test-one test test-clients soak build console fmt lint docs bench bench-short bench-schemas bench-transactions bench-security bench-http bench-page bench-micro deb
+.PHONY: help demo cluster-demo check test-one test test-clients soak build console fmt lint docs bench bench-short bench-schemas bench-transactions bench-security bench-http bench-space bench-page bench-micro deb
 
 help: ## List the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1|\2/p' Makefile | awk -F '|' '{ printf "%-25s %s\n", $$1, $$2 }'
@@ -79,6 +81,9 @@ bench-security: build ## Measure TLS and ACLs, against plaintext and against Kaf
 
 bench-http: build ## Measure HTTP produce, filters and list requests in under five minutes
 	@benches/side-by-side/http_bench.py "$${CARGO_TARGET_DIR:-target}/release/jangbu"
+
+bench-space: build ## Measure space reclamation and a node with many buckets in under four minutes; OPTIONS=--help
+	@benches/side-by-side/space_bench.py "$${CARGO_TARGET_DIR:-target}/release/jangbu" $(OPTIONS)
 
 bench-page: ## Regenerate docs/benchmarks.md and its charts from docs/charts/raw.jsonl
 	@benches/side-by-side/page.py docs/charts/raw.jsonl docs/benchmarks.md
