@@ -42,12 +42,12 @@ def run(*command):
 class Disk:
     """An ext4 file system in a file on a loop device."""
 
-    def __init__(self, prefix="powercut-"):
+    def __init__(self, prefix="powercut-", size="8G"):
         self.home = tempfile.mkdtemp(prefix=prefix)
         self.image, self.root, self.handle = f"{self.home}/image", f"{self.home}/mounted", None
         os.mkdir(self.root)
-        run("truncate", "-s", "8G", self.image)
-        run("mkfs.ext4", "-q", "-F", self.image)
+        run("truncate", "-s", size, self.image)
+        run("mkfs.ext4", "-q", "-F", "-b", "4096", self.image)
 
     def mount(self):
         run("mount", "-o", "loop", self.image, self.root)

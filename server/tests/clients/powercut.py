@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Power cuts in the middle of writing: every acknowledged record is back at its offset, once and in order.
 
-Usage: powercut.py [--compacted] [--cuts N] [--minutes M] [--partitions P] [--drop-one] [--skip-sync payloads|wal] -- COMMAND...
+Usage: powercut.py [--compacted | --reclaim [--seed N]] [--cuts N] [--minutes M] [--partitions P] [--drop-one] [--skip-sync payloads|wal] -- COMMAND...
 
 COMMAND starts the node in the foreground; in it {data} is replaced by the data directory, {port} by the port to
 listen on, {wire} by the port to tell clients and {http} by that of the metrics. Needs root: the data lies on an ext4 file system of its own, in a file
@@ -16,6 +16,7 @@ A cut falls while clients write, while the node starts, or while it stops. Produ
 acks=all), the readers librdkafka's and kafka-python's. Small and large records alternate: powercut_load.py.
 
 With --compacted a topic is written to and cleaned meanwhile: powercut_compacted.py.
+With --reclaim the cuts fall while the space of deleted records is reclaimed: powercut_reclaim.py.
 
 --drop-one takes one record (with --compacted, one key) away from what was read: the check must then fail, which shows that it can.
 --skip-sync removes the node's syncs of payload files or of the WAL, and the check must fail too.
@@ -34,6 +35,7 @@ import time
 from confluent_kafka.admin import AdminClient, NewTopic
 
 import powercut_compacted
+import powercut_reclaim
 from crash import (
     Node,
     StartFailed,
@@ -212,6 +214,8 @@ def check(rig, options):
 def arguments():
     parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
     parser.add_argument("--compacted", action="store_true")
+    parser.add_argument("--reclaim", action="store_true")
+    parser.add_argument("--seed", type=int, default=random.randrange(1 << 30), help="of the workload of --reclaim")
     parser.add_argument("--cuts", type=int, default=20)
     parser.add_argument("--minutes", type=float, default=0, help="go on at least this long")
     parser.add_argument("--partitions", type=int, default=8)
@@ -222,6 +226,8 @@ def arguments():
     options.command = [c for c in options.command if c != "--"]
     if not options.command:
         parser.error("the command that starts the node is missing")
+    if options.reclaim and (options.compacted or options.drop_one):
+        parser.error("--reclaim cannot be combined with --compacted or --drop-one")
     return options
 
 
@@ -229,10 +235,11 @@ def main():
     options = arguments()
     disk = rig = None
     try:
-        disk = Disk()
+        disk = Disk(size=powercut_reclaim.DISK_SIZE) if options.reclaim else Disk()
         prefix = without_sync(options.skip_sync, disk.home) if options.skip_sync else []
         rig = Rig(prefix + options.command, disk)
-        bad = (powercut_compacted.check if options.compacted else check)(rig, options)
+        suite = powercut_reclaim.check if options.reclaim else powercut_compacted.check if options.compacted else check
+        bad = suite(rig, options)
         sys.exit(1 if bad else 0)
     except (StartFailed, DiskFailed, OSError) as why:
         sys.exit(report("the-node-starts-on-a-disk-whose-power-can-be-cut", str(why) or type(why).__name__))

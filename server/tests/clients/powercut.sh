@@ -3,7 +3,7 @@
 # Usage: powercut.sh JANGBU [OPTION OF powercut.py...]. Ends with 'N passed, N failed'.
 set -u
 source "$(dirname "$0")/env.sh"
-JANGBU="$(realpath "${1:?usage: powercut.sh JANGBU [--compacted] [--cuts N] [--minutes M] [--drop-one] [--skip-sync payloads|wal]}")"
+JANGBU="$(realpath "${1:?usage: powercut.sh JANGBU [--compacted|--reclaim] [--cuts N] [--minutes M] [--drop-one] [--skip-sync payloads|wal]}")"
 shift
 OUT="$(mktemp)"
 trap 'rm -f "$OUT"' EXIT

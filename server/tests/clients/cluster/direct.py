@@ -119,14 +119,14 @@ def produce(address: str, partition: Partition, value: bytes, seconds: float = 1
     return None if code else int(offset)
 
 
-def batches(address: str, partition: Partition) -> Iterator[bytes]:
-    """Fetch 4: every batch below the high watermark. An error code is raised as `ConnectionError`."""
-    offset = 0
+def batches(address: str, partition: Partition, offset: int = 0) -> Iterator[bytes]:
+    """Fetch 10: the batches from `offset` to the high watermark. An error code is raised as `ConnectionError`."""
     while True:
-        body = struct.pack(">iiiib", -1, 0, 0, 1 << 20, 0) + one(*partition) + struct.pack(">qi", offset, 1 << 20)
-        response = request(address, FETCH, 4, body)
-        response.take(4 + 4 + len(text(partition[0])) + 4 + 4)
-        code, end, _stable, _aborted = response.integer(2), response.integer(8), response.integer(8), response.integer()
+        body = struct.pack(">iiiibii", -1, 0, 0, 1 << 20, 0, 0, -1) + one(*partition)
+        response = request(address, FETCH, 10, body + struct.pack(">iqqii", -1, offset, -1, 1 << 20, 0))
+        response.take(4 + 2 + 4 + 4 + len(text(partition[0])) + 4 + 4)
+        code, end = response.integer(2), response.integer(8)
+        _stable, _log_start, _aborted = response.integer(8), response.integer(8), response.integer()
         if code:
             raise ConnectionError(f"Fetch of {partition} at offset {offset} from {address} returned error {code}")
         data, position, start = response.take(max(0, response.integer())), 0, offset
@@ -157,9 +157,9 @@ def set_configs(address: str, kind: int, name: str, configs: Mapping[str, str]) 
     return f"error {code}: {message}" if code else None
 
 
-def delete_records(address: str, partition: Partition) -> int:
-    """DeleteRecords 1, up to the high watermark. Returns the log start offset, or raises `ConnectionError`."""
-    response = request(address, DELETE_RECORDS, 1, one(*partition) + struct.pack(">qi", -1, 5000))
+def delete_records(address: str, partition: Partition, offset: int = -1) -> int:
+    """DeleteRecords 1, by default up to the high watermark. Returns the log start offset, or raises `ConnectionError`."""
+    response = request(address, DELETE_RECORDS, 1, one(*partition) + struct.pack(">qi", offset, 5000))
     response.take(4 + 4 + len(text(partition[0])) + 4 + 4)
     start, code = response.integer(8), response.integer(2)
     if code:
