@@ -1,6 +1,7 @@
 //! `jangbu cluster`: who is there, what lives where, and moving it.
 
 pub(crate) mod factor;
+mod full;
 pub(crate) mod health;
 mod plan;
 mod status;
@@ -16,6 +17,7 @@ use crate::cli::{BrokerArgs, Brokers, ClusterCommand, DrainArgs};
 use crate::output;
 use crate::progress::{Progress, Unit};
 use crate::topic::connect;
+use full::Full;
 use view::View;
 
 /// Moves that are under way at the same time, so that they do not all copy at once.
@@ -45,6 +47,9 @@ async fn add(args: &BrokerArgs, json: bool) -> anyhow::Result<()> {
     if !view.broker(id)?.alive {
         bail!("broker {} is dead; start it first", id.0);
     }
+    if Full::of(&args.brokers).await?.contains(id) {
+        bail!("the disk of broker {} is nearly full; free space on it first", id.0);
+    }
     if view.broker(id)?.draining {
         client.set_draining(id, false).await?;
         view = View::of(&client).await?;
@@ -59,7 +64,7 @@ async fn add(args: &BrokerArgs, json: bool) -> anyhow::Result<()> {
 async fn drain(args: &BrokerArgs, json: bool) -> anyhow::Result<()> {
     let client = connect(&args.brokers).await?;
     let id = BrokerId(args.broker);
-    let moved = empty(&client, id).await?;
+    let moved = empty(&client, id, &Full::of(&args.brokers).await?).await?;
     let next = format!(
         "moved {moved} partitions; broker {} is drained; stop it, then run `jangbu cluster remove {}`",
         id.0, id.0
@@ -68,11 +73,11 @@ async fn drain(args: &BrokerArgs, json: bool) -> anyhow::Result<()> {
 }
 
 /// Moves everything off a broker. How many partitions that were.
-async fn empty(client: &Client, id: BrokerId) -> anyhow::Result<usize> {
+async fn empty(client: &Client, id: BrokerId, full: &Full) -> anyhow::Result<usize> {
     let view = View::of(client).await?;
     let draining = view.broker(id)?.draining;
     // Refused before anything is changed, when it cannot be done.
-    plan::drain(&view.cluster.brokers, &view.placed, id)?;
+    plan::drain(&full.spare(&view.cluster.brokers), &view.placed, id)?;
     if !draining {
         match client.set_draining(id, true).await {
             Err(Error::Unsupported { .. }) => output::note(&format!(
@@ -86,7 +91,7 @@ async fn empty(client: &Client, id: BrokerId) -> anyhow::Result<usize> {
     // A topic that was being created when the broker began to drain may have been placed on it.
     loop {
         let view = View::of(client).await?;
-        let moves = plan::drain(&view.cluster.brokers, &view.placed, id)?;
+        let moves = plan::drain(&full.spare(&view.cluster.brokers), &view.placed, id)?;
         if moves.is_empty() && view.replicas_on(id) == 0 {
             return Ok(moved);
         }
@@ -121,7 +126,7 @@ async fn remove(args: &BrokerArgs, json: bool) -> anyhow::Result<()> {
                 id.0
             )
         }
-        (Some(false), 1..) => moved = empty(&client, id).await?,
+        (Some(false), 1..) => moved = empty(&client, id, &Full::of(&args.brokers).await?).await?,
         _ => {}
     }
     client.remove_broker(id).await?;
@@ -136,7 +141,8 @@ async fn remove(args: &BrokerArgs, json: bool) -> anyhow::Result<()> {
 async fn rebalance(brokers: &Brokers, json: bool) -> anyhow::Result<()> {
     let client = connect(brokers).await?;
     let view = View::of(&client).await?;
-    let moves = plan::rebalance(&view.cluster.brokers, &view.placed, None);
+    let targets = Full::of(brokers).await?.spare(&view.cluster.brokers);
+    let moves = plan::rebalance(&targets, &view.placed, None);
     carry_out(&client, &moves).await?;
     client.elect_preferred_leaders().await?;
     let moved = moves.len();

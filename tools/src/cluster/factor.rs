@@ -11,6 +11,7 @@ use anyhow::bail;
 use jangbu_client::{Client, ConfigResource, Move, Partition};
 use serde_json::json;
 
+use super::full::Full;
 use super::view::View;
 use super::{LOOK, MOVES_AT_A_TIME, carry_out, plan};
 use crate::cli::AlterArgs;
@@ -40,8 +41,8 @@ pub(crate) async fn alter(args: &AlterArgs, json: bool) -> anyhow::Result<()> {
     if topic.partitions.iter().any(|partition| partition.replicas.len() > factor) {
         check_lowering(&client, &view, name, factor).await?;
     }
-    let moves =
-        plan::factor::change(&view.cluster.brokers, &view.placed, name, &topic.partitions, factor)?;
+    let targets = Full::of(&args.brokers).await?.spare(&view.cluster.brokers);
+    let moves = plan::factor::change(&targets, &view.placed, name, &topic.partitions, factor)?;
     carry_out(&client, &moves).await?;
     let reached = confirm(&client, name, factor).await?;
     // Moves nothing, but stops the controller from restoring the factor from before a recovery.
