@@ -193,7 +193,7 @@ def main():
     if not play(Node, run):
         return 1
     binary = sys.argv[1]
-    size = sum(file.stat().st_size for file in (HOME / "node").rglob("*") if file.is_file())
+    size = sum(file.stat().st_size for file in (HOME / "node").rglob("*") if file.is_file() and file.name != "ballast")
     print(f"""The data is in ./{HOME}/node ({size / 1e6:.0f} MB). To explore it, run:
   {binary} serve --data {HOME}/node
 and in another terminal:

@@ -48,10 +48,10 @@ class Side:
             return next(int(line.split()[1]) for line in f if line.startswith("write_bytes"))
 
     def file_sizes(self) -> dict[str, int]:
-        """Allocated bytes of each file in the data directory."""
+        """Allocated bytes of each file in the data directory, except the ballast."""
         sizes = {}
         for folder, _, names in os.walk(os.path.join(self.directory, "data")):
-            for path in (os.path.join(folder, name) for name in names):
+            for path in (os.path.join(folder, name) for name in names if name != "ballast"):
                 try:
                     sizes[path] = os.stat(path).st_blocks * 512
                 except FileNotFoundError:

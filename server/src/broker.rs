@@ -13,6 +13,7 @@ pub(crate) mod lookup;
 mod new_configs;
 pub(crate) mod offsets;
 pub(crate) mod replicas;
+mod space;
 mod state;
 pub(crate) mod survey;
 pub(crate) mod tasks;
@@ -84,7 +85,7 @@ pub(crate) struct Broker {
     pub(crate) isolated: AtomicBool,
     /// How fast replicas that are being added are sent the log.
     pub(crate) catch_up: Arc<Throttle>,
-    pub(crate) disk: Disk,
+    pub(crate) disk: Arc<Disk>,
     pub(crate) sessions: FetchSessions,
     /// Room for requests that are taken in and not answered.
     pub(crate) admission: Admission,

@@ -204,6 +204,11 @@ impl Node {
             stopping: AtomicBool::new(false),
             draining: opened.draining.clone(),
         });
+        opened
+            .cluster
+            .network
+            .router()
+            .set_budget(Arc::clone(&broker.disk), Arc::downgrade(&broker));
         broker.replicas.reconcile().await.map_err(Error::Start)?;
         opened.status.set_broker(Arc::clone(&broker));
         opened.cluster.set_broker(&broker);
@@ -239,8 +244,6 @@ impl Node {
         self.tasks.spawn(scrub::run(Arc::clone(broker)));
         self.tasks.spawn(health::run(Arc::clone(broker)));
         self.tasks.spawn(async move { coordinators.run().await });
-        let watching = Arc::clone(broker);
-        self.tasks.spawn(async move { watching.disk.watch(&watching.draining).await });
         self.tasks.spawn(keep_level(Arc::clone(broker), self.failed.clone()));
         let (broker, status) = (Arc::clone(broker), Arc::clone(&opened.status));
         status.proceed("partitions to elect their leaders");

@@ -11,6 +11,7 @@ pub(super) mod check;
 mod compression;
 pub(super) mod order;
 mod schemas;
+mod space;
 mod validate;
 
 use std::sync::Arc;
@@ -88,9 +89,8 @@ pub(super) async fn propose(
     };
     let Admitted { batch, header, append_time } = admitted;
     let batch = at_rest::stored_form(broker, topic, &partition, batch).await;
-    let full = |text| Rejection::new(ResponseError::KafkaStorageError, text);
-    broker.disk.admit(batch.len()).map_err(full)?;
     let batch = Batch { partition, target, bytes: batch, header, guard };
+    let _grant = space::admit(context, &batch, topic, index).await?;
     let proposal = context.propose(&batch, topic, index).await?;
     Ok(Proposed { batch, proposal, append_time })
 }

@@ -241,6 +241,19 @@ fn check_lists(
     Ok(())
 }
 
+/// Refuses new partitions that could store nothing, because no majority of their replicas has disk space.
+fn check_space(broker: &Broker, topic: &str, partitions: &[Vec<i32>]) -> Result<(), Refusal> {
+    for replicas in partitions {
+        let full: Vec<_> = replicas.iter().filter(|node| broker.is_full(**node)).collect();
+        if !full.is_empty() && 2 * full.len() >= replicas.len() {
+            let cause = format!("the disk is nearly full on broker(s) {full:?}");
+            let text = broker.disk.refuse(format_args!("new partitions of {topic}"), cause);
+            return Err(Refusal::new(ResponseError::KafkaStorageError, text));
+        }
+    }
+    Ok(())
+}
+
 /// Creates a topic, whose partitions may have no leaders yet ([`wait_until_ready`]).
 ///
 /// # Errors
@@ -251,8 +264,9 @@ pub(crate) async fn create(
     partitions: Vec<Vec<i32>>,
     configs: BTreeMap<String, String>,
 ) -> Result<Uuid, Refusal> {
-    let full = |text| Refusal::new(ResponseError::KafkaStorageError, text);
-    broker.disk.admit(0).map_err(full)?;
+    if !is_internal(&name) {
+        check_space(broker, &name, &partitions)?;
+    }
     let replication_factor = partitions.first().map_or(0, Vec::len);
     let topic = NewTopic { name: name.clone(), partitions, configs };
     let id = broker.controller.create_topic(topic).await?;

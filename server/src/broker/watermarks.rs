@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use jangbu_engine::PartitionId;
+use jangbu_engine::{Offset, PartitionId};
 use parking_lot::Mutex;
 
 use super::Broker;
@@ -73,11 +73,28 @@ impl Broker {
 
     /// Responds to another node's lookup.
     pub(crate) fn serve_high_watermarks(&self, groups: &[u32]) -> HighWatermarks {
-        let offset = |group: &u32| {
+        let bounds = |group: &u32| {
             let led = self.replicas.get(PartitionId(*group)).filter(|replica| replica.leads());
-            led.map_or(NOT_LEADER, |replica| replica.bounds().high_watermark.0)
+            let bounds = led.map(|replica| replica.bounds());
+            bounds.map_or((NOT_LEADER, NOT_LEADER), |at| (at.high_watermark.0, at.log_start.0))
         };
-        HighWatermarks { offsets: groups.iter().take(PARTITIONS_MAX).map(offset).collect() }
+        let (offsets, log_starts) = groups.iter().take(PARTITIONS_MAX).map(bounds).unzip();
+        HighWatermarks { offsets, log_starts }
+    }
+
+    /// Asks another node for the log start offsets of those of `groups` that it leads.
+    pub(crate) async fn reported_log_starts(
+        &self,
+        leader: i32,
+        groups: &[u32],
+    ) -> Vec<(PartitionId, Offset)> {
+        let mut found = Vec::new();
+        for some in groups.chunks(PARTITIONS_MAX) {
+            let starts = self.ask_peer(leader, some).await.unwrap_or_default().log_starts;
+            let led = some.iter().zip(starts).filter(|(_, start)| *start >= 0);
+            found.extend(led.map(|(group, start)| (PartitionId(*group), Offset(start))));
+        }
+        found
     }
 
     async fn ask(&self, leader: i32, groups: &[u32]) -> Vec<(PartitionId, i64)> {

@@ -395,6 +395,10 @@ impl Service for Answers {
         self.0.broker().is_ok_and(|broker| broker.steps_back())
     }
 
+    fn room_bytes(&self) -> Option<u64> {
+        self.0.broker().ok().map(|broker| broker.reported_room())
+    }
+
     fn sync_latency(&self) -> std::time::Duration {
         self.0.directory.engine.sync_latency()
     }

@@ -63,7 +63,7 @@ pub(super) struct Opened {
 pub(super) struct Ports {
     /// In the order of [`Opened::kafka`].
     pub(super) kafka: Vec<TcpListener>,
-    pub(super) disk: Disk,
+    pub(super) disk: Arc<Disk>,
 }
 
 impl Opened {
@@ -82,13 +82,15 @@ impl Opened {
         sizes.log();
         let options = parts::engine_options(&config, &sizes)?;
         let engine = parts::open_engine(&config, options.clone(), failed.clone()).await?;
-        let disk = parts::open_disk(&config, &options)?;
+        let disk = Arc::new(parts::open_disk(&config, &options, engine.clone())?);
         let closing = engine.clone();
         let opened = Self::with_engine(config, sizes, engine, (bound, http), status, failed).await;
         if opened.is_err() {
             close(closing).await;
         }
-        Ok((opened?, Ports { kafka, disk }))
+        let opened = opened?;
+        opened.tasks.spawn(Arc::clone(&disk).watch(opened.draining.clone()));
+        Ok((opened, Ports { kafka, disk }))
     }
 
     async fn with_engine(

@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use crate::config::memory::Sizes;
 use crate::config::{Config, Role};
 use crate::node::error::Error;
-use crate::resources::disk::{self, Disk};
+use crate::resources::disk::{self, Ballast, Disk, Limits};
 
 /// Where a node that joins listens for other nodes unless told otherwise, beside where it listens for clients.
 const PEER_PORT: u16 = 9093;
@@ -65,12 +65,11 @@ pub(super) fn engine_options(config: &Config, sizes: &Sizes) -> Result<Options, 
     Ok(options)
 }
 
-pub(super) fn open_disk(config: &Config, options: &Options) -> Result<Disk, Error> {
+pub(super) fn open_disk(config: &Config, options: &Options, engine: Engine) -> Result<Disk, Error> {
     let (total_bytes, _) =
         disk::volume(&config.data).map_err(|error| Error::Start(error.to_string()))?;
-    let reserve = config.disk_reserve_bytes;
-    let reserve = reserve.unwrap_or_else(|| disk::default_reserve(total_bytes, options));
-    Ok(Disk::new(config.data.clone(), reserve))
+    let limits = Limits::new(total_bytes, config.disk_reserve_bytes, options);
+    Ok(Disk::new(config.data.clone(), limits, Some(engine)))
 }
 
 pub(super) async fn open_engine(
@@ -83,7 +82,10 @@ pub(super) async fn open_engine(
         tracing::error!(%error, "disk failure; exiting");
         failed.cancel();
     });
-    let opening = tokio::task::spawn_blocking(move || Engine::open(&dir, options, on_failure));
+    let opening = tokio::task::spawn_blocking(move || {
+        let needed = options.unwritten_bytes_max();
+        Ballast::lend(&dir, needed, || Engine::open(&dir, options, on_failure))
+    });
     Ok(opening.await.map_err(|e| Error::Start(e.to_string()))??)
 }
 

@@ -37,6 +37,7 @@ mod router;
 mod runtime;
 #[cfg(test)]
 mod simulation;
+mod space;
 mod staging;
 mod state_machine;
 #[cfg(test)]
@@ -59,6 +60,7 @@ pub(crate) use behind::GROUPS_MAX as BEHIND_MAX;
 pub(crate) use group::{Group, Proposal};
 pub(crate) use log::Log;
 pub(crate) use network::Network;
+pub(crate) use space::ReplicaBudget;
 pub(crate) use throttle::{Bounds, Held, Throttle};
 
 /// What a stored checkpoint holds: the index of the last entry in it, the offset behind that, and the state

@@ -28,6 +28,7 @@ mod listener;
 #[cfg(test)]
 pub(crate) mod loopback;
 mod resolver;
+mod room;
 mod routes;
 #[cfg(test)]
 mod tests;
@@ -187,6 +188,10 @@ pub(crate) trait Service: Send + Sync + 'static {
     fn sync_latency(&self) -> Duration {
         Duration::ZERO
     }
+    /// The disk space that this node has for records, if known; sent with every ping response.
+    fn room_bytes(&self) -> Option<u64> {
+        None
+    }
     /// A connection from `host` was refused because it did not authenticate as a node.
     fn authentication_failed(&self, _host: IpAddr, _reason: &str) {}
 }
@@ -236,6 +241,19 @@ impl Peers {
     /// The WAL sync latency that `node` last reported; zero if it reports none.
     pub(crate) fn sync_latency(&self, node: i32) -> Duration {
         self.book.peer(node).map_or(Duration::ZERO, |peer| *peer.sync_latency.lock())
+    }
+
+    /// The disk space that `node` has for records.
+    pub(crate) fn room(&self, node: i32) -> room::Room {
+        self.book.peer(node).map(|peer| *peer.room.lock()).unwrap_or_default()
+    }
+
+    /// Deducts `bytes` from it until its next report.
+    pub(crate) fn use_room(&self, node: i32, bytes: u64) {
+        if let Some(peer) = self.book.peer(node) {
+            let mut room = peer.room.lock();
+            room.bytes = room.bytes.saturating_sub(bytes);
+        }
     }
 
     /// Who this node is to others.

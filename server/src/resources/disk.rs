@@ -1,125 +1,317 @@
-//! The room left on the data directory's file system, and who may still use it.
-//!
-//! Below the reserve new records and topics are refused with an error that clients retry; reads, deletion
-//! and retention go on, so that the room comes back, and with it writing.
+//! The space budget of the data directory's file system, which admits every writer by priority.
 //!
 //! Invariants:
-//! - What was let in since the last look is counted twice, as it is written: to the log and to a table.
-//! - The reserve covers what the engine may still write of what it has taken in.
+//! - A writer holds a [`Grant`] from its admission until the engine or Raft has its bytes.
+//! - The ledger is never locked across I/O.
+//!
+//! Not here: the thresholds (`disk/limits.rs`), the accounting (`disk/ledger.rs`), the priority of a replica's appends
+//! (`broker/space.rs`).
 
-use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use std::time::Duration;
+mod ballast;
+pub(crate) mod cost;
+mod ledger;
+mod limits;
 
-use jangbu_engine::Options;
+use std::fmt::Display;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use jangbu_engine::Engine;
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
-/// The time between looks at the file system.
-const PERIOD: Duration = Duration::from_millis(500);
+pub(crate) use self::ballast::Ballast;
+use self::ledger::{Ledger, Sample};
+pub(crate) use self::limits::{Limits, Priority};
+
+/// The time between measurements, ...
+const PERIOD: Duration = Duration::from_millis(250);
+/// ... and while a writer waits for room.
+pub(crate) const RETRY: Duration = Duration::from_millis(10);
+/// Writers check at most this often whether another program has filled the disk.
+const CHECK_INTERVAL: Duration = Duration::from_millis(1);
+/// How long a step of background work waits for room.
+const STEP_PATIENCE: Duration = Duration::from_millis(200);
+const STEP_BYTES_MIN: u64 = 4 << 10;
+/// The disk counts as pressed for this long after a writer found no room.
+const PRESSED_AFTER_DENIAL: Duration = Duration::from_secs(2);
+/// At most one refusal is logged in this time.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+/// The start of every [`Shortage`] message, by which a leader recognises a follower's.
+pub(crate) const NEARLY_FULL: &str = "the broker's disk is nearly full";
+
+/// Space for one write.
+#[derive(Debug)]
+#[must_use = "the space is held only until the grant is dropped"]
+pub(crate) struct Grant {
+    ledger: Arc<Mutex<Ledger>>,
+    bytes: u64,
+}
+
+impl Drop for Grant {
+    fn drop(&mut self) {
+        self.ledger.lock().give_back(self.bytes);
+    }
+}
+
+/// A write does not fit.
+#[derive(Debug, Clone, Copy, thiserror::Error)]
+#[error(
+    "{NEARLY_FULL}: {} MiB free, {} MiB not yet flushed, reserve {} MiB; the write needs up to {} KiB",
+    .sample.free >> 20, .sample.pending >> 20, .reserve >> 20, .needed.div_ceil(1024)
+)]
+pub(crate) struct Shortage {
+    sample: Sample,
+    reserve: u64,
+    needed: u64,
+    /// Since when the disk is full; `None` if there is only too little room at the moment.
+    pub(crate) since: Option<Instant>,
+}
+
+/// Lets something happen at most once per interval.
+#[derive(Debug, Default)]
+struct Pacer(Mutex<Option<Instant>>);
+
+impl Pacer {
+    fn is_due(&self, interval: Duration) -> bool {
+        let (now, mut last) = (Instant::now(), self.0.lock());
+        let is_due = last.is_none_or(|last| now >= last + interval);
+        if is_due {
+            *last = Some(now);
+        }
+        is_due
+    }
+}
 
 /// The data directory's file system.
 #[derive(Debug)]
 pub(crate) struct Disk {
     dir: PathBuf,
-    reserve_bytes: u64,
-    total_bytes: AtomicU64,
-    free_bytes: AtomicU64,
-    /// Bytes that may be written until the next look.
-    left: AtomicI64,
-    short: AtomicBool,
+    limits: Limits,
+    /// Without one, nothing is pending and there is no ballast.
+    engine: Option<Engine>,
+    ledger: Arc<Mutex<Ledger>>,
+    /// The size that the ballast should have. Locked for the whole of a measurement.
+    ballast_wanted: Mutex<u64>,
     refused: AtomicU64,
+    checks: Pacer,
+    retries: Pacer,
+    refusal_log: Pacer,
+    ballast_log: Pacer,
 }
 
 /// Total bytes of the file system that holds `dir`, and those that are free for this process.
-pub(crate) fn volume(dir: &std::path::Path) -> std::io::Result<(u64, u64)> {
+pub(crate) fn volume(dir: &Path) -> std::io::Result<(u64, u64)> {
     let stat = rustix::fs::statvfs(dir)?;
     Ok((stat.f_blocks.saturating_mul(stat.f_frsize), stat.f_bavail.saturating_mul(stat.f_frsize)))
 }
 
-/// The reserve of a volume of `total_bytes` when none is configured: what the engine may still have to
-/// write, and at least 5 % up to 5 GiB.
-pub(crate) fn default_reserve(total_bytes: u64, options: &Options) -> u64 {
-    (total_bytes / 20).min(5 << 30).max(options.unwritten_bytes_max())
+fn is_recent(denial: Option<Instant>) -> bool {
+    denial.is_some_and(|at| at.elapsed() < PRESSED_AFTER_DENIAL)
 }
 
 impl Disk {
-    /// The file system of `dir`, which exists.
-    pub(crate) fn new(dir: PathBuf, reserve_bytes: u64) -> Self {
+    /// The budget for `engine` in `dir`. Allocates the ballast.
+    pub(crate) fn new(dir: PathBuf, limits: Limits, engine: Option<Engine>) -> Self {
         let disk = Self {
             dir,
-            reserve_bytes,
-            total_bytes: AtomicU64::new(0),
-            free_bytes: AtomicU64::new(0),
-            left: AtomicI64::new(i64::MAX),
-            short: AtomicBool::new(false),
+            limits,
+            ballast_wanted: Mutex::new(engine.as_ref().map_or(0, |_| limits.ballast)),
+            engine,
+            ledger: Arc::new(Mutex::new(Ledger::new(limits, Instant::now()))),
             refused: AtomicU64::new(0),
+            checks: Pacer::default(),
+            retries: Pacer::default(),
+            refusal_log: Pacer::default(),
+            ballast_log: Pacer::default(),
         };
         disk.look();
         disk
     }
 
-    /// Looks how much is free. Writing resumes with a little more than the reserve, so that it does not
-    /// stutter.
+    /// Measures the disk and adjusts the ballast.
     pub(crate) fn look(&self) {
+        self.measure(&mut self.ballast_wanted.lock());
+    }
+
+    fn measure(&self, ballast_wanted: &mut u64) {
+        let begun = Instant::now();
+        // In this order, so that a flush in between is counted twice rather than missed.
+        let pending = self.engine.as_ref().map_or(0, Engine::pending_write_bytes);
         let (total, free) = match volume(&self.dir) {
             Ok(found) => found,
             Err(error) => {
-                tracing::warn!(%error, "cannot determine the free space in the data directory");
-                return;
+                return tracing::warn!(%error, "cannot determine the free space in the data directory");
             }
         };
-        self.total_bytes.store(total, Ordering::Relaxed);
-        self.free_bytes.store(free, Ordering::Relaxed);
-        let was_short = self.short.load(Ordering::Relaxed);
-        let more = if was_short { self.reserve_bytes / 8 } else { 0 };
-        let wanted = self.reserve_bytes.saturating_add(more);
-        let left =
-            i64::try_from(free).unwrap_or(i64::MAX) - i64::try_from(wanted).unwrap_or(i64::MAX);
-        self.left.store(left, Ordering::Relaxed);
-        let short = left <= 0;
-        if self.short.swap(short, Ordering::Relaxed) != short {
-            let reserve = self.reserve_bytes;
-            if short {
-                tracing::warn!(free, reserve, "the disk is nearly full; rejecting writes");
-            } else {
-                tracing::info!(free, reserve, "disk space recovered; accepting writes");
+        let mut sample = Sample { total, free, pending, ballast: Ballast::of(&self.dir).bytes() };
+        self.adjust_ballast(&mut sample, ballast_wanted);
+        let mut ledger = self.ledger.lock();
+        let was_short = ledger.short_since.is_some();
+        ledger.measured(sample, begun, Instant::now());
+        let is_short = ledger.short_since.is_some();
+        drop(ledger);
+        let (free, reserve) = (sample.free, self.limits.reserve);
+        if is_short && !was_short {
+            tracing::warn!(free, pending, reserve, "the disk is nearly full; rejecting writes");
+        } else if was_short && !is_short {
+            tracing::info!(free, reserve, "disk space recovered; accepting writes");
+        }
+    }
+
+    fn adjust_ballast(&self, sample: &mut Sample, wanted: &mut u64) {
+        let Sample { free, pending, ballast: held, .. } = *sample;
+        // Recovery flushes what is pending, so the ballast follows its peak, in steps.
+        let needed = (pending + self.limits.ballast).min(self.limits.ballast_max);
+        if pending > wanted.saturating_sub(self.limits.ballast / 2)
+            && self.room(Priority::Records).min(free) > needed
+        {
+            *wanted = needed.max(*wanted);
+        }
+        let target = self.limits.ballast_target(held, *wanted, free, pending);
+        if target == held || (target != *wanted && target.abs_diff(held) < held / 64) {
+            return;
+        }
+        match Ballast::of(&self.dir).resize(target) {
+            Ok(()) => {
+                (sample.free, sample.ballast) = ((free + held).saturating_sub(target), target);
+                if target < held.min(*wanted) && self.ballast_log.is_due(LOG_INTERVAL) {
+                    tracing::warn!(free, left = target, "the disk is full; releasing ballast");
+                }
+            }
+            Err(error) if self.ballast_log.is_due(LOG_INTERVAL) => {
+                tracing::warn!(%error, "cannot resize the ballast file; will retry");
+            }
+            Err(_) => {}
+        }
+    }
+
+    /// Releases ballast if another program has filled the disk since the last measurement. Cheap enough for every write.
+    pub(crate) fn check(&self) {
+        if !self.checks.is_due(CHECK_INTERVAL) {
+            return;
+        }
+        let Ok((_, free)) = volume(&self.dir) else { return };
+        if free < self.free_bytes() / 2 {
+            self.look();
+        }
+    }
+
+    /// The space to ask for a batch in its stored form. In a `keyed` topic on a nearly full disk this decompresses it.
+    pub(crate) fn cost_of(&self, batch: &[u8], keyed: bool) -> u64 {
+        cost::of_batch(batch, keyed, || self.ledger.lock().measured_room(Priority::Upkeep))
+    }
+
+    /// Takes `bytes` from the budget.
+    ///
+    /// # Errors
+    /// [`Shortage`]. A caller that gives up reports it to [`Disk::refuse`].
+    pub(crate) fn admit(&self, priority: Priority, bytes: u64) -> Result<Grant, Shortage> {
+        self.check();
+        let grant = || Grant { ledger: Arc::clone(&self.ledger), bytes };
+        if self.ledger.lock().take(priority, bytes) {
+            return Ok(grant());
+        }
+        let has_returns = self.ledger.lock().has_returns();
+        if has_returns
+            && self.retries.is_due(RETRY)
+            && let Some(mut wanted) = self.ballast_wanted.try_lock()
+        {
+            self.measure(&mut wanted);
+        }
+        let mut ledger = self.ledger.lock();
+        if ledger.take(priority, bytes) {
+            return Ok(grant());
+        }
+        ledger.denied_at = Some(Instant::now());
+        if bytes > ledger.measured_room(Priority::Cleaner) {
+            ledger.too_large_at = ledger.denied_at;
+        }
+        let (sample, since) = (ledger.sample, ledger.short_since);
+        Err(Shortage { sample, reserve: self.limits.reserve, needed: bytes, since })
+    }
+
+    /// As [`Disk::admit`], but waits up to `patience` for room.
+    ///
+    /// # Errors
+    /// The last [`Shortage`].
+    pub(crate) async fn admit_within(
+        &self,
+        priority: Priority,
+        bytes: u64,
+        patience: Duration,
+    ) -> Result<Grant, Shortage> {
+        let deadline = Instant::now() + patience;
+        loop {
+            match self.admit(priority, bytes) {
+                Err(_) if Instant::now() < deadline => tokio::time::sleep(RETRY).await,
+                result => return result,
             }
         }
     }
 
-    /// Whether `bytes` more may be taken in.
-    ///
-    /// # Errors
-    /// The reason, for the client.
-    pub(crate) fn admit(&self, bytes: usize) -> Result<(), String> {
-        let twice = i64::try_from(bytes).unwrap_or(i64::MAX / 2).saturating_mul(2);
-        if !self.is_short() && self.left.fetch_sub(twice, Ordering::Relaxed) > 0 {
-            return Ok(());
+    /// Admits a step of background work that writes up to `factor` times what it reads. Returns how much it may read, at most
+    /// `bytes_max`, or `None` if the work must pause.
+    pub(crate) async fn admit_step(
+        &self,
+        priority: Priority,
+        bytes_max: u64,
+        factor: u64,
+    ) -> Option<(Grant, u64)> {
+        let room = self.ledger.lock().measured_room(priority);
+        let bytes = (room / 4 / factor).max(STEP_BYTES_MIN).min(bytes_max);
+        // Waiting helps only if other grants are in the way.
+        let can_fit = room >= bytes * factor && !(priority == Priority::Records && self.is_short());
+        let patience = if can_fit { STEP_PATIENCE } else { Duration::ZERO };
+        let grant = self.admit_within(priority, bytes * factor, patience).await;
+        grant.ok().map(|grant| (grant, bytes))
+    }
+
+    /// Counts a refused write and logs it, at a limited rate. Returns the message for its sender.
+    pub(crate) fn refuse(&self, writer: impl Display, cause: impl Display) -> String {
+        let total = self.refused.fetch_add(1, Ordering::Relaxed) + 1;
+        if self.refusal_log.is_due(LOG_INTERVAL) {
+            tracing::warn!(%writer, %cause, total, "write refused for lack of disk space");
         }
-        self.refused.fetch_add(1, Ordering::Relaxed);
-        let reserve = self.reserve_bytes >> 20;
-        Err(format!("the broker's disk is nearly full: less than {reserve} MiB free"))
+        cause.to_string()
+    }
+
+    /// The bytes that a writer may use now.
+    pub(crate) fn room(&self, priority: Priority) -> u64 {
+        self.ledger.lock().room(priority)
+    }
+
+    /// The bytes that the next step of reclamation may write. Measures the disk.
+    pub(crate) fn reclaim_room(&self) -> u64 {
+        self.look();
+        let ledger = self.ledger.lock();
+        // Reclamation holds no grant, so it leaves half of what others may take meanwhile.
+        ledger.room(Priority::Upkeep) - ledger.room(Priority::Cleaner) / 2
     }
 
     /// Whether records are refused.
     pub(crate) fn is_short(&self) -> bool {
-        self.short.load(Ordering::Relaxed)
+        self.ledger.lock().short_since.is_some()
     }
 
-    /// Whether writes are refused, or soon will be.
+    /// Whether records are refused, or a write has just been too large for the room that is left.
+    pub(crate) fn is_refusing(&self) -> bool {
+        let ledger = self.ledger.lock();
+        ledger.short_since.is_some() || is_recent(ledger.too_large_at)
+    }
+
+    /// Whether writes are refused or delayed, or soon will be.
     pub(crate) fn is_pressed(&self) -> bool {
-        self.is_short() || self.free_bytes() / 3 < self.reserve_bytes / 2
-    }
-
-    /// The bytes that reclamation may write now.
-    pub(crate) fn reclaim_room(&self) -> u64 {
-        self.look();
-        self.free_bytes() / 2
+        let ledger = self.ledger.lock();
+        ledger.measured_room(Priority::Records) <= self.limits.reserve / 2
+            || is_recent(ledger.denied_at)
     }
 
     /// The size of the ballast file.
     pub(crate) fn ballast_bytes(&self) -> u64 {
-        self.dir.join("ballast").metadata().map_or(0, |file| file.len())
+        self.ledger.lock().sample.ballast
     }
 
     /// Writes refused since the start.
@@ -127,63 +319,32 @@ impl Disk {
         self.refused.load(Ordering::Relaxed)
     }
 
-    /// Bytes below which nothing is taken in.
+    /// Free bytes below which records are refused.
     pub(crate) fn reserve_bytes(&self) -> u64 {
-        self.reserve_bytes
+        self.limits.reserve
     }
 
     /// Bytes of the file system.
     pub(crate) fn total_bytes(&self) -> u64 {
-        self.total_bytes.load(Ordering::Relaxed)
+        self.ledger.lock().sample.total
     }
 
-    /// Bytes of it that were free at the last look.
+    /// Bytes of it that were free at the last measurement.
     pub(crate) fn free_bytes(&self) -> u64 {
-        self.free_bytes.load(Ordering::Relaxed)
+        self.ledger.lock().sample.free
     }
 
-    /// Looks from time to time until the node drains.
-    pub(crate) async fn watch(&self, draining: &CancellationToken) {
-        loop {
-            tokio::select! {
-                () = draining.cancelled() => return,
-                () = tokio::time::sleep(PERIOD) => self.look(),
+    /// Measures periodically until the node drains.
+    pub(crate) async fn watch(self: Arc<Self>, draining: CancellationToken) {
+        let watching = async {
+            loop {
+                tokio::time::sleep(PERIOD).await;
+                let disk = Arc::clone(&self);
+                if tokio::task::spawn_blocking(move || disk.look()).await.is_err() {
+                    return;
+                }
             }
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn what_is_let_in_between_two_looks_counts() {
-        let dir = tempfile::tempdir().unwrap();
-        let (_, free) = volume(dir.path()).unwrap();
-        let disk = Disk::new(dir.path().to_owned(), 0);
-        assert_eq!(disk.admit(1), Ok(()));
-        assert_eq!(disk.admit(usize::try_from(free).unwrap()), Ok(()), "there was room before it");
-        assert!(disk.admit(1).is_err());
-        disk.look();
-        assert_eq!(disk.admit(1), Ok(()));
-    }
-
-    #[test]
-    fn a_reserve_larger_than_the_disk_refuses_everything() {
-        let dir = tempfile::tempdir().unwrap();
-        let (total, _) = volume(dir.path()).unwrap();
-        let disk = Disk::new(dir.path().to_owned(), total + 1);
-        assert!(disk.is_short());
-        assert!(disk.admit(0).is_err());
-    }
-
-    #[test]
-    fn the_reserve_is_what_may_still_be_written_or_a_part_of_the_disk() {
-        let options = Options::default();
-        let least = options.unwritten_bytes_max();
-        assert_eq!(default_reserve(1 << 30, &options), least);
-        assert_eq!(default_reserve(40 << 30, &options), 2 << 30);
-        assert_eq!(default_reserve(40 << 40, &options), 5 << 30);
+        };
+        draining.run_until_cancelled(watching).await;
     }
 }

@@ -22,7 +22,7 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
-use crate::resources::disk::Disk;
+use crate::resources::disk::{Disk, Grant, Priority};
 
 const FILE_NAME: &str = "spill.tmp";
 const BLOCK_BYTES: usize = 64 << 10;
@@ -57,6 +57,8 @@ struct Blocks {
 pub(crate) struct Extent {
     file: Arc<SpillFile>,
     blocks: Vec<usize>,
+    /// Held to the end, because a slow client fills the blocks gradually.
+    _grant: Grant,
 }
 
 impl Spill {
@@ -70,12 +72,12 @@ impl Spill {
         disk: &Disk,
         bytes: usize,
     ) -> io::Result<Arc<Extent>> {
+        let grant = disk.admit(Priority::Records, bytes as u64);
+        let grant = grant.map_err(|cause| io::Error::other(disk.refuse("spill file", cause)))?;
         let file = self.open(dir).await?;
         let blocks = file.blocks.lock().take(bytes.div_ceil(BLOCK_BYTES));
         let blocks = blocks.ok_or_else(|| io::Error::other("the spill file is full"))?;
-        let extent = Extent { file, blocks };
-        disk.admit(bytes).map_err(io::Error::other)?;
-        Ok(Arc::new(extent))
+        Ok(Arc::new(Extent { file, blocks, _grant: grant }))
     }
 
     async fn open(&self, dir: &Path) -> io::Result<Arc<SpillFile>> {
@@ -197,6 +199,12 @@ impl Drop for Extent {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::resources::disk::Limits;
+
+    fn disk(dir: &Path, reserve: u64) -> Disk {
+        let limits = Limits::new(1 << 30, Some(reserve), &jangbu_engine::Options::default());
+        Disk::new(dir.to_owned(), limits, None)
+    }
 
     fn pattern(bytes: usize, seed: u8) -> Bytes {
         (0..251).cycle().map(|byte: u8| byte ^ seed).take(bytes).collect()
@@ -205,7 +213,7 @@ mod tests {
     #[tokio::test]
     async fn extents_keep_their_bytes_in_scattered_blocks_and_leave_no_file() {
         let dir = tempfile::tempdir().unwrap();
-        let (spill, disk) = (Spill::default(), Disk::new(dir.path().to_owned(), 0));
+        let (spill, disk) = (Spill::default(), disk(dir.path(), 0));
         let allocate = async |bytes| spill.allocate(dir.path(), &disk, bytes).await.unwrap();
         let (gap, kept) = (allocate(1).await, allocate(BLOCK_BYTES).await);
         kept.write(0, vec![pattern(BLOCK_BYTES, 1)]).await.unwrap();
@@ -226,7 +234,7 @@ mod tests {
     #[tokio::test]
     async fn the_file_is_bounded_and_leaves_the_disk_reserve_alone() {
         let dir = tempfile::tempdir().unwrap();
-        let (spill, full) = (Spill::default(), Disk::new(dir.path().to_owned(), 1 << 60));
+        let (spill, full) = (Spill::default(), disk(dir.path(), 1 << 60));
         assert!(spill.allocate(dir.path(), &full, 1).await.is_err());
         let mut blocks = Blocks::default();
         assert!(blocks.take(BLOCKS_MAX - 1).is_some());

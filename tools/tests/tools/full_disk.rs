@@ -3,6 +3,9 @@
 //! The node runs on a small tmpfs in a mount namespace of its own, which needs root or sudo. Only the mount is
 //! privileged: the node runs as the calling user.
 
+mod budget;
+mod site;
+
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io::{BufRead, BufReader};
 use std::os::unix::fs::MetadataExt;

@@ -38,13 +38,19 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// So many nodes, each started with these flags too.
     pub(crate) fn start(count: usize, flags: &[&str]) -> Self {
+        Self::start_in((0..count).map(|_| TempDir::new().unwrap()).collect(), flags)
+    }
+
+    /// One node in each of these data directories.
+    pub(crate) fn start_in(dirs: Vec<TempDir>, flags: &[&str]) -> Self {
+        let count = dirs.len();
         let addresses: Vec<String> =
             (0..2 * count).map(|_| free_addresses::<1>()[0].to_string()).collect();
         let entries = (1..).zip(&addresses[..count]).map(|(id, address)| format!("{id}@{address}"));
         let mut cluster = Self {
             list: entries.collect::<Vec<_>>().join(","),
             clients: addresses[count..].to_vec(),
-            dirs: (0..count).map(|_| TempDir::new().unwrap()).collect(),
+            dirs,
             flags: flags.iter().map(|flag| (*flag).to_owned()).collect(),
             nodes: (0..count).map(|_| None).collect(),
         };

@@ -15,6 +15,9 @@ use crate::replication::partition::Partition;
 const HORIZON_PAUSE_MS: i64 = 60_000;
 /// ... or this often in the time that they stay, when that is more.
 const HORIZON_PARTS: i64 = 16;
+/// On a full disk a log is cleaned from this many dirty bytes on, if they are also this part of its clean bytes.
+const URGENT_BYTES_MIN: u64 = 4 << 10;
+const URGENT_PARTS: u64 = 16;
 
 /// How dirty a replica is.
 #[derive(Debug)]
@@ -29,6 +32,8 @@ pub(crate) struct Dirt {
     pub(crate) seen: Pass,
     /// When it was cleaned last, if it was since the node's start.
     pub(crate) last_ms: Option<i64>,
+    /// It is due whatever its dirty ratio: the disk is full, or its last pass paused for lack of space.
+    pub(crate) is_urgent: bool,
 }
 
 /// The start of a cleaning pass.
@@ -58,6 +63,11 @@ pub(crate) fn ratio(cleanliness: &Cleanliness) -> f64 {
     if all == 0 { 0.0 } else { cleanliness.dirty_bytes as f64 / all as f64 }
 }
 
+/// Whether a pass, which reads the whole key index, is worth its cost on a full disk.
+pub(in crate::broker) fn may_free_space(cleanliness: &Cleanliness) -> bool {
+    cleanliness.dirty_bytes >= URGENT_BYTES_MIN.max(cleanliness.settled_bytes / URGENT_PARTS)
+}
+
 /// Whether a log is to be cleaned now.
 fn is_due(
     cleanliness: &Cleanliness,
@@ -79,7 +89,8 @@ fn is_due(
 pub(crate) fn due(mut all: Vec<Dirt>, is_left_out: impl Fn(PartitionId) -> bool) -> Vec<Dirt> {
     all.retain(|dirt| {
         !is_left_out(dirt.partition.id())
-            && is_due(&dirt.cleanliness, &dirt.settings, dirt.seen.now_ms, dirt.last_ms)
+            && (dirt.is_urgent
+                || is_due(&dirt.cleanliness, &dirt.settings, dirt.seen.now_ms, dirt.last_ms))
     });
     all.sort_by(|a, b| ratio(&b.cleanliness).total_cmp(&ratio(&a.cleanliness)));
     all

@@ -9,6 +9,7 @@
 //!
 //! Invariants:
 //! - Only records before the active segment (`uncleaned.rs`) and the last stable offset are cleaned, and none younger than the topic says.
+//! - Every step is admitted by the space budget. A full disk rolls the active segments.
 //! - The last record below the high watermark stays, even if it is a tombstone.
 //! - The last batch of each producer stays, if need be without records.
 //! - With `compact` alone nothing but `DeleteRecords` moves a log start; with `compact,delete` retention does as well.
@@ -30,9 +31,12 @@ use tokio::time::Instant;
 use self::pace::Work;
 use self::uncleaned::{Roll, UncleanedEnd};
 use crate::broker::state::choice::{self, Dirt, Pass, due};
+use crate::broker::topics::is_internal;
 use crate::broker::{Broker, now_ms};
 use crate::config::kafka::TopicSettings;
 use crate::replication::partition::{Error, Partition};
+use crate::resources::disk::Priority;
+use crate::resources::disk::cost::{CLEANING_FACTOR, INDEXING_FACTOR};
 
 /// What one step reads of a log, about, when nothing is appended meanwhile: the more, the fewer syncs are waited for, ...
 const STEP_BYTES: u64 = 16 << 20;
@@ -58,6 +62,12 @@ struct Candidate {
     partition: Arc<Partition>,
     settings: TopicSettings,
     roll: Roll,
+    is_internal: bool,
+}
+
+/// The priority of work on a topic. Coordinators depend on internal topics being cleaned on a full disk.
+fn priority(is_internal: bool, otherwise: Priority) -> Priority {
+    if is_internal { Priority::Upkeep } else { otherwise }
 }
 
 /// What the cleaner remembers of one replica between rounds.
@@ -66,6 +76,8 @@ struct Tracked {
     uncleaned: UncleanedEnd,
     /// Its last complete pass.
     pass: Option<Pass>,
+    /// Its current pass waits for disk space.
+    is_paused: bool,
 }
 
 /// One entry for each compacted replica on this node.
@@ -93,6 +105,7 @@ async fn run(broker: Arc<Broker>) {
             }
         }
         looked = now;
+        let backoff = if broker.disk.is_refusing() { backoff.min(LOOK) } else { backoff };
         if !early && last.is_some_and(|last: Instant| last.elapsed() < backoff) {
             continue;
         }
@@ -123,6 +136,7 @@ async fn round(broker: &Broker, tracking: &mut Tracking) {
             // Each partition once: what was appended meanwhile is the next round's.
             done.insert(id);
             match clean(broker, &next, tracking).await {
+                Ok(()) if tracking.get(&id).is_some_and(|tracked| tracked.is_paused) => {}
                 Ok(()) => broker.compaction.cleaned(id, now_ms()),
                 Err(error) => failed(broker, &next.name, id, &error),
             }
@@ -160,11 +174,11 @@ fn candidates(broker: &Broker) -> Vec<Candidate> {
     let topics: Vec<_> = broker.controller.image().topics().cloned().collect();
     let mut found = Vec::new();
     for topic in topics.into_iter().filter(|topic| topic.settings.keyed()) {
-        let roll = Roll::of(&topic);
+        let (roll, is_internal) = (Roll::of(&topic), is_internal(&topic.name));
         for (number, placed) in topic.partitions.iter().enumerate() {
             let Some(partition) = broker.replicas.get(placed.group) else { continue };
             let name = format!("{}-{number}", topic.name);
-            found.push(Candidate { name, partition, settings: topic.settings, roll });
+            found.push(Candidate { name, partition, settings: topic.settings, roll, is_internal });
         }
     }
     found
@@ -184,10 +198,15 @@ async fn build(broker: &Broker) {
         let mut step_bytes = SMALL_STEP_BYTES / BUILD_PARTS;
         loop {
             pace::wait_for_appends(&broker.engine).await;
+            let priority = priority(one.is_internal, Priority::Records);
+            let step = broker.disk.admit_step(priority, step_bytes, INDEXING_FACTOR).await;
+            let Some((grant, bytes)) = step else { break };
             let work = Work::begin(&broker.engine);
-            match one.partition.build_key_index(step_bytes).await {
+            let built = one.partition.build_key_index(bytes).await;
+            drop(grant);
+            match built {
                 Ok(false) => {
-                    let is_alone = work.rest(step_bytes, Duration::ZERO, || rate(broker)).await;
+                    let is_alone = work.rest(bytes, Duration::ZERO, || rate(broker)).await;
                     step_bytes = next_bytes(is_alone) / BUILD_PARTS;
                 }
                 Ok(true) => break,
@@ -209,8 +228,9 @@ async fn index_committed(broker: &Broker) {
         if one.partition.key_index() != KeyIndex::Ready || broker.compaction.waits(id) {
             continue;
         }
+        let priority = priority(one.is_internal, Priority::Cleaner);
         for _ in 0..INDEX_STEPS_MAX {
-            match one.partition.index_committed(SMALL_STEP_BYTES / BUILD_PARTS).await {
+            match one.partition.index_committed(priority, SMALL_STEP_BYTES / BUILD_PARTS).await {
                 Ok(true) => {
                     if !one.settings.compact {
                         broker.compaction.indexed(id);
@@ -242,7 +262,7 @@ async fn look(broker: &Broker, tracking: &mut Tracking) -> Vec<Dirt> {
             tracking.remove(&id);
             continue;
         }
-        match dirt(&one, tracking.entry(id).or_default(), broker.compaction.last_ms(id)).await {
+        match dirt(broker, &one, tracking.entry(id).or_default()).await {
             Ok(dirt) => found.push(dirt),
             Err(_) if broker.compaction.waits(id) => {}
             Err(error) => failed(broker, &one.name, id, &error),
@@ -252,15 +272,21 @@ async fn look(broker: &Broker, tracking: &mut Tracking) -> Vec<Dirt> {
 }
 
 /// How dirty one replica is before its uncleaned end.
-async fn dirt(one: &Candidate, tracked: &mut Tracked, last_ms: Option<i64>) -> Result<Dirt, Error> {
+async fn dirt(broker: &Broker, one: &Candidate, tracked: &mut Tracked) -> Result<Dirt, Error> {
     let (partition, settings) = (Arc::clone(&one.partition), one.settings);
     let seen = Pass { high_watermark: partition.bounds().high_watermark, now_ms: now_ms() };
     let Pass { high_watermark, now_ms } = seen;
+    let is_full = broker.disk.is_refusing();
+    if is_full {
+        tracked.uncleaned.roll_now(high_watermark);
+    }
     let end = tracked.uncleaned.start(&partition, one.roll, high_watermark, now_ms).await?;
     // Bounded by the last stable offset, and by how far committed transactions are indexed.
     let (until, cleanliness) = partition.dirt(end, settings.min_compaction_lag_ms, now_ms).await?;
     let cleanliness = choice::without_held_tombstone(cleanliness, tracked.pass, high_watermark);
-    Ok(Dirt { name: one.name.clone(), partition, settings, until, cleanliness, seen, last_ms })
+    let is_urgent = tracked.is_paused || (is_full && choice::may_free_space(&cleanliness));
+    let (name, last_ms) = (one.name.clone(), broker.compaction.last_ms(partition.id()));
+    Ok(Dirt { name, partition, settings, until, cleanliness, seen, last_ms, is_urgent })
 }
 
 /// Cleans one partition from end to end, up to where it was dirty when that began.
@@ -275,19 +301,24 @@ async fn clean(broker: &Broker, dirt: &Dirt, tracking: &mut Tracking) -> Result<
             broker.compaction.saw(&look(broker, tracking).await);
             reported = Instant::now();
         }
-        let settings = broker.controller.image().partition(id).map(|(topic, _)| topic.settings);
-        let Some(settings) = settings.filter(|settings| settings.compact) else { return Ok(()) };
+        let topic = broker.controller.image().partition(id).map(|(topic, _)| Arc::clone(topic));
+        let Some(topic) = topic.filter(|topic| topic.settings.compact) else { return Ok(()) };
         pace::wait_for_appends(&broker.engine).await;
+        let priority = priority(is_internal(&topic.name), Priority::Cleaner);
+        let admitted = broker.disk.admit_step(priority, step_bytes, CLEANING_FACTOR).await;
+        tracking.entry(id).or_default().is_paused = admitted.is_none();
+        let Some((grant, bytes_max)) = admitted else { return Ok(()) };
         let rules = CleanRules {
             until: dirt.until,
             now_ms: now_ms(),
-            delete_retention_ms: settings.delete_retention_ms,
+            delete_retention_ms: topic.settings.delete_retention_ms,
             kept: kept.clone(),
-            bytes_max: step_bytes,
+            bytes_max,
         };
         let work = Work::begin(&broker.engine);
         // Another replica is being sent what is settled: it goes on in a later round.
         let Some(step) = dirt.partition.clean_step(rules).await? else { return Ok(()) };
+        drop(grant);
         broker.compaction.stepped(&step);
         tracing::debug!(partition = dirt.name, ?step, took = ?work.took(), "compaction step completed");
         let bytes = step.read_bytes + step.index_bytes + step.written_bytes;

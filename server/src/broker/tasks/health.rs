@@ -16,6 +16,7 @@ mod elections;
 mod followers;
 mod in_sync;
 mod leaders;
+mod log_starts;
 mod moves;
 mod nodes;
 mod reports;
@@ -42,6 +43,7 @@ pub(crate) async fn run(broker: Arc<Broker>) {
             in_sync::run(&broker),
             damage::run(&broker),
             leaders::run(&broker),
+            log_starts::run(&broker),
             moves::run(&broker),
             slow_disk::run(&broker),
             stalls::run(&broker),

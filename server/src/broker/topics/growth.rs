@@ -40,6 +40,7 @@ pub(crate) async fn add_partitions(
     if validate_only {
         return Ok(());
     }
+    topics::check_space(broker, &topic.name, &partitions)?;
     let existing = u32::try_from(existing).unwrap_or(u32::MAX);
     let replication_factor = partitions.first().map_or(0, Vec::len);
     broker.controller.create_partitions(topic.id, existing, partitions).await?;

@@ -20,9 +20,12 @@ use super::{Error, StateMachine, tail};
 use crate::broker::error_codes::partition_code;
 use crate::replication::partition::{self, Appended, Appending};
 use crate::replication::producers::Refused;
+use crate::resources::disk::{Grant, Priority};
 
 /// `offsets.commit.timeout.ms`: how long a write may take.
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// How much of that it may wait for compaction to free disk space.
+const SPACE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Why a write did not succeed.
 #[derive(Debug, Clone, Copy)]
@@ -101,8 +104,8 @@ async fn propose<M: StateMachine>(
         let transaction = writes.first().and_then(|queued| queued.transaction);
         let producer = transaction.map(|write| (write.producer_id, write.producer_epoch));
         let batch = batch::encode(&pairs, producer, shard.now().wall_ms);
-        let header = match admit(shard, &batch) {
-            Ok(header) => header,
+        let (header, _grant) = match admit(shard, &batch).await {
+            Ok(admitted) => admitted,
             Err(error) => {
                 proposals.push(Proposal::Failed(Failure::Runtime(error)));
                 break;
@@ -132,13 +135,16 @@ fn pairs<M: StateMachine>(writes: &[Queued<M>]) -> Vec<&Pair> {
     writes.iter().flat_map(|queued| &queued.pairs).collect()
 }
 
-fn admit<M: StateMachine>(shard: &Shard<M>, batch: &[u8]) -> Result<Header, Error> {
+async fn admit<M: StateMachine>(shard: &Shard<M>, batch: &[u8]) -> Result<(Header, Grant), Error> {
     let header = Header::parse(batch).map_err(|_| Error::Unencodable)?;
-    if let Err(reason) = shard.broker.disk.admit(batch.len()) {
-        tracing::warn!(reason, topic = M::TOPIC.name, "coordinator write rejected");
-        return Err(Error::DiskFull);
+    let disk = &shard.broker.disk;
+    match disk.admit_within(Priority::Coordinator, disk.cost_of(batch, true), SPACE_TIMEOUT).await {
+        Ok(grant) => Ok((header, grant)),
+        Err(cause) => {
+            disk.refuse(M::TOPIC.name, cause);
+            Err(Error::DiskFull)
+        }
     }
-    Ok(header)
 }
 
 /// Waits until the batch of `writes` is committed and in the table.

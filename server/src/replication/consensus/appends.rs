@@ -19,13 +19,14 @@ use super::router::{Answers, Remote};
 use super::types::Types;
 use super::wire;
 use crate::replication::peer::{Reply, Response};
+use crate::resources::disk::Grant;
 
 /// Appends that wait for one replica.
 const WAITING_MAX: usize = 64;
 /// Appends in openraft's pipeline.
 const PIPELINE_MAX: usize = 64;
 
-type Append = (AppendEntriesRequest<Types>, Reply);
+type Append = (AppendEntriesRequest<Types>, Reply, Option<Grant>);
 
 /// The queue of one replica. Clones share it; its task ends with the last one.
 #[derive(Debug, Clone)]
@@ -42,10 +43,15 @@ impl Appends {
         Self { queue }
     }
 
-    /// Queues an append.
-    pub(super) fn put(&self, request: AppendEntriesRequest<Types>, reply: Reply) {
-        if let Err(error) = self.queue.try_send(Box::new((request, reply))) {
-            let (_, reply) = *error.into_inner();
+    /// Queues an append. Its `grant` is held until it is answered.
+    pub(super) fn put(
+        &self,
+        request: AppendEntriesRequest<Types>,
+        reply: Reply,
+        grant: Option<Grant>,
+    ) {
+        if let Err(error) = self.queue.try_send(Box::new((request, reply, grant))) {
+            let (_, reply, _) = *error.into_inner();
             reply.send(Err("the append queue of this replica is full; retry".to_owned()));
         }
     }
@@ -55,7 +61,7 @@ impl Appends {
 struct Pipeline {
     requests: mpsc::Sender<Box<AppendEntriesRequest<Types>>>,
     answers: Answers,
-    waiting: VecDeque<Reply>,
+    waiting: VecDeque<(Reply, Option<Grant>)>,
 }
 
 impl Pipeline {
@@ -66,9 +72,9 @@ impl Pipeline {
         Some(Self { requests, answers, waiting: VecDeque::new() })
     }
 
-    fn put(&mut self, (request, reply): Append) {
+    fn put(&mut self, (request, reply, grant): Append) {
         match self.requests.try_send(Box::new(request)) {
-            Ok(()) => self.waiting.push_back(reply),
+            Ok(()) => self.waiting.push_back((reply, grant)),
             Err(_) => reply.send(Err("the replica has stopped".to_owned())),
         }
     }
@@ -76,7 +82,7 @@ impl Pipeline {
     /// Hands an answer on; whether more can come.
     fn answered(&mut self, result: StreamAppendResult<Types>) -> bool {
         let goes_on = result.is_ok();
-        if let Some(reply) = self.waiting.pop_front() {
+        if let Some((reply, _)) = self.waiting.pop_front() {
             reply.send(Ok(Response::Appended(wire::to_appended(result))));
         }
         goes_on
@@ -85,7 +91,7 @@ impl Pipeline {
 
 impl Drop for Pipeline {
     fn drop(&mut self) {
-        for reply in self.waiting.drain(..) {
+        for (reply, _) in self.waiting.drain(..) {
             reply.send(Err("a preceding append was not accepted; retry".to_owned()));
         }
     }

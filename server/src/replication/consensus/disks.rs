@@ -30,6 +30,11 @@ impl Disks {
         self.0.get().is_some()
     }
 
+    /// Whether another node reports a full disk.
+    pub(super) fn is_full(&self, node: i32) -> bool {
+        self.0.get().is_some_and(|(_, peers)| peers.room(node).full_since.is_some())
+    }
+
     /// The latency of another node.
     pub(super) fn of(&self, node: i32) -> Duration {
         self.0.get().map_or(Duration::ZERO, |(_, peers)| peers.sync_latency(node).min(LATENCY_MAX))

@@ -48,6 +48,7 @@ use super::transfer::Transfers;
 use super::turns::Turns;
 use super::types::{Payload, Types};
 use super::{Applied, Clock, Error, Leadership, ReplicaId, StateMachine};
+use crate::resources::disk::Disk;
 
 /// So many batches go by a Raft instance until a group of one does without it.
 const BUSY: u32 = 16;
@@ -299,7 +300,13 @@ impl<M: StateMachine> Group<M> {
         self.switch.turns.begin_anew();
     }
 
+    /// The node's space budget, if it has one.
+    pub(crate) fn disk(&self) -> Option<&Disk> {
+        self.switch.network.router().disk()
+    }
+
     async fn write(&self, write: Payload) -> Result<Proposal, Error> {
+        self.switch.network.router().check_disk();
         loop {
             if self.is_asleep()
                 && let Some(applied) = self.replica.write_alone(&self.switch.turns, &write).await?

@@ -35,6 +35,7 @@ use super::beats::Beats;
 use super::disks::Disks;
 use super::flags::Flags;
 use super::router::Router;
+use super::space::{PAUSE_STEP, Refusals};
 use super::throttle::Throttle;
 use super::transfer::Source;
 use super::transport::Transport;
@@ -121,7 +122,8 @@ impl Ways {
     fn way(&self, target: u64, beats: bool) -> Way {
         let to = To { group: self.group, replica: ReplicaId(target) };
         let (network, source) = (self.network.clone(), Arc::clone(&self.source));
-        Way { network, to, from: self.replica, beats, source, flags: Arc::clone(&self.flags) }
+        let (flags, refusals) = (Arc::clone(&self.flags), Arc::default());
+        Way { network, to, from: self.replica, beats, source, flags, refusals }
     }
 }
 
@@ -147,6 +149,7 @@ pub(super) struct Way {
     beats: bool,
     source: Arc<dyn Source>,
     flags: Arc<Flags>,
+    refusals: Arc<Refusals>,
 }
 
 impl Way {
@@ -184,6 +187,13 @@ impl Way {
         }
     }
 
+    /// Takes the place of an append to a follower whose disk is full, without reading the log.
+    async fn pause(self) -> Result<StreamAppendResult<Types>, Refused> {
+        tokio::time::sleep(PAUSE_STEP).await;
+        let (node, reason) = (self.to.replica.broker(), "its disk is nearly full".to_owned());
+        Err(RPCError::Unreachable(Unreachable::new(&peer::Error::Refused { node, reason })))
+    }
+
     /// A request, once it may be sent.
     async fn in_turn(self, request: AppendEntriesRequest<Types>) -> AppendEntriesRequest<Types> {
         self.network.throttle.room(self.to.group, self.to.replica, payload_bytes(&request)).await;
@@ -217,7 +227,8 @@ impl Way {
         }
         let previous = request.prev_log_id;
         let last = request.entries.last().map(|entry| entry.log_id).or(previous);
-        let lone = self.beats && request.entries.is_empty();
+        let is_empty = request.entries.is_empty();
+        let lone = self.beats && is_empty;
         let (append, payloads) = wire::to_append(self.to, request, !self.flags.is_relaxed());
         let answer = if lone {
             self.network.beats.send(self.to.replica.broker(), append).await
@@ -228,6 +239,9 @@ impl Way {
                 _ => None,
             })
         };
+        if !is_empty {
+            self.refusals.note(&answer);
+        }
         let answer =
             answer.map_err(|error| self.refused(&error, RPCTypes::AppendEntries, timeout))?;
         read(answer, |appended| wire::appended(appended, previous, last))
@@ -283,7 +297,16 @@ impl RaftNetworkV2<Types> for Way {
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
         let (throttled, way) = (self.clone(), self.clone());
+        let retry_at = self.refusals.retry_at();
+        if retry_at.is_some_and(|at| tokio::time::Instant::now() < at)
+            && self.network.disks.is_full(self.to.replica.broker())
+        {
+            let paused: BoxStream<'s, _> = Box::pin(futures_util::stream::once(way.pause()));
+            return Box::pin(async move { Ok(paused) });
+        }
+        // After a refusal, one request finds out whether there is room.
         let answers = input
+            .take(if retry_at.is_some() { 1 } else { usize::MAX })
             .then(move |request| throttled.clone().in_turn(request))
             .map(move |request| way.clone().append_of_many(request))
             .buffered(APPENDS_MAX);

@@ -28,7 +28,7 @@ use super::router::{Answers, Remote};
 use super::staging::{self, Piece, StageAnswer, Staging};
 use super::state_machine::{Applier, check_snapshot};
 use super::transport::Transport;
-use super::types::{SnapshotMeta, Types, Vote};
+use super::types::{LogId, SnapshotMeta, Types, Vote};
 use super::{Leadership, ReplicaId, StateMachine};
 use super::{codec, divergence};
 
@@ -140,6 +140,12 @@ impl<M: StateMachine> Remote for Replica<M> {
         if self.contact.note(leader) {
             self.flags.follow_leader(self.applier.log(), strict);
         }
+    }
+
+    fn holds(&self, id: &LogId) -> bool {
+        let (log, id) = (self.applier.log(), codec::engine_log_id(id));
+        // Nearly every entry is beyond the end, which is cheaper to see.
+        log.state().last.is_some_and(|last| last.index >= id.index) && log::holds(log, id)
     }
 
     fn heartbeat(

@@ -12,10 +12,12 @@ use std::collections::HashMap;
 use std::fmt;
 use std::future::Future;
 use std::ptr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use futures_util::future::join_all;
+use jangbu_engine::PartitionId;
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::Fatal;
 use openraft::raft::{
@@ -27,11 +29,13 @@ use parking_lot::RwLock;
 use super::ReplicaId;
 use super::appends::Appends;
 use super::behind::GROUPS_MAX;
+use super::space::{self, ReplicaBudget};
 use super::staging::{Piece, StageAnswer};
-use super::types::{SnapshotMeta, Types, Vote};
+use super::types::{LogId, SnapshotMeta, Types, Vote};
 use super::wire;
 use crate::protocol::proto::peer as proto;
 use crate::replication::peer::{Incoming, Reply, Request, Response};
+use crate::resources::disk::{Disk, Grant};
 
 /// The answers of a replica to appends, in their order.
 pub(super) type Answers = BoxStream<'static, Result<StreamAppendResult<Types>, Fatal<Types>>>;
@@ -49,6 +53,9 @@ pub(super) trait Remote: fmt::Debug + Send + Sync {
 
     /// Notes that a leader's append has arrived, before it is queued. `strict` is the leader's durability.
     fn arrived(&self, leader: Vote, strict: bool);
+
+    /// Whether its log has this entry already.
+    fn holds(&self, id: &LogId) -> bool;
 
     /// Takes in a heartbeat.
     fn heartbeat(
@@ -97,9 +104,58 @@ struct Running {
 #[derive(Debug, Default)]
 pub(crate) struct Router {
     running: RwLock<HashMap<u32, Running>>,
+    space: OnceLock<(Arc<Disk>, Weak<dyn ReplicaBudget>)>,
 }
 
 impl Router {
+    /// Subjects the replicas to the node's space budget.
+    pub(crate) fn set_budget(&self, disk: Arc<Disk>, budget: Weak<impl ReplicaBudget + 'static>) {
+        // A node starts once.
+        let _ = self.space.set((disk, budget));
+    }
+
+    pub(super) fn disk(&self) -> Option<&Disk> {
+        self.space.get().map(|(disk, _)| &**disk)
+    }
+
+    /// See [`Disk::check`]; for writes that are never refused.
+    pub(super) fn check_disk(&self) {
+        if let Some(disk) = self.disk() {
+            disk.check();
+        }
+    }
+
+    fn admit(&self, group: u32, batches: &[&Bytes], committed: bool) -> Outcome<Option<Grant>> {
+        let budget = self.space.get().filter(|_| !batches.is_empty());
+        let budget = budget.and_then(|(_, budget)| budget.upgrade());
+        budget.map(|budget| budget.admit(PartitionId(group), batches, committed)).transpose()
+    }
+
+    /// Queues an append if there is space for it.
+    fn queue(&self, group: u32, to: Running, request: AppendEntriesRequest<Types>, reply: Reply) {
+        // A new leader sends entries that the replica has, to find out where their logs match.
+        let held = request.entries.iter().take_while(|entry| to.remote.holds(&entry.log_id));
+        let new = &request.entries[held.count()..];
+        let committed =
+            new.first().is_some_and(|first| Some(first.log_id) <= request.leader_commit);
+        let batches: Vec<_> = new.iter().filter_map(space::data_batch).collect();
+        match self.admit(group, &batches, committed) {
+            Ok(grant) => to.appends.put(request, reply, grant),
+            Err(why) => {
+                // The replica must still learn who leads, or it would start elections.
+                let beat = AppendEntriesRequest {
+                    vote: request.vote,
+                    prev_log_id: None,
+                    entries: Vec::new(),
+                    leader_commit: None,
+                };
+                tokio::spawn(
+                    async move { reply.send(to.remote.heartbeat(beat).await.and(Err(why))) },
+                );
+            }
+        }
+    }
+
     /// Lets a replica take requests.
     pub(super) fn insert<R: Remote + 'static>(
         &self,
@@ -137,6 +193,7 @@ impl Router {
     /// Answers Append, Heartbeats, Vote, PreVote, Stage, Snapshot, Transfer and Behind. Never waits.
     pub(crate) fn serve(&self, incoming: Incoming) {
         let Incoming { request, payloads, reply, .. } = incoming;
+        self.check_disk();
         match request {
             Request::Append(append) => self.append(append, payloads, reply),
             Request::Heartbeats(beats) => self.heartbeats(beats, reply),
@@ -151,13 +208,14 @@ impl Router {
     }
 
     fn append(&self, append: proto::Append, payloads: Vec<Bytes>, reply: Reply) {
-        let (found, strict) = (self.find(append.group, append.replica), append.strict);
+        let (group, strict) = (append.group, append.strict);
+        let found = self.find(group, append.replica);
         let understood = found
             .and_then(|running| wire::append(append, payloads).map(|request| (running, request)));
         match understood {
             Ok((running, request)) => {
                 running.remote.arrived(request.vote, strict);
-                running.appends.put(request, reply);
+                self.queue(group, running, request, reply);
             }
             Err(why) => reply.send(Err(why)),
         }
@@ -206,9 +264,11 @@ impl Router {
     }
 
     fn stage(&self, stage: proto::Stage, payloads: Vec<Bytes>, reply: Reply) {
-        let asked = self
-            .find(stage.group, stage.replica)
-            .and_then(|running| Ok(running.remote.stage(wire::piece(&stage, payloads)?)));
+        let asked = self.find(stage.group, stage.replica).and_then(|running| {
+            let piece = wire::piece(&stage, payloads)?;
+            let grant = self.admit(stage.group, &Vec::from_iter(&piece.batches), true)?;
+            Ok(running.remote.stage(piece).inspect(|_| drop(grant)).boxed())
+        });
         answer(asked, reply, |answer| Response::Staged(wire::to_staged(&answer)));
     }
 

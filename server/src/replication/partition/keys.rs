@@ -8,6 +8,8 @@ use bytes::Bytes;
 use jangbu_engine::{KeyIndex, KeyPage, KeyRecord, Offset, PartitionLog};
 
 use super::{Error, Partition};
+use crate::resources::disk::Priority;
+use crate::resources::disk::cost::INDEXING_FACTOR;
 
 /// Records looked at together on the way to a time.
 const PIECE_COUNT: usize = 256;
@@ -77,16 +79,35 @@ impl Partition {
     ///
     /// # Errors
     /// [`Error::Log`], [`Error::Stopped`].
-    pub(crate) async fn index_committed(&self, bytes_max: u64) -> Result<bool, Error> {
-        self.index_below(self.last_stable(), bytes_max).await
+    pub(crate) async fn index_committed(
+        &self,
+        priority: Priority,
+        bytes_max: u64,
+    ) -> Result<bool, Error> {
+        self.index_below(self.last_stable(), priority, bytes_max).await
     }
 
-    async fn index_below(&self, stable: Offset, bytes_max: u64) -> Result<bool, Error> {
+    async fn index_below(
+        &self,
+        stable: Offset,
+        priority: Priority,
+        bytes_max: u64,
+    ) -> Result<bool, Error> {
         let end = self.progress.transactional_end();
         let before = self.log.committed_indexed(stable, end);
         if before >= stable {
             return Ok(true);
         }
+        let (_grant, bytes_max) = match self.group.disk() {
+            Some(disk) => {
+                // Without space the index is incomplete, as it is while it is built.
+                let step = disk.admit_step(priority, bytes_max, INDEXING_FACTOR).await;
+                let (grant, bytes) =
+                    step.ok_or(Error::Log(jangbu_engine::Error::NotKeyed(self.id)))?;
+                (Some(grant), bytes)
+            }
+            None => (None, bytes_max),
+        };
         let cursor = self.on_disk(move |log| log.index_committed(stable, end, bytes_max)).await?;
         Ok(cursor >= stable || cursor <= before)
     }
@@ -94,7 +115,7 @@ impl Partition {
     /// Where to look for records below `wanted`, once every transaction that was committed before the call is indexed.
     async fn below(&self, wanted: Offset) -> Result<Below, Error> {
         let stable = self.last_stable();
-        while !self.index_below(stable, INDEX_STEP_BYTES).await? {}
+        while !self.index_below(stable, Priority::Cleaner, INDEX_STEP_BYTES).await? {}
         Ok(Below::of(wanted, self.indexed()))
     }
 

@@ -24,6 +24,7 @@ use super::connect::{Connection, Failure, connect};
 use super::frame::{self, Reader};
 use super::handshake::{self, Other};
 use super::link::Link;
+use super::room::Room;
 use super::{Error, Lane, NO_NODE, Request, Response, writer};
 use crate::protocol::proto::peer::Ping;
 use crate::security::stream::ReadHalf;
@@ -50,6 +51,7 @@ pub(super) struct Peer {
     pub(super) lookups: Semaphore,
     /// From its last ping response.
     pub(super) sync_latency: Mutex<Duration>,
+    pub(super) room: Mutex<Room>,
     /// Ends the tasks of the lanes.
     pub(super) stop: CancellationToken,
     /// When it was last heard of; at first, since when it is looked for.
@@ -70,6 +72,7 @@ impl Peer {
             relay_wanted: CancellationToken::new(),
             lookups: Semaphore::new(LOOKUPS_MAX),
             sync_latency: Mutex::default(),
+            room: Mutex::default(),
             stop: CancellationToken::new(),
             heard: Mutex::new(Instant::now()),
             causes: Mutex::default(),
@@ -308,6 +311,7 @@ impl Keeper {
             }
             if let Ok(Ok(Response::Pong(pong))) = answered {
                 *self.peer.sync_latency.lock() = Duration::from_millis(pong.sync_ms.into());
+                self.peer.room.lock().report(pong.room_bytes);
                 self.core.told(&self.peer, pong.steps_back);
             }
         }

@@ -291,7 +291,8 @@ impl Host {
                 let steps_back = self.service.steps_back();
                 let sync_ms =
                     self.service.sync_latency().as_millis().try_into().unwrap_or(u32::MAX);
-                reply.send(Ok(Response::Pong(Pong { steps_back, sync_ms })));
+                let room_bytes = self.service.room_bytes();
+                reply.send(Ok(Response::Pong(Pong { steps_back, sync_ms, room_bytes })));
             }
             Request::Locate(_) if terms == Terms::Everything => {
                 reply.send(Ok(Response::Located(Located { addresses: self.peers.addresses() })));

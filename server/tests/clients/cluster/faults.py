@@ -204,20 +204,23 @@ class Faults(Moves):
             raise Failed(f"node {node.number} ended although its disk had room")
 
     def full(self):
-        """A disk has no room at all: its node ends, the others go on, and it comes back when there is room."""
+        """A disk has no room at all: the others go on. Its node survives on its ballast, unless a write was under way."""
         node = self.cluster.on_disk
         self.cluster.disk.fill()
         try:
-            wait_for(lambda: self.flooded(node), 60, "a node whose disk is full ends")
+            self.flood(node)
             goes_on(self.writers)
         finally:
             self.cluster.disk.make_room()
         if node.process.returncode == 0:
             raise Failed("a node whose disk was full ended with 0")
+        if node.runs():
+            # It may still be about to exit.
+            node.kill()
         node.start(self.cluster.list)
 
-    def flooded(self, node):
-        """Writes some MB that this node must keep a copy of, into what it has reserved of its disk; whether it has ended."""
+    def flood(self, node):
+        """Writes some MB that this node must keep a copy of."""
         led = [(p.id, p.leader) for p in self.cluster.partitions(self.witnessed) if p.leader not in (-1, node.number)]
         for partition, leader in led:
             try:
@@ -226,8 +229,7 @@ class Faults(Moves):
                     connection.produce(self.witnessed, partition, b"%012d" % next(Witness.values) + random.randbytes(900_000))
                 connection.close()
             except OSError:
-                pass  # It tries again.
-        return not node.runs()
+                pass  # The writers show whether the others go on.
 
     def wiped(self):
         """A node comes back without its data: it must not take part, and say why; the others go on."""

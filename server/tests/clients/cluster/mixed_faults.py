@@ -119,7 +119,7 @@ class Round:
         self.undo.callback(self.victim.device.delay_syncs, 0)
 
     def full(self) -> None:
-        """Fills the disk, and writes until the node has used its preallocated space and exits."""
+        """Fills the disk, and may send the node more than its ballast holds."""
         leader, device = self.rig.others(self.victim)[0], self.victim.device
         self.rig.create_topic(FLOOD[0], [leader], {"retention.ms": "1000"})
         replicas.move_leaders(self.rig, {FLOOD: leader})

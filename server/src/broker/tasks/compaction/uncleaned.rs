@@ -72,6 +72,12 @@ impl UncleanedEnd {
         Ok(self.segment.start().max(aged).min(high_watermark))
     }
 
+    /// Makes everything below `high_watermark` cleanable. The active segment can be larger than a small disk.
+    pub(super) fn roll_now(&mut self, high_watermark: Offset) {
+        self.samples.clear();
+        self.aged = high_watermark;
+    }
+
     /// Samples the high watermark; returns the offset below which everything was committed at least `roll_ms` ago.
     fn age(&mut self, high_watermark: Offset, roll_ms: i64, now_ms: i64) -> Offset {
         let age_ms = |at_ms: i64| now_ms.saturating_sub(at_ms);

@@ -13,6 +13,7 @@ use openraft::raft::SnapshotResponse;
 
 use super::{Refused, Way, read};
 use crate::protocol::proto::peer as proto;
+use crate::replication::consensus::space::PAUSE_MAX;
 use crate::replication::consensus::staging::{Piece, StageAnswer};
 use crate::replication::consensus::state_machine::next_offset;
 use crate::replication::consensus::transfer::{self, ATTEMPTS, PAUSE, PIECE_TIMEOUT};
@@ -38,7 +39,14 @@ impl Way {
         let staged = self.source.start() < next_offset;
         let _held = if staged {
             let held = self.source.hold().await;
-            let answer = self.bring(&vote, &snapshot, next_offset).await?;
+            let answer = match self.bring(&vote, &snapshot, next_offset).await {
+                Ok(answer) => answer,
+                Err(error) => {
+                    drop(held);
+                    self.wait_for_room().await;
+                    return Err(error);
+                }
+            };
             if answer.vote > vote {
                 return Ok(SnapshotResponse::new(answer.vote));
             }
@@ -51,6 +59,13 @@ impl Way {
         match self.control(RPCTypes::InstallSnapshot, request, timeout).await? {
             Response::Installed(installed) => read(Some(installed), wire::installed),
             _ => read(None, wire::installed),
+        }
+    }
+
+    /// Delays the next attempt if the replica has refused a piece for lack of space: a transfer begins anew each time.
+    async fn wait_for_room(&self) {
+        if self.refusals.retry_at().is_some() {
+            tokio::time::sleep(PAUSE_MAX).await;
         }
     }
 
@@ -117,6 +132,8 @@ impl Way {
 
     async fn call_with(&self, piece: &Piece) -> Result<Response, peer::Error> {
         let request = Request::Stage(wire::to_stage(self.to, piece));
-        self.call(Lane::Append, request, piece.batches.clone(), PIECE_TIMEOUT).await
+        let result = self.call(Lane::Append, request, piece.batches.clone(), PIECE_TIMEOUT).await;
+        self.refusals.note(&result);
+        result
     }
 }

@@ -1,0 +1,154 @@
+//! The last measurement of the disk, and the space granted since. Takes the time as an argument and does no I/O.
+//!
+//! Invariant: a grant counts until a measurement that began at least [`HANDOFF`] after it was returned. By then its bytes are
+//! in the engine's pending bytes or on the disk.
+
+use std::time::{Duration, Instant};
+
+use super::limits::{Limits, Priority};
+
+/// The time that a proposed batch is given to pass from Raft's queue to the engine's.
+const HANDOFF: Duration = Duration::from_millis(50);
+
+/// One measurement, in bytes.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Sample {
+    pub(super) total: u64,
+    pub(super) free: u64,
+    /// What the engine may still write of what it has accepted.
+    pub(super) pending: u64,
+    pub(super) ballast: u64,
+}
+
+/// The state of the space budget.
+#[derive(Debug)]
+pub(super) struct Ledger {
+    limits: Limits,
+    pub(super) sample: Sample,
+    /// Since when records are refused.
+    pub(super) short_since: Option<Instant>,
+    /// When a writer last found no room.
+    pub(super) denied_at: Option<Instant>,
+    /// When that was not because of other grants.
+    pub(super) too_large_at: Option<Instant>,
+    /// Granted bytes that the sample may not include.
+    granted: u64,
+    /// Those of them that were returned after `aging_since`, and before it.
+    returned: u64,
+    aging: u64,
+    aging_since: Instant,
+}
+
+impl Ledger {
+    pub(super) fn new(limits: Limits, now: Instant) -> Self {
+        Self {
+            limits,
+            sample: Sample::default(),
+            short_since: None,
+            denied_at: None,
+            too_large_at: None,
+            granted: 0,
+            returned: 0,
+            aging: 0,
+            aging_since: now,
+        }
+    }
+
+    /// Takes in a measurement made between `begun` and `now`.
+    pub(super) fn measured(&mut self, sample: Sample, begun: Instant, now: Instant) {
+        self.sample = sample;
+        if begun >= self.aging_since + HANDOFF {
+            self.granted -= self.aging;
+            (self.aging, self.aging_since) = (std::mem::take(&mut self.returned), now);
+        }
+        // Writes resume a little above the reserve, so that leadership does not flap.
+        let more = self.short_since.map_or(0, |_| self.limits.reserve / 8);
+        let is_short = self.measured_room(Priority::Records) <= more;
+        self.short_since = is_short.then(|| self.short_since.unwrap_or(now));
+    }
+
+    /// What a writer could use if nothing had been granted since the measurement.
+    pub(super) fn measured_room(&self, priority: Priority) -> u64 {
+        let Sample { free, pending, ballast, .. } = self.sample;
+        let reserve = if priority == Priority::Records { self.limits.reserve } else { 0 };
+        let floor = self.limits.floor(priority, ballast).saturating_add(pending);
+        free.saturating_sub(floor.max(reserve))
+    }
+
+    /// What a writer may use now.
+    pub(super) fn room(&self, priority: Priority) -> u64 {
+        if priority == Priority::Records && self.short_since.is_some() {
+            return 0;
+        }
+        self.measured_room(priority).saturating_sub(self.granted)
+    }
+
+    /// Whether a new measurement could find more room without anything being freed.
+    pub(super) fn has_returns(&self) -> bool {
+        self.returned + self.aging > 0
+    }
+
+    /// Grants `bytes` if they fit. The last batch may cross the reserve: otherwise the node would refuse large batches without
+    /// ever counting as full.
+    pub(super) fn take(&mut self, priority: Priority, bytes: u64) -> bool {
+        let bound = if priority == Priority::Records { Priority::Cleaner } else { priority };
+        let fits = self.room(priority) > 0 && bytes <= self.room(bound);
+        if fits {
+            self.granted += bytes;
+        }
+        fits
+    }
+
+    /// Ends a grant.
+    pub(super) fn give_back(&mut self, bytes: u64) {
+        self.returned += bytes;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use jangbu_engine::Options;
+
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    fn ledger() -> Ledger {
+        let options = Options::default().fit(64 * MIB);
+        Ledger::new(Limits::new(64 * MIB, Some(16 * MIB), &options), Instant::now())
+    }
+
+    fn measure(ledger: &mut Ledger, free_mib: u64, pending_mib: u64) {
+        let (free, pending) = (free_mib * MIB, pending_mib * MIB);
+        let now = ledger.aging_since + HANDOFF;
+        ledger.measured(Sample { total: 64 * MIB, free, pending, ballast: 4 * MIB }, now, now);
+    }
+
+    #[test]
+    fn a_grant_counts_until_a_measurement_includes_it() {
+        let mut ledger = ledger();
+        measure(&mut ledger, 20, 0);
+        assert!(!ledger.take(Priority::Records, 18 * MIB), "reclamation keeps its share");
+        assert!(ledger.take(Priority::Records, 5 * MIB));
+        (0..3).for_each(|_| measure(&mut ledger, 20, 0));
+        assert!(!ledger.take(Priority::Records, 1));
+        ledger.give_back(5 * MIB);
+        measure(&mut ledger, 20, 0);
+        assert!(!ledger.take(Priority::Records, 1), "it may still be in Raft's queue");
+        measure(&mut ledger, 20, 0);
+        assert!(ledger.take(Priority::Records, 1));
+    }
+
+    #[test]
+    fn pending_writes_stop_records_before_coordinators_and_writes_resume_above_the_reserve() {
+        let mut ledger = ledger();
+        measure(&mut ledger, 30, 27);
+        assert!(!ledger.take(Priority::Records, 1));
+        assert!(!ledger.take(Priority::Cleaner, 1));
+        assert!(ledger.take(Priority::Coordinator, 1));
+        measure(&mut ledger, 17, 0);
+        assert!(ledger.short_since.is_some());
+        measure(&mut ledger, 19, 0);
+        assert!(ledger.take(Priority::Records, 1));
+    }
+}

@@ -1,0 +1,102 @@
+//! A cluster whose nodes each have a small tmpfs that outlives their process.
+
+use std::fs::{self, OpenOptions};
+use std::io::{self, BufRead, BufReader};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use jangbu_client::{Client, Config};
+use tempfile::TempDir;
+
+use crate::nodes::Cluster;
+
+pub(super) const PATIENCE: Duration = Duration::from_secs(90);
+
+/// A tmpfs in the mount namespace of a process that lives as long as its standard input.
+pub(super) struct Volume {
+    holder: Child,
+    root: PathBuf,
+}
+
+impl Volume {
+    fn mount(point: &Path, mib: usize) -> Self {
+        let script = "mount -t tmpfs -o size=\"$1\"m tmpfs \"$2\" && \
+                      exec setpriv --reuid \"$3\" --regid \"$4\" --clear-groups sh -c 'echo $$; read line'";
+        let user = point.metadata().unwrap();
+        let mut holder = Command::new("env")
+            .args(if user.uid() == 0 { &[][..] } else { &["sudo", "-n"] })
+            .args(["unshare", "--mount", "--propagation", "private", "sh", "-c", script, "sh"])
+            .arg(mib.to_string())
+            .arg(point)
+            .args([user.uid().to_string(), user.gid().to_string()])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let pid = BufReader::new(holder.stdout.take().unwrap()).lines().next();
+        let pid = pid.expect("mounting a tmpfs needs root, or sudo without a prompt").unwrap();
+        Self { holder, root: format!("/proc/{pid}/root{}", point.display()).into() }
+    }
+
+    /// Takes all free space but `left_mib`, as another program would.
+    pub(super) fn occupy(&self, left_mib: u64) {
+        let path = self.root.join("other");
+        let mut file = OpenOptions::new().append(true).create(true).open(path).unwrap();
+        let stat = Command::new("stat").args(["-f", "-c", "%a %S"]).arg(&self.root).output();
+        let stat = String::from_utf8(stat.unwrap().stdout).unwrap();
+        let free: u64 = stat.split_whitespace().map(|n| n.parse::<u64>().unwrap()).product();
+        let mut zeros = io::Read::take(io::repeat(0), free - (left_mib << 20));
+        if let Err(error) = io::copy(&mut zeros, &mut file) {
+            assert_eq!(error.kind(), io::ErrorKind::StorageFull);
+        }
+    }
+
+    pub(super) fn vacate(&self) {
+        fs::remove_file(self.root.join("other")).unwrap();
+    }
+
+    pub(super) fn ballast_bytes(&self) -> u64 {
+        let entries = fs::read_dir(&self.root).unwrap().map(|entry| entry.unwrap().path());
+        let files = entries.filter_map(|dir| dir.join("ballast").metadata().ok());
+        files.map(|file| file.blocks() * 512).sum()
+    }
+}
+
+impl Drop for Volume {
+    fn drop(&mut self) {
+        // Closes its standard input first.
+        let _ = self.holder.wait();
+    }
+}
+
+pub(super) struct Site {
+    pub(super) cluster: Cluster,
+    pub(super) volumes: Vec<Volume>,
+    _home: TempDir,
+}
+
+impl Site {
+    /// One node for each disk size, in MiB.
+    pub(super) fn start(disks: &[usize], flags: &[&str]) -> Self {
+        let home = TempDir::new().unwrap();
+        let volumes: Vec<_> = disks.iter().map(|mib| Volume::mount(home.path(), *mib)).collect();
+        let dirs = volumes.iter().map(|volume| TempDir::new_in(&volume.root).unwrap()).collect();
+        Self { cluster: Cluster::start_in(dirs, flags), volumes, _home: home }
+    }
+
+    pub(super) async fn client(&self) -> Client {
+        Client::connect(Config::for_brokers(&self.cluster.brokers())).await.unwrap()
+    }
+}
+
+/// Waits until `holds` is true.
+pub(super) async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
+    let waiting = async {
+        while !holds().await {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, waiting).await.expect(what);
+}
