@@ -40,7 +40,7 @@ use crate::broker::fetch_sessions::FetchSessions;
 use crate::broker::replicas::Replicas;
 use crate::broker::state::scrub::Scrub;
 use crate::broker::state::{BehindHere, LostNodes, Report, Stalled};
-use crate::config::Config;
+use crate::config::{Config, StorageConfig};
 use crate::controller::{self, Controller, Topic, TopicPartition};
 use crate::replication::consensus::{ReplicaId, Throttle};
 use crate::replication::partition::{Partition, epoch_of};
@@ -63,6 +63,7 @@ pub(crate) struct Broker {
     /// This node's id.
     pub(crate) node: i32,
     pub(crate) config: Config,
+    pub(crate) storage: StorageConfig,
     pub(crate) security: Arc<Security>,
     /// One for each Kafka listener.
     pub(crate) views: Vec<ListenerView>,

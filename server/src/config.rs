@@ -3,7 +3,7 @@
 //! Precedence is the caller's (`tools`): flag, environment, file, default.
 //!
 //! Beside it in this layer: Kafka's topic, broker and group configs (`config/kafka.rs`), the memory budget (`config/memory.rs`),
-//! listeners and security (`config/security.rs`), the HTTP API (`config/http.rs`).
+//! listeners and security (`config/security.rs`), the HTTP API (`config/http.rs`), erasure (`config/storage.rs`).
 
 mod cgroup;
 mod cluster;
@@ -11,6 +11,8 @@ pub mod http;
 pub mod kafka;
 pub(crate) mod memory;
 pub mod security;
+mod settings;
+mod storage;
 mod units;
 
 use std::net::SocketAddr;
@@ -19,6 +21,8 @@ use std::path::PathBuf;
 use serde::Deserialize;
 
 pub(crate) use cluster::{Role, parse_nodes, voter_count, write_nodes};
+pub use settings::Settings;
+pub use storage::StorageConfig;
 pub use units::{parse_bytes, parse_duration_ms};
 
 /// A topic may not have more partitions than this on one node: each is a Raft group.
@@ -216,7 +220,7 @@ impl Config {
     /// The least memory a node runs with.
     pub const MEMORY_MIN: usize = 32 << 20;
 
-    /// Reads a configuration file's text. [`security::from_toml`] also takes listeners and security settings.
+    /// Reads a configuration file's text. [`Settings::from_toml`] also takes the keys of the other settings.
     ///
     /// # Errors
     /// [`Error::UnknownKey`], [`Error::Syntax`].

@@ -13,10 +13,10 @@ mod replication;
 mod resources;
 mod security;
 
-pub use config::Config;
 pub use config::http::HttpConfig;
 pub use config::kafka as configs;
 pub use config::security::SecurityConfig;
+pub use config::{Config, Settings, StorageConfig};
 pub use controller::topic_names;
 pub use node::{BoundListener, DRAIN_TIMEOUT, Error, HAND_OVER_TIMEOUT, Node, recover};
 pub use protocol::bytes_in_json;

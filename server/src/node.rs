@@ -35,9 +35,9 @@ use crate::broker::Broker;
 use crate::broker::fetch_sessions::{FetchSessions, Limits};
 use crate::broker::replicas::Replicas;
 use crate::broker::tasks::{compaction, health, housekeeping, idle, scrub};
-use crate::config::Config;
 use crate::config::http::HttpConfig;
 use crate::config::security::{Protocol, SecurityConfig};
+use crate::config::{Config, Settings, StorageConfig};
 use crate::controller::Controller;
 use crate::coordinator::Coordinators;
 use crate::resources::admission::Admission;
@@ -137,12 +137,26 @@ impl Node {
         http: HttpConfig,
         stop: impl Future<Output = ()> + Send,
     ) -> Result<Option<Self>, Error> {
+        let settings = Settings { node: config, security, http, ..Settings::default() };
+        Self::start_with_settings(settings, stop).await
+    }
+
+    /// Like [`Node::start_until`], with every setting. Pass [`std::future::pending`] as `stop` to wait indefinitely.
+    ///
+    /// # Errors
+    /// As for [`Node::start_with_http`].
+    pub async fn start_with_settings(
+        settings: Settings,
+        stop: impl Future<Output = ()> + Send,
+    ) -> Result<Option<Self>, Error> {
+        let Settings { node: config, security, http, storage } = settings;
         config.validate()?;
+        storage.validate()?;
         http.validate().map_err(Error::Start)?;
         crate::broker::topics::factor::log_config_warning(&config);
         let (opened, ports) = Opened::open(config, security, http).await?;
         let started = tokio::select! {
-            started = Self::serve(&opened, ports) => started.map(Some),
+            started = Self::serve(&opened, ports, storage) => started.map(Some),
             () = stop => Ok(None),
             () = opened.failed.cancelled() => {
                 let disk = || Error::Start("disk failure; see the log for details".to_owned());
@@ -155,7 +169,7 @@ impl Node {
         started
     }
 
-    async fn serve(opened: &Opened, ports: Ports) -> Result<Self, Error> {
+    async fn serve(opened: &Opened, ports: Ports, storage: StorageConfig) -> Result<Self, Error> {
         let kafka = listen_while_starting(opened, ports.kafka);
         let controller = fence::guard(opened, opened.take_part()).await?;
         let metrics = Arc::new(Metrics::new(APIS.iter().map(|api| api.key)));
@@ -180,6 +194,7 @@ impl Node {
             telemetry: Default::default(),
             watermarks: Default::default(),
             config: opened.config.clone(),
+            storage,
             security: Arc::clone(opened.status.security()),
             views: opened.views.clone(),
             engine: opened.engine.clone(),

@@ -9,10 +9,9 @@ mod security;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use jangbu_server::config::http::from_toml;
 use jangbu_server::config::security::split_list;
 use jangbu_server::{
-    BoundListener, Config, DRAIN_TIMEOUT, HAND_OVER_TIMEOUT, HttpConfig, Node, SecurityConfig,
+    BoundListener, Config, DRAIN_TIMEOUT, HAND_OVER_TIMEOUT, HttpConfig, Node, Settings,
 };
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
@@ -28,7 +27,8 @@ const STOP_TIMEOUT: Duration =
 
 /// Runs a node until SIGTERM, SIGINT or a fatal error.
 pub(crate) async fn run(args: &ServeArgs, json: bool) -> anyhow::Result<()> {
-    let (config, security, http) = configure(args)?;
+    let settings = configure(args)?;
+    let Settings { node: config, security, http, .. } = &settings;
     let has_console = http.has_console();
     let http_scheme = if security.http_tls { "https" } else { "http" };
     let data = std::path::absolute(&config.data).unwrap_or_else(|_| config.data.clone());
@@ -44,7 +44,7 @@ pub(crate) async fn run(args: &ServeArgs, json: bool) -> anyhow::Result<()> {
             _ = interrupt.recv() => tracing::info!("received SIGINT; shutting down"),
         }
     };
-    let Some(node) = Node::start_with_http_until(config, security, http, signalled()).await? else {
+    let Some(node) = Node::start_with_settings(settings, signalled()).await? else {
         return Ok(());
     };
     checksums::warn_if_slow(&data);
@@ -76,15 +76,16 @@ fn return_memory_when_idle() {
 }
 
 /// Flag over environment (both by clap) over file over default.
-fn configure(args: &ServeArgs) -> anyhow::Result<(Config, SecurityConfig, HttpConfig)> {
-    let (mut config, mut security, mut http) = match &args.config {
-        None => Default::default(),
+fn configure(args: &ServeArgs) -> anyhow::Result<Settings> {
+    let mut settings = match &args.config {
+        None => Settings::default(),
         Some(file) => {
             let text = std::fs::read_to_string(file)
                 .with_context(|| format!("cannot read {}", file.display()))?;
-            from_toml(&text).with_context(|| format!("in {}", file.display()))?
+            Settings::from_toml(&text).with_context(|| format!("in {}", file.display()))?
         }
     };
+    let Settings { node: config, security, http, storage, .. } = &mut settings;
     if let Some(data) = &args.data {
         config.data.clone_from(data);
     }
@@ -94,7 +95,7 @@ fn configure(args: &ServeArgs) -> anyhow::Result<(Config, SecurityConfig, HttpCo
     if args.memory.is_some() {
         config.memory = args.memory;
     }
-    configure_cluster(&mut config, args);
+    configure_cluster(config, args);
     if args.disk_reserve.is_some() {
         config.disk_reserve_bytes = args.disk_reserve.and_then(|bytes| u64::try_from(bytes).ok());
     }
@@ -104,9 +105,10 @@ fn configure(args: &ServeArgs) -> anyhow::Result<(Config, SecurityConfig, HttpCo
         config.catch_up_rate_bytes = rate;
     }
     config.accept_loss = args.accept_loss;
-    security::configure(&mut security, args)?;
-    configure_http(&mut http, args);
-    Ok((config, security, http))
+    security::configure(security, args)?;
+    configure_http(http, args);
+    storage.erase_deadline_ms = args.erase_deadline.unwrap_or(storage.erase_deadline_ms);
+    Ok(settings)
 }
 
 fn configure_http(http: &mut HttpConfig, args: &ServeArgs) {
@@ -229,7 +231,7 @@ fn client_flags(listener: &BoundListener) -> String {
 mod tests {
     use clap::Parser;
 
-    use super::{STOP_TIMEOUT, configure};
+    use super::{STOP_TIMEOUT, Settings, configure};
     use crate::cli::{Cli, Command};
 
     #[test]
@@ -249,7 +251,7 @@ mod tests {
         let path = file.path().to_str().unwrap();
         let cli = Cli::parse_from(["jangbu", "serve", "--config", path, "--http", "127.0.0.1:3"]);
         let Command::Serve(args) = cli.command else { panic!("serve was asked for") };
-        let (config, security, _) = configure(&args).unwrap();
+        let Settings { node: config, security, .. } = configure(&args).unwrap();
         assert_eq!(security.listen, ["127.0.0.1:1"]);
         assert_eq!(config.http.port(), 3);
         assert_eq!(config.data, std::path::Path::new("./jangbu-data"));
@@ -267,7 +269,7 @@ mod tests {
         let Command::Serve(args) = Cli::parse_from(line.split(' ')).command else {
             panic!("{line}");
         };
-        let (.., http) = configure(&args).unwrap();
+        let Settings { http, .. } = configure(&args).unwrap();
         assert!(http.has_console() && http.console_read_only);
         assert_eq!(http.http_allowed_hosts, ["b", "*.c"]);
     }
@@ -285,7 +287,7 @@ mod tests {
         let Command::Serve(args) = Cli::parse_from(line.split(' ')).command else {
             panic!("{line}");
         };
-        let (_, security, _) = configure(&args).unwrap();
+        let Settings { security, .. } = configure(&args).unwrap();
         assert_eq!(security.listen, [":2", "SSL://:3", "A://:4"]);
         assert_eq!(security.super_users, ["User:CN=a,O=b", "User:c"]);
         assert_eq!((security.authorize, security.http_tls), (false, true));

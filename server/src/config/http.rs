@@ -9,7 +9,8 @@ use serde::Deserialize;
 use super::security::{SecurityConfig, file};
 use super::{Config, Error};
 
-const KEYS: &[&str] = &["console_read_only", "no_console", "no_http_api", "http_allowed_hosts"];
+pub(super) const KEYS: &[&str] =
+    &["console_read_only", "no_console", "no_http_api", "http_allowed_hosts"];
 
 /// Turns an encoded DescribeHealth snapshot into the JSON body of `GET /api/v1/cluster/health`, or says why it cannot.
 pub type HealthEvaluator = fn(&[u8]) -> Result<String, String>;

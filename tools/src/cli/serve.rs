@@ -78,6 +78,9 @@ pub(crate) struct ServeArgs {
     /// Disk space to keep free; writes are rejected when less is available [default: 5%, see docs/configuration.md]
     #[arg(long, env = "JANGBU_DISK_RESERVE", value_name = "BYTES", value_parser = jangbu_server::config::parse_bytes)]
     pub disk_reserve: Option<usize>,
+    /// Erase deleted, expired and compacted records from all files within this time, for example 12h or 30d [default: 7d]
+    #[arg(long, env = "JANGBU_ERASE_DEADLINE", value_name = "DURATION", value_parser = jangbu_server::config::parse_duration_ms)]
+    pub erase_deadline: Option<u64>,
     /// Re-replicate a broker's partitions to other brokers after it has been dead for this long, for example 30s, 10m
     /// or 2h; 0 disables this [default: 10m]
     #[arg(long, env = "JANGBU_HEAL_AFTER", value_name = "DURATION", value_parser = jangbu_server::config::parse_duration_ms)]

@@ -10,12 +10,13 @@ mod health;
 mod page;
 mod process;
 mod security;
+mod space;
 mod topics;
 mod transactions;
 
 use std::sync::Arc;
 
-use jangbu_engine::{EngineSpace, EngineStats, StoreStats};
+use jangbu_engine::{DiskUsage, EngineSpace, EngineStats, StoreStats};
 use tokio::task::JoinError;
 
 use crate::broker::Broker;
@@ -36,6 +37,7 @@ struct Sources<'a> {
     /// Nothing once the engine is closed.
     store: Option<StoreStats>,
     space: EngineSpace,
+    usage: DiskUsage,
     process: Process,
     /// The limit on the series of each of `topics`, `lag`, `transactions` and `clients`.
     series_max: usize,
@@ -75,6 +77,7 @@ fn render(
         engine: broker.engine.stats(),
         store: broker.engine.store_stats().ok(),
         space: broker.engine.space().unwrap_or_default(),
+        usage: broker.engine.disk_usage(),
         process: Process::read(),
         series_max,
         topics: Topics::read(broker, series_max),

@@ -6,8 +6,9 @@ use super::*;
 use crate::config::{self, Config, Error};
 
 fn listeners(text: &str) -> Result<Vec<ListenerConfig>, String> {
-    let (config, security, http) =
-        config::http::from_toml(text).map_err(|error| error.to_string())?;
+    let config::Settings { node: config, security, http, storage } =
+        config::Settings::from_toml(text).map_err(|error| error.to_string())?;
+    storage.validate().map_err(|error| error.to_string())?;
     http.validate()?;
     config.validate().map_err(|error| error.to_string())?;
     let listeners = security.listeners(&config)?;
@@ -168,7 +169,10 @@ fn the_packaged_file_has_every_key_and_its_examples_are_valid_together() {
     let packaged = include_str!("../../../../packaging/jangbu.toml");
     let lines = || packaged.lines().map(|line| line.trim_start_matches('#'));
     let has = |key: &&str| lines().any(|line| line.starts_with(&format!("{key} = ")));
-    assert_eq!(file::KEYS.iter().chain(config::KEYS).find(|key| !has(key)), None);
+    assert_eq!(
+        file::KEYS.iter().chain(config::KEYS).chain(config::storage::KEYS).find(|key| !has(key)),
+        None
+    );
     assert_eq!(listeners(packaged).unwrap()[0].protocol, Protocol::Plaintext);
     let options = packaged
         .lines()

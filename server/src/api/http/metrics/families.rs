@@ -4,7 +4,7 @@
 //! nothing else. To add a metric: a line here, and what the test then asks for in the page.
 
 use super::page::{Kind, Page, plain, seconds};
-use super::{Sources, clients, errors, groups, health, security, topics, transactions};
+use super::{Sources, clients, errors, groups, health, security, space, topics, transactions};
 use crate::api::kafka::dispatch::APIS;
 use crate::broker::{Broker, now_ms};
 use crate::controller::TopicPartition;
@@ -29,6 +29,7 @@ pub(super) fn all() -> impl Iterator<Item = &'static Family> {
         transactions::FAMILIES,
         clients::FAMILIES,
         security::FAMILIES,
+        space::FAMILIES,
     ];
     lists.into_iter().flatten()
 }

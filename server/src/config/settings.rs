@@ -1,0 +1,33 @@
+//! All settings of a node in one value, which can gain sections without breaking programs that embed the server.
+
+use super::http::{self, HttpConfig};
+use super::security::{SecurityConfig, file};
+use super::storage::{self, StorageConfig};
+use super::{Config, Error};
+
+/// Everything that [`crate::Node::start_with_settings`] takes. Begin with the default or a file, and assign fields.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct Settings {
+    /// Addresses, the cluster, memory and limits.
+    pub node: Config,
+    /// Listeners, TLS, SASL and ACLs.
+    pub security: SecurityConfig,
+    /// The HTTP API and the console.
+    pub http: HttpConfig,
+    /// Erasure of deleted records.
+    pub storage: StorageConfig,
+}
+
+impl Settings {
+    /// Reads the text of a config file with any of the keys that `jangbu serve` accepts.
+    ///
+    /// # Errors
+    /// [`Error::UnknownKey`], [`Error::Syntax`].
+    pub fn from_toml(text: &str) -> Result<Self, Error> {
+        let (node, security) = file::from_toml_except(text, &[http::KEYS, storage::KEYS].concat())?;
+        let http = file::read_keys(text, |key| http::KEYS.contains(&key))?;
+        let storage = file::read_keys(text, |key| storage::KEYS.contains(&key))?;
+        Ok(Self { node, security, http, storage })
+    }
+}
