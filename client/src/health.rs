@@ -7,6 +7,7 @@ mod fallback;
 mod fetch;
 mod partitions;
 mod quorum;
+mod space;
 mod stop;
 #[cfg(test)]
 mod tests;
@@ -14,6 +15,7 @@ mod text;
 mod view;
 mod wire;
 
+pub use self::space::{BrokerDisk, BrokerSpace};
 use self::view::View;
 use crate::{BrokerId, Config, Result};
 
@@ -130,6 +132,11 @@ impl ClusterHealth {
     /// The number of partitions, including those of internal topics.
     pub fn partition_count(&self) -> usize {
         self.view.partitions().count()
+    }
+
+    /// The disk of every broker, including those that are down.
+    pub fn disks(&self) -> Vec<BrokerDisk> {
+        self.view.snapshot.nodes.iter().map(space::disk).collect()
     }
 
     /// Every check, in the order of [`HealthCheck::NAMES`]. The cluster is healthy if all of them are.

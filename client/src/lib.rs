@@ -107,7 +107,9 @@ pub use consumer::{
     Isolation, ListenerFuture, OffsetReset, RebalanceListener, RecordBatch, TopicPartition,
 };
 pub use error::{About, Error, ErrorCode, Result, SecurityFailure};
-pub use health::{ClusterHealth, HealthCheck, HealthFinding, HealthStatus};
+pub use health::{
+    BrokerDisk, BrokerSpace, ClusterHealth, HealthCheck, HealthFinding, HealthStatus,
+};
 pub use keys::{KeyAnswer, KeyQuery, KeySearch};
 pub use metrics::{Count, Metrics};
 pub use partitioner::{Partitioner, murmur2, partition_for_key};

@@ -92,6 +92,47 @@ tests:
       - expr: count by (instance) (ALERTS{alertname="JangbuDiskFillingUp", alertstate="firing"})
         eval_time: 30m
         exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: JangbuDiskTimeToFull
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_disk_free_bytes{job="jangbu", instance="ok"}', values: '300+0x60' }
+      - { series: 'jangbu_disk_free_bytes{job="jangbu", instance="ok-slow"}', values: '800-2x60' }
+      - { series: 'jangbu_disk_free_bytes{job="jangbu", instance="ok-freeing"}', values: '100+10x60' }
+      - { series: 'jangbu_disk_free_bytes{job="jangbu", instance="ok-reclaimable"}', values: '700-10x60' }
+      - { series: 'jangbu_disk_free_bytes{job="jangbu", instance="bad"}', values: '700-10x60' }
+      - { series: 'jangbu_disk_free_bytes{job="jangbu", instance="bad-older"}', values: '700-10x60' }
+      - { series: 'jangbu_disk_reclaimable_bytes{job="jangbu", instance="ok-reclaimable"}', values: '0+10x60' }
+      - { series: 'jangbu_disk_reclaimable_bytes{job="jangbu", instance="bad"}', values: '5+0x60' }
+      - { series: 'jangbu_disk_reserve_bytes{job="jangbu", instance="ok"}', values: '50+0x60' }
+      - { series: 'jangbu_disk_reserve_bytes{job="jangbu", instance="ok-slow"}', values: '50+0x60' }
+      - { series: 'jangbu_disk_reserve_bytes{job="jangbu", instance="ok-freeing"}', values: '50+0x60' }
+      - { series: 'jangbu_disk_reserve_bytes{job="jangbu", instance="ok-reclaimable"}', values: '50+0x60' }
+      - { series: 'jangbu_disk_reserve_bytes{job="jangbu", instance="bad"}', values: '50+0x60' }
+      - { series: 'jangbu_disk_reserve_bytes{job="jangbu", instance="bad-older"}', values: '50+0x60' }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JangbuDiskTimeToFull", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }, { labels: '{instance="bad-older"}', value: 1 }]
+  - name: JangbuErasureOverdue
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_disk_erased_before_timestamp_seconds{job="jangbu", instance="ok"}', values: '1+60x60' }
+      - { series: 'jangbu_disk_erased_before_timestamp_seconds{job="jangbu", instance="ok-new"}', values: '0+0x60' }
+      - { series: 'jangbu_disk_erased_before_timestamp_seconds{job="jangbu", instance="bad"}', values: '60+0x60' }
+      - { series: 'jangbu_disk_erased_before_timestamp_seconds{job="jangbu", instance="bad-never"}', values: '0+0x60' }
+      - { series: 'jangbu_disk_erase_deadline_seconds{job="jangbu", instance="ok"}', values: '600+0x60' }
+      - { series: 'jangbu_disk_erase_deadline_seconds{job="jangbu", instance="ok-new"}', values: '600+0x60' }
+      - { series: 'jangbu_disk_erase_deadline_seconds{job="jangbu", instance="bad"}', values: '600+0x60' }
+      - { series: 'jangbu_disk_erase_deadline_seconds{job="jangbu", instance="bad-never"}', values: '600+0x60' }
+      - { series: 'process_start_time_seconds{job="jangbu", instance="ok"}', values: '0+0x60' }
+      - { series: 'process_start_time_seconds{job="jangbu", instance="ok-new"}', values: '1500+0x60' }
+      - { series: 'process_start_time_seconds{job="jangbu", instance="ok-older"}', values: '0+0x60' }
+      - { series: 'process_start_time_seconds{job="jangbu", instance="bad"}', values: '1500+0x60' }
+      - { series: 'process_start_time_seconds{job="jangbu", instance="bad-never"}', values: '0+0x60' }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JangbuErasureOverdue", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }, { labels: '{instance="bad-never"}', value: 1 }]
   - name: JangbuDiskSlow
     interval: 1m
     input_series:

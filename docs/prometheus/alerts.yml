@@ -77,6 +77,28 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} will be full within four hours."
           description: "Add space or lower retention; jangbu_topic_size_bytes shows the largest topics."
+      # Reclaimable space counts as available: a node frees it when the disk runs short. Older releases do not report it.
+      - record: jangbu:disk_headroom:bytes
+        expr: (jangbu_disk_free_bytes + jangbu_disk_reclaimable_bytes or jangbu_disk_free_bytes) - jangbu_disk_reserve_bytes
+      - alert: JangbuDiskTimeToFull
+        expr: (jangbu:disk_headroom:bytes > 0) / (-deriv(jangbu:disk_headroom:bytes[10m]) > 0) < 3600
+        for: 10m
+        labels:
+          severity: critical
+        annotations:
+          summary: "At the current rate, {{ $labels.instance }} will reject writes in {{ $value | humanizeDuration }}."
+          description: "Add space or lower retention; `jangbu cluster health` shows the largest topics."
+      # A node that has never completed an erasure reports 0, and is measured from its start.
+      - alert: JangbuErasureOverdue
+        expr: |
+          time() - (jangbu_disk_erased_before_timestamp_seconds > 0 or process_start_time_seconds)
+          > jangbu_disk_erase_deadline_seconds
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} may still store records that were deleted {{ $value | humanizeDuration }} ago."
+          description: "Erasure needs free disk space. Check that and the node's log."
       - alert: JangbuDiskSlow
         expr: max_over_time(jangbu_disk_slow[5m]) > 0 or jangbu_disk_sync_latency_seconds > 10
         for: 1m

@@ -13,6 +13,7 @@ pub(crate) mod lookup;
 mod new_configs;
 pub(crate) mod offsets;
 pub(crate) mod replicas;
+mod sizer;
 mod space;
 mod state;
 pub(crate) mod survey;
@@ -20,6 +21,7 @@ pub(crate) mod tasks;
 pub(crate) mod telemetry;
 pub(crate) mod throughput;
 pub(crate) mod topics;
+pub(crate) mod usage;
 pub(crate) mod users;
 mod watermarks;
 
@@ -108,6 +110,7 @@ pub(crate) struct Broker {
     /// Validates record payloads. These threads are few and long-lived because each caches compiled XML schemas.
     pub(crate) validators: Pool,
     pub(crate) surveys: survey::Surveys,
+    pub(crate) sizer: sizer::Sizer,
     /// When a client was first not told a dead broker's death.
     pub(crate) departed: Mutex<BTreeMap<i32, Instant>>,
     /// Cancelled when the connections that clients have now are to be closed.

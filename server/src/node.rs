@@ -213,6 +213,7 @@ impl Node {
             recoding: Semaphore::new(cores),
             validators: validators.map_err(|error| Error::Start(error.to_string()))?,
             surveys: Default::default(),
+            sizer: Default::default(),
             quotas: crate::resources::quotas::Quotas::default(),
             departed: parking_lot::Mutex::default(),
             clients: parking_lot::Mutex::new(opened.draining.child_token()),

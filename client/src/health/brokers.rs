@@ -60,7 +60,13 @@ pub(super) fn disks(view: &View) -> Vec<HealthFinding> {
     let refusing = unreported(view).filter(|node| node.refuses_leadership);
     let refusing = refusing.map(|node| (node.id, String::new()));
     let refusing = about_brokers(Warning, "disk nearly full, or shutting down", free_up, refusing);
-    [full, hung, slow, refusing, filling, unchecked(view)].into_iter().flatten().collect()
+    // Only a notice: a broker that was down for longer than the deadline must not hold up a rolling restart.
+    let remedy = "erasure needs free disk space and time; check the broker's log if this persists";
+    let overdue =
+        about_vitals(view, (Notice, "erasure of deleted records is overdue", remedy), |v| {
+            v.space.as_ref()?.erasure_overdue.then(String::new)
+        });
+    [full, hung, slow, refusing, filling, overdue, unchecked(view)].into_iter().flatten().collect()
 }
 
 pub(super) fn clock_skew(view: &View) -> Vec<HealthFinding> {

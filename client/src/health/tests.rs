@@ -2,7 +2,7 @@
 
 use super::HealthStatus::{Critical, Notice, Unknown, Warning};
 use super::view::{Source, View};
-use super::wire::{Node, Partition, Snapshot, State, Topic, Vitals};
+use super::wire::{Node, Partition, Snapshot, Space, State, Topic, Vitals};
 use super::*;
 
 /// Healthy brokers with ids from 0, and one partition with a replica on each of the first `replicas`.
@@ -183,9 +183,10 @@ fn corruption_is_critical_once_no_intact_replica_is_left() {
 #[test]
 fn each_fault_of_a_broker_is_attributed_to_it() {
     type Fault = fn(&mut Vitals);
-    let faults: [(Fault, &str, HealthStatus); 9] = [
+    let faults: [(Fault, &str, HealthStatus); 10] = [
         (|v| v.disk_full = true, DISKS, Critical),
         (|v| v.disk_free_bytes = 6 << 30, DISKS, Notice),
+        (|v| v.space.get_or_insert_default().erasure_overdue = true, DISKS, Notice),
         (|v| v.sync_ms = 600, DISKS, Warning),
         (|v| v.sync_ms = 60_000, DISKS, Warning),
         (|v| v.disk_slow = true, DISKS, Warning),
@@ -200,6 +201,23 @@ fn each_fault_of_a_broker_is_attributed_to_it() {
         let found = finding(&snapshot, name);
         assert_eq!((found.status, &found.brokers[..]), (status, &[BrokerId(1)][..]), "{found:?}");
     }
+}
+
+#[test]
+fn disk_figures_are_unknown_for_older_releases_and_brokers_that_are_down() {
+    let mut snapshot = cluster(3, 3);
+    vitals(&mut snapshot, 0).space = Some(Space {
+        largest_topics: Some("a,b".to_owned()),
+        largest_topic_bytes: vec![9, 4],
+        ..Space::default()
+    });
+    kill(&mut snapshot, 2);
+    let disks = health(&snapshot).disks();
+    let space = disks[0].space.clone().unwrap();
+    assert_eq!(space.largest_topics.unwrap(), [("a".to_owned(), 9), ("b".to_owned(), 4)]);
+    assert_eq!(space.erased_before_ms, None);
+    assert_eq!((disks[1].free_bytes, &disks[1].space), (Some(100 << 30), &None));
+    assert_eq!((disks[2].free_bytes, &disks[2].space), (None, &None));
 }
 
 #[test]

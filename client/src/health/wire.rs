@@ -91,6 +91,36 @@ pub(super) struct Vitals {
     pub(super) scrub_example: String,
     #[prost(int32, repeated, tag = "11")]
     pub(super) unreachable: Vec<i32>,
+    #[prost(message, optional, tag = "12")]
+    pub(super) space: Option<Space>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct Space {
+    #[prost(uint64, tag = "1")]
+    pub(super) total_bytes: u64,
+    #[prost(uint64, tag = "2")]
+    pub(super) retained_bytes: u64,
+    #[prost(uint64, tag = "3")]
+    pub(super) reclaimable_bytes: u64,
+    #[prost(uint64, tag = "4")]
+    pub(super) allowance_bytes: u64,
+    #[prost(uint64, tag = "5")]
+    pub(super) reclaimed_bytes: u64,
+    #[prost(uint64, tag = "6")]
+    pub(super) relocated_bytes: u64,
+    #[prost(uint64, tag = "7")]
+    pub(super) refused_writes: u64,
+    #[prost(uint64, tag = "8")]
+    pub(super) erase_deadline_ms: u64,
+    #[prost(uint64, tag = "9")]
+    pub(super) erased_before_ms: u64,
+    #[prost(bool, tag = "10")]
+    pub(super) erasure_overdue: bool,
+    #[prost(string, optional, tag = "11")]
+    pub(super) largest_topics: Option<String>,
+    #[prost(uint64, repeated, tag = "12")]
+    pub(super) largest_topic_bytes: Vec<u64>,
 }
 
 #[derive(Clone, PartialEq, Message)]

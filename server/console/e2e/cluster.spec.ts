@@ -31,6 +31,17 @@ test('the config of another broker can be changed', async ({ page }) => {
   await checkPage(page, 'broker');
 });
 
+test('a broker shows what occupies its disk', async ({ page, cluster }) => {
+  const name = `occupant-${'x'.repeat(100)}`;
+  await cluster.createTopic(name);
+  const data = randomBytes(500_000).toString('base64');
+  await cluster.produce(name, [{ value: { format: 'base64', data } }]);
+  await page.goto('/ui/brokers/2');
+  await expect(page.getByRole('row', { name: /occupant.*\d KiB/ })).toBeVisible();
+  await expect(page.getByRole('region', { name: 'Reclamation' })).toContainText('7 d');
+  await checkPage(page, 'broker-space');
+});
+
 test('the theme is remembered, and keyboard and phone reach the pages', async ({ page }) => {
   await page.goto('/ui/nowhere');
   await expect(page).toHaveTitle('Page not found · jangbu');

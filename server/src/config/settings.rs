@@ -31,3 +31,19 @@ impl Settings {
         Ok(Self { node, security, http, storage })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_erasure_deadline_takes_units_and_has_bounds() {
+        let read = |value| Settings::from_toml(&format!("erase_deadline_ms = {value}")).unwrap();
+        assert_eq!(read("'7d'").storage, StorageConfig::default());
+        for (value, is_valid) in [("999", false), ("1000", true), ("'3651d'", false)] {
+            assert_eq!(read(value).storage.validate().is_ok(), is_valid, "{value}");
+        }
+        let error = Settings::from_toml("erase_deadline = 1").unwrap_err().to_string();
+        assert!(error.contains("`erase_deadline_ms`"), "{error}");
+    }
+}

@@ -2,6 +2,7 @@
 //!
 //! Not here: the checks (`client/src/health.rs`), and how a verdict is printed (`health/verdict.rs`).
 
+mod disks;
 pub(crate) mod evaluator;
 mod verdict;
 
@@ -36,7 +37,7 @@ pub(super) async fn run(args: &HealthArgs, json: bool) -> anyhow::Result<()> {
     let verdict = outcome?;
     let printed = match json {
         true => output::json_line(&verdict.json()),
-        false => output::line(&verdict.lines().join("\n")),
+        false => verdict.print(),
     };
     // Checked first, because a closed standard output alone would exit with 0.
     if !verdict.passes() {
@@ -65,6 +66,7 @@ async fn check(config: &Config, security: &Security, args: &HealthArgs) -> anyho
         reported_by: Some(health.reported_by().0).filter(|id| *id >= 0),
         broker_count: health.broker_count(),
         partition_count: health.partition_count(),
+        disks: health.disks(),
     })
 }
 

@@ -16,12 +16,13 @@ mod transactions;
 
 use std::sync::Arc;
 
-use jangbu_engine::{DiskUsage, EngineSpace, EngineStats, StoreStats};
+use jangbu_engine::{EngineSpace, EngineStats, StoreStats};
 use tokio::task::JoinError;
 
 use crate::broker::Broker;
 use crate::coordinator::Coordinators;
 use crate::coordinator::groups::LagReport;
+use crate::protocol::proto::health::Space;
 use crate::resources::metrics::Metrics;
 use clients::Clients;
 use page::Page;
@@ -37,7 +38,7 @@ struct Sources<'a> {
     /// Nothing once the engine is closed.
     store: Option<StoreStats>,
     space: EngineSpace,
-    usage: DiskUsage,
+    usage: Space,
     process: Process,
     /// The limit on the series of each of `topics`, `lag`, `transactions` and `clients`.
     series_max: usize,
@@ -77,7 +78,7 @@ fn render(
         engine: broker.engine.stats(),
         store: broker.engine.store_stats().ok(),
         space: broker.engine.space().unwrap_or_default(),
-        usage: broker.engine.disk_usage(),
+        usage: broker.space(),
         process: Process::read(),
         series_max,
         topics: Topics::read(broker, series_max),

@@ -9,6 +9,7 @@ use jangbu_engine::{Index, PartitionId};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{CATCH_UP, CATCH_UP_POLL};
+use crate::broker::usage::{TopicSize, largest};
 use crate::broker::{Broker, now_ms};
 use crate::protocol::proto::health::{Report, Vitals, node::State};
 use crate::protocol::version;
@@ -57,8 +58,11 @@ pub(crate) async fn report(broker: Option<&Broker>) -> Report {
     }
     report.stopped.extend(broker.replicas.fenced().iter().map(|(group, _)| group.0));
     report.corrupt = broker.replicas.damaged().iter().map(|partition| partition.id().0).collect();
-    let (lagging, _) =
-        tokio::join!(wait_for_followers(broker, lagging), timeout(PROBE_WAIT, probe_disk(broker)));
+    let (lagging, _, sizes) = tokio::join!(
+        wait_for_followers(broker, lagging),
+        timeout(PROBE_WAIT, probe_disk(broker)),
+        timeout(PROBE_WAIT, broker.topic_sizes())
+    );
     for one in lagging {
         let list = match one.matching() {
             Some(_) => &mut report.catching_up,
@@ -67,7 +71,7 @@ pub(crate) async fn report(broker: Option<&Broker>) -> Report {
         list.push(replica_key(one.partition.id(), one.follower.broker()));
     }
     report.set_state(if broker.is_stopping() { State::Stopping } else { State::Running });
-    report.vitals = Some(vitals(broker));
+    report.vitals = Some(vitals(broker, sizes.ok().flatten()));
     report.sent_ms = now_ms();
     report
 }
@@ -124,7 +128,12 @@ pub(crate) async fn probe_disk(broker: &Broker) {
     }
 }
 
-fn vitals(broker: &Broker) -> Vitals {
+fn vitals(broker: &Broker, sizes: Option<Vec<TopicSize>>) -> Vitals {
+    let mut space = broker.space();
+    if let Some(sizes) = sizes {
+        let (names, bytes): (Vec<_>, Vec<_>) = largest(sizes).unzip();
+        (space.largest_topics, space.largest_topic_bytes) = (Some(names.join(",")), bytes);
+    }
     let scrub = broker.scrub.summary();
     let states = broker.peers.states().borrow().clone();
     Vitals {
@@ -139,5 +148,6 @@ fn vitals(broker: &Broker) -> Vitals {
         scrub_unresolved: scrub.unresolved.len() as u64,
         scrub_example: scrub.unresolved.into_iter().next().unwrap_or_default(),
         unreachable: states.iter().filter(|(_, state)| !state.alive).map(|(id, _)| *id).collect(),
+        space: Some(space),
     }
 }

@@ -279,3 +279,31 @@ async fn each_route_needs_the_acls_of_its_kafka_api() {
     eventually(&ann, "/topics/mine", |topic| topic["size_bytes"] == 0).await;
     stop_all(nodes).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_names_the_largest_topics_that_the_caller_may_describe() {
+    let plan = Plan::new();
+    let nodes = start_cluster_with(&plan, &secured()).await;
+    add_users(&nodes, &["root", "ann"]).await;
+    let (root, ann) = (Http::new(&nodes[0]).user("root"), Http::new(&nodes[0]).user("ann"));
+    for count in 1..=6 {
+        create(&root, &format!("t{count}"), 1, 3).await;
+        let path = format!("/api/v1/topics/t{count}/records");
+        for _ in 0..count {
+            let record = json!({"value": {"format": "text", "data": "v"}});
+            root.post(&path, &json!({"records": [record]})).await.expect(200);
+        }
+    }
+    let names = |broker: &Value| -> Value {
+        let topics = broker["space"]["largest_topics"].as_array().into_iter().flatten();
+        topics.map(|topic| topic["name"].clone()).collect()
+    };
+    eventually(&root, "/brokers/2", |it| names(it) == json!(["t6", "t5", "t4", "t3", "t2"])).await;
+    assert!(get(&ann, "/brokers/2").await["space"].is_null());
+    allow(&nodes, "ann", "describe", "cluster", "-").await;
+    allow(&nodes, "ann", "describe", "topic", "t1").await;
+    eventually(&ann, "/brokers/2", |broker| names(broker) == json!(["t1"])).await;
+    let metrics = root.get("/metrics").await.text();
+    assert!(metrics.contains("\njangbu_disk_erase_deadline_seconds 604800"), "{metrics}");
+    stop_all(nodes).await;
+}

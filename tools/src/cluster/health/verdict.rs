@@ -1,9 +1,10 @@
 //! The verdict of `jangbu cluster health`, as text and as JSON.
 
-use jangbu_client::{HealthCheck, HealthFinding, HealthStatus};
+use jangbu_client::{BrokerDisk, HealthCheck, HealthFinding, HealthStatus};
 use serde_json::{Value, json};
 
-use crate::output::{grouped, visible};
+use super::disks;
+use crate::output::{self, grouped, visible};
 
 #[derive(Debug)]
 pub(super) struct Verdict {
@@ -15,6 +16,7 @@ pub(super) struct Verdict {
     pub(super) reported_by: Option<i32>,
     pub(super) broker_count: usize,
     pub(super) partition_count: usize,
+    pub(super) disks: Vec<BrokerDisk>,
 }
 
 impl Verdict {
@@ -59,7 +61,12 @@ impl Verdict {
         }
     }
 
-    pub(super) fn lines(&self) -> Vec<String> {
+    pub(super) fn print(&self) -> std::io::Result<()> {
+        output::line(&self.lines().join("\n"))?;
+        if self.stopping.is_some() { Ok(()) } else { disks::print(&self.disks) }
+    }
+
+    fn lines(&self) -> Vec<String> {
         let count = |count: usize, noun| {
             format!("{} {noun}{}", grouped(count as u64), if count == 1 { "" } else { "s" })
         };
@@ -99,6 +106,7 @@ impl Verdict {
             "broker_count": self.broker_count,
             "partition_count": self.partition_count,
             "checks": self.checks.iter().map(check).collect::<Vec<_>>(),
+            "disks": self.disks.iter().map(disks::json).collect::<Vec<_>>(),
         });
         match self.stopping {
             None => value["healthy"] = self.passes().into(),

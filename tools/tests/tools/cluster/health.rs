@@ -132,3 +132,51 @@ fn a_standalone_broker_is_healthy_unless_its_disk_is_full() {
     let verdict = fails_with(&full.brokers(), "", &["disks"]);
     assert_eq!(finding(&verdict, "disks")["status"], "critical");
 }
+
+/// Repeats the command until `holds` for the space of every broker.
+fn spaces_until(brokers: &str, holds: impl Fn(&Value) -> bool) -> Vec<Value> {
+    let begun = Instant::now();
+    loop {
+        let verdict: Value = passes(brokers, "--json --wait 2m").parse().unwrap();
+        let disks = verdict["disks"].as_array().unwrap();
+        if disks.iter().all(|disk| holds(&disk["space"])) {
+            return disks.clone();
+        }
+        assert!(begun.elapsed() < PATIENCE, "{verdict}");
+    }
+}
+
+#[test]
+fn each_broker_reports_what_occupies_its_disk() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), "retention_check_ms = 200\nerase_deadline_ms = '1h'").unwrap();
+    let flags = ["--config", file.path().to_str().unwrap(), "--erase-deadline", "2h"];
+    let mut cluster = Cluster::start(3, &flags);
+    let brokers = cluster.brokers();
+    for (topic, count) in [("few", 10), ("many", 20_000), ("none", 0)] {
+        create(&cluster, topic, "3");
+        let mut producer = cluster.spawn_client(&["produce", topic, "--key-separator", ":"]);
+        rows::write(producer.stdin.take().unwrap(), 0..count, |_| {});
+        assert!(producer.wait().unwrap().success());
+    }
+    let names = |space: &Value| -> Value {
+        let topics = space["largest_topics"].as_array().into_iter().flatten();
+        topics.map(|topic| topic["name"].clone()).collect()
+    };
+    let disks = spaces_until(&brokers, |space| {
+        names(space) == json!(["many", "few"]) && space["retained_bytes"].as_u64() > Some(20_000)
+    });
+    assert_eq!(Value::from_iter(disks.iter().map(|disk| disk["broker"].clone())), json!([1, 2, 3]));
+    assert_eq!(disks[1]["space"]["erase_deadline_ms"], 7_200_000);
+    assert!(
+        (1..=disks[1]["total_bytes"].as_u64().unwrap())
+            .contains(&disks[1]["free_bytes"].as_u64().unwrap())
+    );
+
+    cluster.ok(&["topic", "delete", "many"]);
+    spaces_until(&brokers, |space| names(space) == json!(["few"]));
+    cluster.kill(2);
+    let text = String::from_utf8(run(&brokers, "").stdout).unwrap();
+    let last: Vec<&str> = text.lines().last().unwrap().split_whitespace().collect();
+    assert_eq!((last[0], &last[1..]), ("3", &["unknown"; 6][..]), "{text}");
+}

@@ -6,6 +6,7 @@ import { formatBytes, formatNumber } from '../../lib/format';
 import { links, useName } from '../../lib/url';
 import { ConfigEditor } from '../configs/ConfigEditor';
 import { BrokerBadges } from './BrokerTable';
+import { DiskSpace } from './DiskSpace';
 
 export function BrokerPage() {
   const id = useName();
@@ -25,7 +26,8 @@ export function BrokerPage() {
             <Stats>
               <Stat label="Leaders" value={formatNumber(broker.leaders)} />
               <Stat label="Replicas" value={formatNumber(broker.replicas)} />
-              <Stat label="Data" value={formatBytes(broker.data_bytes)} />
+              <Stat label="Retained" value={formatBytes(broker.space?.retained_bytes)} />
+              <Stat label="Reclaimable" value={formatBytes(broker.space?.reclaimable_bytes)} />
               <Stat
                 label="Disk free"
                 value={formatBytes(broker.disk_free_bytes)}
@@ -34,6 +36,7 @@ export function BrokerPage() {
                 }
               />
             </Stats>
+            <DiskSpace space={broker.space} />
             <ConfigEditor title="Configs" url={path`/brokers/${id}/configs`} level="broker" />
           </>
         )}

@@ -37,7 +37,18 @@ const COLUMNS: Column<BrokerSummary>[] = [
   { header: 'Rack', optional: true, cell: (broker) => broker.rack ?? NONE },
   { header: 'Leaders', numeric: true, optional: true, cell: (row) => formatNumber(row.leaders) },
   { header: 'Replicas', numeric: true, optional: true, cell: (row) => formatNumber(row.replicas) },
-  { header: 'Data', numeric: true, optional: true, cell: (row) => formatBytes(row.data_bytes) },
+  {
+    header: 'Retained',
+    numeric: true,
+    optional: true,
+    cell: (row) => formatBytes(row.space?.retained_bytes),
+  },
+  {
+    header: 'Reclaimable',
+    numeric: true,
+    optional: true,
+    cell: (row) => formatBytes(row.space?.reclaimable_bytes),
+  },
   { header: 'Disk', cell: (broker) => <Disk {...broker} /> },
 ];
 

@@ -18,7 +18,7 @@ pub(super) static FAMILIES: &[Family] = &[
     gauge(
         "jangbu_disk_allowance_bytes",
         "Disk space that the node may use beyond 1.25 times the retained bytes.",
-        |from, page| page.value(from.usage.allowance_bytes + from.broker.disk.ballast_bytes()),
+        |from, page| page.value(from.usage.allowance_bytes),
     ),
     counter(
         "jangbu_disk_reclaimed_bytes_total",
@@ -33,7 +33,7 @@ pub(super) static FAMILIES: &[Family] = &[
     counter(
         "jangbu_disk_refused_writes_total",
         "Writes refused for lack of disk space.",
-        |from, page| page.value(from.broker.disk.refused_writes()),
+        |from, page| page.value(from.usage.refused_writes),
     ),
     gauge(
         "jangbu_disk_erased_before_timestamp_seconds",
@@ -43,6 +43,6 @@ pub(super) static FAMILIES: &[Family] = &[
     gauge(
         "jangbu_disk_erase_deadline_seconds",
         "Configured time within which deleted records are erased.",
-        |from, page| page.seconds(from.broker.storage.erase_deadline_ms * NANOS_PER_MS),
+        |from, page| page.seconds(from.usage.erase_deadline_ms * NANOS_PER_MS),
     ),
 ];

@@ -34,7 +34,6 @@ pub(crate) struct Services {
     pub(crate) settings: HttpConfig,
     pub(crate) sessions: Sessions,
     pub(crate) relays: Running,
-    pub(crate) sizer: super::topics::sizer::Sizer,
     pub(crate) throughput: crate::broker::throughput::History,
     pub(crate) produce: super::produce::producer::State,
     pub(crate) records: super::records::workers::Workers,

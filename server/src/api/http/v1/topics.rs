@@ -3,7 +3,6 @@
 //! Not here: validation and audit events, which the Kafka port shares (`broker/topics/`); configs (`configs.rs`).
 
 pub(crate) mod offsets;
-pub(crate) mod sizer;
 mod summary;
 
 use std::collections::BTreeMap;

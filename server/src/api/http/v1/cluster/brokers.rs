@@ -16,6 +16,7 @@ use crate::api::http::v1::error::ApiError;
 use crate::api::http::v1::extract::{Json, Path, Query};
 use crate::api::http::v1::page::{Page, Paging};
 use crate::api::http::v1::topics::visible;
+use crate::broker::usage::{TopicSize, largest};
 use crate::controller;
 use crate::security::acl::Operation::Describe;
 use crate::security::acl::Resource;
@@ -43,6 +44,43 @@ pub(super) struct BrokerSummary {
     /// What all its replicas take, after compression at rest.
     #[schema(required)]
     data_bytes: Option<u64>,
+    #[schema(required)]
+    space: Option<BrokerSpace>,
+}
+
+/// What occupies a broker's disk. Releases up to 0.2.0 do not report it.
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+struct BrokerSpace {
+    /// The retained records as stored, with entry headers and key indexes.
+    retained_bytes: u64,
+    /// Space that deleted, expired and compacted records still occupy.
+    reclaimable_bytes: u64,
+    /// Space that the broker may use beyond 1.25 times the retained bytes.
+    allowance_bytes: u64,
+    /// Space freed since the broker started.
+    reclaimed_bytes: u64,
+    /// Retained bytes that were copied to free it.
+    relocated_bytes: u64,
+    /// Writes refused for lack of space since the broker started.
+    refused_writes: u64,
+    /// The configured time within which deleted records are erased.
+    erase_deadline_ms: u64,
+    /// Records deleted before this Unix time are in no file.
+    #[schema(required)]
+    erased_before_ms: Option<u64>,
+    /// Whether that time is further back than the deadline.
+    erasure_overdue: bool,
+    /// The five largest topics that the caller may describe; null if measuring took too long.
+    #[schema(required)]
+    largest_topics: Option<Vec<TopicSpace>>,
+}
+
+/// The replicas of one topic on one broker.
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+struct TopicSpace {
+    name: String,
+    /// After compression at rest.
+    retained_bytes: u64,
 }
 
 /// A broker that is both down and draining is `down`.
@@ -127,6 +165,7 @@ fn summarize(
             disk_total_bytes: disk.map(|disk| disk.total_bytes),
             disk_free_bytes: disk.map(|disk| disk.free_bytes),
             data_bytes: disk.and_then(|disk| disk.data_bytes),
+            space: disk.and_then(|disk| disk.space.clone()),
         }
     };
     brokers.into_iter().map(summary).collect()
@@ -141,6 +180,7 @@ pub(crate) struct DiskUsage {
     total_bytes: u64,
     free_bytes: u64,
     data_bytes: Option<u64>,
+    space: Option<BrokerSpace>,
 }
 
 impl Operation for ReadDisk {
@@ -150,15 +190,33 @@ impl Operation for ReadDisk {
     async fn run(self, context: Context, _: Bytes) -> Result<(DiskUsage, Bytes), ApiError> {
         require(&context.access, Describe, Resource::Cluster)?;
         let broker = &context.broker;
-        let groups: Vec<_> = broker.controller.image().placements().map(|p| p.group).collect();
-        let replicas = groups.into_iter().map(|group| broker.replicas.get(group)).collect();
-        let sizes = context.services.sizer.measure(replicas).await;
+        let sizes = broker.topic_sizes().await;
         let usage = DiskUsage {
             total_bytes: broker.disk.total_bytes(),
             free_bytes: broker.disk.free_bytes(),
-            data_bytes: sizes
-                .map(|sizes| sizes.iter().flatten().map(|size| size.stored_bytes).sum()),
+            data_bytes: sizes.as_ref().map(|all| all.iter().map(|size| size.stored_bytes).sum()),
+            space: Some(describe_space(&context, sizes)),
         };
         Ok((usage, Bytes::new()))
+    }
+}
+
+fn describe_space(context: &Context, sizes: Option<Vec<TopicSize>>) -> BrokerSpace {
+    let largest_topics = sizes.map(|mut sizes| {
+        sizes.retain(|size| context.access.allows(Describe, Resource::Topic(&size.topic.name)));
+        largest(sizes).map(|(name, retained_bytes)| TopicSpace { name, retained_bytes }).collect()
+    });
+    let space = context.broker.space();
+    BrokerSpace {
+        retained_bytes: space.retained_bytes,
+        reclaimable_bytes: space.reclaimable_bytes,
+        allowance_bytes: space.allowance_bytes,
+        reclaimed_bytes: space.reclaimed_bytes,
+        relocated_bytes: space.relocated_bytes,
+        refused_writes: space.refused_writes,
+        erase_deadline_ms: space.erase_deadline_ms,
+        erased_before_ms: Some(space.erased_before_ms).filter(|ms| *ms > 0),
+        erasure_overdue: space.erasure_overdue,
+        largest_topics,
     }
 }

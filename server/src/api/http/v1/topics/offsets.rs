@@ -168,7 +168,7 @@ impl Operation for ReadBounds {
         let replicas = led_here(&context, &self.groups);
         let mut sizes = Vec::new();
         if self.with_sizes && context.access.allows(acl::Operation::Describe, Resource::Cluster) {
-            sizes = context.services.sizer.measure(replicas.clone()).await.unwrap_or_default();
+            sizes = context.broker.sizer.measure(replicas.clone()).await.unwrap_or_default();
         }
         let usage = |(at, replica): (usize, Option<Arc<Partition>>)| {
             let replica = replica?;

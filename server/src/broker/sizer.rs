@@ -1,4 +1,4 @@
-//! Measures local replicas for the API without letting a slow disk hold up a response.
+//! Measures local replicas without letting a slow disk hold up a response.
 //!
 //! Invariant: at most [`THREADS_MAX`] blocking threads measure at a time, even if the disk hangs.
 
@@ -18,6 +18,8 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) struct Size {
     /// The batches from the log start on, as DescribeLogDirs reports them.
     pub(crate) log_bytes: u64,
+    /// The same after compression at rest.
+    pub(crate) retained_bytes: u64,
     /// After compression at rest, including deleted batches that still take space.
     pub(crate) stored_bytes: u64,
 }
@@ -52,5 +54,9 @@ impl Sizer {
 
 fn size(replica: Option<Arc<Partition>>) -> Option<Size> {
     let (plain, compressed) = replica?.sizes_blocking().ok()?;
-    Some(Size { log_bytes: plain.live_bytes, stored_bytes: compressed.stored_bytes })
+    Some(Size {
+        log_bytes: plain.live_bytes,
+        retained_bytes: compressed.live_bytes,
+        stored_bytes: compressed.stored_bytes,
+    })
 }
