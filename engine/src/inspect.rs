@@ -26,12 +26,12 @@ use crate::encoding::rows::{self, BucketRow, BucketState};
 use crate::error::{Error, Result};
 use crate::ids::{Index, Offset, PartitionId};
 use crate::log::{aborted, recovery};
-use crate::store::db::{Db, failed};
+use crate::store::db::{COMPACTED, Db, KEYS, failed};
 use crate::store::format;
 use crate::store::payload::{self, Payloads};
 use crate::store::watermark::{self, Stated};
 
-pub use repair::{Repair, repair};
+pub use repair::{Rebuilt, Repair, repair};
 pub use verify::{Problem, Report};
 
 /// A stopped store, open for looking.
@@ -49,7 +49,7 @@ pub struct Store {
 pub struct BucketInfo {
     /// The name of its column family.
     pub name: String,
-    /// `active`, `closed` or `dropping`; `no row` and `no family` are what a crash or damage leaves.
+    /// `active`, `closed` or `dropping`; `no row` and `no family` are what damage leaves.
     pub state: &'static str,
     /// When it was made, in ms since the epoch.
     pub created_ms: u64,
@@ -86,6 +86,11 @@ impl Store {
         format::check_existing(dir)?;
         let lock = lock(dir)?;
         let (db, families) = Db::open_read_only(dir)?;
+        let is_missing = |name: &&str| db.raw().cf_handle(name).is_none();
+        if let Some(name) = [keys::META, KEYS, COMPACTED].into_iter().find(is_missing) {
+            let reason = format!("the column family `{name}` is missing");
+            return Err(Error::Damaged { dir: dir.to_owned(), reason });
+        }
         Ok(Self { dir: dir.to_owned(), db, families, _lock: lock })
     }
 
@@ -121,6 +126,8 @@ impl Store {
             infos.push((*id, state, created_ms));
         }
         let rowless = self.families.iter().filter(|id| !rows.iter().any(|(known, _)| known == *id));
+        // Empty ones are spares.
+        let rowless = rowless.filter(|id| self.db.has_entries(**id));
         infos.extend(rowless.map(|id| (*id, "no row", 0)));
         infos.sort();
         let info = |(id, state, created_ms): (BucketId, _, _)| BucketInfo {
@@ -166,7 +173,7 @@ impl Store {
         Ok(self.ids()?.into_iter().map(info).collect())
     }
 
-    /// Offers every entry of `id` to `each`, oldest first, until it says `false`; with a batch's header, if it
+    /// Offers every unpurged entry of `id` to `each`, oldest first, until it says `false`; with a batch's header, if it
     /// has one. Damage ends the bucket it lies in, and is told to `each` too.
     ///
     /// # Errors
@@ -177,6 +184,9 @@ impl Store {
         mut each: impl FnMut(std::result::Result<(&Entry, Option<Header>), Error>) -> bool,
     ) -> Result<()> {
         let segments = recovery::segments(&self.db, id)?;
+        let purged = self.db.row(&keys::one(Tag::Purged, id))?;
+        let purged = purged.and_then(|value| rows::decode_purged(&value));
+        let kept = Index(purged.map_or(0, |row| row.purged.index.0.saturating_add(1)));
         for (at, segment) in segments.iter().enumerate() {
             let end = segments.get(at + 1).map_or(Index(u64::MAX), |next| next.first);
             let Some(family) = self.db.bucket(segment.bucket) else {
@@ -184,7 +194,7 @@ impl Store {
                 each(Err(Error::Corrupt { partition: id, index: segment.first, what }));
                 continue;
             };
-            let start = keys::data(id, segment.first);
+            let start = keys::data(id, segment.first.max(kept));
             let mut options = ReadOptions::default();
             options.set_iterate_upper_bound(keys::data(id, end));
             options.set_total_order_seek(true);

@@ -7,6 +7,7 @@ pub(crate) mod descriptors;
 pub(crate) mod format;
 pub(crate) mod hardware_crc;
 pub(crate) mod journal;
+pub(crate) mod lost;
 pub(crate) mod payload;
 pub(crate) mod read_error;
 pub(crate) mod read_gate;

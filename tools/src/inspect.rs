@@ -32,7 +32,7 @@ pub(crate) fn run(command: &InspectCommand, json: bool) -> anyhow::Result<()> {
 }
 
 fn repair(dir: &Path, json: bool) -> anyhow::Result<()> {
-    let what = format!("reading all SST files in {}", dir.display());
+    let what = format!("checking and repairing {}", dir.display());
     let done = progress::during(&what, || inspect::repair(dir))?;
     if json {
         return Ok(output::json_line(&match done {

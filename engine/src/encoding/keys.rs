@@ -14,6 +14,9 @@ pub(crate) const DATA_KEY_BYTES: usize = 12;
 /// The column family of all log metadata.
 pub(crate) const META: &str = "meta";
 
+/// The node value with a copy of the metadata log's checkpoint, without which no repair can name the topics.
+pub(crate) const CHECKPOINT_COPY: &str = "metadata.checkpoint";
+
 /// The key of the row that numbers the last write group.
 pub(crate) const GROUP: [u8; 1] = [Tag::Group as u8];
 

@@ -1,28 +1,44 @@
-//! Makes a store open again that RocksDB refuses: what it cannot read at all is set aside.
+//! Makes a damaged store open again, with every record that can still be read.
 //!
-//! A table whose footer or index is damaged, or a manifest, keeps RocksDB from opening. Its own repair makes a new
-//! manifest out of the tables that can be read and moves everything else to `store/lost`. What lay in those tables is missing
-//! afterwards, so the next start has to be told that this is accepted. A payload file that is missing or truncated gets its length
-//! back, as a hole; reads of its lost batches fail as corrupt. Lost rows of the aborted-transaction index are restored from the logs.
+//! RocksDB's files come first, by the least invasive remedy that works: a new `CURRENT`, a MANIFEST without the damaged SST files
+//! (`tables.rs`), or a new MANIFEST (`manifest.rs`). The last two may lose rows, so entries are then restored from payload files
+//! (`frames.rs`) and `meta` is derived from the entries (`buckets.rs`, `runs.rs`, `logs.rs`, `aborted_index.rs`).
 //!
 //! Invariants:
-//! - Nothing is deleted: whatever is set aside stays in `store/lost`.
-//! - A store that opens is left as it is.
+//! - A file that leaves the store stays in `store/lost`, and an undamaged store is only read.
+//! - A store that may have lost rows gets a new id, so its next start has to accept the loss.
+//! - An interrupted repair prevents a start, and can be repeated.
 
 mod aborted_index;
+mod buckets;
+mod frames;
+mod logs;
+mod manifest;
+mod notes;
+mod runs;
+mod tables;
+mod write_batch;
 
-use std::ffi::OsString;
+use std::collections::BTreeSet;
 use std::fs::{self, File};
+use std::os::unix::fs::DirEntryExt;
 use std::path::{Path, PathBuf};
 
-use crate::error::Result;
-use crate::store::db::Db;
-use crate::store::db::open::Refused;
-use crate::store::format;
-use crate::store::payload::recovery::{self, Recorded};
+use rustix::fs::{FlockOperation, flock};
 
-/// Exists in the data directory while a repair is unfinished: the store may open by then, and still lack rows.
-const UNFINISHED: &str = "jangbu-repairing";
+pub use self::notes::Rebuilt;
+use crate::clock;
+use crate::encoding::keys::{self, BucketId, Tag};
+use crate::encoding::rows::{self, BucketState};
+use crate::error::{Error, Result};
+use crate::options::Options;
+use crate::store::db::Db;
+use crate::store::db::manifest::{Manifest, select_newest};
+use crate::store::db::preflight::{self, Findings, REPAIRING, Row};
+use crate::store::descriptors::{self, Budget};
+use crate::store::format::{self, unusable};
+use crate::store::lost;
+use crate::store::payload::recovery::{self, Recorded};
 
 /// What a repair did.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,78 +49,157 @@ pub enum Repair {
     Done {
         /// Why it could not be opened.
         reason: String,
-        /// Files that were set aside, tables and manifests.
+        /// Files that were set aside, except WAL files.
         lost: Vec<PathBuf>,
     },
 }
 
-/// Makes the stopped store in the data directory `dir` open again. It reads every table, so it takes as long as that.
+/// What the store may have lost.
+#[derive(Debug, Default)]
+struct Damage {
+    reasons: Vec<String>,
+    /// Whether any column family may lack rows, because the list of its files is gone.
+    is_unknown: bool,
+    lacks_meta: bool,
+    /// The buckets that have lost an SST file.
+    buckets: BTreeSet<BucketId>,
+    /// Rows of `meta` and `default` that could be read before their file was set aside.
+    salvaged: Vec<Row>,
+}
+
+/// Makes the stopped store in the data directory `dir` open again. If it is damaged, this reads all of its data.
 ///
 /// # Errors
 /// [`crate::Error::Locked`] while a node runs on it, [`crate::Error::Directory`] when there is none,
-/// [`crate::Error::UnknownFormat`], [`crate::Error::Storage`] when it cannot be repaired.
+/// [`crate::Error::UnknownFormat`], [`crate::Error::Lost`] when all of RocksDB's files are gone,
+/// [`crate::Error::Storage`] when it cannot be repaired.
 pub fn repair(dir: &Path) -> Result<Repair> {
     format::check_existing(dir)?;
-    // A log that can be read goes to tables first: a repair drops what it has of families without any.
-    let (mut reasons, mut lost) = (Vec::new(), Vec::new());
-    if let Refused::Yes(reason) = Db::flush_log(dir)? {
-        let before = set_aside(dir)?;
-        recovery::allow_replay(dir, false)?;
-        set_unfinished(dir, true)?;
-        Db::repair(dir)?;
-        let added = set_aside(dir)?.into_iter().filter(|name| !before.contains(name));
-        lost.extend(added.map(|name| lost_dir(dir).join(name)));
-        reasons.push(reason);
+    preflight::check_unlocked(dir)?;
+    // RocksDB's lock is free between the steps.
+    let lock = File::open(dir).map_err(unusable(dir, dir))?;
+    if flock(&lock, FlockOperation::NonBlockingLockExclusive) == Err(rustix::io::Errno::WOULDBLOCK)
+    {
+        return Err(Error::Locked { dir: dir.to_owned() });
     }
-    if dir.join(UNFINISHED).exists() {
-        if reasons.is_empty() {
-            reasons.push("an earlier repair was interrupted".to_owned());
-        }
-        aborted_index::restore(&Db::open_repaired(dir)?)?;
+    let repaired = repair_locked(dir);
+    // Closing is not enough while a forked child shares the descriptor.
+    let _ = flock(&lock, FlockOperation::Unlock);
+    repaired
+}
+
+fn repair_locked(dir: &Path) -> Result<Repair> {
+    let before: BTreeSet<_> = set_aside(dir).map(|file| file.ino()).collect();
+    let mut damage = Damage::default();
+    if dir.join(REPAIRING).exists() {
+        damage.reasons.push("an earlier repair was interrupted".to_owned());
+        damage.is_unknown = true;
+    }
+    repair_files(dir, &mut damage)?;
+    if dir.join(REPAIRING).exists() {
+        rebuild_rows(dir, &damage)?;
         set_unfinished(dir, false)?;
     }
-    let (db, buckets) = Db::open_read_only(dir)?;
+    fill_payload_files(dir, &mut damage)?;
+    if damage.reasons.is_empty() {
+        return Ok(Repair::NotNeeded);
+    }
+    let added = set_aside(dir).filter(|file| !before.contains(&file.ino()));
+    let mut lost: Vec<_> = added.map(|file| file.path()).collect();
+    lost.sort();
+    damage.reasons.dedup();
+    Ok(Repair::Done { reason: damage.reasons.join("; "), lost })
+}
+
+/// `None` if RocksDB's files are inconsistent; the reason is then added to `damage`.
+fn examine(dir: &Path, damage: &mut Damage) -> Result<Option<Findings>> {
+    match preflight::examine(dir, &Options::default(), Budget::new(descriptors::default_share())) {
+        Err(Error::Damaged { reason, .. }) => {
+            damage.reasons.push(reason);
+            Ok(None)
+        }
+        other => other.map(Some),
+    }
+}
+
+/// Leaves a store that RocksDB opens. It is marked as unfinished if its rows must be rebuilt.
+fn repair_files(dir: &Path, damage: &mut Damage) -> Result<()> {
+    let store = format::store(dir);
+    if manifest::is_interrupted(dir) {
+        return manifest::rebuild(dir, damage);
+    }
+    let mut findings = examine(dir, damage)?;
+    if findings.is_none() && select_newest(&store).map_err(unusable(dir, &store))? {
+        findings = examine(dir, damage)?;
+    }
+    if let Some(absent) = findings.take_if(|_| !store.join("CURRENT").exists()) {
+        let none = || unusable(dir, &store)(std::io::ErrorKind::NotFound.into());
+        return Err(absent.loss.unwrap_or_else(none));
+    }
+    if tables::remove_damaged(dir, damage)? {
+        findings = examine(dir, damage)?;
+    }
+    let Some(findings) = findings else { return manifest::rebuild(dir, damage) };
+    // Outdated rows of `meta` name buckets that were dropped since.
+    if let Some(reason) = findings.lost_bucket.filter(|_| !damage.lacks_meta) {
+        damage.reasons.push(reason);
+        return manifest::rebuild(dir, damage);
+    }
+    if let Some(reason) = findings.lost_rows {
+        damage.reasons.push(reason);
+        damage.lacks_meta = true;
+        set_unfinished(dir, true)?;
+    }
+    Ok(())
+}
+
+fn rebuild_rows(dir: &Path, damage: &Damage) -> Result<()> {
+    let store = format::store(dir);
+    let unlisted = preflight::unlisted_tables(dir, &Db::open_read_only(dir)?.0)?;
+    preflight::keep_wal_and(dir, &unlisted)?;
+    let mut manifest = Manifest::read(&store).map_err(unusable(dir, &store))?;
+    manifest.set_store_id(&format!("repaired-{}", clock::unsigned_ms()));
+    manifest.write().map_err(unusable(dir, &store))?;
+    let (db, families) = Db::open_repaired(dir, damage.is_unknown)?;
+    if !damage.is_unknown && !damage.lacks_meta {
+        recovery::replay(db.raw(), &db.payloads, true)?;
+        db.sync()?;
+    }
+    recovery::allow_replay(dir, false)?;
+    tables::restore_salvaged(&db, damage)?;
+    let buckets = buckets::gather(&db, &families)?;
+    frames::restore_entries(&db, &buckets, damage)?;
+    db.flush_all(&buckets, true)?;
+    let buckets = buckets::write_rows(&db, &buckets, damage)?;
+    logs::rebuild(&db, &buckets, damage)?;
+    aborted_index::restore(&db)
+}
+
+/// Gives missing and truncated payload files their length back, as a hole. Reads of their lost batches fail as corrupt.
+fn fill_payload_files(dir: &Path, damage: &mut Damage) -> Result<()> {
+    let (db, mut buckets) = Db::open_read_only(dir)?;
+    if buckets.is_empty() {
+        return Ok(());
+    }
+    for (key, value) in db.tagged(Tag::Bucket).flatten() {
+        if rows::decode_bucket(&value).is_some_and(|row| row.state == BucketState::Dropping) {
+            buckets.retain(|id| keys::bucket_id(&key) != Some(*id));
+        }
+    }
     let recorded = Recorded::read(db.raw(), &db.payloads, &buckets, true)?;
     for shortfall in recorded.shortfalls(&db.payloads, &buckets) {
         shortfall.fill(&db.payloads)?;
-        reasons.push(shortfall.to_string());
+        damage.reasons.push(shortfall.to_string());
     }
-    if reasons.is_empty() {
-        return Ok(Repair::NotNeeded);
-    }
-    Ok(Repair::Done { reason: reasons.join("; "), lost })
+    Ok(())
 }
 
-/// Durable on return.
 fn set_unfinished(dir: &Path, is_unfinished: bool) -> Result<()> {
-    let file = dir.join(UNFINISHED);
-    let changed = if is_unfinished { fs::write(file, b"") } else { fs::remove_file(file) };
-    changed.and_then(|()| File::open(dir)?.sync_all()).map_err(|error| {
-        crate::error::Error::Directory {
-            dir: dir.to_owned(),
-            reason: format!("{UNFINISHED}: {error}"),
-        }
-    })
+    format::set_marker(dir, REPAIRING, is_unfinished)
 }
 
-fn lost_dir(dir: &Path) -> PathBuf {
-    format::store(dir).join("lost")
-}
-
-/// The names of the files in `store/lost`, sorted, without logs: those were read into tables.
-fn set_aside(dir: &Path) -> Result<Vec<OsString>> {
-    let unusable = |error: std::io::Error| crate::error::Error::Directory {
-        dir: dir.to_owned(),
-        reason: format!("store/lost: {error}"),
-    };
-    let entries = match fs::read_dir(lost_dir(dir)) {
-        Ok(entries) => entries,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
-        Err(error) => return Err(unusable(error)),
-    };
-    let names = entries.map(|entry| entry.map(|entry| entry.file_name()));
-    let mut names = names.collect::<std::io::Result<Vec<_>>>().map_err(unusable)?;
-    names.retain(|name| Path::new(name).extension().is_none_or(|extension| extension != "log"));
-    names.sort();
-    Ok(names)
+/// The files in `store/lost`, without WAL files: those were replayed.
+fn set_aside(dir: &Path) -> impl Iterator<Item = fs::DirEntry> {
+    let files = fs::read_dir(lost::directory(dir)).into_iter().flatten().flatten();
+    files.filter(|file| !file.file_name().to_string_lossy().contains(".log"))
 }

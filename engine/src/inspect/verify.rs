@@ -1,7 +1,7 @@
 //! Reads every row, block and entry of a stopped store and says what does not agree.
 //!
 //! Two passes: the rows of `meta`, then every bucket from end to end, dead entries included, so that every block of
-//! every table and every batch in its payload file is read and its checksum compared.
+//! every table and every live batch in its payload file is read and its checksum compared.
 //! The live entries of a partition must follow each other without a gap
 //! over all its buckets, in index, offset and term, and be where the sparse index says. Then what logs are as tables
 //! (`verify/table.rs`).
@@ -238,7 +238,14 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
 
     fn bucket_rows(&mut self) -> Result<()> {
         let rows = self.store.bucket_rows()?;
-        self.report.buckets = self.store.families.len() as u64;
+        for id in &self.store.families {
+            // An empty family without a row is a spare.
+            if rows.iter().any(|(known, _)| known == id) {
+                self.report.buckets += 1;
+            } else if self.store.db.has_entries(*id) {
+                self.report.add(id.family(), "has entries but no metadata row");
+            }
+        }
         for (id, row) in &rows {
             let dropping = row.is_some_and(|row| row.state == rows::BucketState::Dropping);
             if !dropping && !self.store.families.contains(id) {
@@ -342,6 +349,10 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
             }
         };
         let body = record::body(value);
+        if matches!(body, Body::External(_)) && self.segment(id, bucket, index).is_none() {
+            // Its batch may have been punched out of the payload file.
+            return Some((id, index));
+        }
         let mut is_reported = false;
         if let Body::External(pointer) = &body {
             self.report.bytes += pointer.bytes as u64;

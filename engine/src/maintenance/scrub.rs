@@ -9,7 +9,7 @@
 
 pub(crate) mod files;
 mod shared;
-mod sst;
+pub(crate) mod sst;
 
 use std::ops::Range;
 use std::sync::Arc;

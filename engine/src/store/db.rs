@@ -7,9 +7,12 @@
 
 mod backlog;
 mod families;
+pub(crate) mod log_file;
+pub(crate) mod manifest;
 mod merge;
 pub(crate) mod open;
 mod options;
+pub(crate) mod preflight;
 pub(crate) mod stats;
 mod tables;
 mod trash;

@@ -22,9 +22,44 @@ const FILE: &str = "jangbu-format";
 const FILE_NEW: &str = "jangbu-format.new";
 const PREFIX: &str = "jangbu storage format ";
 
+/// Exists once a log has lost entries or batches, so that no repair takes the gap for purged entries.
+pub(crate) const GAPS: &str = "jangbu-gaps";
+
 /// Where RocksDB lies in `dir`.
 pub(crate) fn store(dir: &Path) -> PathBuf {
     dir.join("store")
+}
+
+/// The path of an SST file.
+pub(crate) fn table(dir: &Path, table: &rocksdb::LiveFile) -> PathBuf {
+    store(dir).join(table.name.trim_start_matches('/'))
+}
+
+/// RocksDB's files with this extension.
+pub(crate) fn files(dir: &Path, extension: &str) -> Result<Vec<PathBuf>> {
+    let store = store(dir);
+    let listed = fs::read_dir(&store).and_then(|all| all.map(|file| Ok(file?.path())).collect());
+    let mut files: Vec<PathBuf> = match listed {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        listed => listed.map_err(unusable(dir, &store))?,
+    };
+    files.retain(|file| file.extension().is_some_and(|found| found == extension));
+    Ok(files)
+}
+
+/// Creates or removes an empty file in `dir`; durable on return.
+pub(crate) fn set_marker(dir: &Path, name: &str, exists: bool) -> Result<()> {
+    let file = dir.join(name);
+    let changed = if exists { fs::write(&file, b"") } else { fs::remove_file(&file) };
+    changed.and_then(|()| File::open(dir)?.sync_all()).map_err(unusable(dir, &file))
+}
+
+/// The engine's error for a failed operation on `path` in the data directory `dir`.
+pub(crate) fn unusable(dir: &Path, path: &Path) -> impl FnOnce(io::Error) -> Error {
+    move |error| Error::Directory {
+        dir: dir.to_owned(),
+        reason: format!("{}: {error}", path.display()),
+    }
 }
 
 /// Makes `dir` if it is not there, and checks or writes its format, which is returned.

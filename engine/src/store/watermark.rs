@@ -119,7 +119,7 @@ pub(crate) fn loss(stated: &Mark, store: [u8; STORE_BYTES], latest: u64) -> Opti
     let Mark { sequence, at_ms, .. } = *stated;
     if stated.store != store {
         return Some(format!(
-            "the store has been replaced since Unix time {at_ms} ms, when {sequence} changes were durable"
+            "the store has been replaced or repaired since Unix time {at_ms} ms, when {sequence} changes were durable"
         ));
     }
     (latest < sequence).then(|| {

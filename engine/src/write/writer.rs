@@ -330,7 +330,7 @@ impl<'db> Writer<'db> {
                 let row = self.core.buckets.lock().change_usage(*id, |known| *known = *usage);
                 batch.put_cf(&self.meta, keys::usage(*id), row);
             }
-            (Op::Row { key, value }, _) => batch.put_cf(&self.meta, key, value),
+            (Op::Row { key, value }, _) => self.put_row(key, value, batch),
             (Op::Rows(changes), _) => self.change_rows(changes, batch),
             (
                 Op::Append { records, epochs, sparse, committed, append_time, savings },
@@ -388,6 +388,13 @@ impl<'db> Writer<'db> {
             (_, None) => return Err(Error::Closed),
         }
         Ok(())
+    }
+
+    fn put_row(&self, key: &[u8], value: &[u8], batch: &mut WriteBatch) {
+        batch.put_cf(&self.meta, key, value);
+        if key == [Tag::Checkpoint as u8, 0, 0, 0, 0] {
+            batch.put_cf(&self.db.node(), keys::node(keys::CHECKPOINT_COPY), value);
+        }
     }
 
     /// Puts the rows by which appended entries are found.

@@ -11,6 +11,7 @@ mod replica;
 mod at_rest;
 mod corruption;
 mod crash;
+mod damage;
 mod files;
 mod inspect;
 mod logs;

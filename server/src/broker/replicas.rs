@@ -22,7 +22,7 @@ use tokio::task::JoinSet;
 use crate::config::kafka::{Durability, PAYLOAD_FILES};
 use crate::controller::{Controller, METADATA, TopicPartition};
 use crate::protocol::version;
-use crate::replication::consensus::{self, Network, ReplicaId};
+use crate::replication::consensus::{self, Network, ReplicaId, repaired};
 use crate::replication::partition::{DiskReads, Partition, Quick, ReadAhead, Readers, Shared};
 use crate::replication::retention;
 use crate::resources::metrics::Metrics;
@@ -297,6 +297,7 @@ impl Replicas {
         let failed = |why: String| format!("failed to start partition {id}: {why}");
         let log = self.engine.log_of(id, wanted.class, wanted.replica.epoch());
         let log = log.map_err(|e| failed(e.to_string()))?;
+        self.resume_repaired(&log, &wanted).await.map_err(|e| failed(e.to_string()))?;
         // Before anything can be appended: each record is entered with its batch.
         let log = keyed(log, wanted.keyed).await.map_err(|e| failed(e.to_string()))?;
         let first = self.first_live(&wanted.partition) == Some(self.broker);
@@ -310,6 +311,18 @@ impl Replicas {
         partition.set_durability(wanted.durability);
         self.running.write().insert(id, Arc::new(partition));
         Ok(())
+    }
+
+    async fn resume_repaired(&self, log: &PartitionLog, wanted: &Wanted) -> io::Result<()> {
+        // Unreadable node values are no reason to take a partition offline.
+        if !self.engine.was_repaired().unwrap_or(false) {
+            return Ok(());
+        }
+        let (engine, log, replica) = (self.engine.clone(), log.clone(), wanted.replica);
+        let (voters, last_term) = (wanted.partition.replicas(), self.controller.image().last_term);
+        let resume =
+            move || repaired::resume_partition((&engine, &log), replica, &voters, last_term);
+        tokio::task::spawn_blocking(resume).await?
     }
 
     /// The members that a partition's group begins with, unless it may have some already.
@@ -331,7 +344,7 @@ impl Replicas {
             partition.shutdown().await;
         }
         let engine = self.engine.clone();
-        let deleting = tokio::task::spawn_blocking(move || engine.delete(id));
+        let deleting = tokio::task::spawn_blocking(move || delete_log(&engine, id));
         let deleted = deleting.await.map_err(|e| e.to_string())?;
         deleted.map_err(|e| format!("failed to delete partition {id}: {e}"))
     }
@@ -373,6 +386,23 @@ async fn quiesce(partition: &Partition, is_prompt: &AtomicBool) {
         true => partition.rest(Duration::ZERO).await,
         false => is_prompt.store(false, Ordering::Relaxed),
     }
+}
+
+/// After a repair, the metadata may have lost the log's topic, so its records are kept in a file.
+fn delete_log(engine: &Engine, id: PartitionId) -> jangbu_engine::Result<()> {
+    if matches!(engine.rebuilt(id), Ok(Some(_))) {
+        match engine.quarantine(id) {
+            Ok(file) => {
+                tracing::warn!(partition = %id, file = %file.display(), "quarantined the records of a repaired log that belongs to no topic")
+            }
+            Err(error @ jangbu_engine::Error::Corrupt { .. }) => {
+                tracing::error!(%error, "cannot quarantine a repaired log that belongs to no topic")
+            }
+            Err(error) => return Err(error),
+        }
+        engine.forget_rebuilt(id)?;
+    }
+    engine.delete(id)
 }
 
 /// The log with a key index, or without one.

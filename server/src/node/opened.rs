@@ -157,7 +157,7 @@ impl Opened {
             None => self.cluster.settle().await?,
         };
         self.cluster.take_part(&standing);
-        let address = self.address(standing.node);
+        let mut address = self.address(standing.node);
         let controller = self.start_controller(&standing, &address).await?;
         let _discovery = self.cluster.discover(&controller, &address);
         self.wait_for_metadata(&controller, &standing).await?;
@@ -168,6 +168,13 @@ impl Opened {
             self.cluster.take_part(&standing);
         }
         check_version(&controller)?;
+        if self.cluster.nodes().len() < 2
+            && let Some(known) =
+                controller.image().brokers.get(&standing.node).map(|known| known.directory)
+            && self.cluster.directory.restore_id(known)?
+        {
+            address.directory = known;
+        }
         self.register(&controller, &address).await?;
         if controller.leads() && self.cluster.nodes().len() < 2 {
             self.retried(controller.raise_version().await)?;

@@ -32,6 +32,7 @@ mod log_store;
 mod members;
 mod network;
 mod purge;
+pub(crate) mod repaired;
 mod replica;
 mod router;
 mod runtime;

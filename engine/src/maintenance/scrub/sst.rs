@@ -17,6 +17,8 @@ use std::path::Path;
 
 use rustix::fs::{Advice, OFlags};
 
+use crate::store::db::log_file::varint;
+
 const FOOTER_BYTES: u64 = 53;
 const TRAILER_BYTES: u64 = 5;
 const MAGIC: u64 = 0x88e2_41b7_85f4_cff7;
@@ -29,35 +31,35 @@ const INDEX_BYTES_MAX: i32 = 256 << 20;
 
 /// A block with its trailer, as a range of the file.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Extent {
-    pub(super) start: u64,
-    pub(super) end: u64,
+pub(crate) struct Extent {
+    pub(crate) start: u64,
+    pub(crate) end: u64,
 }
 
 /// A data block. Its keys are at most `last_key`, and at least `first_key` where the index has that.
 #[derive(Debug)]
-pub(super) struct Block {
-    pub(super) extent: Extent,
-    pub(super) first_key: Option<Vec<u8>>,
-    pub(super) last_key: Vec<u8>,
+pub(crate) struct Block {
+    pub(crate) extent: Extent,
+    pub(crate) first_key: Option<Vec<u8>>,
+    pub(crate) last_key: Vec<u8>,
 }
 
 /// The data blocks of a file, in order.
 #[derive(Debug)]
-pub(super) struct Layout {
-    pub(super) salt: u32,
-    pub(super) blocks: Vec<Block>,
+pub(crate) struct Layout {
+    pub(crate) salt: u32,
+    pub(crate) blocks: Vec<Block>,
 }
 
 /// An SST file that is read past the page cache.
-pub(super) struct Reader {
+pub(crate) struct Reader {
     file: File,
     size: u64,
     buffer: Vec<u8>,
 }
 
 impl Reader {
-    pub(super) fn open(path: &Path, size: u64) -> io::Result<Self> {
+    pub(crate) fn open(path: &Path, size: u64) -> io::Result<Self> {
         let direct = OFlags::DIRECT.bits().cast_signed();
         let file = match File::options().read(true).custom_flags(direct).open(path) {
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
@@ -71,7 +73,7 @@ impl Reader {
         Ok(Self { file, size, buffer: Vec::new() })
     }
 
-    pub(super) fn read(&mut self, Extent { start, end }: Extent) -> io::Result<&[u8]> {
+    pub(crate) fn read(&mut self, Extent { start, end }: Extent) -> io::Result<&[u8]> {
         if start > end || end > self.size {
             return Err(unsupported());
         }
@@ -108,7 +110,7 @@ impl Reader {
     }
 
     /// Verifies everything but the data blocks, and lists those. The index of a bucket has `first_keys`.
-    pub(super) fn layout(&mut self, first_keys: bool) -> io::Result<Layout> {
+    pub(crate) fn layout(&mut self, first_keys: bool) -> io::Result<Layout> {
         let (salt, metaindex) = self.footer()?;
         let metaindex = self.contents(metaindex, salt)?;
         let mut blocks = None;
@@ -144,7 +146,7 @@ impl Reader {
 }
 
 /// Checks a block with its trailer, read at `offset`; returns its contents and compression type.
-pub(super) fn verify(block: &[u8], offset: u64, salt: u32) -> io::Result<(&[u8], u8)> {
+pub(crate) fn verify(block: &[u8], offset: u64, salt: u32) -> io::Result<(&[u8], u8)> {
     let (covered, stored) = block.split_last_chunk::<4>().ok_or_else(unsupported)?;
     let (compression, contents) = covered.split_last().ok_or_else(unsupported)?;
     if checksum(covered, offset, salt).ok_or_else(unsupported)? != u32::from_le_bytes(*stored) {
@@ -208,18 +210,6 @@ fn prefixed(rest: &mut &[u8]) -> Option<Vec<u8>> {
 
 fn take<'a>(rest: &mut &'a [u8], bytes: u64) -> Option<&'a [u8]> {
     rest.split_off(..usize::try_from(bytes).ok()?)
-}
-
-fn varint(rest: &mut &[u8]) -> Option<u64> {
-    let mut value = 0;
-    for shift in (0..64).step_by(7) {
-        let byte = *rest.split_off_first()?;
-        value |= u64::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            return Some(value);
-        }
-    }
-    None
 }
 
 fn mismatch(offset: u64) -> io::Error {

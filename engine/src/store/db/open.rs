@@ -8,7 +8,7 @@ use rocksdb::{DB, DBRecoveryMode, ErrorKind, WriteBufferManager};
 
 use super::options::{Kinds, database_options};
 use super::trash::Trash;
-use super::{COMPACTED, Db, KEYS, failed, merge, tables, wal_gaps};
+use super::{COMPACTED, Db, KEYS, failed, merge, preflight, tables};
 use crate::encoding::keys::{self, BucketId, META};
 use crate::encoding::rows;
 use crate::error::{Error, Result};
@@ -22,12 +22,6 @@ use crate::store::watermark::{self, Stated, Watermark};
 /// The node value that every opening writes: the number of the last change it found.
 const OPENED: &str = "opened";
 
-/// Whether RocksDB refuses to open a store, and why.
-pub(crate) enum Refused {
-    No,
-    Yes(String),
-}
-
 impl Db {
     /// Opens or creates RocksDB in the data directory `dir`; returns the buckets found too.
     pub(crate) fn open(
@@ -35,6 +29,7 @@ impl Db {
         options: &Options,
         budget: Budget,
     ) -> Result<(Self, Vec<BucketId>)> {
+        preflight::admit(dir, options, budget)?;
         let (db, buckets) = Self::open_as_it_is(dir, options, budget)?;
         let is_wide = |id: &BucketId| db.bucket_tables(*id) > budget.readable_tables_max();
         let wide: Vec<_> = buckets.iter().copied().filter(is_wide).collect();
@@ -75,10 +70,8 @@ impl Db {
         let others = ["default", META, KEYS, COMPACTED].map(str::to_owned);
         let names = buckets.iter().map(|id| id.family()).chain(others);
         let families = names.map(|name| kinds.descriptor(name));
-        wal_gaps::guard(dir)?;
         let inner = DB::open_cf_descriptors(&database_options, &store, families)
             .map_err(|error| refused(dir, error))?;
-        tables::check_present(dir, &inner)?;
         fail::fail_point!("engine-open-after-store", |_| Err(Error::Closed));
         let payloads = Payloads::open(dir, direct_io)?;
         payload::recovery::replay(&inner, &payloads, options.accept_loss)?;
@@ -92,33 +85,6 @@ impl Db {
         Ok((Self { watermark, trash, lost_changes, ..db }, buckets))
     }
 
-    /// Opens RocksDB in `dir` as far as it opens, so that its log is written to tables. Whether a node would be refused.
-    pub(crate) fn flush_log(dir: &Path) -> Result<Refused> {
-        let (store, options) = (format::store(dir), Options::default());
-        let budget = Budget::new(descriptors::default_share());
-        let open = |paranoid| {
-            let mut database = database_options(false, &options, budget)?;
-            // Opening every table shows whether one is damaged.
-            database.set_max_open_files(tables::open_all_if_possible(&store, budget));
-            database.create_if_missing(false);
-            database.set_paranoid_checks(paranoid);
-            let names = DB::list_cf(&database, &store)?.into_iter();
-            let kinds = Kinds::new(&options)?;
-            let families = names.map(|name| kinds.descriptor(name));
-            DB::open_cf_descriptors(&database, &store, families)
-        };
-        wal_gaps::guard(dir)?;
-        let Err(error) = open(true) else { return Ok(Refused::No) };
-        if error.kind() != ErrorKind::Corruption {
-            return Err(refused(dir, error));
-        }
-        let reason = error.to_string();
-        if let Err(error) = open(false) {
-            tracing::warn!(%error, "cannot flush the write-ahead log; it will be repaired with the rest of the store");
-        }
-        Ok(Refused::Yes(reason))
-    }
-
     /// Has RocksDB make a new manifest of the tables that it can read; the others go to `lost`.
     pub(crate) fn repair(dir: &Path) -> Result<()> {
         let budget = Budget::new(descriptors::default_share());
@@ -129,47 +95,72 @@ impl Db {
     }
 
     /// Opens RocksDB in `dir` to complete a repair. The watermark is left as it is, so the next start still reports the loss.
-    pub(crate) fn open_repaired(dir: &Path) -> Result<Self> {
+    pub(crate) fn open_repaired(
+        dir: &Path,
+        has_new_manifest: bool,
+    ) -> Result<(Self, Vec<BucketId>)> {
         let (store, options) = (format::store(dir), Options::default());
         let budget = Budget::new(descriptors::default_share());
         let kinds = Kinds::new(&options).map_err(failed("building RocksDB options"))?;
         let database = database_options(false, &options, budget);
-        let database = database.map_err(failed("building RocksDB options"))?;
+        let mut database = database.map_err(failed("building RocksDB options"))?;
+        if has_new_manifest {
+            // SST files may be ahead of damage in the WAL, so stopping there gives no consistent state either.
+            database.set_wal_recovery_mode(DBRecoveryMode::SkipAnyCorruptedRecord);
+        }
         let mut names = DB::list_cf(&database, &store).map_err(|error| refused(dir, error))?;
         names.retain(|name| BucketId::from_family(name).is_some());
+        let buckets = names.iter().filter_map(|name| BucketId::from_family(name)).collect();
         names.extend(["default", META, KEYS, COMPACTED].map(str::to_owned));
         let families = names.into_iter().map(|name| kinds.descriptor(name));
         let inner = DB::open_cf_descriptors(&database, &store, families)
             .map_err(|error| refused(dir, error))?;
         let bytes = options.memtables_bytes_max;
         let memtables = WriteBufferManager::new_write_buffer_manager(bytes, false);
-        Ok(Self::new((inner, Payloads::open(dir, false)?), kinds, memtables, budget))
+        let db = Self::new((inner, Payloads::open(dir, false)?), kinds, memtables, budget);
+        if has_new_manifest {
+            // It has all files in level 0, in an order that can mislead point lookups.
+            for family in [db.meta(), db.node()] {
+                db.inner.compact_range_cf(&family, None::<&[u8]>, None::<&[u8]>);
+            }
+        }
+        Ok((db, buckets))
     }
 
     /// Opens RocksDB in `dir` to look at it: nothing is written, and a damaged file is no reason not to open.
     pub(crate) fn open_read_only(dir: &Path) -> Result<(Self, Vec<BucketId>)> {
-        let (store, options) = (format::store(dir), Options::default());
-        let kinds = Kinds::new(&options).map_err(failed("building RocksDB options"))?;
+        let budget = Budget::new(descriptors::default_share());
+        let files = tables::open_all_if_possible(&format::store(dir), budget);
+        let view = |is_strict| Self::view(dir, &Options::default(), files, is_strict);
+        // As a node would, which stops at the first bad record of the log; if not even that goes, whatever can be read.
+        view(true).or_else(|_| view(false))
+    }
+
+    /// Opens RocksDB read-only, with the column families that it has. The WAL is replayed into memory.
+    pub(super) fn view(
+        dir: &Path,
+        options: &Options,
+        open_files_max: i32,
+        is_strict: bool,
+    ) -> Result<(Self, Vec<BucketId>)> {
+        let store = format::store(dir);
+        let kinds = Kinds::new(options).map_err(failed("building RocksDB options"))?;
         let bytes = options.memtables_bytes_max;
         let memtables = WriteBufferManager::new_write_buffer_manager(bytes, false);
-        let list = || DB::list_cf(&rocksdb::Options::default(), &store);
-        let existing = list().map_err(|error| refused(dir, error))?;
-        let buckets = existing.iter().filter_map(|name| BucketId::from_family(name)).collect();
+        let mut database = rocksdb::Options::default();
+        database.set_paranoid_checks(is_strict);
+        database.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
+        // The manifest has them, and RocksDB crashes when it recovers such a store without being told.
+        database.set_track_and_verify_wals_in_manifest(true);
+        database.set_max_open_files(open_files_max);
+        database.set_table_cache_num_shard_bits(0);
+        database.set_max_file_opening_threads(1);
+        let names = DB::list_cf(&database, &store).map_err(|error| refused(dir, error))?;
+        let buckets = names.iter().filter_map(|name| BucketId::from_family(name)).collect();
+        let families = names.into_iter().map(|name| kinds.descriptor(name));
+        let inner = DB::open_cf_descriptors_read_only(&database, &store, families, false)
+            .map_err(|error| refused(dir, error))?;
         let budget = Budget::new(descriptors::default_share());
-        let open = |paranoid| {
-            let mut database = rocksdb::Options::default();
-            database.set_paranoid_checks(paranoid);
-            database.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
-            // The manifest has them, and RocksDB crashes when it recovers such a store without being told.
-            database.set_track_and_verify_wals_in_manifest(true);
-            database.set_max_open_files(tables::open_all_if_possible(&store, budget));
-            let names = existing.iter().cloned();
-            let families = names.map(|name| kinds.descriptor(name));
-            DB::open_cf_descriptors_read_only(&database, &store, families, false)
-        };
-        // As a node would, which stops at the first bad record of the log; if not even that goes, whatever can be read.
-        let opened = open(true).or_else(|_| open(false));
-        let inner = opened.map_err(|error| refused(dir, error))?;
         let payloads = Payloads::open(dir, false)?;
         Ok((Self::new((inner, payloads), kinds, memtables, budget), buckets))
     }
@@ -215,7 +206,7 @@ fn keep_watermark(dir: &Path, db: &DB, accept_loss: bool) -> Result<(Watermark, 
     Ok((watermark, lost))
 }
 
-fn refused(dir: &Path, source: rocksdb::Error) -> Error {
+pub(super) fn refused(dir: &Path, source: rocksdb::Error) -> Error {
     let text = source.to_string();
     let dir = dir.to_owned();
     if text.contains("lock file") || text.contains("lock hold by") {

@@ -20,7 +20,7 @@ const BLOCK_BYTES: u64 = 32 << 10;
 /// `kRecyclableFullType` and `kRecyclableFirstType`.
 const FIRST_FRAGMENT_TYPES: [u8; 2] = [5, 6];
 
-/// Prepares the WAL files of the data directory `dir`. Only appends, so it cannot harm a store that turns out to be in use.
+/// Prepares the WAL files of the data directory `dir`. The store must not be in use.
 pub(super) fn guard(dir: &Path) -> Result<()> {
     let synced = match watermark::read(dir) {
         Ok(Stated::Mark(mark)) => mark.sequence,
@@ -42,10 +42,15 @@ pub(super) fn guard(dir: &Path) -> Result<()> {
 }
 
 fn end_with_incomplete_record(path: &Path) -> io::Result<()> {
-    let mut file = File::options().append(true).open(path)?;
-    let size = file.metadata()?.len();
-    let zeros = size.next_multiple_of(BLOCK_BYTES) - size + 1;
-    io::copy(&mut io::repeat(0).take(zeros), &mut file).map(drop)
+    let file = File::options().write(true).open(path)?;
+    // One byte into a block. A hole needs no space, and repeating this changes nothing.
+    file.set_len(file.metadata()?.len().saturating_sub(1).next_multiple_of(BLOCK_BYTES) + 1)
+}
+
+/// The lowest sequence number in any WAL file.
+pub(super) fn oldest_sequence(store: &Path) -> Option<u64> {
+    let first = |number| first_sequence(&store.join(format!("{number:06}.log")), number);
+    numbers(store).into_iter().filter_map(first).min()
 }
 
 /// The numbers of the WAL files, ascending.

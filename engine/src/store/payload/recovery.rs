@@ -11,13 +11,16 @@ use std::io;
 use std::path::Path;
 
 use rocksdb::{DB, WriteBatch, WriteOptions};
+use rustix::fs::{SeekFrom, seek};
 
 use super::buffer::BLOCK_BYTES;
 use super::frame::Found;
-use super::{DIRECTORY, Payloads};
+use super::{DIRECTORY, Payloads, Reader};
 use crate::encoding::keys::{self, BucketId};
+use crate::encoding::record::Pointer;
 use crate::encoding::rows::{self, GroupRow};
 use crate::error::{Error, Result};
+use crate::store::format;
 use crate::store::read_error::{is_damage, is_file_damage};
 
 /// Exists from a repair until the next start. The repaired store may be at any earlier group, so no frame is replayed.
@@ -53,6 +56,7 @@ impl std::fmt::Display for Shortfall {
 impl Shortfall {
     /// Extends the file with a hole. Reads of the lost batches then fail as corrupt, and their positions are not reused.
     pub(crate) fn fill(&self, payloads: &Payloads) -> Result<()> {
+        format::set_marker(payloads.data_dir(), format::GAPS, true)?;
         let filled = payloads.open_or_create(self.bucket).and_then(|file| {
             file.set_len(self.expected)?;
             file.sync_all()
@@ -158,7 +162,7 @@ fn unreplayed(db: &DB, payloads: &Payloads, accept_loss: bool) -> Result<Vec<Fou
         return Ok(Vec::new());
     }
     if payloads.directory().join(NO_REPLAY).exists() {
-        tracing::warn!("skipping the replay of payload files, because a repair was run");
+        tracing::debug!("skipping the replay of payload files, because a repair was run");
         return Ok(Vec::new());
     }
     Recorded::read(db, payloads, &[], accept_loss)?.pending(payloads, accept_loss)
@@ -167,6 +171,43 @@ fn unreplayed(db: &DB, payloads: &Payloads, accept_loss: bool) -> Result<Vec<Fou
 /// Whether the next start will replay frames.
 pub(crate) fn awaits_replay(db: &DB, payloads: &Payloads) -> Result<bool> {
     Ok(!unreplayed(db, payloads, true)?.is_empty())
+}
+
+/// By how much [`replay`] will raise RocksDB's sequence number.
+pub(crate) fn unreplayed_changes(db: &DB, payloads: &Payloads) -> Result<u64> {
+    let frames = unreplayed(db, payloads, false)?;
+    Ok(frames.iter().map(|frame| WriteBatch::from_data(&frame.rows).len() as u64).sum())
+}
+
+/// Passes on the rows of every intact frame of a file, skipping holes and damage.
+pub(crate) fn all_rows(
+    payloads: &Payloads,
+    bucket: BucketId,
+    mut each: impl FnMut(&[u8]) -> Result<()>,
+) -> Result<()> {
+    let failed = |error| payloads.failed("reading", bucket, &error);
+    let file = payloads.reader(bucket).map_err(failed)?;
+    let (mut at, size) = (0, payloads.size(bucket).unwrap_or(0));
+    while at < size {
+        let next = at + BLOCK_BYTES as u64;
+        at = match Found::read(&file, at, size) {
+            Ok(Some(frame)) => each(&frame.rows).map(|()| frame.end())?,
+            Err(error) if !is_file_damage(&error) => return Err(failed(error)),
+            _ => match seek(&file.file, SeekFrom::Data(next)) {
+                Err(rustix::io::Errno::NXIO) => size,
+                data => data.unwrap_or(next).next_multiple_of(BLOCK_BYTES as u64),
+            },
+        };
+    }
+    Ok(())
+}
+
+/// Whether all whole blocks of a batch are zeros, as after its space was reclaimed.
+pub(crate) fn is_punched(file: &Reader<'_>, pointer: &Pointer) -> bool {
+    let first = pointer.position.next_multiple_of(BLOCK_BYTES as u64);
+    let bytes = usize::try_from(pointer.end().saturating_sub(first)).unwrap_or(0);
+    let blocks = file.read(first, bytes - bytes % BLOCK_BYTES);
+    blocks.is_ok_and(|blocks| !blocks.is_empty() && blocks.iter().all(|byte| *byte == 0))
 }
 
 /// Writes the rows of the frames that RocksDB lacks, without a sync: the frames stay valid until [`reopen`].

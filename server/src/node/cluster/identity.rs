@@ -67,6 +67,15 @@ impl Directory {
         Ok(Self { engine, id })
     }
 
+    /// Stores the id by which a single broker's own metadata knows the directory, if a repair has lost it. Returns whether it did.
+    pub(crate) fn restore_id(&self, known: [u8; 16]) -> Result<bool, Error> {
+        let is_lost = known != self.id && known != [0; 16] && self.engine.was_repaired()?;
+        if is_lost {
+            self.engine.set_node_value(DIRECTORY, &known)?;
+        }
+        Ok(is_lost)
+    }
+
     fn text(&self, key: &'static str) -> Result<Option<String>, Error> {
         let decode = |bytes| String::from_utf8(bytes).map_err(|_| undecodable(key));
         self.engine.node_value(key)?.map(decode).transpose()

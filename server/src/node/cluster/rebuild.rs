@@ -21,6 +21,7 @@ use crate::node::error::Error;
 use crate::protocol::proto::peer::{ReplaceReplica, ReplicaReplaced};
 use crate::protocol::version;
 use crate::replication::consensus::ReplicaId;
+use crate::replication::consensus::repaired;
 use crate::replication::peer::{Lane, Request, Response};
 
 /// The node value with the epoch that the metadata replica has or is about to get.
@@ -74,6 +75,12 @@ impl Rebuilder {
     async fn open(&self, epoch: u32) -> Result<Controller, Error> {
         let (log, holder, peers) =
             (self.log(epoch)?, self.holder.clone(), self.cluster.peers.clone());
+        if self.engine().was_repaired().unwrap_or(false) {
+            let (engine, log, replica) = (self.engine().clone(), log.clone(), self.replica(epoch));
+            let resume = move || repaired::resume_metadata(&engine, &log, replica);
+            let resumed = async { tokio::task::spawn_blocking(resume).await? };
+            resumed.await.map_err(|error| Error::Start(error.to_string()))?;
+        }
         let started =
             Controller::start(self.replica(epoch), log, holder, &self.cluster.network, peers);
         started.await.map_err(Error::Start)
@@ -100,6 +107,7 @@ impl Rebuilder {
             tokio::time::sleep(LOOK_EVERY / 4).await;
         }
         self.blocking(|engine| engine.delete(METADATA)).await?;
+        self.blocking(|engine| engine.forget_rebuilt(METADATA)).await?;
         self.open(epoch).await
     }
 

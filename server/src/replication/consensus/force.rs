@@ -125,7 +125,7 @@ pub(crate) fn install(
     log.reset(last, Offset(0), Box::new(|_| {})).map_err(to_io)
 }
 
-fn membership(voters: &[ReplicaId], members: &[ReplicaId]) -> io::Result<Membership> {
+pub(super) fn membership(voters: &[ReplicaId], members: &[ReplicaId]) -> io::Result<Membership> {
     let voters: BTreeSet<u64> = voters.iter().map(|voter| voter.0).collect();
     let members: BTreeMap<u64, ()> = members.iter().map(|member| (member.0, ())).collect();
     Membership::new(vec![voters], members).map_err(io::Error::other)

@@ -1,0 +1,119 @@
+//! What a repair leaves for the engine's owner, which alone can replace a lost vote or checkpoint. The notes are node values.
+
+use std::fs::File;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+
+use rocksdb::WriteBatch;
+
+use crate::encoding::entry::{Entry, EntryKind, LogId, PayloadPart};
+use crate::encoding::keys;
+use crate::encoding::rows::{self, PurgedRow};
+use crate::error::{Error, Result};
+use crate::ids::{Index, Offset, PartitionId};
+use crate::log::PartitionLog;
+use crate::log::logs::Engine;
+use crate::options::RetentionClass;
+use crate::store::db::Db;
+use crate::store::format::unusable;
+use crate::store::lost;
+
+const REPAIRED: &str = "repaired";
+const READ_BYTES: usize = 4 << 20;
+
+/// A log whose metadata a repair has derived. Its vote and checkpoint may be missing, outdated, or ahead of its entries.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Rebuilt {
+    /// The entry after which none is missing, and the next offset. `None` if the log is complete from index 0.
+    pub complete_after: Option<(LogId, Offset)>,
+    /// For the metadata log, the copy of its checkpoint that is kept in another column family.
+    pub checkpoint_copy: Option<Vec<u8>>,
+}
+
+fn name(id: PartitionId) -> String {
+    format!("{REPAIRED}.{id}")
+}
+
+pub(super) fn put_repaired(db: &Db, batch: &mut WriteBatch) {
+    batch.put_cf(&db.node(), keys::node(REPAIRED), rows::opaque(&[]));
+}
+
+pub(super) fn put_rebuilt(db: &Db, id: PartitionId, at: Option<PurgedRow>, batch: &mut WriteBatch) {
+    let note = at.map_or(vec![0], |at| rows::purged(&at));
+    batch.put_cf(&db.node(), keys::node(&name(id)), rows::opaque(&note));
+}
+
+impl Engine {
+    /// Whether a repair has ever derived this store's metadata. Node values and logs without entries may have been lost then.
+    ///
+    /// # Errors
+    /// [`Error::Storage`], [`Error::Closed`].
+    pub fn was_repaired(&self) -> Result<bool> {
+        Ok(self.node_value(REPAIRED)?.is_some())
+    }
+
+    /// What a repair has noted about a log, until [`Engine::forget_rebuilt`].
+    ///
+    /// # Errors
+    /// [`Error::Storage`], [`Error::Closed`].
+    pub fn rebuilt(&self, id: PartitionId) -> Result<Option<Rebuilt>> {
+        let Some(note) = self.node_value(&name(id))?.filter(|note| !note.is_empty()) else {
+            return Ok(None);
+        };
+        let complete_after = rows::decode_purged(&note).map(|row| (row.purged, row.next_offset));
+        let checkpoint_copy =
+            if id.0 == 0 { self.node_value(keys::CHECKPOINT_COPY)? } else { None };
+        Ok(Some(Rebuilt { complete_after, checkpoint_copy }))
+    }
+
+    /// Clears the note of a log. This and all earlier writes are durable on return.
+    ///
+    /// # Errors
+    /// [`Error::Storage`], [`Error::Closed`].
+    pub fn forget_rebuilt(&self, id: PartitionId) -> Result<()> {
+        self.set_node_value(&name(id), &[])
+    }
+
+    /// Copies the readable batches of a log to a file in `store/lost`, in Kafka's segment format; durable on return.
+    ///
+    /// # Errors
+    /// [`Error::Directory`] if the file cannot be written, and as [`Engine::log`].
+    pub fn quarantine(&self, id: PartitionId) -> Result<PathBuf> {
+        let log = self.log(id, RetentionClass::from_retention_ms(-1))?;
+        let dir = &self.handle.core.read()?.payloads.data_dir().to_owned();
+        let name = format!("partition-{id}.batches");
+        let path = lost::vacate(dir, Path::new(&name)).map_err(unusable(dir, dir))?;
+        let mut file = File::create(&path).map_err(unusable(dir, &path))?;
+        let copied =
+            batches(&log, |batch| file.write_all(&batch.payload).map_err(unusable(dir, &path)));
+        // The log stays, and a partial copy must not fill the disk.
+        copied.inspect_err(|_| drop(std::fs::remove_file(&path)))?;
+        let synced = file.sync_all().and_then(|()| File::open(lost::directory(dir))?.sync_all());
+        synced.map_err(unusable(dir, &path))?;
+        Ok(path)
+    }
+}
+
+fn batches(log: &PartitionLog, mut each: impl FnMut(&Entry) -> Result<()>) -> Result<()> {
+    let state = log.state();
+    let mut from = state.log_start_offset;
+    let compacted = log.settled().map_or(from, |settled| settled.next_offset);
+    while from < compacted {
+        let found = log.settled_batches(from, compacted, READ_BYTES)?;
+        found.iter().try_for_each(&mut each)?;
+        from = found.last().map_or(compacted, Entry::next_offset);
+    }
+    let after = |id: Option<LogId>| id.map_or(0, |id| id.index.0.saturating_add(1));
+    let (mut at, end) = (after(state.purged), after(state.last));
+    while at < end {
+        let mut found = match log.entries(Index(at), Index(end), READ_BYTES, PayloadPart::Full) {
+            Err(Error::Corrupt { .. }) => Vec::new(),
+            found => found?,
+        };
+        at = found.last().map_or(at, |last| last.index.0) + 1;
+        found.retain(|entry| entry.kind == EntryKind::Batch && entry.next_offset() > from);
+        found.iter().try_for_each(&mut each)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,104 @@
+//! Takes damaged SST files out of an intact MANIFEST.
+//!
+//! A file with records stays if only data blocks are damaged, because its other blocks are still served.
+
+use std::io;
+use std::path::Path;
+
+use rocksdb::{IteratorMode, LiveFile, ReadOptions, WriteBatch};
+
+use super::{Damage, set_unfinished};
+use crate::encoding::keys::{BucketId, META, Tag};
+use crate::error::{Error, Result};
+use crate::maintenance::scrub::sst;
+use crate::store::db::manifest::Manifest;
+use crate::store::db::preflight::{self, Row};
+use crate::store::db::{COMPACTED, Db, failed};
+use crate::store::format::{self, unusable};
+use crate::store::lost;
+use crate::store::read_error::is_file_damage;
+
+/// The rows that entries cannot replace. A partition has at most one of each.
+const UNDERIVED: [Tag; 7] =
+    [Tag::Node, Tag::Partition, Tag::Vote, Tag::Checkpoint, Tag::Purged, Tag::LogStart, Tag::Table];
+
+/// Sets the damaged files aside; false if there are none, or the MANIFEST cannot be trusted.
+pub(super) fn remove_damaged(dir: &Path, damage: &mut Damage) -> Result<bool> {
+    let db = match Db::open_read_only(dir) {
+        Err(Error::Damaged { .. }) => return Ok(false),
+        opened => opened?.0,
+    };
+    let mut damaged = Vec::new();
+    for table in db.raw().live_files().map_err(failed("listing SST files"))? {
+        let path = format::table(dir, &table);
+        match check(&path, &table) {
+            Err(error) if is_file_damage(&error) => damaged.push((table, path, error)),
+            Err(error) if error.kind() == io::ErrorKind::Unsupported => {}
+            checked => checked.map_err(unusable(dir, &path))?,
+        }
+    }
+    // An outdated MANIFEST lists the inputs of a compaction instead of its output.
+    let is_outdated = damaged.iter().any(|(_, path, _)| !path.exists())
+        && !preflight::unlisted_tables(dir, &db)?.is_empty();
+    if damaged.is_empty() || is_outdated || db.raw().cf_handle(META).is_none() {
+        return Ok(false);
+    }
+    if damaged.iter().any(|(table, ..)| [META, "default"].contains(&&*table.column_family_name)) {
+        damage.salvaged = UNDERIVED.into_iter().flat_map(|tag| salvage(&db, tag)).collect();
+    }
+    drop(db);
+    set_unfinished(dir, true)?;
+    let store = format::store(dir);
+    let mut manifest = Manifest::read(&store).map_err(unusable(dir, &store))?;
+    lost::keep(dir, &manifest.path)?;
+    for (table, path, error) in &damaged {
+        let family = &table.column_family_name;
+        damage.reasons.push(format!("{} of {family}: {error}", path.display()));
+        damage.lacks_meta |= family == META;
+        damage.buckets.extend(BucketId::from_family(family));
+        manifest.remove_table(table).map_err(unusable(dir, path))?;
+        if path.exists() {
+            lost::keep(dir, path)?;
+            std::fs::remove_file(path).map_err(unusable(dir, path))?;
+        }
+    }
+    manifest.write().map_err(unusable(dir, &store))?;
+    Ok(true)
+}
+
+fn check(path: &Path, table: &LiveFile) -> io::Result<()> {
+    let is_bucket = BucketId::from_family(&table.column_family_name).is_some();
+    let mut file = sst::Reader::open(path, table.size as u64)?;
+    let layout = file.layout(is_bucket)?;
+    if !is_bucket && table.column_family_name != COMPACTED {
+        for block in layout.blocks {
+            sst::verify(file.read(block.extent)?, block.extent.start, layout.salt)?;
+        }
+    }
+    Ok(())
+}
+
+/// The rows with this tag on either side of the damage.
+fn salvage(db: &Db, tag: Tag) -> Vec<Row> {
+    let family = if tag == Tag::Node { db.node() } else { db.meta() };
+    let mut rows = Vec::new();
+    for mode in [IteratorMode::Start, IteratorMode::End] {
+        let mut options = ReadOptions::default();
+        options.set_iterate_range([tag as u8]..[tag as u8 + 1]);
+        let mut found = db.raw().iterator_cf_opt(&family, options, mode);
+        if found.try_for_each(|row| row.map(|row| rows.push(row))).is_ok() {
+            break;
+        }
+    }
+    rows
+}
+
+pub(super) fn restore_salvaged(db: &Db, damage: &Damage) -> Result<()> {
+    let mut batch = WriteBatch::default();
+    for (key, value) in &damage.salvaged {
+        let is_node = key.first() == Some(&(Tag::Node as u8));
+        batch.put_cf(&if is_node { db.node() } else { db.meta() }, key, value);
+    }
+    db.write(batch)?;
+    db.sync()
+}

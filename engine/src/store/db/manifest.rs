@@ -1,0 +1,130 @@
+//! Reads and amends the MANIFEST of a stopped store, for which RocksDB has no API. Source: `db/version_edit.cc`.
+//!
+//! Invariant: files are replaced atomically, and intact records are copied unchanged.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use super::log_file::{self, prefixed, varint};
+
+const COMPARATOR: u64 = 1;
+const LOG_NUMBER: u64 = 2;
+const NEXT_FILE: u64 = 3;
+const LAST_SEQUENCE: u64 = 4;
+const DELETED_FILE: u64 = 6;
+const PREVIOUS_LOG: u64 = 9;
+const OLDEST_LOG: u64 = 10;
+const FAMILY: u64 = 200;
+const ADD_FAMILY: u64 = 201;
+const DROP_FAMILY: u64 = 202;
+const MAX_FAMILY: u64 = 203;
+const STORE_ID: u64 = 8193;
+
+/// The MANIFEST that `CURRENT` names.
+#[derive(Debug, Default)]
+pub(crate) struct Manifest {
+    pub(crate) path: PathBuf,
+    /// The highest sequence number that was flushed.
+    pub(crate) last_sequence: u64,
+    /// Column family names by id.
+    families: BTreeMap<u64, String>,
+    contents: Vec<u8>,
+}
+
+impl Manifest {
+    pub(crate) fn read(store: &Path) -> io::Result<Self> {
+        let path = store.join(fs::read_to_string(store.join("CURRENT"))?.trim_end());
+        let mut manifest = Self { families: [(0, "default".to_owned())].into(), ..Self::default() };
+        log_file::read(&path, |edit| manifest.push(edit))?;
+        Ok(Self { path, ..manifest })
+    }
+
+    fn push(&mut self, edit: &[u8]) {
+        self.decode(edit);
+        log_file::append(&mut self.contents, edit);
+    }
+
+    /// Stops at the first file of an edit. The sequence number precedes it, and edits of families have none.
+    fn decode(&mut self, mut edit: &[u8]) -> Option<()> {
+        let (rest, mut family) = (&mut edit, 0);
+        loop {
+            match varint(rest)? {
+                COMPARATOR | STORE_ID => _ = prefixed(rest)?,
+                LOG_NUMBER | NEXT_FILE | PREVIOUS_LOG | OLDEST_LOG | MAX_FAMILY => {
+                    _ = varint(rest)?
+                }
+                LAST_SEQUENCE => self.last_sequence = self.last_sequence.max(varint(rest)?),
+                FAMILY => family = varint(rest)?,
+                ADD_FAMILY => {
+                    self.families.insert(family, String::from_utf8_lossy(prefixed(rest)?).into());
+                }
+                DROP_FAMILY => _ = self.families.remove(&family),
+                _ => return Some(()),
+            }
+        }
+    }
+
+    fn edit(&mut self, numbers: &[u64], text: &str) {
+        let mut edit = Vec::new();
+        for mut number in numbers.iter().copied() {
+            while number >= 0x80 {
+                edit.push(number.to_le_bytes()[0] | 0x80);
+                number >>= 7;
+            }
+            edit.push(number.to_le_bytes()[0]);
+        }
+        edit.extend(text.bytes());
+        self.push(&edit);
+    }
+
+    fn family(&self, name: &str) -> Option<u64> {
+        self.families.iter().find(|(_, known)| *known == name).map(|(id, _)| *id)
+    }
+
+    /// Adds an empty column family that every WAL file is replayed into, unless its id or name is taken.
+    pub(crate) fn add_family(&mut self, id: u64, name: &str) {
+        if !self.families.contains_key(&id) && self.family(name).is_none() {
+            self.edit(&[LOG_NUMBER, 0, FAMILY, id, ADD_FAMILY, name.len() as u64], name);
+        }
+    }
+
+    pub(crate) fn remove_table(&mut self, table: &rocksdb::LiveFile) -> io::Result<()> {
+        let number = table.name.trim_start_matches('/').trim_end_matches(".sst");
+        let number = number.parse().map_err(io::Error::other)?;
+        let family = self.family(&table.column_family_name).ok_or(io::ErrorKind::InvalidData)?;
+        self.edit(&[DELETED_FILE, table.level.unsigned_abs().into(), number, FAMILY, family], "");
+        Ok(())
+    }
+
+    pub(crate) fn set_store_id(&mut self, id: &str) {
+        self.edit(&[STORE_ID, id.len() as u64], id);
+    }
+
+    /// Durable on return.
+    pub(crate) fn write(&self) -> io::Result<()> {
+        replace(&self.path, &self.contents)
+    }
+}
+
+/// Makes `CURRENT` name the newest MANIFEST; false if it does already, or there is none.
+pub(crate) fn select_newest(store: &Path) -> io::Result<bool> {
+    let names = fs::read_dir(store)?.flatten().map(|file| file.file_name());
+    let numbers = names.filter_map(|name| name.to_str()?.strip_prefix("MANIFEST-")?.parse().ok());
+    let Some::<u64>(newest) = numbers.max() else { return Ok(false) };
+    let (current, text) = (store.join("CURRENT"), format!("MANIFEST-{newest:06}\n"));
+    if fs::read(&current).is_ok_and(|found| found == text.as_bytes()) {
+        return Ok(false);
+    }
+    replace(&current, text.as_bytes()).map(|()| true)
+}
+
+fn replace(path: &Path, contents: &[u8]) -> io::Result<()> {
+    let new = path.with_file_name("repair.new");
+    let mut file = File::create(&new)?;
+    file.write_all(contents)?;
+    file.sync_all()?;
+    fs::rename(new, path)?;
+    File::open(path.with_file_name("."))?.sync_all()
+}

@@ -1,0 +1,222 @@
+//! Decides whether a store may be opened for writing, from a read-only view of it.
+//!
+//! Opening for writing deletes the WAL, the SST files that the MANIFEST does not list, and the buckets that `meta` does not list.
+//! That is safe after a crash, and destroys records after damage.
+//!
+//! Invariants:
+//! - A refusal deletes nothing and needs no disk space.
+//! - Unless the watermark confirms that the store is complete, whatever the opening deletes is kept in `store/lost`.
+
+use std::collections::{BTreeMap, HashSet};
+use std::path::{Path, PathBuf};
+
+use rocksdb::{DB, InfoLogger, IteratorMode, LogLevel, ReadOptions};
+
+use super::manifest::Manifest;
+use super::open::refused;
+use super::options::max_open_files;
+use super::{Db, failed, tables, wal_gaps};
+use crate::encoding::keys::{self, BucketId, META, Tag};
+use crate::encoding::rows::{self, BucketState};
+use crate::error::{Error, Result};
+use crate::options::Options;
+use crate::store::descriptors::Budget;
+use crate::store::format::{self, unusable};
+use crate::store::lost;
+use crate::store::payload::Payloads;
+use crate::store::payload::recovery::{self, Recorded};
+use crate::store::read_error::is_damage;
+use crate::store::watermark::{self, Mark, Stated};
+
+/// Exists in the data directory while a repair is unfinished: RocksDB may open by then, and still lack rows.
+pub(crate) const REPAIRING: &str = "jangbu-repairing";
+
+/// What is wrong with a store that RocksDB can open.
+#[derive(Debug, Default)]
+pub(crate) struct Findings {
+    /// Why `meta` does not describe the buckets. Only a repair helps.
+    pub(crate) lost_rows: Option<String>,
+    /// Names a bucket that has a row but no column family.
+    pub(crate) lost_bucket: Option<String>,
+    /// Any other loss that an operator may accept.
+    pub(crate) loss: Option<Error>,
+    /// SST files that the MANIFEST does not list, and payload files that `meta` does not list.
+    pub(crate) strays: Vec<PathBuf>,
+    /// Whether there are records, but no watermark to check them against.
+    is_unconfirmed: bool,
+}
+
+/// Refuses the start, or prepares for it.
+pub(super) fn admit(dir: &Path, options: &Options, budget: Budget) -> Result<()> {
+    check_unlocked(dir)?;
+    if dir.join(REPAIRING).exists() {
+        return Err(damaged(dir, "a repair is unfinished"));
+    }
+    let findings = examine(dir, options, budget)?;
+    if let Some(reason) = &findings.lost_rows {
+        return Err(damaged(dir, reason));
+    }
+    match findings.lost_bucket.map(|reason| damaged(dir, &reason)).or(findings.loss) {
+        Some(error) if !options.accept_loss => Err(error),
+        None if !findings.is_unconfirmed => Ok(()),
+        _ => keep_wal_and(dir, &findings.strays),
+    }
+}
+
+/// Keeps the WAL and `files` in `store/lost`.
+pub(crate) fn keep_wal_and(dir: &Path, files: &[PathBuf]) -> Result<()> {
+    let mut wal = format::files(dir, "log")?;
+    wal.retain(|file| file.metadata().is_ok_and(|found| found.len() > 0));
+    wal.iter().chain(files).try_for_each(|file| lost::keep(dir, file))
+}
+
+/// Lets RocksDB test its lock, in an opening that must fail right afterwards. Opening the lock file here would release the lock
+/// if this process holds it.
+pub(crate) fn check_unlocked(dir: &Path) -> Result<()> {
+    if !format::store(dir).exists() {
+        return Ok(());
+    }
+    let mut options = rocksdb::Options::default();
+    options.set_error_if_exists(true);
+    options.set_info_logger(InfoLogger::new_callback_logger(LogLevel::Fatal, |_, _| ()));
+    match DB::open(&options, format::store(dir)).map_err(|error| refused(dir, error)) {
+        Err(error @ (Error::Locked { .. } | Error::Directory { .. })) => Err(error),
+        _ => Ok(()),
+    }
+}
+
+/// Examines a stopped store. [`Error::Damaged`] means that RocksDB's own files are inconsistent.
+pub(crate) fn examine(dir: &Path, options: &Options, budget: Budget) -> Result<Findings> {
+    let mark = match watermark::read(dir).map_err(unusable(dir, &watermark::path(dir)))? {
+        Stated::Mark(mark) => Some(mark),
+        Stated::Nothing | Stated::Unreadable => None,
+    };
+    if !format::store(dir).join("CURRENT").exists() {
+        return examine_absent(dir, mark);
+    }
+    wal_gaps::guard(dir)?;
+    let (db, families) = Db::view(dir, options, max_open_files(budget), true)?;
+    tables::check_present(dir, db.raw())?;
+    let identity = db.raw().get_db_identity().map_err(failed("reading the store ID"))?;
+    let store_id = watermark::store_id(&identity);
+    let mut findings = Findings { strays: unlisted_tables(dir, &db)?, ..Findings::default() };
+    if !findings.strays.is_empty() {
+        check_manifest_reaches_wal(dir, mark.filter(|mark| mark.store == store_id))?;
+    }
+    let has_records = !families.is_empty() || !db.payloads.sizes().is_empty();
+    findings.is_unconfirmed = mark.is_none() && has_records;
+    if db.raw().cf_handle(META).is_none() {
+        // The very first start may have been interrupted.
+        let is_new = mark.is_none() && !has_records;
+        return if is_new { Ok(findings) } else { Err(damaged(dir, "`meta` is missing")) };
+    }
+    match findings.buckets(&db, &families) {
+        Err(Error::Storage { source, .. }) if is_damage(&source) => {
+            findings.lost_rows = Some(source.to_string());
+        }
+        Ok(live) => match check_complete(dir, &db, &live, mark.map(|mark| (mark, store_id))) {
+            Err(error @ (Error::Lost { .. } | Error::Damaged { .. })) => {
+                findings.loss = Some(error)
+            }
+            other => other?,
+        },
+        Err(error) => return Err(error),
+    }
+    Ok(findings)
+}
+
+/// Without `CURRENT`, RocksDB creates an empty store.
+fn examine_absent(dir: &Path, mark: Option<Mark>) -> Result<Findings> {
+    if !format::files(dir, "sst")?.is_empty() || !format::files(dir, "log")?.is_empty() {
+        return Err(damaged(dir, "store/CURRENT is missing"));
+    }
+    let payloads = Payloads::open(dir, false)?;
+    let strays: Vec<_> = payloads.sizes().keys().map(|bucket| payloads.path(*bucket)).collect();
+    let reason = "store/ is missing or has been replaced by an empty directory".to_owned();
+    let is_lost = mark.is_some() || !strays.is_empty();
+    let loss = is_lost.then(|| Error::Lost { dir: dir.to_owned(), reason });
+    Ok(Findings { loss, strays, ..Findings::default() })
+}
+
+/// A crash leaves such files, from an unfinished flush, compaction or drop. So does a MANIFEST that has lost its end.
+pub(crate) fn unlisted_tables(dir: &Path, db: &Db) -> Result<Vec<PathBuf>> {
+    let live = db.raw().live_files().map_err(failed("listing SST files"))?;
+    let live: HashSet<_> = live.iter().map(|table| format::table(dir, table)).collect();
+    Ok(format::files(dir, "sst")?.into_iter().filter(|file| !live.contains(file)).collect())
+}
+
+/// RocksDB takes a truncated or outdated MANIFEST for complete. It is not, if the change after its last one is in no WAL file.
+fn check_manifest_reaches_wal(dir: &Path, mark: Option<Mark>) -> Result<()> {
+    let store = format::store(dir);
+    let flushed = Manifest::read(&store).map_err(unusable(dir, &store))?.last_sequence;
+    let logged = wal_gaps::oldest_sequence(&store);
+    let has_more = mark.map_or(logged.is_some(), |mark| mark.sequence > flushed);
+    if has_more && logged.is_none_or(|first| first > flushed.saturating_add(1)) {
+        return Err(damaged(dir, "the MANIFEST is truncated or outdated, and omits SST files"));
+    }
+    Ok(())
+}
+
+fn check_complete(
+    dir: &Path,
+    db: &Db,
+    buckets: &[BucketId],
+    mark: Option<(Mark, [u8; 36])>,
+) -> Result<()> {
+    let pending = recovery::unreplayed_changes(db.raw(), &db.payloads)?;
+    let latest = db.raw().latest_sequence_number() + pending;
+    if let Some(reason) = mark.and_then(|(mark, store)| watermark::loss(&mark, store, latest)) {
+        return Err(Error::Lost { dir: dir.to_owned(), reason });
+    }
+    let recorded = Recorded::read(db.raw(), &db.payloads, buckets, false)?;
+    let shortfall = recorded.shortfalls(&db.payloads, buckets).pop();
+    shortfall.map_or(Ok(()), |shortfall| Err(damaged(dir, &shortfall.to_string())))
+}
+
+impl Findings {
+    /// Compares `meta` with the column families and payload files. Returns the buckets that stay.
+    fn buckets(&mut self, db: &Db, families: &[BucketId]) -> Result<Vec<BucketId>> {
+        db.tagged(Tag::Partition).try_for_each(|row| row.map(drop))?;
+        let mut states = BTreeMap::new();
+        for row in db.tagged(Tag::Bucket) {
+            let (key, value) = row?;
+            match keys::bucket_id(&key).zip(rows::decode_bucket(&value)) {
+                Some((id, row)) => _ = states.insert(id, row.state),
+                None => self.lost_rows = Some("cannot decode a bucket metadata row".to_owned()),
+            }
+        }
+        let is_unlisted = |id: &BucketId| !states.contains_key(id);
+        if let Some(id) = families.iter().find(|id| is_unlisted(id) && db.has_entries(**id)) {
+            self.lost_rows = Some(format!("{} has entries but no metadata row", id.family()));
+        }
+        let files = db.payloads.sizes().into_keys().filter(is_unlisted);
+        self.strays.extend(files.map(|id| db.payloads.path(id)));
+        states.retain(|_, state| *state != BucketState::Dropping);
+        let missing = states.keys().find(|id| db.bucket(**id).is_none());
+        self.lost_bucket = missing.map(|id| format!("{} is missing", id.family()));
+        Ok(states.into_keys().collect())
+    }
+}
+
+/// A key and its value.
+pub(crate) type Row = (Box<[u8]>, Box<[u8]>);
+
+impl Db {
+    /// The rows of `meta` that have this tag.
+    pub(crate) fn tagged(&self, tag: Tag) -> impl Iterator<Item = Result<Row>> {
+        let mut options = ReadOptions::default();
+        options.set_iterate_range([tag as u8]..[tag as u8 + 1]);
+        let rows = self.raw().iterator_cf_opt(&self.meta(), options, IteratorMode::Start);
+        rows.map(|row| row.map_err(failed("reading log metadata")))
+    }
+
+    /// Whether a bucket has any entry, readable or not.
+    pub(crate) fn has_entries(&self, id: BucketId) -> bool {
+        let first = |family| self.raw().full_iterator_cf(&family, IteratorMode::Start).next();
+        self.bucket(id).and_then(first).is_some()
+    }
+}
+
+fn damaged(dir: &Path, reason: &str) -> Error {
+    Error::Damaged { dir: dir.to_owned(), reason: reason.to_owned() }
+}
