@@ -76,6 +76,7 @@ impl Node {
         Command::new(env!("CARGO_BIN_EXE_jangbu"))
             .args(args)
             .args(["--brokers", &self.kafka])
+            .env("JANGBU_REGISTRY", format!("http://{}/registry", self.http))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())

@@ -3,14 +3,19 @@
 //! Each archive in `tests/stores` holds a data directory and `expected.jsonl`: commands with what that release printed for
 //! them. `scripts/write-store-fixture` makes one. An archive is never regenerated; a new storage format adds another.
 
+use std::io::Write;
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use jangbu_engine::inspect;
 use serde_json::Value;
 use tempfile::TempDir;
 
 use super::Node;
+
+/// Listing ACLs needs an authorizer.
+const AUTHORIZE: &[&str] = &["--authorize", "--super-users", "User:ANONYMOUS"];
 
 /// Whether `now` has everything that `released` has. Later versions may add fields.
 fn covers(now: &Value, released: &Value) -> bool {
@@ -45,17 +50,23 @@ fn assert_verifies(data: &Path) {
     assert!(output.status.success(), "{output:?}");
 }
 
+/// The unpacked archive of a format, and its expected output.
+fn unpack(format: u32) -> (TempDir, String) {
+    let dir = TempDir::new().unwrap();
+    let archive = &format!("tests/stores/format-{format}.tar.gz");
+    let unpacked = Command::new("tar").args(["-xzf", archive, "-C"]).arg(dir.path()).status();
+    assert!(unpacked.unwrap().success());
+    let expected = std::fs::read_to_string(dir.path().join("expected.jsonl")).unwrap();
+    (dir, expected)
+}
+
 fn buckets(node: &Node) -> u64 {
     node.metric("jangbu_engine_buckets")
 }
 
 #[test]
 fn a_store_of_format_4_opens_whole_and_its_small_buckets_are_merged() {
-    let dir = TempDir::new().unwrap();
-    let archive = "tests/stores/format-4.tar.gz";
-    let unpacked = Command::new("tar").args(["-xzf", archive, "-C"]).arg(dir.path()).status();
-    assert!(unpacked.unwrap().success());
-    let expected = std::fs::read_to_string(dir.path().join("expected.jsonl")).unwrap();
+    let (dir, expected) = unpack(4);
     let (data, config) = (dir.path().join("data"), dir.path().join("node.toml"));
     let start = |retention_check_ms: u64| {
         std::fs::write(&config, format!("retention_check_ms = {retention_check_ms}")).unwrap();
@@ -76,4 +87,65 @@ fn a_store_of_format_4_opens_whole_and_its_small_buckets_are_merged() {
     assert_eq!(node.ok(&["consume", "hourly", "--offset", "12"], ""), "after the upgrade\n");
     drop(node);
     assert_verifies(&data);
+}
+
+#[test]
+fn a_store_of_format_5_opens_whole_with_its_users_and_acls() {
+    let (dir, expected) = unpack(5);
+    let (data, password) = (dir.path().join("data"), dir.path().join("password"));
+    assert!(std::fs::read_dir(data.join("payloads")).unwrap().count() > 0);
+    assert_prints_the_same(&Node::start_with(&data, "127.0.0.1:0", AUTHORIZE), &expected);
+
+    std::fs::write(&password, "fixture-password\n").unwrap();
+    let node = Node::start_with(&data, "SASL_PLAINTEXT://127.0.0.1:0", &["--authorize"]);
+    for (topic, is_allowed) in [("hourly", true), ("plain", false)] {
+        let args =
+            ["produce", topic, "--user", "alice", "--password-file", password.to_str().unwrap()];
+        let mut producer = node.spawn(&args);
+        // A producer that is denied may have exited already.
+        let _ = producer.stdin.take().unwrap().write_all(b"after the upgrade\n");
+        let output = producer.wait_with_output().unwrap();
+        assert_eq!(output.status.success(), is_allowed, "{topic}: {output:?}");
+    }
+    drop(node);
+    assert_verifies(&data);
+    assert!(!data.join("store/lost").exists(), "a crash sets nothing aside");
+}
+
+#[test]
+fn a_repaired_store_serves_the_same_without_its_manifest_or_a_metadata_column_family() {
+    for lost in ["MANIFEST", "meta", "default"] {
+        let (dir, expected) = unpack(5);
+        let data = dir.path().join("data");
+        if lost != "MANIFEST" {
+            // Moves the rows of the WAL to SST files.
+            let options = jangbu_engine::Options::default();
+            drop(jangbu_engine::Engine::open(&data, options, std::sync::Arc::new(|_| ())).unwrap());
+        }
+        for file in std::fs::read_dir(data.join("store")).unwrap().map(Result::unwrap) {
+            let (name, bytes) =
+                (file.file_name().into_string().unwrap(), std::fs::read(file.path()).unwrap());
+            let is_of_family = String::from_utf8_lossy(&bytes).contains(&format!("name{lost}"));
+            if name.starts_with(lost) || (name.contains(".sst") && is_of_family) {
+                std::fs::remove_file(file.path()).unwrap();
+            }
+        }
+        assert_ne!(inspect::repair(&data).unwrap(), inspect::Repair::NotNeeded, "{lost}");
+        let node =
+            Node::start_with(&data, "127.0.0.1:0", &[AUTHORIZE, &["--accept-loss"]].concat());
+        let begun = Instant::now();
+        // One key of each partition; the second is deleted.
+        for (key, code) in [("key-1", 0), ("key-3", 5)] {
+            while node.run(&["get", "table", key], "").status.code() != Some(code) {
+                assert!(begun.elapsed() < Duration::from_secs(120), "the key index is not rebuilt");
+            }
+        }
+        assert_prints_the_same(&node, &expected);
+        node.ok(&["produce", "hourly"], "after the repair\n");
+        drop(node);
+        let node = Node::start(&data, "127.0.0.1:0");
+        assert_eq!(node.ok(&["consume", "hourly", "--offset", "3"], ""), "after the repair\n");
+        drop(node);
+        assert_verifies(&data);
+    }
 }
