@@ -1,11 +1,11 @@
 #!/usr/bin/env python3
 """A rolling upgrade under load, as docs/cluster.md describes it, loses, duplicates and reorders nothing.
 
-Three nodes of the previous release are replaced one by one, and one is rolled back before the last is upgraded. While
+Three nodes of an earlier release are replaced one by one, and one is rolled back before the last is upgraded. While
 versions are mixed, topics and configs are changed through each node and a consumer group commits. Needs root.
 
 Example:
-  cluster.sh target/release/jangbu upgrade --released "$(scripts/build-released)"
+  cluster.sh target/release/jangbu upgrade --released "$(scripts/build-released 0.2.0)"
 """
 
 import argparse
@@ -26,7 +26,8 @@ from cluster.load import STRICT, Load
 from cluster.rig import PATIENCE_SECONDS, Rig, Server, open_rig, until
 
 VERSION_METRIC = "jangbu_metadata_version"
-OLD_VERSION, NEW_VERSION = 1, 7
+# Release 0.1.0 has the first version, and does not export the metric.
+FIRST_VERSION, NEW_VERSION = 1, 7
 # How long an old binary is watched for taking part. An accepted one is ready within a few seconds.
 REFUSAL_SECONDS = 20
 
@@ -84,6 +85,16 @@ class Upgrade:
         until(self.wrong_config, "all nodes have the configs")
         self.load.progress(consumers=True)
 
+    def released_version(self) -> int:
+        """The metadata version of the cluster before any upgrade."""
+        exporting = [node for node in self.rig.nodes if VERSION_METRIC in node.get("/metrics")]
+
+        def versions() -> set[int]:
+            return {int(node.metric(VERSION_METRIC) or FIRST_VERSION) for node in exporting}
+
+        until(lambda: "it is the first" if FIRST_VERSION in versions() else None, "the release raises its version")
+        return max(versions(), default=FIRST_VERSION)
+
     def wrong_version(self, expected: int) -> str | None:
         upgraded = [node for node in self.rig.running() if node.binary != self.released]
         found = {str(node): node.metric(VERSION_METRIC) for node in upgraded}
@@ -97,11 +108,11 @@ class Upgrade:
             if "upgrade every broker first" not in done.stderr:
                 raise Failed(f"{node} does not refuse a config that an old node does not know: {done.stderr}")
 
-    def check_partial_http(self) -> None:
-        """An old node cannot run relayed requests, so a list names it instead of failing."""
+    def check_http(self, is_partial: bool) -> None:
+        """A node of 0.1.0 cannot run relayed requests, so a list names it instead of failing."""
         for node in (node for node in self.rig.nodes if node.binary != self.released):
             page = json.loads(node.get("/api/v1/brokers"))
-            if page["total"] != len(self.rig.nodes) or "older release" not in str(page["warnings"]):
+            if page["total"] != len(self.rig.nodes) or ("older release" in str(page.get("warnings"))) != is_partial:
                 raise Failed(f"{node} lists the brokers as {page}")
 
     def wait_healthy(self, *options: str) -> None:
@@ -160,17 +171,22 @@ class Upgrade:
         first, second, last = rng.sample(self.rig.nodes, 3)
         rolled_back, new = rng.choice([first, second]), self.rig.binary
         self.administer()
+        old_version = self.released_version()
         for node, binary in [(first, new), (second, new), (rolled_back, self.released), (rolled_back, new)]:
             self.install(node, binary)
             # This also makes old and new nodes lead each other.
             self.audit()
-            if self.versioned and (problem := self.wrong_version(OLD_VERSION)):
+            if self.versioned and (problem := self.wrong_version(old_version)):
                 raise Failed(f"while versions are mixed, {problem}")
             if self.versioned:
+                self.check_http(is_partial=old_version == FIRST_VERSION)
+            if self.versioned and old_version == FIRST_VERSION:
                 self.check_new_config_refused()
-                self.check_partial_http()
         self.install(last, new)
-        if self.versioned:
+        if old_version == NEW_VERSION:
+            self.install(last, self.released)
+            self.install(last, new)
+        elif self.versioned:
             until(lambda: self.wrong_version(NEW_VERSION), "the metadata version rises")
             self.check_no_way_back(rng.choice(self.rig.nodes))
             self.administer()
@@ -182,7 +198,7 @@ class Upgrade:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("jangbu")
-    parser.add_argument("--released", required=True, type=os.path.abspath, help="the binary of the previous release")
+    parser.add_argument("--released", required=True, type=os.path.abspath, help="the binary of an earlier release")
     parser.add_argument("--seed", type=int, default=random.randrange(1 << 30), help="fixes the order of the nodes")
     parser.add_argument("--data-only", action="store_true", help="skip the checks of versions and `cluster health`")
     options = parser.parse_args()
