@@ -50,6 +50,9 @@ pub(crate) fn class(settings: &TopicSettings) -> RetentionClass {
     if settings.compact {
         return RetentionClass::from_retention_ms(CLEANED_MS);
     }
+    if settings.deletes_old_records && settings.retention_bytes >= 0 {
+        return RetentionClass::SIZE_LIMITED;
+    }
     let keeps = if settings.deletes_old_records { settings.retention_ms } else { -1 };
     RetentionClass::from_retention_ms(keeps)
 }

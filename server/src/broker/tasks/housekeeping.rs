@@ -1,14 +1,14 @@
 //! What a node does from time to time: move log starts as retention says, and give space back.
 //!
-//! One pass after the other, each: retention → purges that let buckets go → dropping buckets → copying
-//! what is alive in old or fragmented ones → merging small files. A pass that fails is tried again at the next.
+//! Retention runs at its configured interval, and sooner when much has been written or space is short. Reclamation follows it, follows
+//! any change within about a second, and repeats while it makes progress. A pass that fails is tried again at the next.
 //!
 //! Not here: how much is kept (`retention.rs`), which buckets can go (the engine's `space.rs`).
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use jangbu_engine::{Engine, Offset};
+use jangbu_engine::{Engine, Index, Offset, PartitionId};
 use tokio::task::JoinSet;
 
 use crate::broker::{Broker, now_ms};
@@ -17,36 +17,84 @@ use crate::replication::retention::{self, Limits};
 
 /// Partitions worked on at the same time.
 const PARALLEL_MAX: usize = 16;
-/// Bytes copied to other buckets in a pass, so that clients keep most of the disk.
-const COPIED_BYTES_MAX: u64 = 256 << 20;
-/// The time between passes while space is short.
-const PRESSED_PERIOD: Duration = Duration::from_secs(1);
+/// How often the task checks whether a pass is due.
+const TICK: Duration = Duration::from_millis(250);
+/// An early pass waits at least this long, unless space is short, ...
+const EARLY_PAUSE_MIN: Duration = Duration::from_secs(1);
+/// ... and this many times as long as the last pass took, which bounds the cost on a node with many partitions.
+const EARLY_COST_FACTOR: u32 = 100;
+const PRESSED_COST_FACTOR: u32 = 4;
+/// The longest time between two passes of reclamation.
+const RECLAIM_PERIOD_MAX: Duration = Duration::from_secs(30);
 
-/// Runs until the node drains.
-pub(crate) async fn run(broker: Arc<Broker>) {
-    let period = Duration::from_millis(broker.config.retention_check_ms);
-    loop {
-        let pause = if broker.disk.is_short() { period.min(PRESSED_PERIOD) } else { period };
-        tokio::select! {
-            () = broker.draining.cancelled() => return,
-            () = tokio::time::sleep(pause) => {}
-        }
-        tokio::select! {
-            () = broker.draining.cancelled() => return,
-            () = pass(&broker) => {}
-        }
+/// The last pass of one kind.
+struct Pass {
+    ended: Instant,
+    took: Duration,
+    /// The engine's counter of appended bytes or of changes when it began.
+    count: u64,
+}
+
+impl Pass {
+    fn since(begun: Instant, count: u64) -> Self {
+        Self { ended: Instant::now(), took: begun.elapsed(), count }
+    }
+
+    fn is_next_due(&self, period: Duration, pressed: bool, has_changed: bool) -> bool {
+        let pause = match (pressed, has_changed) {
+            (true, _) => self.took * PRESSED_COST_FACTOR,
+            (false, true) => (self.took * EARLY_COST_FACTOR).max(EARLY_PAUSE_MIN),
+            (false, false) => period,
+        };
+        self.ended.elapsed() >= pause.min(period)
     }
 }
 
-async fn pass(broker: &Broker) {
-    expire(broker).await;
-    if let Err(error) = broker.controller.trim_log().await {
-        tracing::debug!(%error, "metadata log purge failed; retrying at the next pass");
+/// Runs until the node drains.
+pub(crate) async fn run(broker: Arc<Broker>) {
+    if let Err(error) = broker.engine.create_buckets_ahead() {
+        tracing::warn!(%error, "cannot start a thread; writes will wait while buckets are created");
     }
-    if let Err(error) = reclaim(broker).await {
-        tracing::warn!(%error, "failed to reclaim disk space; retrying at the next pass");
+    broker.draining.run_until_cancelled(run_passes(&broker)).await;
+}
+
+async fn run_passes(broker: &Arc<Broker>) {
+    let period = Duration::from_millis(broker.config.retention_check_ms);
+    let erase_deadline = Duration::from_millis(broker.storage.erase_deadline_ms);
+    let reclaim_period = (erase_deadline / 8).min(RECLAIM_PERIOD_MAX);
+    let (mut expiry, mut reclamation) =
+        (Pass::since(Instant::now(), 0), Pass::since(Instant::now(), 0));
+    let mut has_more = true;
+    tokio::time::sleep(period.min(TICK)).await;
+    loop {
+        let (stats, usage) = (broker.engine.stats(), broker.engine.disk_usage());
+        let pressed = broker.disk.is_pressed();
+        let has_grown = stats.appended_bytes - expiry.count
+            > usage.allowance_bytes / 4 + usage.retained_bytes / 32;
+        // An expired record counts as deleted from the time that it expires.
+        if expiry.is_next_due(period.min(erase_deadline / 8), pressed, has_grown) {
+            let begun = Instant::now();
+            expire(broker).await;
+            if let Err(error) = broker.controller.trim_log().await {
+                tracing::debug!(%error, "metadata log purge failed; retrying at the next pass");
+            }
+            (expiry, has_more) = (Pass::since(begun, stats.appended_bytes), true);
+        }
+        if has_more
+            || reclamation.is_next_due(reclaim_period, pressed, stats.changes != reclamation.count)
+        {
+            let begun = Instant::now();
+            has_more = reclaim(broker, pressed, erase_deadline).await.unwrap_or_else(|error| {
+                tracing::warn!(%error, "failed to reclaim disk space; retrying at the next pass");
+                false
+            });
+            reclamation = Pass::since(begun, stats.changes);
+            broker.disk.look();
+        }
+        if !has_more {
+            tokio::time::sleep(period.min(TICK)).await;
+        }
     }
-    broker.disk.look();
 }
 
 /// Moves the log start of every partition that holds more than it may.
@@ -90,31 +138,41 @@ async fn expire_partition(partition: &Partition, limits: Limits, slack_ms: i64) 
     }
 }
 
-/// Lets the space of what lies below log starts, and of deleted topics, come back.
-async fn reclaim(broker: &Broker) -> Result<(), jangbu_engine::Error> {
-    let pressed = broker.disk.is_short();
-    let forgettable = blocking(broker, move |engine| engine.forgettable(pressed)).await?;
+/// One step of freeing what lies below log starts or belongs to deleted topics. Returns whether more can be done at once.
+async fn reclaim(
+    broker: &Arc<Broker>,
+    pressed: bool,
+    erase_deadline: Duration,
+) -> jangbu_engine::Result<bool> {
+    let named = move |engine: &Engine| Ok((engine.forgettable(pressed)?, engine.erasable()));
+    let (forgettable, erasable) = blocking(broker, named).await?;
+    purge(broker, forgettable, pressed).await;
+    purge(broker, erasable, true).await;
+    let owner = Arc::downgrade(broker);
+    let room = move || owner.upgrade().map_or(0, |broker| broker.disk.reclaim_room());
+    blocking(broker, move |engine| {
+        let has_more = engine.reclaim(pressed, erase_deadline, &room)?;
+        engine.merge_small_files().map(|()| has_more)
+    })
+    .await
+}
+
+/// Purges logs. Unless that `is_urgent`, entries are kept for replicas that lag.
+async fn purge(broker: &Broker, logs: Vec<(PartitionId, Index)>, is_urgent: bool) {
     let mut tasks = JoinSet::new();
-    for (id, upto) in forgettable {
+    for (id, upto) in logs {
         let Some(partition) = broker.replicas.get(id) else { continue };
         if tasks.len() >= PARALLEL_MAX {
             tasks.join_next().await;
         }
         tasks.spawn(async move {
-            if let Err(error) = partition.forget(upto, pressed).await {
+            if let Err(error) = partition.forget(upto, is_urgent).await {
                 tracing::debug!(partition = %id, %error, "log purge failed; will retry");
             }
             partition.rest(Duration::ZERO).await;
         });
     }
     tasks.join_all().await;
-    blocking(broker, Engine::drop_dead_buckets).await?;
-    let copied = blocking(broker, move |engine| engine.relocate(COPIED_BYTES_MAX, pressed)).await?;
-    if copied > 0 {
-        tracing::debug!(bytes = copied, "copied entries out of old buckets");
-        blocking(broker, Engine::drop_dead_buckets).await?;
-    }
-    blocking(broker, Engine::merge_small_files).await
 }
 
 async fn blocking<T: Send + 'static>(
