@@ -35,7 +35,7 @@ pub use log::size::LogSize;
 pub use maintenance::active_segment::ActiveSegment;
 pub use maintenance::scrub::Checksum;
 pub use maintenance::scrub::files::{FileDamage, FileStep, SstFile};
-pub use maintenance::space::EngineSpace;
+pub use maintenance::space::{EngineSpace, ReclaimRules};
 pub use metrics::histogram::{Histogram, HistogramSnapshot};
 pub use metrics::stats::{DiskUsage, EngineStats, LevelStats, StoreStats};
 pub use options::{Options, RetentionClass};

@@ -26,6 +26,7 @@ use crate::state::cursors::Sweep;
 use crate::state::unexpired::Unexpired;
 use crate::state::unindexed::Unindexed;
 use crate::state::{Change, put_table};
+use crate::store::db::Db;
 use crate::store::starts::Bounds;
 
 impl PartitionLog {
@@ -105,8 +106,7 @@ impl PartitionLog {
         }
         let (mut step, mut added) = (Step::default(), Added::new(area, log_start));
         let db = self.handle.core.read()?;
-        let mut marks =
-            Marks { area, rows: Rows::new(&db, area), newest: HashMap::new(), count: 0 };
+        let mut marks = Marks::new(&db, area);
         table.built_to = batches.last().map_or(until, Entry::next_offset);
         for batch in batches.iter().filter(|batch| !is_deferred(batch)) {
             let mut rows = KeyRows::of(&batch.payload, batch.index);
@@ -119,12 +119,7 @@ impl PartitionLog {
                 }
             }
         }
-        table.marked += marks.count;
-        if marks.count > 0 {
-            // Tombstones among them get their time when they are looked at.
-            table.horizon = 0;
-        }
-        drop(marks);
+        marks.count_in(&mut table);
         drop(db);
         step.publish(self, epoch, table, |state, table| {
             state.table.built_to = table.built_to;
@@ -137,7 +132,7 @@ impl PartitionLog {
 }
 
 /// What is marked while old records are entered.
-struct Marks<'db> {
+pub(super) struct Marks<'db> {
     area: Area,
     rows: Rows<'db>,
     /// The newest record of each key that was seen in this step: their rows are not written yet.
@@ -145,9 +140,21 @@ struct Marks<'db> {
     count: u64,
 }
 
-impl Marks<'_> {
+impl<'db> Marks<'db> {
+    pub(super) fn new(db: &'db Db, area: Area) -> Self {
+        Self { area, rows: Rows::new(db, area), newest: HashMap::new(), count: 0 }
+    }
+
+    pub(super) fn count_in(self, table: &mut TableRow) {
+        table.marked += self.count;
+        if self.count > 0 {
+            // Tombstones among them get their time when they are looked at.
+            table.horizon = 0;
+        }
+    }
+
     /// Marks what the records of a settled batch supersede, and those that may go later.
-    fn settled(&mut self, batch: &Entry, step: &mut Step) -> Result<()> {
+    pub(super) fn settled(&mut self, batch: &Entry, step: &mut Step) -> Result<()> {
         let Some(unpacked) = Unpacked::of(&batch.payload) else { return Ok(()) };
         if unpacked.header.record_count == 0 {
             self.put(unpacked.last(), Mark::Empty, step);

@@ -123,16 +123,7 @@ impl PartitionLog {
         if readiness(&state.table, state.log_start) != KeyIndex::Ready {
             return Err(Error::NotKeyed(self.id()));
         }
-        let mut view = View {
-            area: state.area(self.id()),
-            epoch: state.table_epoch,
-            table: state.table,
-            log_start: state.log_start,
-            first: state.first,
-            purged: state.purged.map_or(0, |row| row.position),
-            until: rules.until.min(state.end),
-            last_record,
-        };
+        let mut view = View { last_record, ..View::of(self.id(), &state, rules.until) };
         if let Some(unindexed) = state.unindexed.above(state.floor()) {
             view.until = view.until.min(unindexed.start);
         }

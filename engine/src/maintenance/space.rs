@@ -25,7 +25,7 @@ use self::plan::Bucket;
 use self::rewrite::Leveled;
 use self::step::Step;
 use crate::error::Result;
-use crate::ids::{Index, PartitionId};
+use crate::ids::{Index, Offset, PartitionId};
 use crate::log::logs::{Engine, live};
 use crate::metrics::stats::DiskUsage;
 
@@ -45,6 +45,19 @@ pub struct EngineSpace {
     pub live_bytes: u64,
     /// Bytes of the buckets, in tables, in payload files and in memory.
     pub stored_bytes: u64,
+}
+
+/// What [`Engine::reclaim`] needs to know from its caller.
+#[allow(missing_debug_implementations, reason = "it holds closures")]
+pub struct ReclaimRules<'a> {
+    /// Whether space is short. Then much less dead data is tolerated, and reclamation does not yield to writes.
+    pub pressed: bool,
+    /// How long a deleted record may stay in any file.
+    pub erase_deadline: Duration,
+    /// The bytes that may be written now, beyond [`Engine::pending_write_bytes`].
+    pub room: &'a dyn Fn() -> u64,
+    /// The last stable offset of a log, or 0 if it is not known.
+    pub last_stable: &'a dyn Fn(PartitionId) -> Offset,
 }
 
 impl Engine {
@@ -110,35 +123,29 @@ impl Engine {
         Ok(found)
     }
 
-    /// Frees the space of purged entries and deleted logs, and erases their records within `erase_deadline`. Blocks for a second or
-    /// two, or for the sweep of one bucket, and returns whether more can be done at once.
+    /// Frees the space of purged entries and deleted logs, and erases their records. Blocks for a second or two, or for the sweep of
+    /// one bucket, and returns whether more can be done at once.
     ///
-    /// Before each call, purge what [`Engine::forgettable`] and [`Engine::erasable`] name. `room` returns the bytes that may be
-    /// written now, beyond [`Engine::pending_write_bytes`].
+    /// Before each call, purge what [`Engine::forgettable`] and [`Engine::erasable`] name.
     ///
     /// # Errors
     /// [`crate::Error::Storage`], [`crate::Error::Directory`], [`crate::Error::Closed`].
-    pub fn reclaim(
-        &self,
-        pressed: bool,
-        erase_deadline: Duration,
-        room: &dyn Fn() -> u64,
-    ) -> Result<bool> {
+    pub fn reclaim(&self, rules: &ReclaimRules<'_>) -> Result<bool> {
         let mut state = self.handle.core.reclamation.lock();
         let mut census = self.census(&mut state)?;
         trim_rows(&census)?;
         let (begun, before) = (Instant::now(), self.disk_usage());
         self.retire_buckets(&mut census, || begun.elapsed() < SLICE)?;
-        let mut step = Step::new(self, &mut state, census, pressed)?;
+        let mut step = Step::new(self, &mut state, census, rules.pressed)?;
         let leveled = step.measure_leveled()?;
         self.publish_usage(&step.census, &leveled)?;
-        step.room = room;
+        step.room = rules.room;
         step.deadline = Some(Instant::now() + SLICE);
         let mut has_more = step.reclaim_buckets(Step::drop_emptied)?;
         step.deadline = Some(Instant::now() + SLICE);
         has_more |= step.reclaim_leveled(leveled)?;
         step.deadline = Some(Instant::now() + SLICE);
-        has_more |= step.erase(erase_deadline)?;
+        has_more |= step.erase(rules)?;
         // What was freed may make room for more, and changes the figures.
         Ok(has_more || self.disk_usage().reclaimed_bytes > before.reclaimed_bytes)
     }

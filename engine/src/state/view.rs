@@ -2,9 +2,10 @@
 
 use std::ops::Range;
 
+use super::State;
 use crate::encoding::keys::Area;
 use crate::encoding::rows::TableRow;
-use crate::ids::{Index, Offset};
+use crate::ids::{Index, Offset, PartitionId};
 
 /// A table as a step finds it.
 pub(crate) struct View {
@@ -22,6 +23,19 @@ pub(crate) struct View {
 }
 
 impl View {
+    pub(crate) fn of(id: PartitionId, state: &State, until: Offset) -> Self {
+        Self {
+            area: state.area(id),
+            epoch: state.table_epoch,
+            table: state.table,
+            log_start: state.log_start,
+            first: state.first,
+            purged: state.purged_position(),
+            until: until.min(state.end),
+            last_record: None,
+        }
+    }
+
     /// From where the pass began to its bound.
     pub(crate) fn pass(&self) -> Range<Offset> {
         self.table.passed()..self.until

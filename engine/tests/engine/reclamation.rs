@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use jangbu_engine::{
-    CleanRules, Engine, Index, LogId, Offset, Options, PartitionId, PartitionLog, RetentionClass,
-    Term, clock, inspect,
+    CleanRules, Engine, Index, LogId, Offset, Options, PartitionId, PartitionLog, ReclaimRules,
+    RetentionClass, Term, clock, inspect,
 };
 use kafka_protocol::records::Compression;
 use proptest::prelude::*;
@@ -18,6 +18,8 @@ use crate::fixture::{append, append_lazily, batch_entry, log, open, payload_file
 use crate::keyed::{self, Read};
 
 const NEVER: Duration = Duration::MAX;
+/// Records in each batch.
+const RECORDS: i64 = 3;
 const LOGS: u32 = 5;
 /// Logs from this one on are compacted.
 const COMPACTED: u32 = 3;
@@ -62,7 +64,8 @@ fn step(engine: &Engine, pressed: bool, deadline: Duration, room: u64) -> bool {
     for (id, index) in engine.forgettable(pressed).unwrap().into_iter().chain(engine.erasable()) {
         log(engine, id.0).purge(LogId { term: Term(1), index }).unwrap();
     }
-    engine.reclaim(pressed, deadline, &|| room).unwrap()
+    let (room, last_stable) = (&|| room, &|_| Offset(i64::MAX));
+    engine.reclaim(&ReclaimRules { pressed, erase_deadline: deadline, room, last_stable }).unwrap()
 }
 
 fn reclaim(engine: &Engine, pressed: bool, room: u64) {
@@ -80,9 +83,9 @@ fn erase(engine: &Engine) {
 
 #[derive(Debug, Clone)]
 enum Action {
-    /// Rounds of one batch for each of these logs, with values of these sizes, in shared write groups.
+    /// Rounds of one batch for each of these logs, of these sizes, in shared write groups.
     Write(usize, Vec<(u32, usize)>),
-    /// Deletes this percentage of a log's batches.
+    /// Deletes this percentage of a log's records.
     Trim(u32, i64),
     Truncate(u32),
     Delete(u32),
@@ -93,7 +96,7 @@ enum Action {
 }
 
 fn action() -> impl Strategy<Value = Action> {
-    let bytes = prop_oneof![20..200_usize, 1_000..7_000_usize, 8_000..90_000_usize];
+    let bytes = prop_oneof![60..600_usize, 1_000..7_000_usize, 8_000..90_000_usize];
     prop_oneof![
         6 => (1..40_usize, prop::collection::vec((0..LOGS, bytes), 1..5)).prop_map(|(rounds, logs)| Action::Write(rounds, logs)),
         3 => (0..LOGS, 1..=100_i64).prop_map(|(id, percent)| Action::Trim(id, percent)),
@@ -106,7 +109,7 @@ fn action() -> impl Strategy<Value = Action> {
     ]
 }
 
-/// An engine and its model. Each batch has one record, so offsets equal indexes.
+/// An engine and its model.
 struct Case {
     engine: Engine,
     dir: tempfile::TempDir,
@@ -133,19 +136,24 @@ impl Case {
     }
 
     fn write(&mut self, id: u32, bytes: usize) {
-        let (log, number) = (self.log(id), self.written.len() as u64);
-        let offset = log.state().end_offset.0;
-        let key = random(!(u64::from(id) * 100 + offset.cast_unsigned() % 11), 24);
-        let value = random(number, bytes);
-        self.written.extend([needle(&key), needle(&value)]);
-        let batch = keyed::batch(&[(key.clone(), Some(value.clone()))], 1, Compression::None);
-        append_lazily(&log, vec![keyed::entry(offset.cast_unsigned(), 1, batch)]);
-        self.retained.entry(id).or_default().push(Read {
-            offset,
-            timestamp: 1,
-            key,
-            value: Some(value),
-        });
+        let (log, mut records) = (self.log(id), Vec::new());
+        let base = log.state().end_offset.0;
+        for offset in base..base + RECORDS {
+            // Neighbors often share a key, also within a batch.
+            let key = random(!(u64::from(id) * 100 + offset.cast_unsigned() / 2 % 11), 24);
+            let value =
+                random(self.written.len() as u64, bytes / usize::try_from(RECORDS).unwrap());
+            self.written.extend([needle(&key), needle(&value)]);
+            records.push((key.clone(), Some(value.clone())));
+            self.retained.entry(id).or_default().push(Read {
+                offset,
+                timestamp: offset,
+                key,
+                value: Some(value),
+            });
+        }
+        let batch = keyed::batch(&records, base, Compression::None);
+        append_lazily(&log, vec![keyed::entry((base / RECORDS).cast_unsigned(), 1, batch)]);
     }
 
     fn keep(&mut self, id: u32, stays: impl Fn(&Read) -> bool) {
@@ -181,9 +189,10 @@ impl Case {
             }
             Action::Truncate(id) => {
                 let log = self.log(id);
-                let last = (log.state().end_offset.0 - 20).max(log.aborted_floor().0);
+                let last =
+                    (log.state().end_offset.0 - 20 * RECORDS).max(log.aborted_floor().0) / RECORDS;
                 log.truncate_after(Some(Index(last.cast_unsigned()))).unwrap();
-                self.keep(id, |record| record.offset <= last);
+                self.keep(id, |record| record.offset / RECORDS <= last);
             }
             Action::Delete(id) => {
                 self.engine.delete(PartitionId(id)).unwrap();
@@ -211,8 +220,10 @@ impl Case {
         self.engine.create_buckets_ahead().unwrap();
         for (id, records) in &self.retained {
             let log = self.log(*id);
-            let read = keyed::read_all(&log, log.state().log_start_offset.0, 1 << 20);
-            assert!(keyed::records_of(&read) == *records, "log {id} differs from its model");
+            let start = log.state().log_start_offset.0;
+            let mut read = keyed::records_of(&keyed::read_all(&log, start, 1 << 20));
+            read.retain(|record| record.offset >= start);
+            assert!(read == *records, "log {id} differs from its model");
         }
     }
 
@@ -266,11 +277,24 @@ proptest! {
 
 #[test]
 fn index_rows_of_superseded_records_are_erased_in_a_range_that_was_truncated() {
-    let (mut case, write) = (Case::new(), |rounds| Action::Write(rounds, vec![(COMPACTED, 40)]));
+    let (mut case, write) = (Case::new(), |rounds| Action::Write(rounds, vec![(COMPACTED, 120)]));
     for action in
         [write(40), Action::Truncate(COMPACTED), write(15), Action::Clean(COMPACTED), Action::Erase]
     {
         case.apply(&action);
+    }
+}
+
+#[test]
+fn records_are_erased_from_the_batch_that_holds_the_log_start() {
+    for id in [1, COMPACTED] {
+        let mut case = Case::new();
+        case.apply(&Action::Write(10, vec![(id, 300)]));
+        // Offsets 4, 5 and 16: twice in one batch, and then in a later one.
+        for percent in [14, 17, 54] {
+            case.apply(&Action::Trim(id, percent));
+            case.apply(&Action::Erase);
+        }
     }
 }
 
@@ -297,10 +321,10 @@ fn small_batches_are_copied_only_when_there_is_room() {
     reclaim(&case.engine, true, 1_000);
     let usage = case.engine.disk_usage();
     assert_eq!(usage.relocated_bytes, 0);
-    assert!((4_000_000..4_200_000).contains(&usage.reclaimable_bytes), "{usage:?}");
-    assert!((4_000_000..4_200_000).contains(&usage.retained_bytes), "{usage:?}");
+    assert!((4_000_000..4_300_000).contains(&usage.reclaimable_bytes), "{usage:?}");
+    assert!((4_000_000..4_300_000).contains(&usage.retained_bytes), "{usage:?}");
     reclaim(&case.engine, true, options().bucket_bytes_max);
-    assert!(case.engine.disk_usage().relocated_bytes < 4_200_000, "each batch is copied once");
+    assert!(case.engine.disk_usage().relocated_bytes < 4_300_000, "each batch is copied once");
     case.assert_bounded();
 }
 

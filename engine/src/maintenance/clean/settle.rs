@@ -2,6 +2,8 @@
 //!
 //! Not here: reading ahead (`ahead.rs`), what is taken out of batches that are settled already (`sweep.rs`).
 
+mod first_batch;
+
 use bytes::Bytes;
 
 use super::ahead::Ahead;
@@ -321,7 +323,9 @@ impl<'a> Settling<'a> {
 
     fn put(&mut self, payload: &[u8], term: Term, index: Index) -> Result<()> {
         let Ok(header) = Header::parse_stored(payload) else { return Ok(()) };
-        if let Some(marker) = self.added.add(self.log, payload, &mut self.step)? {
+        if self.table.keyed
+            && let Some(marker) = self.added.add(self.log, payload, &mut self.step)?
+        {
             self.expire(marker);
         }
         if self.since_row >= SPARSE_BYTES {

@@ -10,11 +10,12 @@
 
 use std::time::Duration;
 
+use super::ReclaimRules;
 use super::step::{Outcome, Step};
 use crate::clock;
 use crate::encoding::keys::BucketId;
 use crate::encoding::rows::{join, words};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::ids::{Index, PartitionId};
 use crate::log::logs::{Engine, live};
 use crate::state::reclamation::{Erasure, Phase};
@@ -40,10 +41,10 @@ impl Engine {
 
 impl Step<'_> {
     /// Begins or continues a cycle. Returns whether more can be done at once. After an error, the cycle begins again.
-    pub(super) fn erase(&mut self, deadline: Duration) -> Result<bool> {
+    pub(super) fn erase(&mut self, rules: &ReclaimRules<'_>) -> Result<bool> {
         let mut cycle = match self.state.erasure.take() {
             Some(cycle) => cycle,
-            None if self.is_erasure_due(deadline)? => self.begin_erasure()?,
+            None if self.is_erasure_due(rules.erase_deadline)? => self.begin_erasure(rules)?,
             None => return Ok(false),
         };
         self.state.erasure_failed_ms = Some(clock::unsigned_ms());
@@ -83,18 +84,32 @@ impl Step<'_> {
             && (self.room)() > 0)
     }
 
-    fn begin_erasure(&mut self) -> Result<Erasure> {
+    fn begin_erasure(&mut self, rules: &ReclaimRules<'_>) -> Result<Erasure> {
         let (started_ms, mut logs) = (clock::unsigned_ms(), Vec::new());
         self.recount()?;
+        let is_damaged = !self.census.pinned.is_empty() || !self.engine.damaged().is_empty();
+        let mut omission = is_damaged.then(|| "a log is corrupt".to_owned());
         for log in &self.census.logs {
             live(log.trim_settled())?;
+            let is_trimmed = (self.room)() > 0
+                && match live(log.trim_first_batch((rules.last_stable)(log.id()))) {
+                    // Retention has moved the log start offset meanwhile.
+                    Err(Error::OffsetOutOfRange { .. }) => {
+                        live(log.trim_settled()).map(|_| true)?
+                    }
+                    trimmed => trimmed?.unwrap_or(true),
+                };
+            if !is_trimmed {
+                omission = Some(format!(
+                    "the first batch of partition {} cannot be rewritten yet",
+                    log.id()
+                ));
+            }
             let purged = log.partition.state.lock().purged_position();
             if live(log.extent())?.is_some_and(|extent| extent.start > purged) {
                 logs.extend(live(log.last_dead())?.flatten().map(|upto| (log.id(), upto)));
             }
         }
-        let is_damaged = !self.census.pinned.is_empty() || !self.engine.damaged().is_empty();
-        let omission = is_damaged.then(|| "a log is corrupt".to_owned());
         Ok(Erasure { started_ms, phase: Phase::Purge { logs, attempts: 0 }, omission })
     }
 

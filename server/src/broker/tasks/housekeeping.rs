@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use jangbu_engine::{Engine, Index, Offset, PartitionId};
+use jangbu_engine::{Engine, Index, Offset, PartitionId, ReclaimRules};
 use tokio::task::JoinSet;
 
 use crate::broker::{Broker, now_ms};
@@ -149,9 +149,12 @@ async fn reclaim(
     purge(broker, forgettable, pressed).await;
     purge(broker, erasable, true).await;
     let owner = Arc::downgrade(broker);
-    let room = move || owner.upgrade().map_or(0, |broker| broker.disk.reclaim_room());
     blocking(broker, move |engine| {
-        let has_more = engine.reclaim(pressed, erase_deadline, &room)?;
+        let room = &|| owner.upgrade().map_or(0, |broker| broker.disk.reclaim_room());
+        let replica = |id| owner.upgrade()?.replicas.get(id);
+        let last_stable = &|id| replica(id).map_or(Offset(0), |partition| partition.last_stable());
+        let has_more =
+            engine.reclaim(&ReclaimRules { pressed, erase_deadline, room, last_stable })?;
         engine.merge_small_files().map(|()| has_more)
     })
     .await
