@@ -18,6 +18,7 @@ mod step;
 mod sweep;
 
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use self::census::Census;
@@ -85,13 +86,22 @@ impl Engine {
     }
 
     /// The disk space that the engine may still need for what it has accepted: the queue goes to the WAL and to SST files, memtables
-    /// are flushed, and one compaction writes its output before it deletes its input.
+    /// are flushed, and a compaction that is due writes its output before it deletes its input.
     #[must_use]
     pub fn pending_write_bytes(&self) -> u64 {
         let core = &self.handle.core;
         let Ok(db) = core.read() else { return 0 };
-        (2 * core.room.taken() + db.memtables_bytes()) as u64
-            + db.compaction_bytes_max(core.memtable_bytes)
+        let compaction =
+            if db.is_compacting() { db.compaction_bytes_max(core.memtable_bytes) } else { 0 };
+        (2 * core.room.taken() + db.memtables_bytes()) as u64 + compaction
+    }
+
+    /// The free space with which any dead data can be reclaimed: for the rows of the largest bucket, or for one compaction.
+    #[must_use]
+    pub fn working_space_bytes(&self) -> u64 {
+        let core = &self.handle.core;
+        let compaction = core.read().map_or(0, |db| db.compaction_bytes_max(core.memtable_bytes));
+        compaction.max(core.bucket_rows_bytes_max.load(Ordering::Relaxed))
     }
 
     /// The logs that must be purged, and up to where, so that their space can be reclaimed. `pressed` says that space is short: then
@@ -182,6 +192,8 @@ impl Engine {
         let live: u64 = buckets.values().map(Bucket::live_bytes).sum();
         let stored: u64 = buckets.values().map(Bucket::disk_bytes).sum();
         let options_bytes = 2 * OPTIONS_BYTES * (buckets.len() as u64 + OTHER_FAMILIES);
+        let largest = buckets.values().map(Bucket::copy_bytes).max();
+        core.bucket_rows_bytes_max.store(largest.unwrap_or(0), Ordering::Relaxed);
         let mut usage = core.disk_usage.lock();
         usage.retained_bytes = live + leveled.bytes - leveled.dead_bytes;
         usage.reclaimable_bytes = stored - live + leveled.dead_bytes;

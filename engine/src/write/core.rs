@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Instant;
 
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
@@ -73,6 +73,8 @@ pub(crate) struct Core {
     /// Held for a whole step of reclamation.
     pub(crate) reclamation: Mutex<Reclamation>,
     pub(crate) disk_usage: Mutex<DiskUsage>,
+    /// The most live bytes that any bucket has in SST files, as of the last step.
+    pub(crate) bucket_rows_bytes_max: AtomicU64,
     pub(crate) slack_bytes: u64,
     /// What cleaning knows of the records of the log that it cleaned last.
     pub(crate) survey: Mutex<Survey>,
@@ -112,6 +114,7 @@ impl Core {
             starts,
             reclamation: Mutex::default(),
             disk_usage: Mutex::default(),
+            bucket_rows_bytes_max: AtomicU64::new(0),
             slack_bytes: options.slack_bytes(),
             survey: Mutex::default(),
             recent_batches: RecentBatches::default(),

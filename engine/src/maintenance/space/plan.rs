@@ -61,6 +61,11 @@ impl Bucket {
         self.usage.stored_bytes.saturating_sub(lost).min(self.live_bytes())
     }
 
+    /// The free space that emptying it takes. SST files are freed only with the bucket, but a payload file as it is copied.
+    pub(super) fn copy_bytes(&self) -> u64 {
+        self.live_bytes().min(self.usage.row_bytes)
+    }
+
     fn dead_bytes_max(&self) -> u64 {
         self.disk_bytes() - self.live_bytes_min()
     }

@@ -40,8 +40,7 @@ impl Step<'_> {
     /// Relocates all entries of a closed bucket, durable on return.
     pub(super) fn empty(&mut self, id: BucketId) -> Result<Outcome> {
         let Some(bucket) = self.plan.buckets.get(&id) else { return Ok(Outcome::Done) };
-        // SST files are freed only with the whole bucket, whereas a payload file can be freed as it is copied.
-        if bucket.live_bytes().min(bucket.usage.row_bytes) > (self.room)() {
+        if bucket.copy_bytes() > (self.room)() {
             return Ok(Outcome::Blocked);
         }
         self.state.emptying.insert(id);

@@ -34,6 +34,8 @@ const PRUNE_BYTES_MAX: usize = 128 << 10;
 pub(super) struct Leveled {
     pub(super) bytes: u64,
     pub(super) dead_bytes: u64,
+    /// Those of them that belong to no log.
+    unowned_bytes: u64,
     removed: BTreeMap<PartitionId, u64>,
 }
 
@@ -108,10 +110,10 @@ impl Step<'_> {
         }
         // The range of a log that cannot be opened only seems to have no owner.
         if self.census.pinned.is_empty() && self.engine.damaged().is_empty() {
-            found.dead_bytes +=
+            found.unowned_bytes =
                 unowned + sizes(&at, &[u8::MAX; keys::AREA_BYTES + 1]).iter().sum::<u64>();
         }
-        found.dead_bytes = found.dead_bytes.min(found.bytes);
+        found.dead_bytes = (found.dead_bytes + found.unowned_bytes).min(found.bytes);
         Ok(found)
     }
 
@@ -141,13 +143,21 @@ impl Step<'_> {
     }
 
     pub(super) fn continue_rewrite(&mut self) -> Result<Outcome> {
+        if self.state.rewrite.is_none() {
+            return Ok(Outcome::Done);
+        }
+        // The rows of deleted logs are not written again, so they can be freed on a full disk.
+        let found = self.measure_leveled()?;
+        let owned_bytes = found.bytes.saturating_sub(found.unowned_bytes);
         let (engine, core) = (self.engine, &self.engine.handle.core);
         while let Some(rewrite) = &mut self.state.rewrite {
             let db = core.read()?;
             // A compaction that reads a damaged block stops all writes.
             let is_damaged =
                 [KEYS, COMPACTED].iter().any(|name| db.uncompacted.lock().contains(*name));
-            if is_damaged || (self.room)() == 0 {
+            if is_damaged
+                || (self.room)() <= owned_bytes.min(db.compaction_bytes_max(core.memtable_bytes))
+            {
                 return Ok(Outcome::Blocked);
             }
             match rewrite.steps.pop_front() {

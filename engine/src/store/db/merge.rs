@@ -76,6 +76,15 @@ impl Db {
         self.backlog.partial_flush();
     }
 
+    /// Whether a compaction runs or is due.
+    pub(crate) fn is_compacting(&self) -> bool {
+        self.property(&self.node(), "rocksdb.num-running-compactions") > 0
+            || self
+                .others()
+                .iter()
+                .any(|family| self.property(family, "rocksdb.compaction-pending") > 0)
+    }
+
     /// The most that the next compaction writes: level 0 with the level below it, which is larger while compactions lag.
     pub(crate) fn compaction_bytes_max(&self, memtable_bytes: u64) -> u64 {
         let bytes = |family| {
