@@ -14,6 +14,8 @@ use crate::resources::disk::{self, Ballast, Disk, Limits};
 
 /// Where a node that joins listens for other nodes unless told otherwise, beside where it listens for clients.
 const PEER_PORT: u16 = 9093;
+/// Startup, and creating or dropping a bucket, take time linear in their number.
+const BUCKETS_PER_DISK: u64 = 1024;
 
 pub(super) async fn bind(address: SocketAddr, flag: &'static str) -> Result<TcpListener, Error> {
     bind_named(&address.to_string(), flag).await
@@ -52,7 +54,7 @@ pub(super) fn local(listener: &TcpListener) -> Result<SocketAddr, Error> {
     listener.local_addr().map_err(|e| Error::Start(e.to_string()))
 }
 
-/// The engine's sizes, smaller on a small volume.
+/// The engine's sizes, smaller on a small volume. Buckets are larger on a very large one.
 pub(super) fn engine_options(config: &Config, sizes: &Sizes) -> Result<Options, Error> {
     let unusable = |error: std::io::Error| {
         let text = format!("the data directory {} cannot be used: {error}", config.data.display());
@@ -60,7 +62,9 @@ pub(super) fn engine_options(config: &Config, sizes: &Sizes) -> Result<Options, 
     };
     std::fs::create_dir_all(&config.data).map_err(unusable)?;
     let (total_bytes, _) = disk::volume(&config.data).map_err(unusable)?;
-    let options = Options { accept_loss: config.accept_loss, ..sizes.engine().fit(total_bytes) };
+    let mut options =
+        Options { accept_loss: config.accept_loss, ..sizes.engine().fit(total_bytes) };
+    options.bucket_bytes_max = options.bucket_bytes_max.max(total_bytes / BUCKETS_PER_DISK);
     options.validate().map_err(Error::Start)?;
     Ok(options)
 }

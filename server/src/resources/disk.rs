@@ -148,7 +148,9 @@ impl Disk {
         };
         let mut sample = Sample { total, free, pending, ballast: Ballast::of(&self.dir).bytes() };
         self.adjust_ballast(&mut sample, ballast_wanted);
+        let working = self.engine.as_ref().map_or(0, Engine::working_space_bytes);
         let mut ledger = self.ledger.lock();
+        ledger.limits.working = working;
         let was_short = ledger.short_since.is_some();
         ledger.measured(sample, begun, Instant::now());
         let is_short = ledger.short_since.is_some();

@@ -23,7 +23,7 @@ pub(super) struct Sample {
 /// The state of the space budget.
 #[derive(Debug)]
 pub(super) struct Ledger {
-    limits: Limits,
+    pub(super) limits: Limits,
     pub(super) sample: Sample,
     /// Since when records are refused.
     pub(super) short_since: Option<Instant>,

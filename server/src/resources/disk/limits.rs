@@ -42,6 +42,8 @@ pub(crate) struct Limits {
     pub(super) ballast_max: u64,
     /// Kept for reclamation.
     reclaim: u64,
+    /// What reclamation needs for the data that is stored now, if that is more.
+    pub(super) working: u64,
 }
 
 impl Limits {
@@ -53,7 +55,8 @@ impl Limits {
         let reclaim_max = reserve.map_or(u64::MAX, |reserve| (reserve / 4).max(ballast / 2));
         let reclaim = options.bucket_bytes_max.min(reclaim_max);
         let default = (total_bytes / 20).min(5 << 30).max(options.unwritten_bytes_max());
-        let limits = Self { reserve: reserve.unwrap_or(default), ballast, ballast_max, reclaim };
+        let limits =
+            Self { reserve: reserve.unwrap_or(default), ballast, ballast_max, reclaim, working: 0 };
         Self { reserve: limits.reserve.max(limits.floor(Priority::Records, ballast)), ..limits }
     }
 
@@ -73,9 +76,11 @@ impl Limits {
             Priority::Upkeep => self.margin(ballast),
             Priority::Coordinator => 2 * self.margin(ballast),
             Priority::Quorum => self.essential(),
-            Priority::Cleaner => self.essential() + self.reclaim,
+            Priority::Cleaner => self.essential() + self.reclaim.max(self.working),
             Priority::Records => {
-                2 * self.essential() + self.reclaim + self.reclaim.min(CLEANER_BYTES_MAX)
+                self.floor(Priority::Cleaner, ballast)
+                    + self.essential()
+                    + self.reclaim.min(CLEANER_BYTES_MAX)
             }
         }
     }
