@@ -178,6 +178,11 @@ impl Db {
     /// Drops a bucket's family and payload file. Its space comes back a little later.
     pub(crate) fn drop_bucket(&self, id: BucketId) -> Result<()> {
         fail::fail_point!("engine-drop-before", |_| Err(injected("dropping a bucket")));
+        // A flush that the drop interrupts leaves its SST file behind for hours.
+        if let Some(family) = self.bucket(id).filter(|family| self.is_unflushed(family)) {
+            self.backlog.partial_flush();
+            self.inner.flush_cf(&family).map_err(failed("flushing a bucket"))?;
+        }
         let family = id.family();
         if let Some(trash) = &self.trash {
             let tables = self.inner.live_files().map_err(failed("listing SST files"))?;

@@ -394,3 +394,23 @@ fn a_new_store_whose_opening_fails_anywhere_opens_the_next_time() {
     }
     scenario.teardown();
 }
+
+#[test]
+fn a_bucket_that_is_dropped_during_its_flush_leaves_no_file() {
+    let scenario = FailScenario::setup();
+    fail::cfg("engine-flush-slowly", "return").unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path(), Options { bucket_bytes_max: 16 << 20, ..Options::default() });
+    let expired = log(&engine, 1);
+    append(&expired, (0..1_000).map(|index| batch_entry(index, 1, 1, 4_000)).collect());
+    expired.purge(expired.state().last.unwrap()).unwrap();
+    assert_eq!(engine.drop_dead_buckets().unwrap(), 1);
+    let has_no_table = |_| {
+        std::thread::sleep(std::time::Duration::from_millis(10));
+        let mut files = std::fs::read_dir(dir.path().join("store")).unwrap();
+        files.all(|file| file.unwrap().path().extension().is_none_or(|it| it != "sst"))
+    };
+    assert!((0..2_000).any(has_no_table));
+    drop((engine, expired));
+    scenario.teardown();
+}

@@ -101,7 +101,8 @@ impl Engine {
             self.write_filler((64 * files).clamp(16 << 10, 4 << 20))?;
             db.compact("default", None, None);
             if current()? != old {
-                return Ok(());
+                // Deletions are never disabled, but this call searches the directory for obsolete files.
+                return db.raw().enable_file_deletions().map_err(failed("deleting obsolete files"));
             }
         }
         Err(unusable(io::Error::other("RocksDB did not start a new one")))
