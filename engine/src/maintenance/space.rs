@@ -99,9 +99,15 @@ impl Engine {
     /// The free space with which any dead data can be reclaimed: for the rows of the largest bucket, or for one compaction.
     #[must_use]
     pub fn working_space_bytes(&self) -> u64 {
+        self.compaction_space_bytes()
+            .max(self.handle.core.bucket_rows_bytes_max.load(Ordering::Relaxed))
+    }
+
+    /// The free space that RocksDB's next compaction may need. Any flush can start one, also that of a recovery.
+    #[must_use]
+    pub fn compaction_space_bytes(&self) -> u64 {
         let core = &self.handle.core;
-        let compaction = core.read().map_or(0, |db| db.compaction_bytes_max(core.memtable_bytes));
-        compaction.max(core.bucket_rows_bytes_max.load(Ordering::Relaxed))
+        core.read().map_or(0, |db| db.compaction_bytes_max(core.memtable_bytes))
     }
 
     /// The logs that must be purged, and up to where, so that their space can be reclaimed. `pressed` says that space is short: then

@@ -37,6 +37,12 @@ const STEP_PATIENCE: Duration = Duration::from_millis(200);
 const STEP_BYTES_MIN: u64 = 4 << 10;
 /// The disk counts as pressed for this long after a writer found no room.
 const PRESSED_AFTER_DENIAL: Duration = Duration::from_secs(2);
+/// The ballast keeps its peak size for this long.
+const BALLAST_HOLD: Duration = Duration::from_secs(30);
+/// Below the cleaner's floor a coordinator's write is delayed by this much per byte of its cost, and at most by ...
+const THROTTLE_MICROS: u64 = 4;
+/// ... this part of its patience.
+const THROTTLE_PARTS: u32 = 4;
 /// At most one refusal is logged in this time.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// The start of every [`Shortage`] message, by which a leader recognises a follower's.
@@ -85,6 +91,13 @@ impl Pacer {
     }
 }
 
+/// The size that the ballast should have, and when that much was last needed.
+#[derive(Debug)]
+struct Wanted {
+    bytes: u64,
+    since: Instant,
+}
+
 /// The data directory's file system.
 #[derive(Debug)]
 pub(crate) struct Disk {
@@ -93,8 +106,8 @@ pub(crate) struct Disk {
     /// Without one, nothing is pending and there is no ballast.
     engine: Option<Engine>,
     ledger: Arc<Mutex<Ledger>>,
-    /// The size that the ballast should have. Locked for the whole of a measurement.
-    ballast_wanted: Mutex<u64>,
+    /// Locked for the whole of a measurement.
+    ballast_wanted: Mutex<Wanted>,
     refused: AtomicU64,
     checks: Pacer,
     retries: Pacer,
@@ -118,7 +131,7 @@ impl Disk {
         let disk = Self {
             dir,
             limits,
-            ballast_wanted: Mutex::new(engine.as_ref().map_or(0, |_| limits.ballast)),
+            ballast_wanted: Mutex::new(Wanted { bytes: limits.ballast, since: Instant::now() }),
             engine,
             ledger: Arc::new(Mutex::new(Ledger::new(limits, Instant::now()))),
             refused: AtomicU64::new(0),
@@ -136,7 +149,7 @@ impl Disk {
         self.measure(&mut self.ballast_wanted.lock());
     }
 
-    fn measure(&self, ballast_wanted: &mut u64) {
+    fn measure(&self, ballast_wanted: &mut Wanted) {
         let begun = Instant::now();
         // In this order, so that a flush in between is counted twice rather than missed.
         let pending = self.engine.as_ref().map_or(0, Engine::pending_write_bytes);
@@ -163,23 +176,24 @@ impl Disk {
         }
     }
 
-    fn adjust_ballast(&self, sample: &mut Sample, wanted: &mut u64) {
-        let Sample { free, pending, ballast: held, .. } = *sample;
-        // Recovery flushes what is pending, so the ballast follows its peak, in steps.
-        let needed = (pending + self.limits.ballast).min(self.limits.ballast_max);
-        if pending > wanted.saturating_sub(self.limits.ballast / 2)
-            && self.room(Priority::Records).min(free) > needed
-        {
-            *wanted = needed.max(*wanted);
+    fn adjust_ballast(&self, sample: &mut Sample, wanted: &mut Wanted) {
+        let Sample { total, free, pending, ballast: held } = *sample;
+        let Some(engine) = &self.engine else { return };
+        let needed = self.limits.ballast_needed(total, pending, engine.compaction_space_bytes());
+        let may_grow =
+            needed.saturating_sub(wanted.bytes) <= self.room(Priority::Records).min(free);
+        if may_grow && (needed >= wanted.bytes || wanted.since.elapsed() >= BALLAST_HOLD) {
+            *wanted = Wanted { bytes: needed, since: Instant::now() };
         }
-        let target = self.limits.ballast_target(held, *wanted, free, pending);
-        if target == held || (target != *wanted && target.abs_diff(held) < held / 64) {
+        let wanted = wanted.bytes;
+        let target = self.limits.ballast_target(held, wanted, free, pending);
+        if target == held || (target != wanted && target.abs_diff(held) < held / 64) {
             return;
         }
         match Ballast::of(&self.dir).resize(target) {
             Ok(()) => {
                 (sample.free, sample.ballast) = ((free + held).saturating_sub(target), target);
-                if target < held.min(*wanted) && self.ballast_log.is_due(LOG_INTERVAL) {
+                if target < held.min(wanted) && self.ballast_log.is_due(LOG_INTERVAL) {
                     tracing::warn!(free, left = target, "the disk is full; releasing ballast");
                 }
             }
@@ -235,11 +249,25 @@ impl Disk {
         Err(Shortage { sample, reserve: self.limits.reserve, needed: bytes, since })
     }
 
-    /// As [`Disk::admit`], but waits up to `patience` for room.
+    /// Admits a coordinator's write within `patience`. Coordinators slow down before they use the space in which their topics
+    /// are compacted, so that compaction keeps up.
     ///
     /// # Errors
     /// The last [`Shortage`].
-    pub(crate) async fn admit_within(
+    pub(crate) async fn admit_coordinator(
+        &self,
+        bytes: u64,
+        patience: Duration,
+    ) -> Result<Grant, Shortage> {
+        let delay = Duration::from_micros(bytes * THROTTLE_MICROS).min(patience / THROTTLE_PARTS);
+        match self.admit_within(Priority::Cleaner, bytes, delay).await {
+            Ok(grant) => Ok(grant),
+            Err(_) => self.admit_within(Priority::Coordinator, bytes, patience - delay).await,
+        }
+    }
+
+    /// As [`Disk::admit`], but waits up to `patience` for room.
+    async fn admit_within(
         &self,
         priority: Priority,
         bytes: u64,

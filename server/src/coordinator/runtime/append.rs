@@ -20,7 +20,7 @@ use super::{Error, StateMachine, tail};
 use crate::broker::error_codes::partition_code;
 use crate::replication::partition::{self, Appended, Appending};
 use crate::replication::producers::Refused;
-use crate::resources::disk::{Grant, Priority};
+use crate::resources::disk::Grant;
 
 /// `offsets.commit.timeout.ms`: how long a write may take.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -138,7 +138,7 @@ fn pairs<M: StateMachine>(writes: &[Queued<M>]) -> Vec<&Pair> {
 async fn admit<M: StateMachine>(shard: &Shard<M>, batch: &[u8]) -> Result<(Header, Grant), Error> {
     let header = Header::parse(batch).map_err(|_| Error::Unencodable)?;
     let disk = &shard.broker.disk;
-    match disk.admit_within(Priority::Coordinator, disk.cost_of(batch, true), SPACE_TIMEOUT).await {
+    match disk.admit_coordinator(disk.cost_of(batch, true), SPACE_TIMEOUT).await {
         Ok(grant) => Ok((header, grant)),
         Err(cause) => {
             disk.refuse(M::TOPIC.name, cause);

@@ -16,6 +16,7 @@ const MARGINS: u64 = 8;
 const MARGIN_BYTES_MIN: u64 = 32 << 10;
 /// What the cleaner may copy before reclamation has to free the originals.
 const CLEANER_BYTES_MAX: u64 = 256 << 20;
+const CHURN_BYTES_MAX: u64 = 64 << 20;
 
 /// A kind of writer, in the order in which they are refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,9 +40,11 @@ pub(crate) struct Limits {
     pub(super) reserve: u64,
     /// The ballast of an idle node, and that of a node with full memtables.
     pub(super) ballast: u64,
-    pub(super) ballast_max: u64,
+    ballast_max: u64,
     /// Kept for reclamation.
     reclaim: u64,
+    /// Kept for the WAL, memtables and SST files through which internal topics cycle, if that is more.
+    churn: u64,
     /// What reclamation needs for the data that is stored now, if that is more.
     pub(super) working: u64,
 }
@@ -54,9 +57,16 @@ impl Limits {
         let ballast_max = (ballast + options.memtables_bytes_max as u64).min(part);
         let reclaim_max = reserve.map_or(u64::MAX, |reserve| (reserve / 4).max(ballast / 2));
         let reclaim = options.bucket_bytes_max.min(reclaim_max);
+        let churn = (2 * options.memtables_bytes_max as u64).min(CHURN_BYTES_MAX).min(2 * part);
         let default = (total_bytes / 20).min(5 << 30).max(options.unwritten_bytes_max());
-        let limits =
-            Self { reserve: reserve.unwrap_or(default), ballast, ballast_max, reclaim, working: 0 };
+        let limits = Self {
+            reserve: reserve.unwrap_or(default),
+            ballast,
+            ballast_max,
+            reclaim,
+            churn,
+            working: 0,
+        };
         Self { reserve: limits.reserve.max(limits.floor(Priority::Records, ballast)), ..limits }
     }
 
@@ -76,13 +86,20 @@ impl Limits {
             Priority::Upkeep => self.margin(ballast),
             Priority::Coordinator => 2 * self.margin(ballast),
             Priority::Quorum => self.essential(),
-            Priority::Cleaner => self.essential() + self.reclaim.max(self.working),
+            Priority::Cleaner => self.essential() + self.reclaim.max(self.working).max(self.churn),
             Priority::Records => {
                 self.floor(Priority::Cleaner, ballast)
                     + self.essential()
                     + self.reclaim.min(CLEANER_BYTES_MAX)
             }
         }
+    }
+
+    /// The ballast for a recovery that flushes the pending bytes and then starts a `compaction`. It changes in steps.
+    pub(super) fn ballast_needed(&self, total: u64, pending: u64, compaction: u64) -> u64 {
+        let step = (self.ballast / 2).max(1);
+        let flush = (self.ballast + pending / step * step).min(self.ballast_max);
+        (flush + compaction / step * step).min(total / 8).max(flush)
     }
 
     /// The size for a ballast that has `held` of its `wanted` bytes.

@@ -97,17 +97,17 @@ async fn a_node_restarts_each_time_that_another_program_takes_the_last_byte() {
     create(&client, "events").await;
     write(&client, "events", 0..10).await;
     let whole = site.volumes[0].ballast_bytes();
+    assert!(whole > 0);
     for round in 1..=2 {
         site.cluster.kill(0);
         site.volumes[0].occupy(0);
         site.cluster.restart(0);
         commit(&site.client().await, "events", round).await;
     }
-    assert!(site.volumes[0].ballast_bytes() < whole);
     site.volumes[0].vacate();
     write(&client, "events", 10..20).await;
     assert_eq!(numbers(&client, "events").await, Vec::from_iter(0..20));
-    assert_eq!(site.volumes[0].ballast_bytes(), whole);
+    until("the ballast is back", async || site.volumes[0].ballast_bytes() >= whole).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
