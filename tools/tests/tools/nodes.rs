@@ -30,9 +30,10 @@ impl Drop for Node {
 pub(crate) struct Cluster {
     list: String,
     clients: Vec<String>,
+    /// Dropped before their directories.
+    nodes: Vec<Option<Node>>,
     dirs: Vec<TempDir>,
     flags: Vec<String>,
-    nodes: Vec<Option<Node>>,
 }
 
 impl Cluster {
