@@ -50,11 +50,19 @@ def unittest(name: str, directory: str, *options: str) -> Step:
 
 
 TEST_BUILD = cargo("build the tests", [*RUST, "build"])
+BINARY_PROFILE = ["--config", "scripts/tests.toml", "--config", "scripts/binary.toml"]
 # The README's install command. It also moves the binary out of the way of later builds.
 BINARY = cargo(
     "build and install the optimised binary",
-    ["cargo", "install", "--locked", "--path", "tools", "--root", str(INSTALLED)],
-    {"CARGO_PROFILE_RELEASE_INCREMENTAL": "true", "CARGO_TARGET_DIR": str(rust.TARGET)},
+    ["cargo", "install", "--locked", "--path", "tools", "--root", str(INSTALLED), *BINARY_PROFILE],
+    {**rust.wrapped("rustc-without-lto"), "CARGO_TARGET_DIR": str(rust.TARGET)},
+)
+CLIPPY = cargo("clippy", ["cargo", "clippy", *rust.FLAGS, "--all-targets", "--", "-D", "warnings"])
+# The checks of `cargo clippy` and `cargo doc`, on the dependencies that the test build has compiled.
+CLIPPY_AND_RUSTDOC = cargo(
+    "clippy and rustdoc",
+    ["cargo", "build", *rust.FLAGS, "--all-targets", "--keep-going", "--target-dir", str(rust.TARGET / "lint")],
+    {**rust.wrapped("rustc-lint-only"), "CARGO_BUILD_BUILD_DIR": str(rust.TARGET)},
 )
 INSTALL_CLIENTS = Step("install the Kafka clients", [f"{CLIENTS}/install.sh"], timeout_seconds=1800)
 CHECK_DOCS = Step("links and module headers", ["scripts/check-docs"])
@@ -135,14 +143,14 @@ def delivery_suites() -> list[Step]:
     ]
 
 
-def lint() -> list[Step]:
+def lint(rust_linter: Step = CLIPPY) -> list[Step]:
     return [
         Step("rustfmt", ["cargo", "fmt", "--all", "--check"]),
         Step("layers", ["scripts/check-layers"]),
         Step("Python, shell, Go and workflow linters", ["scripts/lint"], has_tests=True),
         Step("console linters, unit tests and bundle", ["scripts/console", "check"], has_tests=True),
         unittest("tests of the scripts", "scripts/tests"),
-        cargo("clippy", ["cargo", "clippy", *rust.FLAGS, "--all-targets", "--", "-D", "warnings"]),
+        rust_linter,
     ]
 
 
@@ -173,8 +181,8 @@ def everything() -> list[Step]:
         TEST_BUILD,
         BINARY,
         INSTALL_CLIENTS,
-        *lint(),
-        *docs(),
+        *lint(CLIPPY_AND_RUSTDOC),
+        CHECK_DOCS,
         unittest("tests of the benchmark report", "benches/side-by-side"),
         unittest("tests of the soak test's checker", f"{CLIENTS}/cluster", "-t", CLIENTS),
         unittest("tests of the bank workload's checker", f"{CLIENTS}/bank", "-t", CLIENTS),

@@ -24,6 +24,12 @@ EXECUTABLES = TEST_BUILD / "executables.json"
 REPETITIONS = {"JANGBU_SIM_SEEDS": "200", "JANGBU_AGEING_DAYS": "120"}
 
 
+def wrapped(wrapper: str) -> dict[str, str]:
+    """The environment in which cargo compiles the workspace, but no dependency, with a script of scripts/wrappers."""
+    # Found through PATH, because cargo recompiles if the wrapper's path changes, as it does in another checkout.
+    return {"RUSTC_WORKSPACE_WRAPPER": wrapper, "PATH": f"{ROOT}/scripts/wrappers:{os.environ['PATH']}"}
+
+
 def suite_name(manifest: str, target: dict[str, Any]) -> str:
     """Names a test executable: `server/node` for an integration test, `server/lib` or `tools/bin` for unit tests."""
     kind = target["kind"][0]
