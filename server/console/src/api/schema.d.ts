@@ -640,6 +640,53 @@ export interface components {
         AclPermission: "allow" | "deny";
         /** @enum {string} */
         AclResourceType: "topic" | "group" | "cluster" | "transactional_id" | "delegation_token" | "user";
+        /** @description What occupies a broker's disk. Releases up to 0.2.0 do not report it. */
+        BrokerSpace: {
+            /**
+             * Format: int64
+             * @description Space that the broker may use beyond 1.25 times the retained bytes.
+             */
+            allowance_bytes: number;
+            /**
+             * Format: int64
+             * @description The configured time within which deleted records are erased.
+             */
+            erase_deadline_ms: number;
+            /**
+             * Format: int64
+             * @description Records deleted before this Unix time are in no file.
+             */
+            erased_before_ms: number | null;
+            /** @description Whether that time is further back than the deadline. */
+            erasure_overdue: boolean;
+            /** @description The five largest topics that the caller may describe; null if measuring took too long. */
+            largest_topics: components["schemas"]["TopicSpace"][] | null;
+            /**
+             * Format: int64
+             * @description Space that deleted, expired and compacted records still occupy.
+             */
+            reclaimable_bytes: number;
+            /**
+             * Format: int64
+             * @description Space freed since the broker started.
+             */
+            reclaimed_bytes: number;
+            /**
+             * Format: int64
+             * @description Writes refused for lack of space since the broker started.
+             */
+            refused_writes: number;
+            /**
+             * Format: int64
+             * @description Retained bytes that were copied to free it.
+             */
+            relocated_bytes: number;
+            /**
+             * Format: int64
+             * @description The retained records as stored, with entry headers and key indexes.
+             */
+            retained_bytes: number;
+        };
         /**
          * @description A broker that is both down and draining is `down`.
          * @enum {string}
@@ -666,6 +713,7 @@ export interface components {
             rack: string | null;
             /** @description Its replicas of topics that the caller may describe, including internal ones. */
             replicas: number;
+            space: components["schemas"]["BrokerSpace"] | null;
             state: components["schemas"]["BrokerState"];
         };
         /** @description The cluster as the responding node sees it. */
@@ -1012,6 +1060,7 @@ export interface components {
                 rack: string | null;
                 /** @description Its replicas of topics that the caller may describe, including internal ones. */
                 replicas: number;
+                space: components["schemas"]["BrokerSpace"] | null;
                 state: components["schemas"]["BrokerState"];
             }[];
             /** @description The `cursor` of the next page; null on the last one. */
@@ -1401,6 +1450,15 @@ export interface components {
             partitions: number[];
             topic: string;
         };
+        /** @description The replicas of one topic on one broker. */
+        TopicSpace: {
+            name: string;
+            /**
+             * Format: int64
+             * @description After compression at rest.
+             */
+            retained_bytes: number;
+        };
         /** @description A topic with the totals of its partitions. */
         TopicSummary: {
             /** @description Null without DescribeConfigs on the topic. */
@@ -1494,6 +1552,7 @@ export type AclOperation = components['schemas']['AclOperation'];
 export type AclPattern = components['schemas']['AclPattern'];
 export type AclPermission = components['schemas']['AclPermission'];
 export type AclResourceType = components['schemas']['AclResourceType'];
+export type BrokerSpace = components['schemas']['BrokerSpace'];
 export type BrokerState = components['schemas']['BrokerState'];
 export type BrokerSummary = components['schemas']['BrokerSummary'];
 export type Cluster = components['schemas']['Cluster'];
@@ -1555,6 +1614,7 @@ export type Session = components['schemas']['Session'];
 export type StreamEvent = components['schemas']['StreamEvent'];
 export type StreamWarning = components['schemas']['StreamWarning'];
 export type TopicPartitions = components['schemas']['TopicPartitions'];
+export type TopicSpace = components['schemas']['TopicSpace'];
 export type TopicSummary = components['schemas']['TopicSummary'];
 export type Transaction = components['schemas']['Transaction'];
 export type TransactionState = components['schemas']['TransactionState'];

@@ -6,7 +6,14 @@ import { formatBytes, formatDuration, formatNumber, formatTime } from '../../lib
 import { links } from '../../lib/url';
 
 const COLUMNS: Column<TopicSpace>[] = [
-  { header: 'Topic', cell: ({ name }) => <Link to={links.topic(name)}><Name text={name} /></Link> },
+  {
+    header: 'Topic',
+    cell: ({ name }) => (
+      <Link to={links.topic(name)}>
+        <Name text={name} />
+      </Link>
+    ),
+  },
   { header: 'Retained', numeric: true, cell: (topic) => formatBytes(topic.retained_bytes) },
 ];
 
@@ -34,7 +41,7 @@ export function DiskSpace({ space }: { space: BrokerSpace | null }) {
             ['Copied since start', formatBytes(space.relocated_bytes)],
             ['Refused writes', formatNumber(space.refused_writes)],
             ['Allowance', formatBytes(space.allowance_bytes)],
-            ['Deletions erased up to', formatTime(space.erased_before_ms)],
+            ['Erased up to', formatTime(space.erased_before_ms)],
             ['Erasure deadline', formatDuration(space.erase_deadline_ms)],
           ]}
         />
