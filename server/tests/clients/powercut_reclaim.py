@@ -8,7 +8,9 @@ import collections
 import os
 import random
 import shutil
+import subprocess
 import sys
+import tempfile
 import threading
 import time
 import urllib.request
@@ -129,4 +131,11 @@ class Rounds:
 def check(rig, options) -> bool:
     """Whether something was wrong."""
     rounds, advice = Rounds(rig, options, options.seed), f"(replay with --reclaim --seed {options.seed})"
-    return not conclude("power-cuts-during-reclamation-lose-nothing", rounds.run, advice)
+    if conclude("power-cuts-during-reclamation-lose-nothing", rounds.run, advice):
+        return False
+    if rig.node.process:
+        rig.node.kill()
+        kept = tempfile.mkdtemp(prefix="jangbu-powercut-")
+        subprocess.run(["cp", "-a", f"{rig.disk.root}/data", kept])
+        print(f"# the data directory is in {kept}")
+    return True
