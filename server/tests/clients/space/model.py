@@ -111,21 +111,28 @@ class Log:
         for offset, record in found.items():
             if record != wanted[offset] if offset in wanted else record not in self.doubtful:
                 raise Failed(f"durability: {self} has {record} at offset {offset}, not {wanted.get(offset)}")
-        lost = wanted.keys() - found.keys()
-        if self.topic.is_compacted:
-            lost &= self.survivors(wanted | found)
-            lost = {offset for offset in lost if Record.of(wanted[offset].key, None) not in self.doubtful}
-        if lost:
+        if lost := self.required() - found.keys():
             raise Failed(f"durability: {self} lost {len(lost)} acknowledged records, from offset {min(lost)}")
+
+    def required(self) -> set[int]:
+        """The acknowledged offsets that compaction may not remove."""
+        wanted = self.by_offset(self.acknowledged)
+        if not self.topic.is_compacted:
+            return set(wanted)
+        last = wanted.keys() & self.survivors(wanted | self.by_offset(self.held))
+        return {offset for offset in last if Record.of(wanted[offset].key, None) not in self.doubtful}
 
     def check_start(self, start: int, now_ms: float) -> None:
         if start < self.start:
             raise Failed(f"durability: the log start offset of {self} went back from {self.start} to {start}")
         if sum(len(batch.data) for batch in self.held.values()) >= self.topic.retention_bytes:
             return
+        # The log start may pass over what compaction has removed.
+        required = self.required()
         for base, batch in self.acknowledged.items():
             is_expired = self.topic.is_brief and batch.timestamp_ms <= now_ms - BRIEF_MS
-            if max(base, self.deletable) < min(base + len(batch.records), start) and not is_expired:
+            passed = range(max(base, self.deletable), min(base + len(batch.records), start))
+            if not is_expired and not required.isdisjoint(passed):
                 raise Failed(f"durability: {self} starts at offset {start}, but must retain the batch at {base}")
 
     @staticmethod
@@ -146,6 +153,6 @@ class Log:
         return bool(found.keys() - self.survivors(self.by_offset(self.acknowledged) | found) - {max(found)})
 
     def needles(self) -> set[bytes]:
-        """Those that may be on disk. Erasure works on whole batches, so one that straddles the log start stays."""
-        straddling = [batch for base, batch in self.acknowledged.items() if base < self.start]
-        return {each for batch in [*self.held.values(), *straddling] for each in batch.needles()}
+        """Those that may be on disk. The deleted part of a batch that straddles the log start may not."""
+        records = self.by_offset(self.held).values()
+        return {each for record in records for each in (record.key_needle, record.needle) if each}
