@@ -37,6 +37,8 @@ const STEP_PATIENCE: Duration = Duration::from_millis(200);
 const STEP_BYTES_MIN: u64 = 4 << 10;
 /// The disk counts as pressed for this long after a writer found no room.
 const PRESSED_AFTER_DENIAL: Duration = Duration::from_secs(2);
+/// For this long after a release, the ballast keeps what a restart needs: the program that filled the disk may still be writing.
+const RELEASE_PAUSE: Duration = Duration::from_secs(2);
 /// The ballast keeps its peak size for this long.
 const BALLAST_HOLD: Duration = Duration::from_secs(30);
 /// Below the cleaner's floor a coordinator's write is delayed by this much per byte of its cost, and at most by ...
@@ -96,6 +98,8 @@ impl Pacer {
 struct Wanted {
     bytes: u64,
     since: Instant,
+    /// When it last gave up space to a full disk.
+    released: Option<Instant>,
 }
 
 /// The data directory's file system.
@@ -131,7 +135,11 @@ impl Disk {
         let disk = Self {
             dir,
             limits,
-            ballast_wanted: Mutex::new(Wanted { bytes: limits.ballast, since: Instant::now() }),
+            ballast_wanted: Mutex::new(Wanted {
+                bytes: limits.ballast,
+                since: Instant::now(),
+                released: None,
+            }),
             engine,
             ledger: Arc::new(Mutex::new(Ledger::new(limits, Instant::now()))),
             refused: AtomicU64::new(0),
@@ -183,18 +191,24 @@ impl Disk {
         let may_grow =
             needed.saturating_sub(wanted.bytes) <= self.room(Priority::Records).min(free);
         if may_grow && (needed >= wanted.bytes || wanted.since.elapsed() >= BALLAST_HOLD) {
-            *wanted = Wanted { bytes: needed, since: Instant::now() };
+            *wanted = Wanted { bytes: needed, since: Instant::now(), ..*wanted };
         }
-        let wanted = wanted.bytes;
-        let target = self.limits.ballast_target(held, wanted, free, pending);
+        let (released, wanted) = (&mut wanted.released, wanted.bytes);
+        let mut target = self.limits.ballast_target(held, wanted, free, pending);
+        if released.is_some_and(|at| at.elapsed() < RELEASE_PAUSE) {
+            target = target.max(self.limits.restart_bytes(pending).min(held));
+        }
         if target == held || (target != wanted && target.abs_diff(held) < held / 64) {
             return;
         }
         match Ballast::of(&self.dir).resize(target) {
             Ok(()) => {
                 (sample.free, sample.ballast) = ((free + held).saturating_sub(target), target);
-                if target < held.min(wanted) && self.ballast_log.is_due(LOG_INTERVAL) {
-                    tracing::warn!(free, left = target, "the disk is full; releasing ballast");
+                if target < held.min(wanted) {
+                    *released = Some(Instant::now());
+                    if self.ballast_log.is_due(LOG_INTERVAL) {
+                        tracing::warn!(free, left = target, "the disk is full; releasing ballast");
+                    }
                 }
             }
             Err(error) if self.ballast_log.is_due(LOG_INTERVAL) => {

@@ -102,6 +102,11 @@ impl Limits {
         (flush + compaction / step * step).min(total / 8).max(flush)
     }
 
+    /// What a restart writes: the pending bytes, and a new MANIFEST, OPTIONS file and info log.
+    pub(super) fn restart_bytes(&self, pending: u64) -> u64 {
+        pending + self.ballast / 4
+    }
+
     /// The size for a ballast that has `held` of its `wanted` bytes.
     ///
     /// The first half is released as essential writers need it. The rest is halved whenever the room falls below every floor,
