@@ -304,6 +304,12 @@ impl Disk {
         bytes_max: u64,
         factor: u64,
     ) -> Option<(Grant, u64)> {
+        // Grants count for a while after their return, so quick steps would leave no room for clients.
+        let deadline = Instant::now() + STEP_PATIENCE;
+        while self.ledger.lock().is_contended() && Instant::now() < deadline {
+            tokio::time::sleep(RETRY).await;
+            self.look();
+        }
         let room = self.ledger.lock().measured_room(priority);
         let bytes = (room / 4 / factor).max(STEP_BYTES_MIN).min(bytes_max);
         // Waiting helps only if other grants are in the way.

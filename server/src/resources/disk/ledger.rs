@@ -83,6 +83,11 @@ impl Ledger {
         self.measured_room(priority).saturating_sub(self.granted)
     }
 
+    /// Whether records are accepted, and grants have taken a third of their room.
+    pub(super) fn is_contended(&self) -> bool {
+        self.short_since.is_none() && self.granted > self.measured_room(Priority::Records) / 3
+    }
+
     /// Whether a new measurement could find more room without anything being freed.
     pub(super) fn has_returns(&self) -> bool {
         self.returned + self.aging > 0
