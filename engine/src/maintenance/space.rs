@@ -65,7 +65,7 @@ impl Engine {
     /// How much space all logs take.
     ///
     /// # Errors
-    /// [`crate::Error::Closed`]; as [`PartitionLog::size`].
+    /// [`crate::Error::Closed`]; as [`crate::PartitionLog::size`].
     pub fn space(&self) -> Result<EngineSpace> {
         let mut live_bytes = 0;
         for log in self.open_logs()? {

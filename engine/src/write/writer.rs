@@ -393,7 +393,7 @@ impl<'db> Writer<'db> {
     fn put_row(&self, key: &[u8], value: &[u8], batch: &mut WriteBatch) {
         batch.put_cf(&self.meta, key, value);
         if key == [Tag::Checkpoint as u8, 0, 0, 0, 0] {
-            batch.put_cf(&self.db.node(), keys::node(keys::CHECKPOINT_COPY), value);
+            batch.put_cf(&self.node, keys::node(keys::CHECKPOINT_COPY), value);
         }
     }
 

@@ -69,7 +69,11 @@ impl Step<'_> {
         let now_ms = clock::unsigned_ms();
         let stored = self.engine.node_value(SCHEDULE)?.and_then(|value| words(&value));
         let oldest_ms = self.census.rows.iter().map(|(_, row, _)| row.created_ms).min();
-        let [from_ms, erased_ms] = stored.unwrap_or([oldest_ms.unwrap_or(now_ms), 0]);
+        let oldest_ms = oldest_ms.unwrap_or(now_ms);
+        // Nothing was deleted before the first bucket of the store was created.
+        let has_first = self.census.rows.first().is_some_and(|(id, ..)| id.seq == 1);
+        let [from_ms, erased_ms] =
+            stored.unwrap_or([oldest_ms, if has_first { oldest_ms } else { 0 }]);
         if stored.is_none() {
             self.engine.set_node_value(SCHEDULE, &join([from_ms, erased_ms]))?;
         }
