@@ -76,7 +76,7 @@ fn erase(engine: &Engine) {
     let now_ms = clock::now_ms().cast_unsigned();
     let is_erased = |_| {
         step(engine, false, Duration::ZERO, u64::MAX);
-        engine.disk_usage().erased_before_ms >= now_ms
+        engine.disk_usage().erased_before_ms > now_ms
     };
     assert!((0..100).any(is_erased), "an erasure cycle completes");
 }
