@@ -28,6 +28,8 @@ pub(crate) struct Reclamation {
     pub(crate) erasure: Option<Erasure>,
     /// When the last erasure cycle ended, if it could not erase everything.
     pub(crate) erasure_failed_ms: Option<u64>,
+    /// Cycles begun since the last complete one.
+    pub(crate) erasure_attempts: u32,
 }
 
 /// A rewrite of the `keys` and `compacted` column families.
@@ -58,6 +60,8 @@ pub(crate) struct PruneCursor {
 #[derive(Debug)]
 pub(crate) struct Erasure {
     pub(crate) started_ms: u64,
+    /// The time from which the next cycle is scheduled.
+    pub(crate) next_from_ms: u64,
     pub(crate) phase: Phase,
     /// Why something had to be left out.
     pub(crate) omission: Option<String>,

@@ -25,8 +25,12 @@ use crate::store::payload::holes::Precision;
 const SCHEDULE: &str = "erasure";
 /// Steps that the caller has to purge the logs in. Then the cycle erases what it can.
 const PURGE_ATTEMPTS: u32 = 3;
-/// An incomplete cycle is repeated after this part of the deadline.
+/// An incomplete cycle is repeated after a delay that doubles from this, ...
+const RETRY_MS_MIN: u64 = 2_000;
+/// ... up to this part of the deadline.
 const RETRY_PART: u64 = 16;
+/// A cycle that begins late, as after a long downtime, may precede retention and catch-up. Another follows after this time.
+const FOLLOW_UP_MS: u64 = 60_000;
 
 impl Engine {
     /// The logs that must be purged, and up to where, before the erasure cycle in progress can continue. See [`Engine::reclaim`].
@@ -44,8 +48,10 @@ impl Step<'_> {
     pub(super) fn erase(&mut self, rules: &ReclaimRules<'_>) -> Result<bool> {
         let mut cycle = match self.state.erasure.take() {
             Some(cycle) => cycle,
-            None if self.is_erasure_due(rules.erase_deadline)? => self.begin_erasure(rules)?,
-            None => return Ok(false),
+            None => match self.due_erasure(rules.erase_deadline)? {
+                Some(next_from_ms) => self.begin_erasure(rules, next_from_ms)?,
+                None => return Ok(false),
+            },
         };
         self.state.erasure_failed_ms = Some(clock::unsigned_ms());
         if !self.advance(&mut cycle)? {
@@ -58,14 +64,15 @@ impl Step<'_> {
             tracing::warn!(reason, "some deleted records could not be erased; will retry");
             return Ok(false);
         }
-        self.engine.set_node_value(SCHEDULE, &join([cycle.started_ms; 2]))?;
+        self.engine.set_node_value(SCHEDULE, &join([cycle.next_from_ms, cycle.started_ms]))?;
         self.engine.handle.core.disk_usage.lock().erased_before_ms = cycle.started_ms;
-        self.state.erasure_failed_ms = None;
+        (self.state.erasure_failed_ms, self.state.erasure_attempts) = (None, 0);
         tracing::info!(deleted_before_ms = cycle.started_ms, "erased deleted records");
         Ok(false)
     }
 
-    fn is_erasure_due(&self, deadline: Duration) -> Result<bool> {
+    /// If a cycle is due, returns the time from which to schedule the one after it.
+    fn due_erasure(&self, deadline: Duration) -> Result<Option<u64>> {
         let now_ms = clock::unsigned_ms();
         let stored = self.engine.node_value(SCHEDULE)?.and_then(|value| words(&value));
         let oldest_ms = self.census.rows.iter().map(|(_, row, _)| row.created_ms).min();
@@ -82,13 +89,18 @@ impl Step<'_> {
         // A time in the future was written before the clock was set back.
         let has_passed =
             |since_ms: u64, ms| now_ms.checked_sub(since_ms).is_none_or(|age| age >= ms);
-        let may_retry = |failed_ms| has_passed(failed_ms, deadline_ms / RETRY_PART);
-        Ok(has_passed(from_ms, deadline_ms / 2)
-            && self.state.erasure_failed_ms.is_none_or(may_retry)
-            && (self.room)() > 0)
+        let retry_ms =
+            (RETRY_MS_MIN << self.state.erasure_attempts.min(32)).min(deadline_ms / RETRY_PART);
+        let is_due = has_passed(from_ms, deadline_ms / 2)
+            && self.state.erasure_failed_ms.is_none_or(|failed_ms| has_passed(failed_ms, retry_ms))
+            && (self.room)() > 0;
+        let is_late = has_passed(from_ms, deadline_ms / 4 * 3);
+        let earlier_ms = if is_late { (deadline_ms / 2).saturating_sub(FOLLOW_UP_MS) } else { 0 };
+        Ok(is_due.then(|| now_ms.saturating_sub(earlier_ms)))
     }
 
-    fn begin_erasure(&mut self, rules: &ReclaimRules<'_>) -> Result<Erasure> {
+    fn begin_erasure(&mut self, rules: &ReclaimRules<'_>, next_from_ms: u64) -> Result<Erasure> {
+        self.state.erasure_attempts = self.state.erasure_attempts.saturating_add(1);
         let (started_ms, mut logs) = (clock::unsigned_ms(), Vec::new());
         self.recount()?;
         let is_damaged = !self.census.pinned.is_empty() || !self.engine.damaged().is_empty();
@@ -114,7 +126,12 @@ impl Step<'_> {
                 logs.extend(live(log.last_dead())?.flatten().map(|upto| (log.id(), upto)));
             }
         }
-        Ok(Erasure { started_ms, phase: Phase::Purge { logs, attempts: 0 }, omission })
+        Ok(Erasure {
+            started_ms,
+            next_from_ms,
+            phase: Phase::Purge { logs, attempts: 0 },
+            omission,
+        })
     }
 
     /// Works through the phases until the step is over; true once the last has ended.

@@ -30,6 +30,8 @@ const RECLAIM_PERIOD_MAX: Duration = Duration::from_secs(30);
 /// The last pass of one kind.
 struct Pass {
     ended: Instant,
+    /// The wall clock then, which erasure follows.
+    ended_ms: i64,
     took: Duration,
     /// The engine's counter of appended bytes or of changes when it began.
     count: u64,
@@ -37,7 +39,7 @@ struct Pass {
 
 impl Pass {
     fn since(begun: Instant, count: u64) -> Self {
-        Self { ended: Instant::now(), took: begun.elapsed(), count }
+        Self { ended: Instant::now(), ended_ms: now_ms(), took: begun.elapsed(), count }
     }
 
     fn is_next_due(&self, period: Duration, pressed: bool, has_changed: bool) -> bool {
@@ -61,7 +63,6 @@ pub(crate) async fn run(broker: Arc<Broker>) {
 async fn run_passes(broker: &Arc<Broker>) {
     let period = Duration::from_millis(broker.config.retention_check_ms);
     let erase_deadline = Duration::from_millis(broker.storage.erase_deadline_ms);
-    let reclaim_period = (erase_deadline / 8).min(RECLAIM_PERIOD_MAX);
     let (mut expiry, mut reclamation) =
         (Pass::since(Instant::now(), 0), Pass::since(Instant::now(), 0));
     let mut has_more = true;
@@ -72,7 +73,9 @@ async fn run_passes(broker: &Arc<Broker>) {
         let has_grown = stats.appended_bytes - expiry.count
             > usage.allowance_bytes / 4 + usage.retained_bytes / 32;
         // An expired record counts as deleted from the time that it expires.
-        if expiry.is_next_due(period.min(erase_deadline / 8), pressed, has_grown) {
+        let is_overdue =
+            Duration::from_millis(now_ms().abs_diff(expiry.ended_ms)) >= erase_deadline / 8;
+        if is_overdue || expiry.is_next_due(period, pressed, has_grown) {
             let begun = Instant::now();
             expire(broker).await;
             if let Err(error) = broker.controller.trim_log().await {
@@ -81,7 +84,11 @@ async fn run_passes(broker: &Arc<Broker>) {
             (expiry, has_more) = (Pass::since(begun, stats.appended_bytes), true);
         }
         if has_more
-            || reclamation.is_next_due(reclaim_period, pressed, stats.changes != reclamation.count)
+            || reclamation.is_next_due(
+                RECLAIM_PERIOD_MAX,
+                pressed,
+                stats.changes != reclamation.count,
+            )
         {
             let begun = Instant::now();
             has_more = reclaim(broker, pressed, erase_deadline).await.unwrap_or_else(|error| {
