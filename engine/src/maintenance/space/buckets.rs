@@ -76,11 +76,15 @@ impl Engine {
         Ok(candidates)
     }
 
-    /// Whether a bucket has so many small tables that copying it is worthwhile: at most one small table's worth of bytes is
-    /// copied for each table that goes.
+    /// The tables that buckets of `bytes` in all have beyond what their size justifies. If there are any, copying them costs at most
+    /// one small table's worth of bytes for each table that goes.
+    pub(super) fn surplus_tables(&self, db: &Db, ids: &[BucketId], bytes: u64) -> u64 {
+        let justified = bytes / self.handle.core.small_table_bytes.max(1);
+        ids.iter().map(|id| db.bucket_tables(*id) as u64).sum::<u64>().saturating_sub(justified)
+    }
+
     pub(super) fn has_small_tables(&self, db: &Db, id: BucketId, row: &BucketRow) -> bool {
-        let justified = row.bytes / self.handle.core.small_table_bytes.max(1);
-        db.bucket_tables(id) as u64 > justified + SURPLUS_TABLES_MAX
+        self.surplus_tables(db, &[id], row.bytes) > SURPLUS_TABLES_MAX
     }
 
     fn drop_bucket(&self, id: BucketId) -> Result<()> {

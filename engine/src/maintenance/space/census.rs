@@ -19,6 +19,8 @@ use crate::state::reclamation::{Reclamation, Weights};
 
 /// A class's small closed buckets are merged when it has more than this many. Steady retention leaves fewer.
 const SMALL_BUCKETS_MAX: usize = 8;
+/// They are also merged when they have more than this many surplus tables together.
+const SMALL_TABLES_MAX: u64 = 6;
 
 /// What a log holds in one segment.
 #[derive(Debug, Clone, Copy)]
@@ -113,7 +115,11 @@ impl Engine {
             }
             buckets.insert(*id, bucket);
         }
-        for id in small.into_values().filter(|ids| ids.len() > SMALL_BUCKETS_MAX).flatten() {
+        small.retain(|_, ids| {
+            let bytes = ids.iter().map(|id| buckets[id].disk_bytes()).sum();
+            ids.len() > SMALL_BUCKETS_MAX || self.surplus_tables(&db, ids, bytes) > SMALL_TABLES_MAX
+        });
+        for id in small.into_values().flatten() {
             buckets.entry(id).and_modify(|bucket| bucket.is_fragmented = true);
         }
         Ok(Plan { buckets, slack_bytes: core.slack_bytes, pressed })
