@@ -220,6 +220,8 @@ fn meta_options(options: &Options, cache: &Cache) -> rocksdb::Options {
     let mut out = rocksdb::Options::default();
     out.set_block_based_table_factory(&table);
     out.set_num_levels(3);
+    // A memtable with a few rows would otherwise take 1 MiB.
+    out.set_arena_block_size(64 << 10);
     out.set_compression_type(rocksdb::DBCompressionType::None);
     out.set_write_buffer_size(META_MEMTABLE_BYTES.min(options.memtable_bytes));
     unstalled(&mut out);
