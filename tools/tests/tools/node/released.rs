@@ -67,18 +67,11 @@ fn buckets(node: &Node) -> u64 {
 #[test]
 fn a_store_of_format_4_opens_whole_and_its_small_buckets_are_merged() {
     let (dir, expected) = unpack(4);
-    let (data, config) = (dir.path().join("data"), dir.path().join("node.toml"));
-    let start = |retention_check_ms: u64| {
-        std::fs::write(&config, format!("retention_check_ms = {retention_check_ms}")).unwrap();
-        Node::start_with(&data, "127.0.0.1:0", &["--config", config.to_str().unwrap()])
-    };
+    let data = dir.path().join("data");
+    let before = jangbu_engine::inspect::Store::open(&data).unwrap().buckets().unwrap().len();
+    assert!(before > 12, "the release left a bucket for each hour");
 
-    let node = start(86_400_000);
-    assert_prints_the_same(&node, &expected);
-    assert!(buckets(&node) > 12, "the release left a bucket for each hour");
-    drop(node);
-
-    let (node, begun) = (start(20), Instant::now());
+    let (node, begun) = (Node::start_with(&data, "127.0.0.1:0", &[]), Instant::now());
     while buckets(&node) > 6 {
         assert!(begun.elapsed() < Duration::from_secs(60), "{} buckets stay", buckets(&node));
     }
