@@ -15,7 +15,8 @@ from typing import Any
 ROOT = Path(__file__).resolve().parents[2]
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR") or ROOT / "target").resolve()
 # Always the whole workspace: selecting a package changes the features of dependencies and recompiles them.
-FLAGS = "--release --workspace --locked --features jangbu-engine/failpoints --config scripts/tests.toml".split()
+FEATURES = "jangbu-engine/failpoints,jangbu-simulation/simulation"
+FLAGS = f"--release --workspace --locked --features {FEATURES} --config scripts/tests.toml".split()
 # The test build shares compiled dependencies with the optimised build, but must not replace its release/jangbu.
 TEST_BUILD = TARGET / "test-build"
 CARGO_TEST = ["env", f"CARGO_BUILD_BUILD_DIR={TARGET}", f"CARGO_TARGET_DIR={TEST_BUILD}", "cargo", "test", *FLAGS]
