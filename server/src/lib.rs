@@ -8,6 +8,7 @@ pub mod config;
 mod controller;
 mod coordinator;
 mod node;
+mod platform;
 mod protocol;
 mod replication;
 mod resources;

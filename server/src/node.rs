@@ -19,10 +19,8 @@ use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::thread;
 use std::time::Duration;
 
-use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -40,6 +38,7 @@ use crate::config::security::{Protocol, SecurityConfig};
 use crate::config::{Config, Settings, StorageConfig};
 use crate::controller::Controller;
 use crate::coordinator::Coordinators;
+use crate::platform::net::TcpListener;
 use crate::resources::admission::Admission;
 use crate::resources::answers::AnswerRoom;
 use crate::resources::metrics::Metrics;
@@ -181,7 +180,7 @@ impl Node {
             opened.cluster.network.clone(),
         );
         let replicas = Arc::new(replicas.map_err(|error| Error::Start(error.to_string()))?);
-        let cores = thread::available_parallelism().map_or(1, usize::from);
+        let cores = crate::platform::cores();
         let validators =
             Pool::new("validator", cores.max(2), |pool| pool.thread_keep_alive(VALIDATOR_IDLE));
         let broker = Arc::new(Broker {

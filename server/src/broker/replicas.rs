@@ -21,6 +21,7 @@ use tokio::task::JoinSet;
 
 use crate::config::kafka::{Durability, PAYLOAD_FILES};
 use crate::controller::{Controller, METADATA, TopicPartition};
+use crate::platform::spawn_blocking;
 use crate::protocol::version;
 use crate::replication::consensus::{self, Network, ReplicaId, repaired};
 use crate::replication::partition::{DiskReads, Partition, Quick, ReadAhead, Readers, Shared};
@@ -80,7 +81,7 @@ impl Replicas {
         metrics: Arc<Metrics>,
         network: Network,
     ) -> io::Result<Self> {
-        let cores = std::thread::available_parallelism().map_or(2, usize::from);
+        let cores = crate::platform::cores();
         let disk = DiskReads {
             reads: Arc::new(Semaphore::new(4 * cores)),
             readers: Arc::new(Readers::new(4 * cores)?),
@@ -322,7 +323,7 @@ impl Replicas {
         let (voters, last_term) = (wanted.partition.replicas(), self.controller.image().last_term);
         let resume =
             move || repaired::resume_partition((&engine, &log), replica, &voters, last_term);
-        tokio::task::spawn_blocking(resume).await?
+        spawn_blocking(resume).await?
     }
 
     /// The members that a partition's group begins with, unless it may have some already.
@@ -344,7 +345,7 @@ impl Replicas {
             partition.shutdown().await;
         }
         let engine = self.engine.clone();
-        let deleting = tokio::task::spawn_blocking(move || delete_log(&engine, id));
+        let deleting = spawn_blocking(move || delete_log(&engine, id));
         let deleted = deleting.await.map_err(|e| e.to_string())?;
         deleted.map_err(|e| format!("failed to delete partition {id}: {e}"))
     }
@@ -410,7 +411,7 @@ async fn keyed(log: PartitionLog, keyed: bool) -> jangbu_engine::Result<Partitio
     if (log.key_index() != KeyIndex::Off) == keyed {
         return Ok(log);
     }
-    let setting = tokio::task::spawn_blocking(move || log.set_keyed(keyed).map(|()| log));
+    let setting = spawn_blocking(move || log.set_keyed(keyed).map(|()| log));
     setting.await.unwrap_or(Err(jangbu_engine::Error::Closed))
 }
 

@@ -41,7 +41,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::net::TcpStream;
 use tokio::sync::watch;
 
 pub(crate) use self::accept::AUTHENTICATION_REQUIRED;
@@ -51,6 +50,7 @@ pub(crate) use self::frame::{BATCH_BYTES_MAX, PAYLOAD_BYTES_MAX};
 pub(crate) use self::listener::serve;
 pub(crate) use self::routes::is_address;
 
+use crate::platform::net::TcpStream;
 pub(crate) use crate::protocol::proto::peer::{
     request::Body as Request, response::Body as Response,
 };

@@ -24,7 +24,9 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::ballast::Ballast;
 use self::ledger::{Ledger, Sample};
+
 pub(crate) use self::limits::{Limits, Priority};
+use crate::platform::spawn_blocking;
 
 /// The time between measurements, ...
 const PERIOD: Duration = Duration::from_millis(250);
@@ -390,7 +392,7 @@ impl Disk {
             loop {
                 tokio::time::sleep(PERIOD).await;
                 let disk = Arc::clone(&self);
-                if tokio::task::spawn_blocking(move || disk.look()).await.is_err() {
+                if spawn_blocking(move || disk.look()).await.is_err() {
                     return;
                 }
             }

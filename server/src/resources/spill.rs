@@ -20,8 +20,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
-use tokio::task::spawn_blocking;
 
+use crate::platform::spawn_blocking;
 use crate::resources::disk::{Disk, Grant, Priority};
 
 const FILE_NAME: &str = "spill.tmp";

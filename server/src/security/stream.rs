@@ -17,10 +17,10 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
-use tokio::net::TcpStream;
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
 use self::records::{Decryptor, Encryptor};
+use crate::platform::net::TcpStream;
+use crate::platform::net::{OwnedReadHalf, OwnedWriteHalf};
 use crate::protocol::frame::Input;
 
 /// A connection after its TLS handshake, if it has one.

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use tokio::net::TcpStream;
 use tokio_util::task::TaskTracker;
 
 use crate::api::kafka::connection;
@@ -16,6 +15,7 @@ use crate::api::kafka::starting::Starting;
 use crate::broker::Broker;
 use crate::config::security::Protocol;
 use crate::coordinator::Coordinators;
+use crate::platform::net::TcpStream;
 use crate::resources::descriptors::Descriptors;
 use crate::resources::slots::{Admitted, Slots};
 use crate::security::Listener;

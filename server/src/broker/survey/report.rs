@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::{CATCH_UP, CATCH_UP_POLL};
 use crate::broker::usage::{TopicSize, largest};
 use crate::broker::{Broker, now_ms};
+use crate::platform::spawn_blocking;
 use crate::protocol::proto::health::{Report, Vitals, node::State};
 use crate::protocol::version;
 use crate::replication::consensus::ReplicaId;
@@ -119,7 +120,7 @@ pub(crate) async fn probe_disk(broker: &Broker) {
     }
     let Ok(permit) = Arc::clone(&broker.surveys.probe).acquire_owned().await else { return };
     let engine = broker.engine.clone();
-    let probe = tokio::task::spawn_blocking(move || {
+    let probe = spawn_blocking(move || {
         let _permit = permit;
         engine.set_node_value(PROBE_KEY, &[])
     });

@@ -12,6 +12,7 @@ use jangbu_engine::{Engine, Index, Offset, PartitionId, ReclaimRules};
 use tokio::task::JoinSet;
 
 use crate::broker::{Broker, now_ms};
+use crate::platform::spawn_blocking;
 use crate::replication::partition::Partition;
 use crate::replication::retention::{self, Limits};
 
@@ -190,6 +191,6 @@ async fn blocking<T: Send + 'static>(
     work: impl FnOnce(&Engine) -> jangbu_engine::Result<T> + Send + 'static,
 ) -> jangbu_engine::Result<T> {
     let engine = broker.engine.clone();
-    let working = tokio::task::spawn_blocking(move || work(&engine));
+    let working = spawn_blocking(move || work(&engine));
     working.await.unwrap_or(Err(jangbu_engine::Error::Closed))
 }

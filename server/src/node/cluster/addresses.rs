@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Cluster;
 use crate::controller::{Controller, Data};
+use crate::platform::spawn_blocking;
 
 /// Runs until the node drains. A node that was removed from its cluster fails.
 pub(crate) async fn keep(
@@ -58,7 +59,7 @@ async fn store(cluster: &Arc<Cluster>, nodes: BTreeMap<i32, String>) -> Result<(
         return Ok(());
     }
     let directory = cluster.directory.clone();
-    let storing = tokio::task::spawn_blocking(move || directory.set_nodes(&nodes));
+    let storing = spawn_blocking(move || directory.set_nodes(&nodes));
     storing.await.map_err(|e| e.to_string())?.map_err(|e| e.to_string())
 }
 

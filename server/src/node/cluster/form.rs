@@ -21,6 +21,7 @@ use std::time::Duration;
 use super::{Cluster, Standing, names};
 use crate::config::Role;
 use crate::node::error::Error;
+use crate::platform::spawn_blocking;
 use crate::protocol::proto::peer::{Form, Formed};
 use crate::replication::peer::{self, Request, Response};
 
@@ -154,7 +155,7 @@ impl Cluster {
         form: Form,
     ) -> Result<Formed, String> {
         // The disk is waited for.
-        let storing = tokio::task::spawn_blocking(move || self.be_formed(from, &form));
+        let storing = spawn_blocking(move || self.be_formed(from, &form));
         storing.await.map_err(|e| e.to_string())?.map_err(|e| e.to_string())
     }
 

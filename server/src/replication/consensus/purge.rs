@@ -18,6 +18,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use super::log::Log;
 use super::types::LogId;
 use super::{Error, Group, StateMachine};
+use crate::platform::spawn_blocking;
 
 /// How long a purge may take, its snapshot included.
 const PURGE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -105,7 +106,7 @@ impl<M: StateMachine> Group<M> {
         let moved = if self.log().is_index_cached(upto) {
             Ok(replica.applier.move_boundary(upto))
         } else {
-            tokio::task::spawn_blocking(move || replica.applier.move_boundary(upto)).await
+            spawn_blocking(move || replica.applier.move_boundary(upto)).await
         };
         match moved {
             Ok(Ok(())) => Ok(()),

@@ -11,7 +11,6 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::pin::pin;
 
-use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
@@ -19,6 +18,7 @@ use super::book::Core;
 use super::dial::Dial;
 use super::frame::{self, Reader};
 use super::handshake::{self, Other};
+use crate::platform::net::TcpStream;
 use crate::protocol::proto::peer::{Hello, Welcome};
 use crate::security::peer::PeerAuth;
 use crate::security::stream::{ReadHalf, Stream, WriteHalf};

@@ -13,7 +13,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -25,6 +24,7 @@ use super::causes::Causes;
 use super::frame::{self, Reader};
 use super::handshake::{self, Other, Terms};
 use super::{Incoming, Peers, Request, Response, Service, writer};
+use crate::platform::net::{TcpListener, TcpStream};
 use crate::protocol::proto::peer::{Hello, Located, Pong};
 use crate::resources::descriptors::Descriptors;
 use crate::resources::slots::Slots;

@@ -17,7 +17,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -25,6 +24,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     Error, Identity, Incoming, Lane, NO_NODE, Peers, Request, Response, Service, Settings, serve,
 };
+use crate::platform::net::TcpListener;
 use crate::protocol::proto::peer::{
     Append, Appended, Entry, Forward, Forwarded, Join, Joined, Transfer, Transferred,
 };

@@ -27,6 +27,7 @@ use super::super::turns::Turns;
 use super::super::types::Types;
 use super::super::{Clock, Error, Members, ReplicaId, StateMachine};
 use super::memory::untouched;
+use crate::platform::spawn_blocking;
 
 /// How long a group may take to lead again when it wakes; it waits for no disk.
 pub(super) const WAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -133,7 +134,7 @@ impl<M: StateMachine> Switch<M> {
         let Some(before) = self.replica.running() else { return };
         before.shutdown().await;
         let (applier, log) = (self.replica.applier.clone(), self.log().id());
-        let rolled = tokio::task::spawn_blocking(move || applier.roll_back(first)).await;
+        let rolled = spawn_blocking(move || applier.roll_back(first)).await;
         match rolled.map_err(std::io::Error::other).flatten() {
             Ok(offset) => {
                 tracing::warn!(

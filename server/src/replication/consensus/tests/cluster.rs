@@ -12,11 +12,11 @@ use jangbu_engine::{
 };
 use parking_lot::Mutex;
 use tempfile::TempDir;
-use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::batch;
+use crate::platform::net::TcpListener;
 use crate::replication::consensus::{
     Applied, Clock, Committed, Error, Group, Log, Network, ReplicaId, StateMachine, router::Router,
 };

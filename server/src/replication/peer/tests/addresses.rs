@@ -4,10 +4,10 @@ use std::io;
 use std::net::SocketAddr;
 
 use prost::Message;
-use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 
 use super::{Node, identity, settings, *};
+use crate::platform::net::{TcpSocket, TcpStream};
 use crate::protocol::proto::peer::{Hello, Locate, Welcome};
 use crate::replication::peer::handshake;
 use crate::replication::peer::resolver::Resolver;

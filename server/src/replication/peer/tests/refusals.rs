@@ -1,9 +1,9 @@
 //! Whoever does not belong is refused, and told why.
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 
 use super::{Node, identity, pair, settings, *};
+use crate::platform::net::TcpStream;
 use crate::protocol::proto::peer::{Form, Formed, Hello, Response as WireResponse, Welcome};
 use crate::protocol::version::CURRENT;
 use crate::replication::peer::frame::{self, HANDSHAKE_BYTES_MAX, Reader};

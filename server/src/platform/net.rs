@@ -1,0 +1,4 @@
+//! TCP sockets.
+
+pub(crate) use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+pub(crate) use tokio::net::{TcpListener, TcpStream};
