@@ -47,7 +47,7 @@ pub(crate) use top_up::plan as top_up_plan;
 pub(crate) use users::CredentialChange;
 
 use crate::protocol::proto::metadata::{self as proto, command::Command, outcome};
-use crate::replication::consensus::{self, Clock, Group, Network, ReplicaId};
+use crate::replication::consensus::{self, Group, Network, ReplicaId};
 use crate::replication::peer::Peers;
 use crate::resources::quotas::{Entity, Kind};
 use crate::security::acl::ACLS_MAX;
@@ -150,7 +150,7 @@ impl Controller {
         let image = Arc::new(SharedImage::new(&holder));
         let broker = holder.broker;
         let machine = MetadataMachine::new(Arc::clone(&image), holder);
-        let group = Group::start(replica, log, machine, network, Clock::Own).await?;
+        let group = Group::start(replica, log, machine, network).await?;
         Ok(Self {
             group: replace::Current::new(replica, group),
             image,
@@ -197,20 +197,7 @@ impl Controller {
         voters
     }
 
-    /// Gives up the leader of the group, whose node is gone; with `stand` asks the others to elect this replica.
-    pub(crate) async fn succeed(&self, stand: bool) {
-        self.group.let_go().await;
-        if stand {
-            self.group.elect().await;
-        }
-    }
-
-    /// Stops or resumes acting as the leader or a candidate, because the local disk hangs.
-    pub(crate) fn set_abdicated(&self, abdicated: bool) {
-        self.group.set_abdicated(abdicated);
-    }
-
-    /// See [`Controller::set_abdicated`].
+    /// Whether the replica has stopped serving because the local disk hangs.
     pub(crate) fn has_abdicated(&self) -> bool {
         self.group.has_abdicated()
     }

@@ -29,10 +29,10 @@ use crate::api::http::v1;
 use crate::api::kafka::dispatch::APIS;
 use crate::api::kafka::listener;
 use crate::api::kafka::starting::Starting;
-use crate::broker::Broker;
 use crate::broker::fetch_sessions::{FetchSessions, Limits};
 use crate::broker::replicas::Replicas;
 use crate::broker::tasks::{compaction, health, housekeeping, idle, scrub};
+use crate::broker::{Broker, leadership};
 use crate::config::http::HttpConfig;
 use crate::config::security::{Protocol, SecurityConfig};
 use crate::config::{Config, Settings, StorageConfig};
@@ -199,6 +199,7 @@ impl Node {
             engine: opened.engine.clone(),
             controller: Arc::clone(&controller),
             replicas,
+            supervisor: Arc::clone(opened.cluster.supervisor(&controller)),
             peers: opened.cluster.peers.clone(),
             in_sync: Default::default(),
             stalled: Default::default(),
@@ -224,6 +225,7 @@ impl Node {
             .network
             .router()
             .set_budget(Arc::clone(&broker.disk), Arc::downgrade(&broker));
+        broker.supervisor.set_broker(&broker);
         broker.replicas.reconcile().await.map_err(Error::Start)?;
         opened.status.set_broker(Arc::clone(&broker));
         opened.cluster.set_broker(&broker);
@@ -329,7 +331,7 @@ impl Node {
     /// Hands over what it leads, stops taking requests, answers what was taken in, stores checkpoints and closes the
     /// engine.
     pub async fn shutdown(self) {
-        health::hand_over(&self.broker, HAND_OVER_TIMEOUT).await;
+        leadership::hand_over(&self.broker, HAND_OVER_TIMEOUT).await;
         let deadline = tokio::time::Instant::now() + DRAIN_TIMEOUT;
         self.broker.draining.cancel();
         self.tasks.close();

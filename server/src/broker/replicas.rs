@@ -301,8 +301,7 @@ impl Replicas {
         self.resume_repaired(&log, &wanted).await.map_err(|e| failed(e.to_string()))?;
         // Before anything can be appended: each record is entered with its batch.
         let log = keyed(log, wanted.keyed).await.map_err(|e| failed(e.to_string()))?;
-        let first = self.first_live(&wanted.partition) == Some(self.broker);
-        if first && let Some(members) = self.first_members(&wanted.partition) {
+        if let Some(members) = self.first_members(&wanted.partition) {
             let last = self.controller.image().last_term;
             let begun = consensus::begin(&log, wanted.replica, &members, last).await;
             begun.map_err(|e| failed(e.to_string()))?;
@@ -327,15 +326,9 @@ impl Replicas {
     }
 
     /// The members that a partition's group begins with, unless it may have some already.
-    pub(crate) fn first_members(&self, placed: &TopicPartition) -> Option<Vec<ReplicaId>> {
+    fn first_members(&self, placed: &TopicPartition) -> Option<Vec<ReplicaId>> {
         let led = self.controller.image().leader(placed.group).is_some();
         (placed.is_new() && !led).then(|| placed.replicas())
-    }
-
-    /// The first of a partition's replicas that is not known to be dead.
-    fn first_live(&self, placed: &TopicPartition) -> Option<i32> {
-        let image = self.controller.image();
-        placed.brokers.iter().copied().find(|id| *id == self.broker || image.lives(*id))
     }
 
     async fn delete(&self, id: PartitionId) -> Result<(), String> {

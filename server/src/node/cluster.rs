@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::{Arc, OnceLock, Weak};
 
-use jangbu_engine::{PartitionId, Term};
+use jangbu_engine::PartitionId;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 use uuid::Uuid;
@@ -33,8 +33,9 @@ pub(crate) use rebuild::{EPOCH as METADATA_EPOCH, Rebuilder};
 use crate::api::http::relay;
 use crate::api::status::Status;
 use crate::broker::Broker;
+use crate::broker::leadership::{self, Supervisor};
 use crate::broker::lookup;
-use crate::broker::tasks::{health, scrub};
+use crate::broker::tasks::scrub;
 use crate::config::{Config, Role};
 use crate::controller::Controller;
 use crate::coordinator::transactions::serve_markers;
@@ -86,6 +87,7 @@ pub(crate) struct Cluster {
     forming: Mutex<()>,
     /// Once the metadata group runs here.
     controller: OnceLock<Arc<Controller>>,
+    supervisor: OnceLock<Arc<Supervisor>>,
     /// Once partitions run here.
     broker: OnceLock<Weak<Broker>>,
     requests: Arc<Semaphore>,
@@ -139,6 +141,7 @@ impl Cluster {
             formed: watch::Sender::new(None),
             forming: Mutex::new(()),
             controller: OnceLock::new(),
+            supervisor: OnceLock::new(),
             broker: OnceLock::new(),
             requests: Arc::new(Semaphore::new(REQUESTS_MAX)),
             lookups: Arc::new(Semaphore::new(LOOKUPS_ADMITTED_MAX)),
@@ -196,24 +199,23 @@ impl Cluster {
 
     fn answer_leading(&self, leading: &Leading) -> Result<Led, String> {
         let broker = self.broker()?;
-        Ok(Led { groups: health::led(&broker, &leading.groups) })
+        Ok(Led { groups: broker.supervisor.led(leading.groups.clone()) })
     }
 
-    /// Takes a pre-vote to its replica, unless the group needs no other leader. How many there are the senders bound.
-    async fn answer_pre_vote(self: Arc<Self>, group: PartitionId, term: Term, incoming: Incoming) {
-        if let Ok(broker) = self.broker()
-            && health::is_led_by_another(&broker, group, incoming.from, term).await
-        {
-            return incoming.reply.send(Err(format!(
-                "pre-vote rejected: the leader of Raft group {group} is alive"
-            )));
-        }
-        self.network.router().serve(incoming);
+    /// The supervisor of this node's Raft groups, which is created with the first of them.
+    pub(crate) fn supervisor(&self, controller: &Arc<Controller>) -> &Arc<Supervisor> {
+        self.supervisor.get_or_init(|| {
+            Arc::new(Supervisor::new(Arc::clone(controller), self.peers.clone(), &self.network))
+        })
+    }
+
+    fn admits_pre_vote(&self, group: u32, candidate: i32) -> bool {
+        self.supervisor.get().is_some_and(|supervisor| supervisor.admits_pre_vote(group, candidate))
     }
 
     async fn answer_prefer(&self, prefer: Prefer) -> Result<Preferred, String> {
         let broker = self.broker()?;
-        let result = health::prefer(&broker, PartitionId(prefer.group)).await;
+        let result = leadership::prefer(&broker, PartitionId(prefer.group)).await;
         Ok(Preferred { result: result.into() })
     }
 
@@ -373,11 +375,10 @@ impl Service for Answers {
             Request::CancelRelay(request) => cluster.cancel_relay(incoming, request.id),
             Request::Quorum(_) => incoming.reply.send(cluster.answer_quorum()),
             Request::Ping(_) => incoming.reply.send(Ok(Response::Pong(Default::default()))),
-            Request::PreVote(vote) => {
-                let group = PartitionId(vote.group);
-                let term = Term(vote.vote.map_or(0, |vote| vote.term));
-                incoming.request = Request::PreVote(vote);
-                tokio::spawn(Arc::clone(cluster).answer_pre_vote(group, term, incoming));
+            Request::PreVote(vote) if !cluster.admits_pre_vote(vote.group, incoming.from) => {
+                incoming.reply.send(Err(
+                    "pre-vote rejected: the group has a leader or a candidate".to_owned(),
+                ));
             }
             raft => {
                 incoming.request = raft;

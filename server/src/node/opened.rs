@@ -216,6 +216,8 @@ impl Opened {
         let rebuilder = Rebuilder { cluster: Arc::clone(&self.cluster), holder };
         let controller = Arc::new(rebuilder.start().await?);
         self.cluster.set_controller(Arc::clone(&controller));
+        self.tasks
+            .spawn(Arc::clone(self.cluster.supervisor(&controller)).run(self.draining.clone()));
         check_version(&controller)?;
         self.cluster.peers.require_version(controller.image().metadata_version);
         // A rebuilt replica is empty too, but its group exists.

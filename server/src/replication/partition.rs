@@ -35,9 +35,7 @@ use jangbu_engine::{
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 
-use crate::replication::consensus::{
-    self, Clock, Group, Leadership, Log, Network, Proposal, ReplicaId,
-};
+use crate::replication::consensus::{self, Group, Leadership, Log, Network, Proposal, ReplicaId};
 pub(crate) use crate::replication::producers::OpenTransaction;
 use crate::replication::producers::{Refused, Seen};
 use crate::resources::metrics::Metrics;
@@ -257,23 +255,10 @@ impl<L: Log> Partition<L> {
     /// # Errors
     /// When the stored state does not decode; the text says which.
     pub(crate) async fn start(replica: ReplicaId, log: L, shared: &Shared) -> Result<Self, String> {
-        Self::start_with(replica, log, shared, Clock::Node).await
-    }
-
-    /// Like [`Partition::start`], with a clock.
-    ///
-    /// # Errors
-    /// When the stored state does not decode; the text says which.
-    pub(crate) async fn start_with(
-        replica: ReplicaId,
-        log: L,
-        shared: &Shared,
-        clock: Clock,
-    ) -> Result<Self, String> {
         let progress = Arc::new(Progress::default());
         let machine =
             PartitionMachine::new(Arc::clone(&progress), log.clone(), Arc::clone(&shared.terms));
-        let group = Group::start(replica, log.clone(), machine, &shared.network, clock).await?;
+        let group = Group::start(replica, log.clone(), machine, &shared.network).await?;
         let order = tokio::sync::Mutex::default();
         let quiet = Mutex::new((None, Instant::now()));
         let begun = Mutex::new((Term(0), tokio::time::Instant::now()));

@@ -27,9 +27,11 @@ mod link;
 mod listener;
 #[cfg(test)]
 pub(crate) mod loopback;
+mod pings;
 mod resolver;
 mod room;
 mod routes;
+mod status;
 #[cfg(test)]
 mod tests;
 mod writer;
@@ -49,6 +51,7 @@ pub(crate) use self::elements::bounded_keys;
 pub(crate) use self::frame::{BATCH_BYTES_MAX, PAYLOAD_BYTES_MAX};
 pub(crate) use self::listener::serve;
 pub(crate) use self::routes::is_address;
+pub(crate) use self::status::{Claim, Dirty, Role};
 
 use crate::platform::net::TcpStream;
 pub(crate) use crate::protocol::proto::peer::{
@@ -121,7 +124,7 @@ pub(crate) enum Error {
 pub(crate) struct Settings {
     /// From the answer to one ping to the next ping.
     pub(crate) ping_interval: Duration,
-    /// A node that has answered nothing for so long is not alive.
+    /// A node that has answered nothing for so long, plus two round trips, is not alive.
     pub(crate) silence_max: Duration,
     /// For each of: a name's first resolution, connecting to one address, and the TLS and the peer handshake on both sides.
     pub(crate) connect_max: Duration,
@@ -150,7 +153,7 @@ impl Default for Settings {
         Self {
             ping_interval: Duration::from_millis(200),
             silence_max: Duration::from_millis(1200),
-            connect_max: Duration::from_secs(1),
+            connect_max: Duration::from_secs(2),
             resolver: resolver::Resolver::default(),
             patience: Duration::from_millis(100),
             backoff_min: Duration::from_millis(20),
@@ -241,6 +244,11 @@ impl Peers {
     /// The WAL sync latency that `node` last reported; zero if it reports none.
     pub(crate) fn sync_latency(&self, node: i32) -> Duration {
         self.book.peer(node).map_or(Duration::ZERO, |peer| *peer.sync_latency.lock())
+    }
+
+    /// The duration of the last ping of `node`.
+    pub(crate) fn round_trip(&self, node: i32) -> Duration {
+        self.book.peer(node).map_or(Duration::ZERO, |peer| *peer.round_trip.lock())
     }
 
     /// The disk space that `node` has for records.
@@ -352,13 +360,17 @@ impl Peers {
         answer.await.unwrap_or(Err(Error::Timeout { node: NO_NODE }))
     }
 
-    /// Asks a node whether it is there.
-    ///
-    /// # Errors
-    /// [`Error`]
-    pub(crate) async fn ping(&self, node: i32, timeout: Duration) -> Result<(), Error> {
-        let ping = Request::Ping(crate::protocol::proto::peer::Ping {});
-        self.call(node, Lane::Heartbeat, ping, Vec::new(), timeout).await.map(|_| ())
+    /// Whether a lane to `node` is connected. A broken connection shows here before the node counts as lost.
+    pub(crate) fn is_open(&self, node: i32, lane: Lane) -> bool {
+        self.book.peer(node).is_some_and(|peer| peer.link(lane).is_open())
+    }
+
+    /// Waits until a lane to `node` is connected; for ever if the node is unknown.
+    pub(crate) async fn until_open(&self, node: i32, lane: Lane) {
+        match self.book.peer(node) {
+            Some(peer) => peer.link(lane).until_open().await,
+            None => std::future::pending().await,
+        }
     }
 
     /// Whether a node is there, by what is known, or was `lately`: it was lost no longer ago, or it has not been looked

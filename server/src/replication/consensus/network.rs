@@ -50,6 +50,8 @@ const APPENDS_MAX: usize = 32;
 const APPEND_TIMEOUT: Duration = Duration::from_secs(5);
 /// The first append of a term syncs the vote and then the entries, and each may queue behind another sync.
 const APPEND_SYNCS: u32 = 4;
+/// See [`Way::connected`].
+const CONNECT_WAIT: Duration = Duration::from_secs(1);
 
 type Refused = RPCError<Types>;
 
@@ -194,6 +196,14 @@ impl Way {
         Err(RPCError::Unreachable(Unreachable::new(&peer::Error::Refused { node, reason })))
     }
 
+    /// Waits for the connection, so that nothing is read for a follower that is down. It gives up now and then, because
+    /// openraft does not purge the log meanwhile.
+    async fn connected(&self) -> Result<(), Refused> {
+        let node = self.to.replica.broker();
+        let open = tokio::time::timeout(CONNECT_WAIT, self.network.transport.until_open(node));
+        open.await.map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))
+    }
+
     /// A request, once it may be sent.
     async fn in_turn(self, request: AppendEntriesRequest<Types>) -> AppendEntriesRequest<Types> {
         self.network.throttle.room(self.to.group, self.to.replica, payload_bytes(&request)).await;
@@ -311,7 +321,12 @@ impl RaftNetworkV2<Types> for Way {
             .map(move |request| way.clone().append_of_many(request))
             .buffered(APPENDS_MAX);
         let answers: BoxStream<'s, _> = Box::pin(answers);
-        Box::pin(async move { Ok(answers) })
+        Box::pin(async move {
+            if !self.beats {
+                self.connected().await?;
+            }
+            Ok(answers)
+        })
     }
 
     async fn vote(
@@ -346,7 +361,10 @@ impl RaftNetworkV2<Types> for Way {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        let sending = self.send(vote, snapshot, option.soft_ttl());
+        let sending = async {
+            self.connected().await?;
+            self.send(vote, snapshot, option.soft_ttl()).await
+        };
         tokio::select! {
             biased;
             sent = sending => Ok(sent?),

@@ -19,6 +19,15 @@ pub(super) enum Transport {
 }
 
 impl Transport {
+    /// Waits until entries can be sent to node `to`.
+    pub(super) async fn until_open(&self, to: i32) {
+        match self {
+            Self::Peers(peers) => peers.until_open(to, Lane::Append).await,
+            #[cfg(test)]
+            Self::Simulated(_) => {}
+        }
+    }
+
     /// See [`Peers::call`].
     pub(super) async fn call(
         &self,

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use super::caller::Peer;
 use super::handshake::Other;
 use super::routes::Routes;
+use super::status::{Dirty, Table};
 use super::{Identity, PeerState, Service, Settings};
 
 /// What each node is known to be.
@@ -28,7 +29,10 @@ pub(super) struct Core {
     /// Where this node listens for peers.
     pub(super) advertised: OnceLock<String>,
     pub(super) routes: Routes,
-    states: watch::Sender<States>,
+    pub(super) states: watch::Sender<States>,
+    /// The claims of this node, by receiver.
+    pub(super) published: Mutex<BTreeMap<i32, Table>>,
+    pub(super) changed_claims: Dirty,
     /// When nodes were lost that had been there.
     lost: Mutex<BTreeMap<i32, Instant>>,
     /// Who knows the directories, once requests are served.
@@ -57,8 +61,13 @@ impl Core {
 
     /// A node has answered.
     pub(super) fn found(&self, peer: &Peer, incarnation: u64, version: u32) {
-        if self.change(peer, |_| PeerState { alive: true, incarnation, steps_back: false, version })
-        {
+        let known = self.states.borrow().get(&peer.node).copied();
+        let same = known.filter(|state| state.incarnation == incarnation);
+        if same.is_none() {
+            *peer.status.lock() = None;
+        }
+        let steps_back = same.is_some_and(|state| state.steps_back);
+        if self.change(peer, |_| PeerState { alive: true, incarnation, steps_back, version }) {
             tracing::info!(node = peer.node, incarnation, version, "peer connected");
         }
     }
@@ -118,6 +127,8 @@ impl Book {
             advertised: OnceLock::new(),
             routes: Routes::default(),
             states: watch::Sender::default(),
+            published: Mutex::default(),
+            changed_claims: Dirty::default(),
             lost: Mutex::default(),
             service: Mutex::default(),
         });

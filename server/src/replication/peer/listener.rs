@@ -287,12 +287,14 @@ impl Host {
             (identity.node, handshake::terms(&identity.cluster_id, &other.cluster_id))
         });
         match request {
-            Request::Ping(_) => {
+            Request::Ping(ping) => {
+                let seen = ping.claims_seen.filter(|_| terms == Terms::Everything);
+                let status = seen.map(|seen| self.peers.status_for(other.node, seen));
                 let steps_back = self.service.steps_back();
                 let sync_ms =
                     self.service.sync_latency().as_millis().try_into().unwrap_or(u32::MAX);
                 let room_bytes = self.service.room_bytes();
-                reply.send(Ok(Response::Pong(Pong { steps_back, sync_ms, room_bytes })));
+                reply.send(Ok(Response::Pong(Pong { steps_back, sync_ms, room_bytes, status })));
             }
             Request::Locate(_) if terms == Terms::Everything => {
                 reply.send(Ok(Response::Located(Located { addresses: self.peers.addresses() })));

@@ -317,3 +317,10 @@ async fn a_node_that_has_joined_is_let_in_under_its_new_identity() {
     let (answered, ()) = tokio::join!(call, answer);
     assert_eq!(answered, Ok(Response::Transferred(Transferred { accepted: true })));
 }
+
+impl super::Peers {
+    async fn ping(&self, node: i32, timeout: Duration) -> Result<(), super::Error> {
+        let ping = super::Request::Ping(Default::default());
+        self.call(node, super::Lane::Heartbeat, ping, Vec::new(), timeout).await.map(drop)
+    }
+}

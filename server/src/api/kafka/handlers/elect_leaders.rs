@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use crate::api::kafka::call::Call;
 use crate::broker::Broker;
-use crate::broker::tasks::health::{self, Preference};
+use crate::broker::leadership::{self, Preference};
 use crate::broker::topics::Refusal;
 use crate::controller::{Topic, TopicPartition};
 use crate::protocol::proto::peer::Prefer;
@@ -147,7 +147,7 @@ async fn elect_preferred(
 async fn prefer(broker: &Broker, placed: &TopicPartition, leader: Option<i32>) -> Preference {
     let Some(leader) = leader else { return Preference::NotLeader };
     if leader == broker.id() {
-        return health::prefer(broker, placed.group).await;
+        return leadership::prefer(broker, placed.group).await;
     }
     let request = Request::Prefer(Prefer { group: placed.group.0 });
     let answer = broker.peers.call(leader, Lane::Control, request, Vec::new(), TIMEOUT).await;

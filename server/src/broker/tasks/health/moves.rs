@@ -241,7 +241,9 @@ async fn go_on(
                 image.is_damaged(placed.group, *replica)
                     || state(replica).is_some_and(|state| state.steps_back)
             };
-            able.min_by_key(|replica| back(replica)).copied()
+            let claim = |replica: &ReplicaId| broker.peers.claim(replica.broker(), placed.group.0);
+            able.min_by_key(|replica| (back(replica), claim(replica).map_or(0, |it| it.handicap)))
+                .copied()
         };
         let next = next.ok_or("no target replica can become leader yet")?;
         return pass_on(partition, &target, next).await.map(|()| false);
