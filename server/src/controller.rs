@@ -12,9 +12,11 @@ mod image;
 mod machine;
 mod members;
 mod names;
+mod outcomes;
 mod partition;
 mod placement;
 mod quorum;
+mod racks;
 pub(crate) mod recovery;
 mod replace;
 mod reports;
@@ -27,7 +29,7 @@ mod version;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use jangbu_engine::{Index, PartitionId, PartitionLog, Term};
@@ -132,6 +134,8 @@ pub(crate) struct Controller {
     /// The way to the node that leads the group.
     peers: Peers,
     producer_ids: Mutex<std::ops::Range<i64>>,
+    /// The latest position in an outcome, which is ahead of the image while this node is cut off from the controller.
+    position: AtomicU64,
     stopping: AtomicBool,
 }
 
@@ -157,6 +161,7 @@ impl Controller {
             broker,
             peers,
             producer_ids: Mutex::new(0..0),
+            position: AtomicU64::new(0),
             stopping: AtomicBool::new(false),
         })
     }

@@ -123,6 +123,7 @@ pub(crate) struct Data {
     pub(crate) cluster_id: String,
     /// The version that every broker supports; see `protocol/version.rs`.
     pub(crate) metadata_version: u32,
+    pub(super) outcomes: super::outcomes::Outcomes,
     pub(crate) next_group: u32,
     pub(crate) next_producer_id: i64,
     pub(crate) brokers: BTreeMap<i32, Broker>,

@@ -40,11 +40,11 @@ use crate::controller::Controller;
 use crate::coordinator::transactions::serve_markers;
 use crate::node::error::Error;
 use crate::protocol::proto::peer::{
-    Detour, Get, Got, Leading, Led, Prefer, Preferred, Relay, VerifyTransaction, detour,
+    Detour, Get, Got, Leading, Led, Prefer, Preferred, Relay, VerifyTransaction,
 };
 use crate::protocol::version;
 use crate::replication::consensus::Network;
-use crate::replication::peer::{Identity, Incoming, Peers, Request, Response, Service};
+use crate::replication::peer::{Envelope, Identity, Incoming, Peers, Request, Response, Service};
 
 /// Requests of other nodes that are carried out at the same time, beside Raft's.
 const REQUESTS_MAX: usize = 1024;
@@ -260,13 +260,35 @@ impl Cluster {
         });
     }
 
-    /// Counts against the same limit as the request that it carries.
+    /// Serves a request that came by a detour, or passes it on within the limit for its kind.
     fn detour(self: &Arc<Self>, incoming: Incoming, detour: Detour) {
-        let is_verification = matches!(detour.body, Some(detour::Body::VerifyTransaction(_)));
-        let permits = if is_verification { &self.verifications } else { &self.requests };
-        self.spawn_within(permits, incoming, async move |cluster| {
-            cluster.peers.serve_detour(detour).await
-        });
+        let envelope = match Envelope::open(incoming.from, detour) {
+            Ok(envelope) => envelope,
+            Err(reason) => return incoming.reply.send(Err(reason)),
+        };
+        let is_broker = |c: &Arc<Controller>| c.image().brokers.contains_key(&incoming.from);
+        // A relay names a principal, which only registered brokers may do.
+        let is_relay = matches!(envelope.request, Request::Relay(_) | Request::CancelRelay(_));
+        if is_relay && !self.controller().is_some_and(is_broker) {
+            return incoming.reply.send(Err("the sender is not a registered broker".to_owned()));
+        }
+        if envelope.to == self.peers.identity().node {
+            let Envelope { from, request, payloads, .. } = envelope;
+            return Answers(Arc::clone(self)).serve(Incoming {
+                from,
+                request,
+                payloads,
+                ..incoming
+            });
+        }
+        let permits = match envelope.request {
+            Request::Get(_) => &self.lookups,
+            Request::Schemas(_) => &self.schemas,
+            Request::VerifyTransaction(_) => &self.verifications,
+            Request::Relay(_) => &self.relays,
+            _ => &self.requests,
+        };
+        self.spawn_within(permits, incoming, |cluster| cluster.peers.pass_on(envelope));
     }
 
     fn relay(self: &Arc<Self>, incoming: Incoming, request: Relay) {
@@ -316,7 +338,7 @@ pub(crate) struct Answers(pub(crate) Arc<Cluster>);
 
 impl Service for Answers {
     fn serve(&self, mut incoming: Incoming) {
-        let cluster = &self.0;
+        let (cluster, from) = (&self.0, incoming.from);
         match std::mem::replace(&mut incoming.request, Request::Ping(Default::default())) {
             Request::Forward(forward) => cluster.spawn(incoming, async move |cluster| {
                 let controller = cluster.controller.get().ok_or("the node is starting")?;
@@ -326,7 +348,6 @@ impl Service for Answers {
                 cluster.answer_join(join).await.map(Response::Joined)
             }),
             Request::Form(form) => {
-                let from = incoming.from;
                 cluster.spawn(incoming, async move |cluster| {
                     cluster.answer_form(from, form).await.map(Response::Formed)
                 });
@@ -346,7 +367,6 @@ impl Service for Answers {
                 scrub::serve(cluster.broker()?, checksum).await.map(Response::Checksummed)
             }),
             Request::ReplaceReplica(replace) => {
-                let from = incoming.from;
                 cluster.spawn(incoming, async move |cluster| {
                     cluster.answer_replace(from, replace).await.map(Response::ReplicaReplaced)
                 });

@@ -45,6 +45,7 @@ use tokio::sync::watch;
 
 pub(crate) use self::accept::AUTHENTICATION_REQUIRED;
 pub(crate) use self::answers::Reply;
+pub(crate) use self::detour::{Envelope, ForwardError};
 pub(crate) use self::elements::bounded_keys;
 pub(crate) use self::frame::{BATCH_BYTES_MAX, PAYLOAD_BYTES_MAX};
 pub(crate) use self::listener::serve;

@@ -28,7 +28,7 @@ use crate::replication::peer::{self, Request, Response};
 /// Between two rounds of asking.
 const PAUSE: Duration = Duration::from_millis(300);
 /// How long one node may take to answer.
-const ANSWER_MAX: Duration = Duration::from_secs(3);
+const ANSWER_MAX: Duration = Duration::from_secs(6);
 
 /// What a round of asking came to.
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -5,6 +5,7 @@
 mod addresses;
 mod authentication;
 mod bounds;
+mod detours;
 mod liveness;
 mod refusals;
 
