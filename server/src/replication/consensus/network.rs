@@ -32,6 +32,7 @@ use openraft::{EntryPayload, OptionalSend, RPCTypes};
 
 use super::ReplicaId;
 use super::beats::Beats;
+use super::config::METADATA;
 use super::disks::Disks;
 use super::flags::Flags;
 use super::router::Router;
@@ -155,6 +156,12 @@ pub(super) struct Way {
 }
 
 impl Way {
+    /// The metadata log goes around a broken link, because a broker without it can serve nobody. Partitions move their leader instead.
+    fn detour(&self) -> Option<&Peers> {
+        (self.to.group == METADATA.0)
+            .then(|| self.network.transport.detour(self.to.replica.broker()))?
+    }
+
     async fn call(
         &self,
         lane: Lane,
@@ -163,7 +170,11 @@ impl Way {
         timeout: Duration,
     ) -> Result<Response, peer::Error> {
         let to = self.to.replica.broker();
-        self.network.transport.call(to, lane, request, payloads, timeout).await
+        let Some(peers) = self.detour() else {
+            return self.network.transport.call(to, lane, request, payloads, timeout).await;
+        };
+        let response = peers.route(to, lane, request, payloads, timeout).await;
+        response.map_err(|error| peer::Error::Unreachable { node: to, reason: error.to_string() })
     }
 
     async fn control(
@@ -199,6 +210,9 @@ impl Way {
     /// Waits for the connection, so that nothing is read for a follower that is down. It gives up now and then, because
     /// openraft does not purge the log meanwhile.
     async fn connected(&self) -> Result<(), Refused> {
+        if self.detour().is_some() {
+            return Ok(());
+        }
         let node = self.to.replica.broker();
         let open = tokio::time::timeout(CONNECT_WAIT, self.network.transport.until_open(node));
         open.await.map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))
@@ -238,7 +252,7 @@ impl Way {
         let previous = request.prev_log_id;
         let last = request.entries.last().map(|entry| entry.log_id).or(previous);
         let is_empty = request.entries.is_empty();
-        let lone = self.beats && is_empty;
+        let lone = self.beats && is_empty && self.detour().is_none();
         let (append, payloads) = wire::to_append(self.to, request, !self.flags.is_relaxed());
         let answer = if lone {
             self.network.beats.send(self.to.replica.broker(), append).await

@@ -19,6 +19,17 @@ pub(super) enum Transport {
 }
 
 impl Transport {
+    /// The peers, if only a third node reaches node `to`.
+    pub(super) fn detour(&self, to: i32) -> Option<&Peers> {
+        match self {
+            Self::Peers(peers) => {
+                (!peers.is_direct(to) && peers.is_within_two_hops(to)).then_some(peers)
+            }
+            #[cfg(test)]
+            Self::Simulated(_) => None,
+        }
+    }
+
     /// Waits until entries can be sent to node `to`.
     pub(super) async fn until_open(&self, to: i32) {
         match self {

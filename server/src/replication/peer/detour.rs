@@ -20,6 +20,8 @@ use crate::protocol::version;
 const TIMEOUT_MAX: Duration = Duration::from_secs(120);
 /// Added to the timeout for the round trip to the intermediary.
 const HOP_TIME: Duration = Duration::from_secs(1);
+/// Round trips are compared in steps of this size.
+const DISTANCE_STEP_MS: u128 = 200;
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(5);
 /// By `Detour::lane`.
 const LANES: [Lane; 4] = [Lane::Control, Lane::Append, Lane::Heartbeat, Lane::Relay];
@@ -226,7 +228,8 @@ impl Peers {
         }
     }
 
-    /// A node that may reach `to` and can pass `request` on. It is random, so that retries find one that does.
+    /// A node that may reach `to` and can pass `request` on. Among near ones it is random, so that retries try others,
+    /// except for appends, which must stay in order.
     fn intermediary(&self, to: i32, request: &Request) -> Option<i32> {
         let needed = match request {
             Request::VerifyTransaction(_) | Request::WriteMarkers(_) => version::RELAY,
@@ -235,7 +238,14 @@ impl Peers {
         let states = self.states().borrow().clone();
         let able = states.iter().filter(|(_, state)| state.alive && state.version >= needed);
         let random = RandomState::new();
-        able.map(|(node, _)| *node).filter(|via| *via != to).min_by_key(|via| random.hash_one(via))
+        let able = able
+            .map(|(node, _)| *node)
+            .filter(|via| *via != to && self.reaches(*via, to) != Some(false));
+        able.min_by_key(|via| {
+            let distance = self.round_trip(*via).as_millis() / DISTANCE_STEP_MS;
+            let draw = (!matches!(request, Request::Append(_))).then(|| random.hash_one(via));
+            (self.reaches(*via, to).is_none(), !self.is_open(*via, Lane::Append), distance, draw)
+        })
     }
 }
 
