@@ -135,7 +135,7 @@ pub(crate) struct Settings {
     pub(crate) flight: link::Bounds,
     /// What one connection of another node has sent and got no answer for.
     pub(crate) held: answers::Bounds,
-    /// Connections of other nodes: up to four for each of them, and those of nodes that join.
+    /// A ceiling for the connections of other nodes, whose limit follows the cluster's size.
     pub(crate) connections_max: usize,
     /// How long a connection for one request may last.
     pub(crate) once_max: Duration,
@@ -157,7 +157,7 @@ impl Default for Settings {
             backoff_max: Duration::from_millis(500),
             flight: link::Bounds { requests: 4096, bytes: 64 << 20, waiting: 16 << 10 },
             held: answers::Bounds { requests: 4096, bytes: 32 << 20 },
-            connections_max: 256,
+            connections_max: 16_384,
             once_max: Duration::from_secs(60),
             drain_max: Duration::from_secs(1),
             auth: None,

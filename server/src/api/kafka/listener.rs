@@ -89,8 +89,8 @@ impl Acceptor {
     }
 
     fn bound(&self) -> usize {
-        let left =
-            Descriptors::of_process().clients(self.broker.engine.descriptors(), self.has_peers);
+        let others = self.has_peers.then(|| self.broker.peers.count());
+        let left = Descriptors::of_process().clients(self.broker.engine.descriptors(), others);
         // The process's own share covers one listener.
         let left = left.saturating_sub(self.broker.views.len() - 1);
         left.min(self.broker.config.connections_max)
@@ -114,7 +114,7 @@ impl Acceptor {
         for _ in 0..closed {
             tracing::warn!(
                 bound,
-                "closing a client connection to free a file descriptor for storage"
+                "closing a client connection to free a file descriptor for storage or peers"
             );
         }
     }

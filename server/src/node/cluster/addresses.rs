@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 use super::Cluster;
 use crate::controller::{Controller, Data};
 use crate::platform::spawn_blocking;
+use crate::resources::descriptors::Descriptors;
 
 /// Runs until the node drains. A node that was removed from its cluster fails.
 pub(crate) async fn keep(
@@ -41,6 +42,9 @@ pub(crate) async fn keep(
         if std::mem::take(&mut is_first) || nodes != known {
             cluster.nodes.lock().clone_from(&nodes);
             cluster.peers.set_addresses(nodes.clone());
+            if let Some(shortage) = Descriptors::of_process().peer_shortage(cluster.peers.count()) {
+                tracing::warn!("{shortage}");
+            }
             if let Err(error) = store(&cluster, nodes.clone()).await {
                 tracing::warn!(%error, "failed to store peer addresses");
             }

@@ -24,6 +24,8 @@ pub(super) struct Core {
     /// Why connections fell back to plaintext.
     pub(super) fallbacks: super::causes::Causes,
     pub(super) successor: super::lineage::Successor,
+    /// How many nodes of this cluster were connected to this one when it last accepted a connection.
+    pub(super) callers: std::sync::atomic::AtomicUsize,
     identity: RwLock<Identity>,
     /// Where this node listens for peers.
     pub(super) advertised: OnceLock<String>,
@@ -114,6 +116,7 @@ impl Book {
             settings,
             fallbacks: super::causes::Causes::default(),
             successor: Default::default(),
+            callers: Default::default(),
             identity: RwLock::new(identity),
             advertised: OnceLock::new(),
             routes: Routes::default(),
