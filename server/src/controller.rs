@@ -30,7 +30,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use jangbu_engine::{Index, PartitionId, PartitionLog, Term};
+use jangbu_engine::{PartitionId, PartitionLog, Term};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use uuid::Uuid;
@@ -38,7 +38,7 @@ use uuid::Uuid;
 pub use names::topic_names;
 
 pub(crate) use endpoint::Endpoint;
-pub(crate) use healing::{Plan as HealingPlan, plan as healing_plan};
+pub(crate) use healing::{Heal, Plan as HealingPlan, Planner as HealingPlanner};
 pub(crate) use image::{Broker, Data, Holder, Image, SharedImage, Topic, TopicPartition};
 pub(crate) use placement::{Candidate, candidates, place};
 pub(crate) use reports::{Behind, Damaged};
@@ -64,8 +64,6 @@ pub(crate) fn replica_id(broker: i32) -> ReplicaId {
 
 /// Producer ids taken from the group at a time, as Kafka's controller does (KIP-730).
 const PRODUCER_ID_BLOCK: u32 = 1000;
-/// Applied entries of the metadata log that stay after a purge. A broker that is further behind receives a snapshot.
-const ENTRIES_KEPT: u64 = 256;
 
 /// Why a change was not made.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -419,16 +417,12 @@ impl Controller {
         }
     }
 
-    /// Replaces old entries of this broker's metadata log by a snapshot, in steps of [`ENTRIES_KEPT`].
+    /// Replaces old entries of this broker's metadata log by a snapshot (`consensus/tail.rs`).
     ///
     /// # Errors
     /// [`consensus::Error::Stopped`].
     pub(crate) async fn trim_log(&self) -> Result<(), consensus::Error> {
-        let steps = self.group.applied_index().map_or(0, |applied| applied.0 / ENTRIES_KEPT);
-        match steps {
-            0 | 1 => Ok(()),
-            _ => self.group.purge(Index((steps - 1) * ENTRIES_KEPT), false).await,
-        }
+        self.group.trim().await
     }
 
     /// Stops the group.

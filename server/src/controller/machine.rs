@@ -8,6 +8,8 @@
 
 mod brokers;
 mod checkpoint;
+#[cfg(test)]
+mod deltas;
 mod moves;
 pub(super) mod quotas;
 #[cfg(test)]
@@ -55,12 +57,13 @@ impl StateMachine for MetadataMachine {
         checkpoint::encode(&self.image.read()).into()
     }
 
+    fn checkpoint_bytes(&self) -> u64 {
+        self.image.read().checkpoint_bytes()
+    }
+
     fn restore(&mut self, checkpoint: &[u8], _next_offset: Offset) -> Result<(), String> {
-        let mut data = checkpoint::decode(checkpoint, &self.holder)?;
-        self.image.update(|image| {
-            data.layout = image.layout + 1;
-            *image = data;
-        });
+        let data = checkpoint::decode(checkpoint, &self.holder)?;
+        self.image.update(|image| image.replace(data));
         Ok(())
     }
 }

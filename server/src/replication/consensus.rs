@@ -17,6 +17,7 @@ mod begin;
 mod behind;
 mod boundary;
 mod campaign;
+mod chunks;
 mod codec;
 mod config;
 mod contact;
@@ -43,6 +44,7 @@ mod staging;
 mod state_machine;
 #[cfg(test)]
 mod suite;
+mod tail;
 #[cfg(test)]
 mod tests;
 mod throttle;
@@ -172,6 +174,11 @@ pub(crate) trait StateMachine: std::fmt::Debug + Send + Sync + 'static {
 
     /// The state as bytes, so that a restart need not apply everything again.
     fn checkpoint(&self) -> Bytes;
+
+    /// Roughly the size of a checkpoint, if it can be large. Large ones are taken less often.
+    fn checkpoint_bytes(&self) -> u64 {
+        0
+    }
 
     /// Replaces the state by that of a checkpoint taken where the log's next offset was `next_offset`.
     fn restore(&mut self, checkpoint: &[u8], next_offset: Offset) -> Result<(), String>;

@@ -19,6 +19,7 @@ mod quick;
 mod readers;
 mod reading;
 mod tables;
+mod terms;
 mod transactions;
 mod waiters;
 
@@ -48,6 +49,7 @@ use machine::{PartitionMachine, Progress};
 pub(crate) use quick::Quick;
 pub(crate) use readers::Readers;
 use tables::Judgement;
+pub(crate) use terms::Terms;
 pub(crate) use waiters::Waiting;
 
 /// How long a batch may be in flight before it is looked whether it still is.
@@ -213,7 +215,7 @@ pub(crate) struct Shared {
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) network: Network,
     /// Notified when the first entry of a new leader is applied.
-    pub(crate) terms: Arc<Notify>,
+    pub(crate) terms: Arc<Terms>,
 }
 
 /// One replica of one partition.

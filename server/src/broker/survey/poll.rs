@@ -53,7 +53,7 @@ async fn request_report(peers: &Peers, node: i32) -> Option<Report> {
 async fn request_leadership(peers: &Peers, controller: &Controller, node: i32) -> Option<Report> {
     let groups = {
         let image = controller.image();
-        let hosted = image.placements().filter(|placed| placed.replica_of(node).is_some());
+        let hosted = image.hosted(node).filter(|placed| placed.replica_of(node).is_some());
         hosted.map(|placed| placed.group.0).collect()
     };
     let request = Request::Leading(Leading { groups });

@@ -43,7 +43,7 @@ pub(crate) async fn run(broker: Arc<Broker>) {
             () = tokio::time::sleep(pause) => {}
         }
         save_checkpoints(&broker, &mut seen).await;
-        for partition in broker.replicas.all() {
+        for partition in broker.replicas.sole() {
             partition.rest(idle).await;
         }
         rest(&broker, &mut seen, idle).await;

@@ -87,6 +87,15 @@ impl<M: StateMachine> Group<M> {
         tokio::time::timeout(PURGE_TIMEOUT, purging).await.map_err(|_| Error::Stopped)?
     }
 
+    /// Purges the entries that a snapshot replaces at less cost (`tail.rs`).
+    ///
+    /// # Errors
+    /// Those of [`Group::purge`].
+    pub(crate) async fn trim(&self) -> Result<(), Error> {
+        let Some(upto) = self.replica.applier.purgeable() else { return Ok(()) };
+        self.purge(upto, false).await
+    }
+
     /// How much may go of what is settled, as far as others have it; `None` when nothing may.
     fn hold_back(&self, upto: Index) -> Option<Index> {
         let mut held = self.held.lock();

@@ -24,11 +24,12 @@ use openraft::raft::{
     AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 
 use super::ReplicaId;
 use super::appends::Appends;
 use super::behind::GROUPS_MAX;
+use super::chunks::Assembly;
 use super::space::{self, ReplicaBudget};
 use super::staging::{Piece, StageAnswer};
 use super::types::{LogId, SnapshotMeta, Types, Vote};
@@ -104,6 +105,7 @@ struct Running {
 #[derive(Debug, Default)]
 pub(crate) struct Router {
     running: RwLock<HashMap<u32, Running>>,
+    snapshots: Mutex<Assembly>,
     space: OnceLock<(Arc<Disk>, Weak<dyn ReplicaBudget>)>,
 }
 
@@ -273,7 +275,14 @@ impl Router {
     }
 
     fn snapshot(&self, snapshot: proto::Snapshot, reply: Reply) {
-        let asked = self.find(snapshot.group, snapshot.replica).and_then(|running| {
+        let complete = self.find(snapshot.group, snapshot.replica).and_then(|running| {
+            let whole = self.snapshots.lock().add(snapshot, tokio::time::Instant::now())?;
+            Ok(whole.map(|whole| (running, whole)))
+        });
+        let Some(complete) = complete.transpose() else {
+            return reply.send(Ok(Response::Installed(proto::Installed { vote: None })));
+        };
+        let asked = complete.and_then(|(running, snapshot)| {
             let staged = snapshot.staged;
             let (vote, meta, data) = wire::snapshot(snapshot)?;
             Ok(running.remote.snapshot(vote, meta, data, staged))

@@ -19,6 +19,15 @@ pub(super) enum Transport {
 }
 
 impl Transport {
+    /// See [`Peers::version`].
+    pub(super) fn version(&self, node: i32) -> u32 {
+        match self {
+            Self::Peers(peers) => peers.version(node),
+            #[cfg(test)]
+            Self::Simulated(_) => crate::protocol::version::CURRENT,
+        }
+    }
+
     /// See [`Peers::call`].
     pub(super) async fn call(
         &self,

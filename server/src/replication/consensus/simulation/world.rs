@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use jangbu_engine::{Entry, LogId, Term};
 use parking_lot::Mutex;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -268,7 +268,7 @@ impl World {
             },
             metrics: Arc::new(Metrics::new([])),
             network,
-            terms: Arc::new(Notify::new()),
+            terms: Arc::default(),
         };
         self.note(format_args!("{:#x} starts for the {starts}. time", replica.0));
         match Replica::start_with(replica, log, &shared, self.plan.clock).await {
