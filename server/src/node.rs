@@ -44,6 +44,8 @@ use crate::resources::answers::AnswerRoom;
 use crate::resources::metrics::Metrics;
 use crate::resources::pool::Pool;
 use crate::security::Listener;
+#[cfg(feature = "simulation")]
+pub use cluster::scale;
 pub use error::Error;
 pub use listeners::BoundListener;
 use opened::{Opened, Ports};

@@ -14,6 +14,8 @@ mod identity;
 mod join;
 mod lead;
 mod rebuild;
+#[cfg(feature = "simulation")]
+pub mod scale;
 mod survey;
 
 use std::collections::BTreeMap;

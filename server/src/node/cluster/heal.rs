@@ -23,7 +23,7 @@ use crate::coordinator::{schemas, transactions};
 /// How often it is looked what is to be healed.
 const LOOK: Duration = Duration::from_millis(500);
 /// Repairs that a broker sends at a time, and as many that it receives.
-const HEALS_MAX: usize = 8;
+pub(super) const HEALS_MAX: usize = 8;
 /// Reassignments proposed at a time, so that they share syncs and messages.
 const PROPOSALS_MAX: usize = 128;
 

@@ -35,7 +35,7 @@ pub(crate) struct Overrides {
 }
 
 /// Topics by name, and what is set for groups.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Catalog {
     /// Grows with each change.
     pub(crate) layout: u64,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 const SHARDS: usize = 256;
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct SharedMap<K, V>(Vec<Arc<BTreeMap<K, V>>>);
 
 impl<K, V> Default for SharedMap<K, V> {
