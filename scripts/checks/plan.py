@@ -105,6 +105,7 @@ def client_suites() -> list[Step]:
         script("Kafka's tools against a cluster", "cluster-tools.sh"),
         script("replica killed during a snapshot transfer", "cluster.sh", "transfer"),
         script("slow disks and relaxed power cuts in a cluster", "cluster.sh", "disk_faults"),
+        script("link faults and a lost rack", "cluster.sh", "link_faults"),
         replace(script("bank transfers under faults", "cluster.sh", "bank"), resource="bank"),
         replace(script("Kafka Streams, exactly once", "cluster.sh", "streams"), resource="streams"),
         replace(script("disk space properties", "cluster.sh", "space", minutes=15), resource="space"),
