@@ -184,6 +184,12 @@ impl Controller {
         self.broker
     }
 
+    /// The leadership and the voter sets of the group.
+    #[cfg(feature = "simulation")]
+    pub(crate) fn raft_state(&self) -> (consensus::Leadership, Vec<Vec<ReplicaId>>) {
+        (self.group.leadership(), self.group.voter_sets())
+    }
+
     /// Whether a broker votes in the group.
     pub(crate) fn is_voter(&self, broker: i32) -> bool {
         self.group.members().voters.iter().any(|voter| voter.broker() == broker)

@@ -19,5 +19,7 @@ pub use config::kafka as configs;
 pub use config::security::SecurityConfig;
 pub use config::{Config, Settings, StorageConfig};
 pub use controller::topic_names;
+#[cfg(feature = "simulation")]
+pub use node::simulation;
 pub use node::{BoundListener, DRAIN_TIMEOUT, Error, HAND_OVER_TIMEOUT, Node, recover};
 pub use protocol::bytes_in_json;

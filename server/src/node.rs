@@ -12,6 +12,8 @@ mod parts;
 pub mod recover;
 mod reported;
 mod security;
+#[cfg(feature = "simulation")]
+pub mod simulation;
 #[cfg(test)]
 mod tests;
 

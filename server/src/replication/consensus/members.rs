@@ -205,6 +205,19 @@ impl<M: StateMachine> Group<M> {
         }
     }
 
+    /// The voters of the current configuration; of both sides if it is joint.
+    #[cfg(feature = "simulation")]
+    pub(crate) fn voter_sets(&self) -> Vec<Vec<ReplicaId>> {
+        let sets = |stored: &StoredMembership| {
+            let sides = stored.membership().get_joint_config().iter();
+            sides.map(|side| side.iter().copied().map(ReplicaId).collect()).collect()
+        };
+        match self.running() {
+            Some(raft) => sets(&raft.server_metrics().borrow_watched().membership_config),
+            None => sets(&self.replica.applier.membership()),
+        }
+    }
+
     /// On the leader, how far the log of each other replica is known to match; empty elsewhere.
     pub(crate) fn replication(&self) -> BTreeMap<ReplicaId, Option<Index>> {
         let Some(raft) = self.running() else { return BTreeMap::new() };

@@ -105,6 +105,12 @@ impl<L: Log> Partition<L> {
         self.group.members()
     }
 
+    /// The voters of the current configuration; of both sides if it is joint.
+    #[cfg(feature = "simulation")]
+    pub(crate) fn voter_sets(&self) -> Vec<Vec<ReplicaId>> {
+        self.group.voter_sets()
+    }
+
     /// On the leader, how far the log of each other replica is known to match; empty elsewhere.
     pub(crate) fn replication(&self) -> BTreeMap<ReplicaId, Option<Index>> {
         self.group.replication()

@@ -147,7 +147,7 @@ impl Attempt<'_> {
     }
 
     async fn greet(&self, stream: Stream) -> Result<Greeted, Failure> {
-        stream.tcp().set_nodelay(true).map_err(|error| error.to_string())?;
+        stream.set_nodelay(true).map_err(|error| error.to_string())?;
         let (input, mut output) = stream.into_split();
         let mut input = Reader::new(input, frame::HANDSHAKE_BYTES_MAX);
         let address = self.core.advertised.get().cloned().unwrap_or_default();
