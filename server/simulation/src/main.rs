@@ -2,8 +2,10 @@
 
 mod args;
 mod child;
+mod client;
 mod context;
 mod network;
+mod oracle;
 mod runner;
 mod system;
 mod timeline;
