@@ -35,6 +35,7 @@ SLOW = {
         "large_records::",
         "replication::",
     ],
+    "server/simulation/replay": ["same_trace"],
     "tools/tools": ["bench::", "client::", "cluster::", "full_disk::", "healing::", "top::", "transactions::"],
 }
 QUICK_REPETITIONS = {"PROPTEST_CASES": "8", "JANGBU_SIM_SEEDS": "20"}
@@ -175,6 +176,14 @@ def everything() -> list[Step]:
         needs=[TEST_BUILD.name, INSTALL_CLIENTS.name],
         has_tests=True,
     )
+    simulation = Step(
+        "cluster simulation",
+        [rust.SIMULATION, "--fixed", "--jobs", "1"],
+        load=SUITE_LOAD,
+        timeout_seconds=1800,
+        needs=[TEST_BUILD.name],
+        has_tests=True,
+    )
     suites = client_suites()
     longest, shorter = suites[:2], suites[2:]
     return [
@@ -191,6 +200,7 @@ def everything() -> list[Step]:
         cargo("public API of the client crate", ["scripts/check-api"]),
         replace(cargo("doctests", [*rust.CARGO_TEST, "--doc"]), needs=[TEST_BUILD.name], has_tests=True),
         *longest,
+        simulation,
         *rust_suites(quick=False),
         *delivery_suites(),
         against_kafka,

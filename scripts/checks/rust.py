@@ -3,6 +3,7 @@
 Usage: python3 -m checks.rust build                  build all test executables
        python3 -m checks.rust run SUITE [ARG...]     run one executable of the last build, such as server/node
        python3 -m checks.rust one NAME [ARG...]      build, then run the tests whose name contains NAME
+       python3 -m checks.rust sim [ARG...]           build and run the cluster simulation
 """
 
 import json
@@ -21,6 +22,7 @@ FLAGS = f"--release --workspace --locked --features {FEATURES} --config scripts/
 TEST_BUILD = TARGET / "test-build"
 CARGO_TEST = ["env", f"CARGO_BUILD_BUILD_DIR={TARGET}", f"CARGO_TARGET_DIR={TEST_BUILD}", "cargo", "test", *FLAGS]
 EXECUTABLES = TEST_BUILD / "executables.json"
+SIMULATION = str(TEST_BUILD / "release/jangbu-simulation")
 # Fewer repetitions than the tests' own defaults, which `make soak` uses or exceeds. The environment overrides them.
 REPETITIONS = {"JANGBU_SIM_SEEDS": "200", "JANGBU_AGEING_DAYS": "120"}
 
@@ -77,6 +79,12 @@ def run_matching(name: str, arguments: list[str]) -> int:
     return int(any(codes))
 
 
+def simulate(arguments: list[str]) -> int:
+    # Building its test builds the program, with the features of the test build.
+    code = subprocess.run([*CARGO_TEST, "--no-run", "--test", "replay"], cwd=ROOT).returncode
+    return code or subprocess.run([SIMULATION, *arguments], cwd=ROOT).returncode
+
+
 def main() -> int:
     match sys.argv[1:]:
         case ["build"]:
@@ -86,6 +94,8 @@ def main() -> int:
             return run(suite, json.loads(EXECUTABLES.read_text())[suite], arguments)
         case ["one", name, *arguments] if name:
             return run_matching(name, arguments)
+        case ["sim", *arguments]:
+            return simulate(arguments)
     sys.exit(__doc__)
 
 

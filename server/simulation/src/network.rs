@@ -7,6 +7,8 @@
 //! - This is the kernel's part: a paused process still accepts connections and receives until its window is full.
 
 mod socket;
+#[cfg(test)]
+mod tests;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -50,7 +50,9 @@ unsafe extern "C" fn clock_gettime(clock: libc::clockid_t, time: *mut libc::time
         (Some(now), libc::CLOCK_REALTIME) => EPOCH_MS + now.cast_signed() + SKEW_MS.get(),
         // SAFETY: the system call has the contract of this function.
         _ => {
-            return -c_int::from(unsafe { libc::syscall(libc::SYS_clock_gettime, clock, time) } < 0);
+            return -c_int::from(
+                unsafe { libc::syscall(libc::SYS_clock_gettime, clock, time) } < 0,
+            );
         }
     };
     // SAFETY: the caller passes a writable `timespec`.
