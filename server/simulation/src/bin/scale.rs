@@ -10,7 +10,7 @@ use jangbu_server::scale::{self, Size};
 struct Arguments {
     #[arg(long, default_value_t = 100)]
     nodes: i32,
-    #[arg(long, default_value_t = 10)]
+    #[arg(long, default_value_t = 20)]
     racks: i32,
     /// Changes are measured at a tenth of the topics, and at all of them.
     #[arg(long, default_value_t = 2000)]

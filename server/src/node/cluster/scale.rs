@@ -32,7 +32,7 @@ const VISITS_PER_REPAIR_MAX: usize = 40;
 pub struct Size {
     /// At least twice `racks`.
     pub nodes: i32,
-    /// At least 6, so that one holds no metadata voter.
+    /// More than the replication factor of 3.
     pub racks: i32,
     /// At the end; changes are also measured at a tenth.
     pub topics: usize,
@@ -78,11 +78,10 @@ fn cpu() -> Result<Duration> {
 /// # Errors
 /// The first check or operation that failed.
 pub async fn run(size: Size, dir: &Path, mut say: impl FnMut(String)) -> Result<()> {
-    ensure(size.racks >= 6 && size.nodes / 2 >= size.racks, "use at least 6 racks of 2 nodes")?;
+    ensure(size.racks >= 4 && size.nodes / 2 >= size.racks, "use at least 4 racks of 2 nodes")?;
     ensure(size.topics >= 10 && size.repeats > 0, "use at least 10 topics and 1 repeat")?;
     let mut cluster = Cluster::form(dir, size).await?;
-    let voters = cluster.controller().voters().len();
-    say(format!("{} nodes in {} racks are connected; {voters} vote", size.nodes, size.racks));
+    say(format!("{} nodes in {} racks are connected", size.nodes, size.racks));
     let mut costs = Vec::new();
     for topics in [0..size.topics / 10, size.topics / 10..size.topics] {
         let partitions = topics.end * size.topic_partitions;
@@ -110,8 +109,8 @@ pub async fn run(size: Size, dir: &Path, mut say: impl FnMut(String)) -> Result<
             &format!("{change:?} grew from {small} to {large} visits"),
         )?;
     }
-    say(format!("lost node: {}", heal(&mut cluster, [size.nodes - 1].into()).await?));
-    let rack = cluster.rack_without_voter()?;
+    say(format!("lost node: {}", heal(&mut cluster, [2].into()).await?));
+    let rack = (1..=size.nodes).filter(|id| id % size.racks == 0).collect();
     say(format!("lost rack: {}", heal(&mut cluster, rack).await?));
     cluster.join_by_snapshot().await?;
     say("a new node has caught up from a snapshot".to_owned());

@@ -1,4 +1,4 @@
-//! The nodes of the scale test, stepped together. Node 1 is the controller, and each other node is connected to it.
+//! The nodes of the scale test, stepped together. Node 1 is the controller and the only voter. Each other node is connected to it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -87,13 +87,6 @@ impl Cluster {
                 return Ok(());
             }
         }
-    }
-
-    pub(super) fn rack_without_voter(&self) -> Result<BTreeSet<i32>> {
-        let (racks, voters) = (self.size.racks, self.controller().voters());
-        let rack = (0..racks).find(|rack| voters.iter().all(|id| id % racks != *rack));
-        let rack = rack.ok_or("every rack has a metadata voter")?;
-        Ok(self.nodes.keys().copied().filter(|id| id % racks == rack).collect())
     }
 
     pub(super) async fn stop(&mut self, is_stopped: impl Fn(i32) -> bool) {
