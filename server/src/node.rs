@@ -12,6 +12,8 @@ mod parts;
 pub mod recover;
 mod reported;
 mod security;
+#[cfg(feature = "simulation")]
+pub mod simulation;
 #[cfg(test)]
 mod tests;
 
@@ -44,6 +46,8 @@ use crate::resources::answers::AnswerRoom;
 use crate::resources::metrics::Metrics;
 use crate::resources::pool::Pool;
 use crate::security::Listener;
+#[cfg(feature = "simulation")]
+pub use cluster::scale;
 pub use error::Error;
 pub use listeners::BoundListener;
 use opened::{Opened, Ports};
