@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Child, Command, ExitStatus};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, ensure};
 use serde_json::{Value, json};
 use tracing_subscriber::filter::Targets;
 
@@ -62,7 +62,9 @@ pub(crate) fn spawn(
         command.stdout(file.try_clone()?).stderr(file);
     }
     let failed = |failure| Outcome { failure: Some(failure), ..Outcome::default() };
-    Ok(match wait(command.spawn().context("cannot start a child process")?, timeout)? {
+    let status = wait(command.spawn().context("cannot start a child process")?, timeout)?;
+    ensure!(!system::is_interrupted(), "interrupted");
+    Ok(match status {
         Some(status) => {
             Outcome::read(dir.path()).unwrap_or_else(|| failed(format!("abort: {status}")))
         }
@@ -72,7 +74,7 @@ pub(crate) fn spawn(
 
 fn wait(mut child: Child, timeout: Duration) -> Result<Option<ExitStatus>> {
     let begun = Instant::now();
-    while begun.elapsed() < timeout {
+    while begun.elapsed() < timeout && !system::is_interrupted() {
         if let Some(status) = child.try_wait()? {
             return Ok(Some(status));
         }
@@ -85,16 +87,17 @@ fn wait(mut child: Child, timeout: Duration) -> Result<Option<ExitStatus>> {
 
 /// The child's `main`. Returns only on an error.
 pub(crate) fn main(seed: u64, filter: Targets) -> Result<bool> {
+    system::limit_open_files();
     timeline::install(filter);
     let thread = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(move || {
         let mut world = World::new(seed);
         let result = world.run();
-        let failure =
-            result.as_ref().err().map(|failure| format!("{failure} [{}]", world.describe()));
-        if let Some(failure) = &failure {
+        let failure = result.as_ref().err().map(|failure| {
             world.log_replicas();
             tracing::error!("{failure}");
-        }
+            let text = failure.to_string();
+            format!("{} [{}]", text.lines().next().unwrap_or_default(), world.describe())
+        });
         let outcome = Outcome {
             failure,
             simulated_ms: system::now_ms(),

@@ -5,13 +5,14 @@ use std::io::{Write, stdout};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use indicatif::{ProgressBar, ProgressStyle};
 use parking_lot::Mutex;
 use serde_json::json;
 
 use crate::args::Args;
 use crate::child::{self, Outcome};
+use crate::system;
 
 #[derive(Debug, Default)]
 struct Totals {
@@ -22,13 +23,18 @@ struct Totals {
 
 /// Returns whether every seed passed.
 pub(crate) fn run(args: &Args) -> Result<bool> {
+    system::catch_interrupts();
     let (seeds, count) = args.seeds()?;
     let (seeds, totals) = (Mutex::new(seeds), Mutex::new(Totals::default()));
     let bar = progress_bar(args, count)?;
     let next = || seeds.lock().next();
     let work = || {
         while let Some(seed) = next() {
-            let outcome = run_seed(args, seed)?;
+            let outcome = run_seed(args, seed);
+            if system::is_interrupted() {
+                break;
+            }
+            let outcome = outcome?;
             bar.suspend(|| writeln!(stdout(), "{}", describe(args, seed, &outcome)))?;
             bar.inc(1);
             let mut totals = totals.lock();
@@ -50,6 +56,7 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
     bar.finish_and_clear();
     let totals = totals.into_inner();
     writeln!(stdout(), "{}", summarize(args, &totals, bar.elapsed()))?;
+    ensure!(!system::is_interrupted(), "interrupted");
     Ok(totals.failed.is_empty())
 }
 

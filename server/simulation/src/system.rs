@@ -1,4 +1,4 @@
-//! Replaces the C library's clock and entropy source on the simulation thread.
+//! Replaces the C library's clock and entropy source on the simulation thread, and makes the other calls to it.
 //!
 //! That covers `Instant`, `SystemTime`, hash seeds, UUIDs and the generators of tokio and openraft, also inside dependencies.
 //! Other threads, such as RocksDB's, get the real ones. Libraries seed themselves once, so a process can run only one seed.
@@ -6,12 +6,15 @@
 
 use std::cell::{Cell, RefCell};
 use std::ffi::{c_int, c_uint, c_void};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use rand::rngs::StdRng;
 use rand::{RngCore, SeedableRng};
 
 /// The wall clock when a run starts: 2030-01-01.
 const EPOCH_MS: i64 = 1_893_456_000_000;
+
+static IS_INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
 thread_local! {
     static NOW_MS: Cell<Option<u64>> = const { Cell::new(None) };
@@ -80,4 +83,26 @@ unsafe extern "C" fn getrandom(buffer: *mut c_void, bytes: usize, flags: c_uint)
 pub(crate) fn exit() -> ! {
     // SAFETY: it has no preconditions.
     unsafe { libc::_exit(0) }
+}
+
+/// Nodes size their caches and connection limits by this limit, so it must not depend on the shell.
+pub(crate) fn limit_open_files() {
+    let limit = libc::rlimit { rlim_cur: 4096, rlim_max: 4096 };
+    // SAFETY: the pointer is valid. If the hard limit is lower, nothing changes.
+    unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raw const limit) };
+}
+
+/// Turns SIGINT and SIGTERM into [`is_interrupted`], so that children and their directories can be removed.
+pub(crate) fn catch_interrupts() {
+    extern "C" fn note(_: c_int) {
+        IS_INTERRUPTED.store(true, Ordering::Relaxed);
+    }
+    for signal in [libc::SIGINT, libc::SIGTERM] {
+        // SAFETY: the handler only stores to an atomic.
+        unsafe { libc::signal(signal, note as *const () as libc::sighandler_t) };
+    }
+}
+
+pub(crate) fn is_interrupted() -> bool {
+    IS_INTERRUPTED.load(Ordering::Relaxed)
 }

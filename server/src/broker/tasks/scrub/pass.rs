@@ -120,6 +120,10 @@ impl<'a> Pass<'a> {
     }
 
     async fn files(&mut self) {
+        // RocksDB's own threads decide which files there are, so a simulation could not repeat this.
+        if crate::platform::is_simulated() {
+            return;
+        }
         let engine = self.broker.engine.clone();
         let Some((Ok(files), _)) = timed(move || engine.sst_files()).await else { return };
         for file in files {
