@@ -45,6 +45,20 @@ impl Error {
         ResponseError::try_from_code(code).map_or(Ok(()), |error| Err(Self::Broker(error)))
     }
 
+    /// Whether real clients stay with the broker that returned this error.
+    fn confirms_route(&self) -> bool {
+        matches!(
+            self,
+            Self::Broker(
+                ResponseError::ConcurrentTransactions
+                    | ResponseError::CoordinatorLoadInProgress
+                    | ResponseError::RebalanceInProgress
+                    | ResponseError::StaleMemberEpoch
+                    | ResponseError::UnstableOffsetCommit
+            )
+        )
+    }
+
     pub(crate) fn is_retriable(&self) -> bool {
         match self {
             Self::Transport(_) | Self::Broker(ResponseError::ConcurrentTransactions) => true,
@@ -141,7 +155,7 @@ impl Client {
             Err(error) => return (responses, Err(error)),
         };
         let outcome = self.exchange(address, frames, &mut responses, decode).await;
-        self.update_route(route, outcome.is_ok());
+        self.update_route(route, outcome.as_ref().err().is_none_or(Error::confirms_route));
         match outcome {
             Ok(()) => self.backoff = BACKOFF_MIN,
             Err(_) => self.back_off().await,

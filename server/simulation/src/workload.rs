@@ -41,7 +41,7 @@ type Start = fn(&Rc<Run>) -> LocalBoxFuture<'_, Checked>;
 const WORKLOADS: &[(&str, u32, Start)] = &[
     ("producers", 70, |run| Box::pin(produce::start(run))),
     ("idle partitions", 100, |run| Box::pin(idle::start(run))),
-    ("wide request", 10, |run| Box::pin(idle::check_wide_request(run))),
+    ("wide request", 30, |run| Box::pin(idle::check_wide_request(run))),
     ("new topics", 100, |run| Box::pin(topics::start(run))),
     ("transactions", 40, |run| Box::pin(transactions::start(run))),
     ("groups", 30, |run| Box::pin(groups::start(run))),

@@ -1,7 +1,8 @@
 //! Which Raft groups must make progress in the liveness phase, and when their terms last rose.
 //!
-//! A group is excused for the rest of the phase once a replica in the core has had a set of voters without a majority in
-//! the core. That covers both halves of a joint configuration.
+//! A partition is excused for the rest of the phase once a replica in the core has had a set of voters without a majority in
+//! the core. That covers both halves of a joint configuration. The metadata group is never excused: the world chooses a core
+//! in which it has a majority, or should have one after the loss of a rack.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -62,9 +63,10 @@ impl Quorums {
     /// `assigned` are the group's initial replicas, unless it may have been reassigned.
     pub(crate) fn must_progress(&self, group: &Group, assigned: Option<&BTreeSet<i32>>) -> bool {
         let observed = self.groups.get(group).and_then(|observed| observed.has_majority);
-        observed.unwrap_or_else(|| {
-            assigned.map_or(*group == Group::Metadata, |voters| holds_majority(&self.core, voters))
-        })
+        *group == Group::Metadata
+            || observed.unwrap_or_else(|| {
+                assigned.is_some_and(|voters| holds_majority(&self.core, voters))
+            })
     }
 
     /// When the group's highest term in the core was first seen.
@@ -83,7 +85,8 @@ mod tests {
 
     #[test]
     fn a_joint_configuration_needs_both_majorities() {
-        let (mut quorums, group) = (Quorums::new([1, 2, 3].into()), Group::Metadata);
+        let mut quorums = Quorums::new([1, 2, 3].into());
+        let group = Group::Partition(Partition::new("t", 0));
         quorums.observe(Duration::ZERO, group.clone(), 1, &[[1, 2, 4].into()]);
         assert!(quorums.must_progress(&group, None));
         quorums.observe(Duration::ZERO, group.clone(), 1, &[[1, 4, 5].into(), [1, 2, 4].into()]);
