@@ -35,7 +35,7 @@ pub(super) async fn start(run: &Rc<Run>) -> Checked {
     Ok(())
 }
 
-/// Without faults, one request for many idle partitions takes a few round trips, not one for each partition.
+/// Without faults, writing to many idle partitions takes a few round trips, not one for each partition.
 pub(super) async fn check_wide_request(run: &Rc<Run>) -> Checked {
     let round_trip = run.context.round_trip;
     let limit = WIDE_ROUND_TRIPS_MAX * round_trip + WIDE_ALLOWANCE;
@@ -47,19 +47,25 @@ pub(super) async fn check_wide_request(run: &Rc<Run>) -> Checked {
     let partitions = topics::create(run, topic).await;
     let mut actor =
         Actor::new(run, "liveness/wide-request", "producer of wide".to_owned(), &partitions[..1]);
-    let (route, request) = (partitions[0].leader(), wide_request(&partitions));
-    actor.client.retry(&route, &request).await;
-    sleep(Duration::from_secs(3)).await;
-    let began = Instant::now();
-    actor.client.retry(&route, &request).await;
-    ensure!(
-        began.elapsed() <= limit,
-        "latency/idle-partitions",
-        "one request for {WIDE_PARTITIONS} idle partitions took {:?} with a round trip of {round_trip:?}: {}",
-        began.elapsed(),
-        actor.client.trail
-    );
-    actor.completed(began);
+    let route = partitions[0].leader();
+    let combined = vec![wide_request(&partitions)];
+    // librdkafka pipelines one request for each partition.
+    let separate = partitions.chunks(1).map(wide_request).collect();
+    actor.client.retry(&route, &combined[0]).await;
+    for requests in [combined, separate] {
+        sleep(Duration::from_secs(3)).await;
+        let began = Instant::now();
+        while actor.client.pipeline(&route, &requests).await.1.is_err() {}
+        ensure!(
+            began.elapsed() <= limit,
+            "latency/idle-partitions",
+            "writing to {WIDE_PARTITIONS} idle partitions in {} request(s) took {:?} with a round trip of {round_trip:?}: {}",
+            requests.len(),
+            began.elapsed(),
+            actor.client.trail
+        );
+        actor.completed(began);
+    }
     // Deleted only to save CPU time in the rest of the run.
     let request = DeleteTopicsRequest::default().with_topic_names(vec![text("wide")]);
     actor.client.call(&Route::Any, &request).await.ok();
