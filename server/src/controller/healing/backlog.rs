@@ -14,7 +14,7 @@ use super::{sender, spare_replicas};
 use crate::controller::image::{Data, TopicPartition};
 
 /// While the brokers stay as they are, a backlog is kept for this long per partition that was read to build it.
-const KEPT_PER_PARTITION: Duration = Duration::from_millis(1);
+const KEPT_PER_PARTITION: Duration = Duration::from_millis(5);
 
 /// The most urgent first: live replicas beyond a majority, replicas, partition.
 type Urgency = (usize, usize, PartitionId);
