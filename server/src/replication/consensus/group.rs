@@ -55,7 +55,7 @@ const BUSY: u32 = 16;
 #[derive(Debug)]
 pub(crate) struct Group<M: StateMachine> {
     pub(super) replica: Arc<Replica<M>>,
-    switch: Arc<Switch<M>>,
+    pub(super) switch: Arc<Switch<M>>,
     /// Held while it purges.
     pub(super) purging: tokio::sync::Mutex<()>,
     pub(super) held: Mutex<Option<Held>>,
@@ -194,14 +194,6 @@ impl<M: StateMachine> Group<M> {
             return Ok(raft);
         }
         to_the_end(Arc::clone(&self.switch).awake()).await
-    }
-
-    /// Stops the Raft instance and starts another one, which leads only once it was elected anew.
-    ///
-    /// # Errors
-    /// [`Error::Stopped`].
-    pub(super) async fn begin_anew(&self) -> Result<(), Error> {
-        to_the_end(Arc::clone(&self.switch).begin_anew()).await
     }
 
     /// Stops the Raft instance until one is needed, if nothing is under way and no other replica could

@@ -3,6 +3,7 @@
 //! Not here: who decides that any of this happens (`broker/leadership.rs`, `replicas.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,7 +12,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::{ChangeMembers, Instant, ServerState};
 
-use super::instance::Instance;
+use super::instance::{Instance, to_the_end};
 use super::log::Log;
 use super::types::{Payload, StoredMembership, Types};
 use super::{Error, Group, Members, ReplicaId, StateMachine};
@@ -68,23 +69,22 @@ impl<M: StateMachine> Group<M> {
         if !self.leadership().local {
             return Err(Error::NotLeader);
         }
-        let begun =
-            raft.call(move |core| async move { core.trigger().transfer_leader(to.0).await });
-        begun.await.map_err(|_| Error::Stopped)?;
-        match tokio::time::timeout_at(deadline, led_by(&raft, to)).await {
-            Ok(led) => led,
-            Err(_)
-                if self.leadership().leader != Some(self.replica.id) && !self.has_abdicated() =>
-            {
-                Err(Error::Timeout)
+        let (replica, switch) = (Arc::clone(&self.replica), Arc::clone(&self.switch));
+        // openraft takes no more writes once it was told to hand over, until somebody is elected. So this must not be cancelled.
+        to_the_end(async move {
+            let begun =
+                raft.call(move |core| async move { core.trigger().transfer_leader(to.0).await });
+            begun.await.map_err(|_| Error::Stopped)?;
+            if let Ok(led) = tokio::time::timeout_at(deadline, led_by(&raft, to)).await {
+                return led;
             }
-            Err(_) => {
-                // openraft takes no more writes once it was told to hand over, until somebody is elected.
-                self.begin_anew().await?;
-                self.replica.elect().await;
-                Err(Error::Timeout)
+            if raft.server_metrics().borrow_watched().state == ServerState::Leader {
+                switch.begin_anew().await?;
+                replica.elect().await;
             }
-        }
+            Err(Error::Timeout)
+        })
+        .await
     }
 
     /// Waits until no leadership is being handed over, for as long as that takes a replica that is there: who was refused
