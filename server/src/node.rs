@@ -224,11 +224,8 @@ impl Node {
             stopping: AtomicBool::new(false),
             draining: opened.draining.clone(),
         });
-        opened
-            .cluster
-            .network
-            .router()
-            .set_budget(Arc::clone(&broker.disk), Arc::downgrade(&broker));
+        let router = opened.cluster.network.router();
+        router.set_budget(Arc::clone(&broker.disk), Arc::downgrade(&broker));
         broker.supervisor.set_broker(&broker);
         broker.replicas.reconcile().await.map_err(Error::Start)?;
         opened.status.set_broker(Arc::clone(&broker));

@@ -10,8 +10,6 @@ mod runtime;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use rand::SeedableRng;
-use rand::rngs::StdRng;
 use tokio::sync::{mpsc, watch};
 
 use self::machine::Machine;
@@ -48,7 +46,7 @@ impl World {
             PANIC.get_or_init(|| panic.to_string().replace('\n', " "));
             report(panic);
         }));
-        let nemesis = Nemesis::new(StdRng::seed_from_u64(seed));
+        let nemesis = Nemesis::new(seed);
         let plan = &nemesis.plan;
         tracing::info!("seed {seed}: {plan:?}");
         let mut machines: Vec<_> =

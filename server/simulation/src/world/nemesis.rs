@@ -4,11 +4,11 @@
 
 use std::collections::BTreeSet;
 
-use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
+use rand::{Rng, SeedableRng};
 
-use super::faults::{Fault, Kind};
+use super::faults::{Fault, KINDS, Kind};
 use super::machine::{Condition, Machine, Power};
 use super::plan::{Plan, Schedule, pick};
 use crate::context::Hint;
@@ -29,8 +29,9 @@ pub(super) struct Nemesis {
 }
 
 impl Nemesis {
-    pub(super) fn new(mut random: StdRng) -> Self {
-        let plan = Plan::draw(&mut random);
+    pub(super) fn new(seed: u64) -> Self {
+        let mut random = StdRng::seed_from_u64(seed);
+        let plan = Plan::draw(seed, &mut random);
         Self { plan, random, active: Vec::new(), hinted: None, next_ms: 0, end_ms: NEVER }
     }
 
@@ -130,6 +131,17 @@ impl Nemesis {
         let is_storm = matches!(self.plan.schedule, Schedule::Storm { .. });
         if self.active.is_empty() || (is_storm && self.random.random()) {
             let faults = self.draw(machines);
+            self.inject(machines, faults);
+        }
+        for _ in 0..self.plan.last_faults {
+            let kind = if self.random.random_bool(0.6) {
+                Kind::CutLink
+            } else {
+                pick(&mut self.random, &KINDS)
+            };
+            let node = self.victim(machines, None, 0.5);
+            let peer = self.victim(machines, Some(node), 0.0);
+            let faults = kind.draw(&mut self.random, &self.plan, node, peer);
             self.inject(machines, faults);
         }
         machines.iter_mut().for_each(Machine::observe);

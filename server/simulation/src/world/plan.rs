@@ -8,6 +8,9 @@ use super::faults::{KINDS, Kind};
 use crate::context::NodeInfo;
 use crate::network::address;
 
+/// Lower seeds have no [`Plan::last_faults`], so those in `seeds.txt` keep their scenarios.
+const COMPOUND_FROM: u64 = 1000;
+
 /// How faults are scheduled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Schedule {
@@ -29,6 +32,8 @@ pub(super) struct Plan {
     pub round_trip_ms: u64,
     pub schedule: Schedule,
     pub faults_ms: u64,
+    /// Further faults, mostly broken links, that begin together at the end of the fault phase.
+    pub last_faults: u32,
     /// A random subset, since some faults hide others (swarm testing). Not empty.
     pub kinds: Vec<Kind>,
     /// Whether replicas go idle, leave the ISR and are replaced within a run. Otherwise these settings have their defaults.
@@ -41,7 +46,7 @@ pub(super) fn pick<T: Clone>(random: &mut StdRng, items: &[T]) -> T {
 }
 
 impl Plan {
-    pub(super) fn draw(random: &mut StdRng) -> Self {
+    pub(super) fn draw(seed: u64, random: &mut StdRng) -> Self {
         let schedule = match random.random_range(0..20) {
             0..7 => Schedule::Single,
             7..10 => Schedule::Hinted,
@@ -66,7 +71,19 @@ impl Plan {
         kinds.push(pick(random, &KINDS));
         let round_trip_ms = pick(random, &[0, 0, 0, 0, 0, 0, 0, 20, 100, 300]);
         let has_short_timeouts = round_trip_ms < 100 && random.random_bool(0.3);
-        Self { nodes, racks, round_trip_ms, schedule, faults_ms, kinds, has_short_timeouts }
+        let is_compound =
+            seed >= COMPOUND_FROM && schedule != Schedule::RackLoss && random.random();
+        let last_faults = if is_compound { random.random_range(1..=6) } else { 0 };
+        Self {
+            last_faults,
+            nodes,
+            racks,
+            round_trip_ms,
+            schedule,
+            faults_ms,
+            kinds,
+            has_short_timeouts,
+        }
     }
 
     pub(super) fn ids(&self) -> Vec<i32> {
