@@ -47,7 +47,7 @@ use crate::config::{Config, StorageConfig};
 use crate::controller::{self, Controller, Topic, TopicPartition};
 use crate::replication::consensus::{ReplicaId, Throttle};
 use crate::replication::partition::{Partition, epoch_of};
-use crate::replication::peer::Peers;
+use crate::replication::peer::{Peers, Role};
 use crate::resources::admission::Admission;
 use crate::resources::answers::AnswerRoom;
 use crate::resources::disk::Disk;
@@ -223,12 +223,14 @@ impl Broker {
         partition.has_quorum()
     }
 
-    /// Whether another broker leads a partition and answers.
+    /// Whether another broker leads a partition, responds, and has neither yielded nor moved on to a later term.
     pub(crate) fn hears_leader(&self, partition: &Partition) -> bool {
-        let leader = partition.leadership().leader.map(ReplicaId::broker);
-        let states = self.peers.states();
-        let states = states.borrow();
-        leader.and_then(|leader| states.get(&leader)).is_some_and(|state| state.alive)
+        let leadership = partition.leadership();
+        let Some(leader) = leadership.leader.map(ReplicaId::broker) else { return false };
+        let claim = self.peers.claim(leader, partition.id().0);
+        self.peers.is_direct(leader)
+            && claim
+                .is_none_or(|claim| claim.role != Role::Yields && claim.term <= leadership.term.0)
     }
 
     /// Which replicas of a partition clients are told, and which of them are in sync: those on live brokers that are not

@@ -22,6 +22,9 @@ use super::{ReplicaId, StateMachine};
 /// How often a group is observed while its log changes.
 pub(crate) const TICK: Duration = Duration::from_millis(500);
 
+/// Faster voters do not wait for a candidate that is slower than this.
+const CANDIDATE_LATENCY_MAX: Duration = Duration::from_millis(1500);
+
 /// Where a replica stands in its term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Phase {
@@ -52,7 +55,7 @@ pub(crate) struct Observation {
     pub(crate) applied: Option<Index>,
     /// How long ago a leader last sent it something, if one has since it started.
     pub(crate) heard: Option<Duration>,
-    /// See [`super::Group::sync_latency`].
+    /// See [`super::Group::sync_latency`]. During an election, at least the candidate's round trip and sync time.
     pub(crate) latency: Duration,
 }
 
@@ -89,6 +92,12 @@ impl<M: StateMachine> Control for Replica<M> {
                 Phase::Electing(node(&id))
             }
             _ => Phase::Vacant,
+        };
+        let latency = match phase {
+            Phase::Electing(candidate) => {
+                latency.max(self.disks.of(candidate).min(CANDIDATE_LATENCY_MAX))
+            }
+            _ => latency,
         };
         let lag = |id| {
             Some(last?.0.saturating_sub(metrics.replication.as_ref()?.get(id)?.as_ref()?.index))

@@ -69,13 +69,14 @@ impl<M: StateMachine> Group<M> {
         if !self.leadership().local {
             return Err(Error::NotLeader);
         }
+        let term = self.leadership().term.0;
         let (replica, switch) = (Arc::clone(&self.replica), Arc::clone(&self.switch));
         // openraft takes no more writes once it was told to hand over, until somebody is elected. So this must not be cancelled.
         to_the_end(async move {
             let begun =
                 raft.call(move |core| async move { core.trigger().transfer_leader(to.0).await });
             begun.await.map_err(|_| Error::Stopped)?;
-            if let Ok(led) = tokio::time::timeout_at(deadline, led_by(&raft, to)).await {
+            if let Ok(led) = tokio::time::timeout_at(deadline, led_by(&raft, to, term)).await {
                 return led;
             }
             if raft.server_metrics().borrow_watched().state == ServerState::Leader {
@@ -235,14 +236,22 @@ async fn change<M: StateMachine>(
     changed.await.map(|_| ()).map_err(|error| refused(&error))
 }
 
-/// Waits until another replica is seen to lead.
-async fn led_by<M: StateMachine>(raft: &Instance<M>, leader: ReplicaId) -> Result<(), Error> {
+/// Waits until a term after `term` has a leader, which should be `leader`.
+async fn led_by<M: StateMachine>(
+    raft: &Instance<M>,
+    leader: ReplicaId,
+    term: u64,
+) -> Result<(), Error> {
     let mut metrics = raft.server_metrics();
     loop {
         {
             let seen = metrics.borrow_watched();
-            if seen.current_leader == Some(leader.0) && seen.state != ServerState::Leader {
-                return Ok(());
+            if seen.vote.is_committed() && seen.vote.leader_id().term > term {
+                return if seen.current_leader == Some(leader.0) {
+                    Ok(())
+                } else {
+                    Err(Error::NotLeader)
+                };
             }
         }
         metrics.changed().await.map_err(|_| Error::Stopped)?;
