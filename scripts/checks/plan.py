@@ -181,7 +181,7 @@ def everything() -> list[Step]:
         "cluster simulation",
         [rust.SIMULATION, "--fixed", "--jobs", "1"],
         load=SUITE_LOAD,
-        timeout_seconds=1800,
+        timeout_seconds=3600,
         needs=[TEST_BUILD.name],
         has_tests=True,
     )

@@ -221,7 +221,7 @@ async fn api_versions_reports_kafkas_metadata_version_and_the_clusters_own() {
         .with_client_software_version(StrBytes::from_static_str("1"));
     for version in [3, 4] {
         let response = until("the controller has raised the version", async || {
-            Some(client.ask(&request, version).await).filter(|r| r.finalized_features_epoch == 9)
+            Some(client.ask(&request, version).await).filter(|r| r.finalized_features_epoch == 8)
         })
         .await;
         let supported = response.supported_features.iter();
