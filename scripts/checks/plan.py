@@ -179,8 +179,8 @@ def everything() -> list[Step]:
     )
     simulation = Step(
         "cluster simulation",
-        [rust.SIMULATION, "--fixed", "--jobs", "1"],
-        load=SUITE_LOAD,
+        [rust.SIMULATION, "--fixed", "--jobs", "2"],
+        load=CAPACITY_PER_CORE,
         timeout_seconds=3600,
         needs=[TEST_BUILD.name],
         has_tests=True,
