@@ -42,5 +42,3 @@ pub use options::{Options, RetentionClass};
 pub use store::descriptors::open_files_limit;
 pub use store::hardware_crc::has_hardware_crc;
 pub use store::read_error::is_resource_shortage;
-#[cfg(feature = "simulation")]
-pub use write::stepping::Stepper;

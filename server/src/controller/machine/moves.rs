@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use jangbu_engine::{PartitionId, Term};
 
-use crate::controller::image::{Data, TopicPartition};
+use crate::controller::image::Data;
 use crate::protocol::proto::metadata::{self as proto, outcome::Error};
 use crate::replication::consensus::ReplicaId;
 
@@ -59,11 +59,12 @@ pub(super) fn reassign(data: &mut Data, command: proto::Reassign) -> Result<(), 
     if !is_set(&target) || !is_set(&then) {
         return Err(Error::Stale);
     }
+    let placed = data.placement_mut(group).ok_or(Error::UnknownTopic)?;
     if placed.restore_to > 0 && placed.stays_on(&target) && then.is_empty() {
         // The operator accepts the replicas that a recovery has left.
-        data.change_placement(group, |placed| placed.restore_to = 0);
+        placed.restore_to = 0;
     } else {
-        data.change_placement(group, |placed| placed.move_on(target, then));
+        placed.move_on(target, then);
     }
     Ok(())
 }
@@ -77,7 +78,7 @@ pub(super) fn finish(data: &mut Data, command: &proto::FinishReassignment) -> Re
     }
     // Else it has been finished before.
     if placed.is_moving() {
-        data.change_placement(group, TopicPartition::arrive);
+        data.placement_mut(group).ok_or(Error::UnknownTopic)?.arrive();
         data.forget_departed(group);
     }
     Ok(())

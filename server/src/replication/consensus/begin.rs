@@ -1,8 +1,9 @@
 //! How a new group begins: with its members in the first entry of the log, and with leaders of later terms than it is told.
 //!
-//! openraft's own way begins with term 1. Here the log of each first voter is given what it would hold after that, and a vote in the
+//! openraft's own way begins with term 1. Here the log of one replica is given what it would hold after that, and a vote in the
 //! last term that does not count any more, before an instance starts on it.
-//! All write the same entry, so any of them can stand.
+//!
+//! Not here: a group that its first replica has not begun in time (`Group::initialize`).
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,7 +17,7 @@ use super::log::Log;
 use super::log_store::{durably, to_engine, to_io};
 use super::types::{Entry, LogId, Membership, Vote};
 
-/// Begins the log of a group for one of its first voters. Nothing is done to a log that has begun, and a vote is kept.
+/// Begins the log of a group for one of its first voters. Nothing is done to a log that has begun, or whose replica has voted.
 ///
 /// # Errors
 /// When the engine has failed.
@@ -27,13 +28,14 @@ pub(crate) async fn begin<L: Log>(
     last: Term,
 ) -> io::Result<()> {
     let state = log.state();
-    if state.last.is_some() || state.purged.is_some() || !voters.contains(&replica) {
+    if state.last.is_some() || state.purged.is_some() || log.vote().is_some() {
         return Ok(());
     }
     let members: BTreeMap<u64, ()> = voters.iter().map(|voter| (voter.0, ())).collect();
     let payload = EntryPayload::Membership(Membership::from(members));
     let first = Entry { log_id: LogId::new_term_index(0, 0), payload };
+    // The vote is durable after the entry: alone it would say that others have begun the group.
     log.append(vec![to_engine(first)], Box::new(|_| {})).map_err(to_io)?;
-    let vote = log.vote().unwrap_or_else(|| codec::encode_vote(&Vote::new(last.0, replica.0)));
+    let vote = codec::encode_vote(&Vote::new(last.0, replica.0));
     durably(|done| log.save_vote(vote, done)).await
 }

@@ -285,7 +285,6 @@ pub(super) fn to_snapshot(
         membership: codec::encode_membership(membership.membership()),
         data,
         staged,
-        chunk: None,
     }
 }
 

@@ -12,7 +12,6 @@ use tokio::time::Instant;
 use super::caller::Peer;
 use super::handshake::Other;
 use super::routes::Routes;
-use super::status::{Dirty, Table};
 use super::{Identity, PeerState, Service, Settings};
 
 /// What each node is known to be.
@@ -25,16 +24,11 @@ pub(super) struct Core {
     /// Why connections fell back to plaintext.
     pub(super) fallbacks: super::causes::Causes,
     pub(super) successor: super::lineage::Successor,
-    /// How many nodes of this cluster were connected to this one when it last accepted a connection.
-    pub(super) callers: std::sync::atomic::AtomicUsize,
     identity: RwLock<Identity>,
     /// Where this node listens for peers.
     pub(super) advertised: OnceLock<String>,
     pub(super) routes: Routes,
-    pub(super) states: watch::Sender<States>,
-    /// The claims of this node, by receiver.
-    pub(super) published: Mutex<BTreeMap<i32, Table>>,
-    pub(super) changed_claims: Dirty,
+    states: watch::Sender<States>,
     /// When nodes were lost that had been there.
     lost: Mutex<BTreeMap<i32, Instant>>,
     /// Who knows the directories, once requests are served.
@@ -63,13 +57,8 @@ impl Core {
 
     /// A node has answered.
     pub(super) fn found(&self, peer: &Peer, incarnation: u64, version: u32) {
-        let known = self.states.borrow().get(&peer.node).copied();
-        let same = known.filter(|state| state.incarnation == incarnation);
-        if same.is_none() {
-            *peer.status.lock() = None;
-        }
-        let steps_back = same.is_some_and(|state| state.steps_back);
-        if self.change(peer, |_| PeerState { alive: true, incarnation, steps_back, version }) {
+        if self.change(peer, |_| PeerState { alive: true, incarnation, steps_back: false, version })
+        {
             tracing::info!(node = peer.node, incarnation, version, "peer connected");
         }
     }
@@ -125,13 +114,10 @@ impl Book {
             settings,
             fallbacks: super::causes::Causes::default(),
             successor: Default::default(),
-            callers: Default::default(),
             identity: RwLock::new(identity),
             advertised: OnceLock::new(),
             routes: Routes::default(),
             states: watch::Sender::default(),
-            published: Mutex::default(),
-            changed_claims: Dirty::default(),
             lost: Mutex::default(),
             service: Mutex::default(),
         });
