@@ -4,6 +4,7 @@
 # Set on the command line only: a variable in the environment must not narrow a run.
 STEP =
 TEST =
+SEED =
 # Duration of `make soak`.
 MINUTES ?= 60
 # What `make bench` measures: see benches/side-by-side/README.md.
@@ -14,10 +15,10 @@ LOADS ?= .
 PARTS ?= run,compaction,groups,cluster,stored,clients
 SIDES ?= kafka,kafka-fsync,nats,nats-always,jangbu
 PAGE =
-# Options of `make bench-space`.
+# Options of `make sim`, `make scale` and `make bench-space`.
 OPTIONS =
 
-.PHONY: help demo cluster-demo check test-one test test-clients soak build console fmt lint docs bench bench-short bench-schemas bench-transactions bench-security bench-http bench-space bench-page bench-micro deb
+.PHONY: help demo cluster-demo check test-one test test-clients sim scale soak build console fmt lint docs bench bench-short bench-schemas bench-transactions bench-security bench-http bench-space bench-page bench-micro deb
 
 help: ## List the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1|\2/p' Makefile | awk -F '|' '{ printf "%-25s %s\n", $$1, $$2 }'
@@ -39,6 +40,12 @@ test: ## Run every check, as CI does; STEP=text selects steps by name
 
 test-clients: ## Run the suites with real Kafka clients, crashes, power cuts and cluster faults
 	@scripts/test clients
+
+sim: ## Simulate whole clusters: SEED=7 prints one timeline, SEED=1-100 runs a range; OPTIONS=--help
+	@scripts/test sim $(or $(strip $(SEED) $(OPTIONS)),--fixed)
+
+scale: ## Measure metadata changes and healing with 100 nodes and 200,000 partitions; OPTIONS=--help
+	@scripts/test scale $(OPTIONS)
 
 soak: ## Run mixed cluster faults for MINUTES=60, then the other long tests for as long
 	@scripts/soak $(MINUTES)

@@ -112,6 +112,10 @@ impl Engine {
     /// # Errors
     /// If the thread cannot be started.
     pub fn create_buckets_ahead(&self) -> std::io::Result<()> {
+        #[cfg(feature = "simulation")]
+        if crate::write::stepping::Stepper::current().is_some() {
+            return Ok(());
+        }
         let (requests, requested) = std::sync::mpsc::sync_channel(usize::from(u8::MAX));
         let core = Arc::clone(&self.handle.core);
         thread::Builder::new().name("engine-buckets".to_owned()).spawn(move || {
@@ -297,6 +301,11 @@ fn start_threads(
     db: &Arc<Db>,
     on_failure: Arc<dyn Fn(&Error) + Send + Sync>,
 ) -> std::io::Result<Vec<JoinHandle<()>>> {
+    #[cfg(feature = "simulation")]
+    if let Some(stepper) = crate::write::stepping::Stepper::current() {
+        stepper.attach(core, db);
+        return Ok(Vec::new());
+    }
     let spawn = |number: usize| {
         let (core, db) = (Arc::clone(core), Arc::clone(db));
         let on_failure = Arc::clone(&on_failure);

@@ -42,3 +42,5 @@ pub use options::{Options, RetentionClass};
 pub use store::descriptors::open_files_limit;
 pub use store::hardware_crc::has_hardware_crc;
 pub use store::read_error::is_resource_shortage;
+#[cfg(feature = "simulation")]
+pub use write::stepping::Stepper;

@@ -728,5 +728,9 @@ pub(crate) fn wait(send: impl FnOnce(Done) -> Result<()>) -> Result<()> {
         // The receiver waits below for as long as this can be called.
         let _ = sender.send(result);
     }))?;
+    #[cfg(feature = "simulation")]
+    if let Some(stepper) = crate::write::stepping::Stepper::current() {
+        return receiver.try_recv().unwrap_or_else(|_| stepper.wait());
+    }
     receiver.recv().unwrap_or(Err(Error::Closed))
 }

@@ -3,5 +3,7 @@
 pub(crate) mod core;
 pub(crate) mod queue;
 pub(crate) mod relaxed;
+#[cfg(feature = "simulation")]
+pub(crate) mod stepping;
 pub(crate) mod sync;
 pub(crate) mod writer;

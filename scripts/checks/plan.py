@@ -35,6 +35,7 @@ SLOW = {
         "large_records::",
         "replication::",
     ],
+    "server/simulation/replay": ["same_trace"],
     "tools/tools": ["bench::", "client::", "cluster::", "full_disk::", "healing::", "top::", "transactions::"],
 }
 QUICK_REPETITIONS = {"PROPTEST_CASES": "8", "JANGBU_SIM_SEEDS": "20"}
@@ -105,6 +106,7 @@ def client_suites() -> list[Step]:
         script("Kafka's tools against a cluster", "cluster-tools.sh"),
         script("replica killed during a snapshot transfer", "cluster.sh", "transfer"),
         script("slow disks and relaxed power cuts in a cluster", "cluster.sh", "disk_faults"),
+        script("link faults and a lost rack", "cluster.sh", "link_faults"),
         replace(script("bank transfers under faults", "cluster.sh", "bank"), resource="bank"),
         replace(script("Kafka Streams, exactly once", "cluster.sh", "streams"), resource="streams"),
         replace(script("disk space properties", "cluster.sh", "space", minutes=15), resource="space"),
@@ -175,6 +177,14 @@ def everything() -> list[Step]:
         needs=[TEST_BUILD.name, INSTALL_CLIENTS.name],
         has_tests=True,
     )
+    simulation = Step(
+        "cluster simulation",
+        [rust.SIMULATION, "--fixed", "--jobs", "2"],
+        load=CAPACITY_PER_CORE,
+        timeout_seconds=3600,
+        needs=[TEST_BUILD.name],
+        has_tests=True,
+    )
     suites = client_suites()
     longest, shorter = suites[:2], suites[2:]
     return [
@@ -191,6 +201,7 @@ def everything() -> list[Step]:
         cargo("public API of the client crate", ["scripts/check-api"]),
         replace(cargo("doctests", [*rust.CARGO_TEST, "--doc"]), needs=[TEST_BUILD.name], has_tests=True),
         *longest,
+        simulation,
         *rust_suites(quick=False),
         *delivery_suites(),
         against_kafka,

@@ -3,6 +3,8 @@
 Usage: python3 -m checks.rust build                  build all test executables
        python3 -m checks.rust run SUITE [ARG...]     run one executable of the last build, such as server/node
        python3 -m checks.rust one NAME [ARG...]      build, then run the tests whose name contains NAME
+       python3 -m checks.rust sim [ARG...]           build and run the cluster simulation
+       python3 -m checks.rust scale [ARG...]         build and run the scale test
 """
 
 import json
@@ -15,11 +17,14 @@ from typing import Any
 ROOT = Path(__file__).resolve().parents[2]
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR") or ROOT / "target").resolve()
 # Always the whole workspace: selecting a package changes the features of dependencies and recompiles them.
-FLAGS = "--release --workspace --locked --features jangbu-engine/failpoints --config scripts/tests.toml".split()
+FEATURES = "jangbu-engine/failpoints,jangbu-simulation/simulation"
+FLAGS = f"--release --workspace --locked --features {FEATURES} --config scripts/tests.toml".split()
 # The test build shares compiled dependencies with the optimised build, but must not replace its release/jangbu.
 TEST_BUILD = TARGET / "test-build"
 CARGO_TEST = ["env", f"CARGO_BUILD_BUILD_DIR={TARGET}", f"CARGO_TARGET_DIR={TEST_BUILD}", "cargo", "test", *FLAGS]
 EXECUTABLES = TEST_BUILD / "executables.json"
+SIMULATION = str(TEST_BUILD / "release/jangbu-simulation")
+SCALE = str(TEST_BUILD / "release/jangbu-scale")
 # Fewer repetitions than the tests' own defaults, which `make soak` uses or exceeds. The environment overrides them.
 REPETITIONS = {"JANGBU_SIM_SEEDS": "200", "JANGBU_AGEING_DAYS": "120"}
 
@@ -76,6 +81,12 @@ def run_matching(name: str, arguments: list[str]) -> int:
     return int(any(codes))
 
 
+def simulate(program: str, arguments: list[str]) -> int:
+    # Building its test builds the program, with the features of the test build.
+    code = subprocess.run([*CARGO_TEST, "--no-run", "--test", "replay"], cwd=ROOT).returncode
+    return code or subprocess.run([program, *arguments], cwd=ROOT).returncode
+
+
 def main() -> int:
     match sys.argv[1:]:
         case ["build"]:
@@ -85,6 +96,10 @@ def main() -> int:
             return run(suite, json.loads(EXECUTABLES.read_text())[suite], arguments)
         case ["one", name, *arguments] if name:
             return run_matching(name, arguments)
+        case ["sim", *arguments]:
+            return simulate(SIMULATION, arguments)
+        case ["scale", *arguments]:
+            return simulate(SCALE, arguments)
     sys.exit(__doc__)
 
 

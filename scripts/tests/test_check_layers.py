@@ -39,6 +39,21 @@ class CheckLayers(unittest.TestCase):
                 self.assertEqual(code, 1)
                 self.assertIn("topics.rs:1: `broker` must not use the higher layer `api`", output)
 
+    def test_only_the_platform_and_tests_may_go_around_the_simulation(self):
+        for text in [
+            "use tokio::net::TcpStream;",
+            "use tokio::{sync::watch, task::{JoinSet, spawn_blocking}};",
+            "use std::net::{SocketAddr, TcpListener};",
+            "fn f() { std::thread::spawn(work); }",
+            "fn f() { tasks.spawn_blocking(work); }",
+            "fn f() { thread::available_parallelism(); }",
+            "use aws_lc_rs::{hmac, rand};",
+        ]:
+            with self.subTest(text):
+                self.assertIn("topics.rs:1: the simulation cannot replace", check(text)[1])
+                self.assertEqual(check(text, "platform/net.rs")[0], 0)
+                self.assertEqual(check(f"#[cfg(test)]\nmod tests {{\n{text}\n}}")[0], 0)
+
     def test_paths_that_hide_their_layer_fail(self):
         for text in [
             "use crate::Node;",

@@ -9,6 +9,7 @@ pub(crate) mod endpoints;
 pub(crate) mod error_codes;
 pub(crate) mod fetch_sessions;
 pub(crate) mod isolation;
+pub(crate) mod leadership;
 pub(crate) mod lookup;
 mod new_configs;
 pub(crate) mod offsets;
@@ -25,14 +26,14 @@ pub(crate) mod usage;
 pub(crate) mod users;
 mod watermarks;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 pub(crate) use jangbu_engine::clock::now_ms;
 use jangbu_engine::{Engine, PartitionId, Term};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -41,12 +42,12 @@ use crate::broker::endpoints::ListenerView;
 use crate::broker::fetch_sessions::FetchSessions;
 use crate::broker::replicas::Replicas;
 use crate::broker::state::scrub::Scrub;
-use crate::broker::state::{BehindHere, LostNodes, Report, Stalled};
+use crate::broker::state::{BehindHere, Report, Stalled};
 use crate::config::{Config, StorageConfig};
 use crate::controller::{self, Controller, Topic, TopicPartition};
 use crate::replication::consensus::{ReplicaId, Throttle};
 use crate::replication::partition::{Partition, epoch_of};
-use crate::replication::peer::Peers;
+use crate::replication::peer::{Peers, Role};
 use crate::resources::admission::Admission;
 use crate::resources::answers::AnswerRoom;
 use crate::resources::disk::Disk;
@@ -58,6 +59,8 @@ use crate::security::Security;
 
 /// For so long a dead broker is still listed, from the first client on that asks.
 const LISTED: Duration = Duration::from_secs(10);
+/// A slow disk counts as hung from this latency on.
+const HUNG: Duration = Duration::from_secs(2);
 
 /// This node, as the handlers see it.
 #[derive(Debug)]
@@ -72,6 +75,7 @@ pub(crate) struct Broker {
     pub(crate) engine: Engine,
     pub(crate) controller: Arc<Controller>,
     pub(crate) replicas: Arc<Replicas>,
+    pub(crate) supervisor: Arc<leadership::Supervisor>,
     /// The ways to the other nodes.
     pub(crate) peers: Peers,
     /// Which replicas of what this node leads are not in sync.
@@ -97,7 +101,7 @@ pub(crate) struct Broker {
     /// Where the requests and responses of slow clients go when others need their memory.
     pub(crate) spill: Spill,
     /// Silent nodes that are not merely stalled.
-    pub(crate) lost_nodes: LostNodes,
+    pub(crate) lost_nodes: RwLock<BTreeSet<i32>>,
     pub(crate) metrics: Arc<Metrics>,
     /// The clients that push their metrics here.
     pub(crate) telemetry: telemetry::Telemetry,
@@ -164,6 +168,11 @@ impl Broker {
         self.disk_slow.load(Ordering::Acquire)
     }
 
+    /// Whether the disk is too slow even for a leadership transfer.
+    pub(crate) fn disk_hangs(&self) -> bool {
+        self.is_disk_slow() && self.sync_latency() >= HUNG
+    }
+
     /// The quotas of clients, if there are any.
     pub(crate) fn quotas_set(&self) -> Option<Arc<Table>> {
         let image = self.controller.image();
@@ -211,25 +220,17 @@ impl Broker {
     /// Whether enough of a partition's voters answer for this broker to lead it. Where they do not, another one may lead
     /// by now, which this one cannot know: it must neither name itself nor give out what it has as the newest.
     pub(crate) fn hears_majority(&self, partition: &Partition) -> bool {
-        let states = self.peers.states();
-        let states = states.borrow();
-        if states.values().all(|state| state.alive) {
-            return true;
-        }
-        let voters = partition.members().voters;
-        let answers = |voter: &&ReplicaId| {
-            let broker = voter.broker();
-            broker == self.id() || states.get(&broker).is_none_or(|state| state.alive)
-        };
-        voters.is_empty() || 2 * voters.iter().filter(answers).count() > voters.len()
+        partition.has_quorum()
     }
 
-    /// Whether another broker leads a partition and answers.
+    /// Whether another broker leads a partition, responds, and has neither yielded nor moved on to a later term.
     pub(crate) fn hears_leader(&self, partition: &Partition) -> bool {
-        let leader = partition.leadership().leader.map(ReplicaId::broker);
-        let states = self.peers.states();
-        let states = states.borrow();
-        leader.and_then(|leader| states.get(&leader)).is_some_and(|state| state.alive)
+        let leadership = partition.leadership();
+        let Some(leader) = leadership.leader.map(ReplicaId::broker) else { return false };
+        let claim = self.peers.claim(leader, partition.id().0);
+        self.peers.is_direct(leader)
+            && claim
+                .is_none_or(|claim| claim.role != Role::Yields && claim.term <= leadership.term.0)
     }
 
     /// Which replicas of a partition clients are told, and which of them are in sync: those on live brokers that are not

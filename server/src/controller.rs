@@ -12,9 +12,11 @@ mod image;
 mod machine;
 mod members;
 mod names;
+mod outcomes;
 mod partition;
 mod placement;
 mod quorum;
+mod racks;
 pub(crate) mod recovery;
 mod replace;
 mod reports;
@@ -27,10 +29,10 @@ mod version;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use jangbu_engine::{Index, PartitionId, PartitionLog, Term};
+use jangbu_engine::{PartitionId, PartitionLog, Term};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use uuid::Uuid;
@@ -38,7 +40,7 @@ use uuid::Uuid;
 pub use names::topic_names;
 
 pub(crate) use endpoint::Endpoint;
-pub(crate) use healing::{Plan as HealingPlan, plan as healing_plan};
+pub(crate) use healing::{Heal, Plan as HealingPlan, Planner as HealingPlanner};
 pub(crate) use image::{Broker, Data, Holder, Image, SharedImage, Topic, TopicPartition};
 pub(crate) use placement::{Candidate, candidates, place};
 pub(crate) use reports::{Behind, Damaged};
@@ -47,7 +49,7 @@ pub(crate) use top_up::plan as top_up_plan;
 pub(crate) use users::CredentialChange;
 
 use crate::protocol::proto::metadata::{self as proto, command::Command, outcome};
-use crate::replication::consensus::{self, Clock, Group, Network, ReplicaId};
+use crate::replication::consensus::{self, Group, Network, ReplicaId};
 use crate::replication::peer::Peers;
 use crate::resources::quotas::{Entity, Kind};
 use crate::security::acl::ACLS_MAX;
@@ -64,8 +66,6 @@ pub(crate) fn replica_id(broker: i32) -> ReplicaId {
 
 /// Producer ids taken from the group at a time, as Kafka's controller does (KIP-730).
 const PRODUCER_ID_BLOCK: u32 = 1000;
-/// Applied entries of the metadata log that stay after a purge. A broker that is further behind receives a snapshot.
-const ENTRIES_KEPT: u64 = 256;
 
 /// Why a change was not made.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -132,6 +132,8 @@ pub(crate) struct Controller {
     /// The way to the node that leads the group.
     peers: Peers,
     producer_ids: Mutex<std::ops::Range<i64>>,
+    /// The latest position in an outcome, which is ahead of the image while this node is cut off from the controller.
+    position: AtomicU64,
     stopping: AtomicBool,
 }
 
@@ -150,13 +152,14 @@ impl Controller {
         let image = Arc::new(SharedImage::new(&holder));
         let broker = holder.broker;
         let machine = MetadataMachine::new(Arc::clone(&image), holder);
-        let group = Group::start(replica, log, machine, network, Clock::Own).await?;
+        let group = Group::start(replica, log, machine, network).await?;
         Ok(Self {
             group: replace::Current::new(replica, group),
             image,
             broker,
             peers,
             producer_ids: Mutex::new(0..0),
+            position: AtomicU64::new(0),
             stopping: AtomicBool::new(false),
         })
     }
@@ -184,6 +187,12 @@ impl Controller {
         self.broker
     }
 
+    /// The leadership and the voter sets of the group.
+    #[cfg(feature = "simulation")]
+    pub(crate) fn raft_state(&self) -> (consensus::Leadership, Vec<Vec<ReplicaId>>) {
+        (self.group.leadership(), self.group.voter_sets())
+    }
+
     /// Whether a broker votes in the group.
     pub(crate) fn is_voter(&self, broker: i32) -> bool {
         self.group.members().voters.iter().any(|voter| voter.broker() == broker)
@@ -197,20 +206,7 @@ impl Controller {
         voters
     }
 
-    /// Gives up the leader of the group, whose node is gone; with `stand` asks the others to elect this replica.
-    pub(crate) async fn succeed(&self, stand: bool) {
-        self.group.let_go().await;
-        if stand {
-            self.group.elect().await;
-        }
-    }
-
-    /// Stops or resumes acting as the leader or a candidate, because the local disk hangs.
-    pub(crate) fn set_abdicated(&self, abdicated: bool) {
-        self.group.set_abdicated(abdicated);
-    }
-
-    /// See [`Controller::set_abdicated`].
+    /// Whether the replica has stopped serving because the local disk hangs.
     pub(crate) fn has_abdicated(&self) -> bool {
         self.group.has_abdicated()
     }
@@ -419,16 +415,12 @@ impl Controller {
         }
     }
 
-    /// Replaces old entries of this broker's metadata log by a snapshot, in steps of [`ENTRIES_KEPT`].
+    /// Replaces old entries of this broker's metadata log by a snapshot (`consensus/tail.rs`).
     ///
     /// # Errors
     /// [`consensus::Error::Stopped`].
     pub(crate) async fn trim_log(&self) -> Result<(), consensus::Error> {
-        let steps = self.group.applied_index().map_or(0, |applied| applied.0 / ENTRIES_KEPT);
-        match steps {
-            0 | 1 => Ok(()),
-            _ => self.group.purge(Index((steps - 1) * ENTRIES_KEPT), false).await,
-        }
+        self.group.trim().await
     }
 
     /// Stops the group.

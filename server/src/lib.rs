@@ -8,6 +8,7 @@ pub mod config;
 mod controller;
 mod coordinator;
 mod node;
+mod platform;
 mod protocol;
 mod replication;
 mod resources;
@@ -19,4 +20,6 @@ pub use config::security::SecurityConfig;
 pub use config::{Config, Settings, StorageConfig};
 pub use controller::topic_names;
 pub use node::{BoundListener, DRAIN_TIMEOUT, Error, HAND_OVER_TIMEOUT, Node, recover};
+#[cfg(feature = "simulation")]
+pub use node::{scale, simulation};
 pub use protocol::bytes_in_json;

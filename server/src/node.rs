@@ -12,6 +12,8 @@ mod parts;
 pub mod recover;
 mod reported;
 mod security;
+#[cfg(feature = "simulation")]
+pub mod simulation;
 #[cfg(test)]
 mod tests;
 
@@ -19,10 +21,8 @@ use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::thread;
 use std::time::Duration;
 
-use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -31,20 +31,23 @@ use crate::api::http::v1;
 use crate::api::kafka::dispatch::APIS;
 use crate::api::kafka::listener;
 use crate::api::kafka::starting::Starting;
-use crate::broker::Broker;
 use crate::broker::fetch_sessions::{FetchSessions, Limits};
 use crate::broker::replicas::Replicas;
 use crate::broker::tasks::{compaction, health, housekeeping, idle, scrub};
+use crate::broker::{Broker, leadership};
 use crate::config::http::HttpConfig;
 use crate::config::security::{Protocol, SecurityConfig};
 use crate::config::{Config, Settings, StorageConfig};
 use crate::controller::Controller;
 use crate::coordinator::Coordinators;
+use crate::platform::net::TcpListener;
 use crate::resources::admission::Admission;
 use crate::resources::answers::AnswerRoom;
 use crate::resources::metrics::Metrics;
 use crate::resources::pool::Pool;
 use crate::security::Listener;
+#[cfg(feature = "simulation")]
+pub use cluster::scale;
 pub use error::Error;
 pub use listeners::BoundListener;
 use opened::{Opened, Ports};
@@ -181,7 +184,7 @@ impl Node {
             opened.cluster.network.clone(),
         );
         let replicas = Arc::new(replicas.map_err(|error| Error::Start(error.to_string()))?);
-        let cores = thread::available_parallelism().map_or(1, usize::from);
+        let cores = crate::platform::cores();
         let validators =
             Pool::new("validator", cores.max(2), |pool| pool.thread_keep_alive(VALIDATOR_IDLE));
         let broker = Arc::new(Broker {
@@ -200,6 +203,7 @@ impl Node {
             engine: opened.engine.clone(),
             controller: Arc::clone(&controller),
             replicas,
+            supervisor: Arc::clone(opened.cluster.supervisor(&controller)),
             peers: opened.cluster.peers.clone(),
             in_sync: Default::default(),
             stalled: Default::default(),
@@ -220,11 +224,9 @@ impl Node {
             stopping: AtomicBool::new(false),
             draining: opened.draining.clone(),
         });
-        opened
-            .cluster
-            .network
-            .router()
-            .set_budget(Arc::clone(&broker.disk), Arc::downgrade(&broker));
+        let router = opened.cluster.network.router();
+        router.set_budget(Arc::clone(&broker.disk), Arc::downgrade(&broker));
+        broker.supervisor.set_broker(&broker);
         broker.replicas.reconcile().await.map_err(Error::Start)?;
         opened.status.set_broker(Arc::clone(&broker));
         opened.cluster.set_broker(&broker);
@@ -330,7 +332,7 @@ impl Node {
     /// Hands over what it leads, stops taking requests, answers what was taken in, stores checkpoints and closes the
     /// engine.
     pub async fn shutdown(self) {
-        health::hand_over(&self.broker, HAND_OVER_TIMEOUT).await;
+        leadership::hand_over(&self.broker, HAND_OVER_TIMEOUT).await;
         let deadline = tokio::time::Instant::now() + DRAIN_TIMEOUT;
         self.broker.draining.cancel();
         self.tasks.close();

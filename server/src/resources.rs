@@ -8,6 +8,7 @@ pub(crate) mod background;
 pub(crate) mod demand;
 pub(crate) mod descriptors;
 pub(crate) mod disk;
+pub(crate) mod journal;
 pub(crate) mod metrics;
 pub(crate) mod pool;
 pub(crate) mod quotas;

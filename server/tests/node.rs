@@ -99,6 +99,9 @@ mod retention;
 mod sasl;
 #[path = "node/sasl_client.rs"]
 mod sasl_client;
+#[cfg(feature = "simulation")]
+#[path = "node/scale.rs"]
+mod scale;
 #[path = "node/schema_enforcement.rs"]
 mod schema_enforcement;
 #[path = "node/schema_registry.rs"]

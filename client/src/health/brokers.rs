@@ -33,7 +33,11 @@ pub(super) fn liveness(view: &View) -> Vec<HealthFinding> {
         let running: Vec<i32> = running.collect();
         (!running.is_empty()).then(|| format!("cannot reach {}", brokers(&running)))
     });
-    [down, starting, stopping, split].into_iter().flatten().collect()
+    let behind = view.snapshot.observers_behind.iter().filter(|id| view.serves(**id));
+    let remedy = "check its disk and its connection to the controller";
+    let behind =
+        about_brokers(Warning, "stale metadata", remedy, behind.map(|id| (*id, String::new())));
+    [down, starting, stopping, split, behind].into_iter().flatten().collect()
 }
 
 pub(super) fn disks(view: &View) -> Vec<HealthFinding> {

@@ -20,7 +20,7 @@ const STAGGERED_MAX: u32 = 5;
 const STARTING_AFTER: Duration = Duration::from_millis(400);
 /// After a view without a quorum, how long other brokers have to deliver a better one: the first may be cut off.
 const SECOND_OPINION: Duration = Duration::from_secs(1);
-/// A survey takes a broker at most about four seconds.
+/// A survey takes a broker at most seven seconds.
 const REQUEST_MAX: Duration = Duration::from_secs(8);
 
 /// # Errors

@@ -45,7 +45,25 @@ pub(super) fn offline(view: &View) -> Vec<HealthFinding> {
         ("offline, without a leader", "unavailable on"),
         "retry, since an election takes a few seconds; then check the brokers' logs and peer connections",
     );
-    lost.into_iter().chain(leaderless).collect()
+    lost.into_iter().chain(leaderless).chain(unusable(view)).collect()
+}
+
+/// Partitions that have a leader and a majority, and still fail some clients.
+fn unusable(view: &View) -> impl Iterator<Item = HealthFinding> {
+    let (mut stalled, mut misrouted) = (Affected::default(), Affected::default());
+    for placed in view.partitions().filter(|placed| view.is_online(*placed)) {
+        if placed.state.stalled {
+            stalled.add(placed, placed.state.leader);
+        }
+        if !placed.state.misrouting.is_empty() {
+            misrouted.add(placed, placed.state.misrouting.iter().copied());
+        }
+    }
+    let remedy =
+        "retry in a few seconds; then check the logs and peer connections of these brokers";
+    let stalled = stalled.finding(Critical, ("not committing writes", "led by"), remedy);
+    let what = ("unreachable for some clients", "the current leader is unknown to");
+    stalled.into_iter().chain(misrouted.finding(Critical, what, remedy))
 }
 
 pub(super) fn under_replicated(view: &View) -> Vec<HealthFinding> {

@@ -1,10 +1,15 @@
 //! The checks of the metadata quorum.
 
+use std::collections::BTreeMap;
+
 use super::HealthFinding;
-use super::HealthStatus::{Critical, Unknown, Warning};
+use super::HealthStatus::{Critical, Notice, Unknown, Warning};
 use super::text::{brokers, list};
 use super::view::{Source, View, majority};
 use super::wire::State;
+
+/// From this metadata version on, every controller spreads the voters over racks.
+const SPREADING_VERSION: u32 = 8;
 
 /// Whether a voter responds. Kafka's dedicated controllers are not brokers, so only the quorum's leader can tell.
 fn responds(view: &View, voter: i32) -> bool {
@@ -82,13 +87,42 @@ pub(super) fn unavailable(view: &View) -> Option<HealthFinding> {
     Some(HealthFinding::new(Critical, reason, remedy, &down))
 }
 
-/// A cluster of several brokers whose quorum cannot lose a voter.
+/// A cluster of several brokers whose quorum cannot lose a voter, or a rack.
 pub(super) fn fault_tolerance(view: &View) -> Vec<HealthFinding> {
     let voters = &view.snapshot.voters;
     if view.snapshot.nodes.len() < 2 || !(1..3).contains(&voters.len()) {
-        return Vec::new();
+        return Vec::from_iter(rack_majority(view));
     }
     let reason =
         format!("the metadata quorum cannot lose {}: it has fewer than 3 voters", brokers(voters));
     vec![HealthFinding::new(Warning, reason, "run at least three brokers", voters)]
+}
+
+/// One of several racks holds a majority of the voters. It is only a notice where the controller cannot change that, since
+/// a rolling restart waits for a healthy cluster after each broker.
+fn rack_majority(view: &View) -> Option<HealthFinding> {
+    let voters = &view.snapshot.voters;
+    let mut racks: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
+    for node in view.snapshot.nodes.iter().filter(|node| !node.rack.is_empty()) {
+        racks.entry(&node.rack).or_default().extend(voters.contains(&node.id).then_some(node.id));
+    }
+    let (rack, held) = racks.iter().find(|(_, held)| held.len() >= majority(voters.len()))?;
+    let (status, remedy) = match racks.len() {
+        1 => return None,
+        2 => (Notice, "add a broker in a third rack"),
+        _ if view.snapshot.metadata_version < SPREADING_VERSION => {
+            (Notice, "finish the rolling upgrade")
+        }
+        _ => (
+            Warning,
+            "the controller spreads the voters once brokers in three racks are up and not draining",
+        ),
+    };
+    let reason = format!(
+        "the metadata quorum cannot lose rack {rack:?}: it holds a majority, {} of {} voters ({})",
+        held.len(),
+        voters.len(),
+        brokers(held)
+    );
+    Some(HealthFinding::new(status, reason, remedy, held))
 }

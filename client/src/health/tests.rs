@@ -16,7 +16,7 @@ fn cluster(brokers: i32, replicas: i32) -> Snapshot {
         release: "0.2.0".to_owned(),
         version_max: 2,
         vitals: Some(vitals.clone()),
-        refuses_leadership: false,
+        ..Node::default()
     };
     let replicas: Vec<i32> = (0..replicas).collect();
     let partition =
@@ -277,4 +277,27 @@ fn an_encoded_snapshot_gives_the_same_findings() {
     assert!(ClusterHealth::from_snapshot(&[0xff]).is_err());
     snapshot.error_code = 31;
     assert!(ClusterHealth::from_snapshot(&snapshot.encode_to_vec()).is_err());
+}
+
+#[test]
+fn a_rack_with_a_majority_of_the_voters_is_a_warning_if_the_controller_could_avoid_it() {
+    let status = |racks: &str, metadata_version| {
+        let mut snapshot = Snapshot { metadata_version, ..cluster(4, 3) };
+        for (node, rack) in snapshot.nodes.iter_mut().zip(racks.split(',')) {
+            node.rack = rack.to_owned();
+        }
+        quorum::fault_tolerance(&health(&snapshot).view).first().map(|finding| finding.status)
+    };
+    assert_eq!(status("a,a,b,c", 8), Some(Warning));
+    assert_eq!([status("a,a,b,c", 7), status("a,a,b,b", 8)], [Some(Notice); 2]);
+    assert_eq!(["a,b,c,a", "a,a,a,a", ",,b,c"].map(|racks| status(racks, 8)), [None; 3]);
+}
+
+#[test]
+fn a_cluster_with_leaders_that_clients_cannot_use_is_not_healthy() {
+    let [mut stalled, mut misrouted, mut stale] = [(); 3].map(|()| cluster(4, 3));
+    partition(&mut stalled).stalled = true;
+    partition(&mut misrouted).misrouting = vec![3];
+    stale.observers_behind = vec![3];
+    assert_eq!([&stalled, &misrouted, &stale].map(problems), [[OFFLINE], [OFFLINE], [BROKERS]]);
 }

@@ -38,6 +38,8 @@ pub(super) struct Snapshot {
     pub(super) waiting_for: String,
     #[prost(int32, tag = "9")]
     pub(super) error_code: i32,
+    #[prost(int32, repeated, tag = "10")]
+    pub(super) observers_behind: Vec<i32>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Enumeration)]
@@ -65,6 +67,8 @@ pub(super) struct Node {
     pub(super) vitals: Option<Vitals>,
     #[prost(bool, tag = "7")]
     pub(super) refuses_leadership: bool,
+    #[prost(string, tag = "8")]
+    pub(super) rack: String,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -151,6 +155,10 @@ pub(super) struct Partition {
     pub(super) stopped: Vec<i32>,
     #[prost(uint32, tag = "8")]
     pub(super) restore_to: u32,
+    #[prost(bool, tag = "9")]
+    pub(super) stalled: bool,
+    #[prost(int32, repeated, tag = "10")]
+    pub(super) misrouting: Vec<i32>,
 }
 
 /// # Errors

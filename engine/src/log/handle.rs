@@ -130,6 +130,10 @@ impl Handle {
             // From a completion: the threads end by themselves, and RocksDB with the last of them.
             return;
         }
+        #[cfg(feature = "simulation")]
+        if let Some(stepper) = crate::write::stepping::Stepper::current() {
+            stepper.close();
+        }
         for thread in self.threads.lock().drain(..) {
             if thread.join().is_err() {
                 self.core.fail(&Error::Closed);

@@ -36,6 +36,29 @@ impl Latency {
     }
 }
 
+/// A simulated operation spans several calls.
+#[cfg(feature = "simulation")]
+impl Latency {
+    pub(crate) fn begin(&self) {
+        self.0.lock().1 = Some(Instant::now());
+    }
+
+    pub(crate) fn end(&self) {
+        let mut state = self.0.lock();
+        if let Some(begun) = state.1.take() {
+            state.0 = begun.elapsed();
+        }
+    }
+
+    /// Runs `work` and discards what it measures.
+    pub(crate) fn excluding<T>(&self, work: impl FnOnce() -> T) -> T {
+        let before = *self.0.lock();
+        let result = work();
+        *self.0.lock() = before;
+        result
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -48,6 +48,11 @@ impl<T> Queue<T> {
         Ok(())
     }
 
+    #[cfg(feature = "simulation")]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.inner.lock().items.is_empty()
+    }
+
     /// Lets nothing in any more.
     pub(crate) fn close(&self) {
         self.inner.lock().closed = true;

@@ -63,11 +63,7 @@ fn delete_range(batch: &mut WriteBatch, family: &Family<'_>, start: &[u8], end: 
 /// Runs until the engine is closed and everything is durable, or something fails.
 pub(crate) fn run(core: &Core, db: &Db, on_failure: &(dyn Fn(&Error) + Send + Sync)) {
     let end = End { core, db, on_failure };
-    let [meta, keys, compacted, node] = db.others();
-    let errors = db.background_errors();
-    let placement = Placement::default();
-    let mut writer =
-        Writer { core, db, meta, keys, compacted, node, bucket: None, placement, errors };
+    let mut writer = Writer::new(core, db);
     while let Some((mut commands, turn)) = next_group(core) {
         let (route, answered) = writer.take_in(&mut commands);
         if commands.iter().all(|command| command.done.is_none()) {
@@ -102,6 +98,19 @@ pub(crate) fn run(core: &Core, db: &Db, on_failure: &(dyn Fn(&Error) + Send + Sy
         drop(completing);
     }
     drop(end);
+}
+
+/// Writes the queued commands, and returns them for the caller to sync and complete.
+#[cfg(feature = "simulation")]
+pub(crate) fn write_queued(core: &Core, db: &Db) -> Vec<Command> {
+    let mut written = Vec::new();
+    while !core.commands.is_empty()
+        && let Some((mut commands, _turn)) = next_group(core)
+    {
+        Writer::new(core, db).take_in(&mut commands);
+        written.append(&mut commands);
+    }
+    written
 }
 
 /// What is left to do when a log thread ends, however it ends.
@@ -207,6 +216,12 @@ struct Writer<'db> {
 }
 
 impl<'db> Writer<'db> {
+    fn new(core: &'db Core, db: &'db Db) -> Self {
+        let [meta, keys, compacted, node] = db.others();
+        let (errors, placement) = (db.background_errors(), Placement::default());
+        Self { core, db, meta, keys, compacted, node, bucket: None, placement, errors }
+    }
+
     /// Writes commands, lets readers find what they add, and answers those that need not wait for the sync. Returns their route, and
     /// whether any were answered.
     fn take_in(&mut self, commands: &mut [Command]) -> (Route, bool) {

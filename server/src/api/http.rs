@@ -27,7 +27,6 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
-use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
@@ -35,6 +34,7 @@ use self::clients::{Clients, Source};
 use self::origin::Origins;
 use self::upload::Uploads;
 use crate::api::status::Status;
+use crate::platform::net::TcpListener;
 
 /// Administrative changes that run at the same time; further ones wait. It exceeds the connection limit, so that only changes
 /// whose clients have left can reach it, and slow bodies cannot.

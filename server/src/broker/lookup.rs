@@ -27,7 +27,7 @@ use crate::protocol::proto::get::get_request::Wanted as Asked;
 use crate::protocol::proto::get::{GetRequest, GetResponse, Header, KeyRecord as Record};
 use crate::protocol::proto::peer::{Get, Got};
 use crate::replication::partition::{Error, Partition, Wanted};
-use crate::replication::peer::{self, Lane, Request, Response};
+use crate::replication::peer::{self, Request, Response};
 use crate::resources::metrics::LookupResult;
 pub(crate) use partitioner::Partitioner;
 pub(crate) use search::{Searched, search_all, search_one};
@@ -125,7 +125,7 @@ pub(crate) async fn answer_or_ask(broker: &Broker, request: GetRequest) -> GetRe
         return failed(format!("partition {}-{} has no leader; retry", place.0, place.1));
     };
     let request = Request::Get(Get { request: encoded.into() });
-    let asked = broker.peers.call(leader, Lane::Control, request, Vec::new(), TIME_MAX);
+    let asked = broker.peers.forward(leader, request, TIME_MAX);
     let told = match asked.await {
         Ok(Response::Got(got)) if peer::bounded_keys(&got.response) => {
             GetResponse::decode(got.response).map_err(|error| error.to_string())

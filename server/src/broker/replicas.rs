@@ -8,23 +8,29 @@
 //!
 //! Not here: elections, and moving replicas (`health.rs`).
 
-use std::collections::{HashMap, HashSet};
+pub(crate) mod delta;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use jangbu_engine::{Engine, KeyIndex, PartitionId, PartitionLog, RetentionClass};
+use jangbu_engine::{Engine, KeyIndex, PartitionId, PartitionLog};
 use parking_lot::RwLock;
-use tokio::sync::{Notify, Semaphore, watch};
+use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 
-use crate::config::kafka::{Durability, PAYLOAD_FILES};
-use crate::controller::{Controller, METADATA, TopicPartition};
+use self::delta::{Delta, Tracker, Wanted};
+use crate::config::kafka::PAYLOAD_FILES;
+use crate::controller::{Controller, TopicPartition};
+use crate::platform::spawn_blocking;
 use crate::protocol::version;
 use crate::replication::consensus::{self, Network, ReplicaId, repaired};
-use crate::replication::partition::{DiskReads, Partition, Quick, ReadAhead, Readers, Shared};
-use crate::replication::retention;
+use crate::replication::partition::{
+    DiskReads, Partition, Quick, ReadAhead, Readers, Shared, Terms,
+};
+use crate::resources::journal::Cursor;
 use crate::resources::metrics::Metrics;
 
 /// Partitions started or stopped at the same time.
@@ -33,27 +39,6 @@ const PARALLEL_MAX: usize = 64;
 const SOLE_ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 /// Bytes read from the disk before they are asked for, over all partitions.
 const READ_AHEAD_BYTES_MAX: usize = 16 << 20;
-
-/// What one partition of this node needs to run.
-#[derive(Debug, Clone)]
-struct Wanted {
-    partition: TopicPartition,
-    replica: ReplicaId,
-    class: RetentionClass,
-    durability: Durability,
-    keyed: bool,
-}
-
-/// What is to be done with what is on disk.
-#[derive(Debug, Default, PartialEq, Eq)]
-struct Leftovers {
-    /// Placed here no longer, as far as the image here knows.
-    unplaced: Vec<PartitionId>,
-    /// Logs of replicas that have left their group; a later one is placed here.
-    replaced: Vec<PartitionId>,
-    /// Logs of replicas that the image here does not know yet.
-    unknown: HashSet<PartitionId>,
-}
 
 /// The partitions of this node.
 #[derive(Debug)]
@@ -64,6 +49,11 @@ pub(crate) struct Replicas {
     running: RwLock<HashMap<PartitionId, Arc<Partition>>>,
     /// What belongs here and cannot run, because what is stored of it is damaged.
     fenced: RwLock<HashMap<PartitionId, ReplicaId>>,
+    /// The partitions that have no other replica.
+    sole: RwLock<BTreeSet<PartitionId>>,
+    /// The partitions whose topic has a key index.
+    keyed: RwLock<BTreeSet<PartitionId>>,
+    tracker: tokio::sync::Mutex<Tracker>,
     shared: Shared,
     version: watch::Sender<u64>,
 }
@@ -80,7 +70,7 @@ impl Replicas {
         metrics: Arc<Metrics>,
         network: Network,
     ) -> io::Result<Self> {
-        let cores = std::thread::available_parallelism().map_or(2, usize::from);
+        let cores = crate::platform::cores();
         let disk = DiskReads {
             reads: Arc::new(Semaphore::new(4 * cores)),
             readers: Arc::new(Readers::new(4 * cores)?),
@@ -93,6 +83,9 @@ impl Replicas {
             controller,
             running: RwLock::default(),
             fenced: RwLock::default(),
+            sole: RwLock::default(),
+            keyed: RwLock::default(),
+            tracker: tokio::sync::Mutex::default(),
             shared: Shared { disk, metrics, network, terms: Arc::default() },
             version: watch::Sender::new(0),
         })
@@ -108,8 +101,8 @@ impl Replicas {
         self.version.subscribe()
     }
 
-    /// Notified when a leader, here or elsewhere, begins to answer for a partition that runs here. For one task.
-    pub(crate) fn terms(&self) -> &Arc<Notify> {
+    /// Changes when a leader, here or elsewhere, begins to answer for a partition that runs here.
+    pub(crate) fn terms(&self) -> &Terms {
         &self.shared.terms
     }
 
@@ -121,6 +114,26 @@ impl Replicas {
     /// The partitions that run here.
     pub(crate) fn all(&self) -> Vec<Arc<Partition>> {
         self.running.read().values().cloned().collect()
+    }
+
+    /// The partitions that have started or entered a new term since `cursor`; all of them for a new cursor.
+    pub(crate) fn with_new_terms(&self, cursor: &mut Cursor) -> Vec<Arc<Partition>> {
+        self.terms().since(cursor).map_or_else(|| self.all(), |ids| self.among(&ids))
+    }
+
+    /// The running partitions that have no other replica.
+    pub(crate) fn sole(&self) -> Vec<Arc<Partition>> {
+        self.among(&self.sole.read())
+    }
+
+    /// The running partitions whose topic has a key index.
+    pub(crate) fn keyed(&self) -> Vec<Arc<Partition>> {
+        self.among(&self.keyed.read())
+    }
+
+    fn among(&self, ids: &BTreeSet<PartitionId>) -> Vec<Arc<Partition>> {
+        let running = self.running.read();
+        ids.iter().filter_map(|id| running.get(id).cloned()).collect()
     }
 
     /// How many partitions run here.
@@ -140,9 +153,7 @@ impl Replicas {
 
     /// The running partitions whose damage reads have met.
     pub(crate) fn damaged(&self) -> Vec<Arc<Partition>> {
-        let damaged = self.engine.damaged();
-        let running = self.running.read();
-        damaged.iter().filter_map(|id| running.get(id).cloned()).collect()
+        self.among(&self.engine.damaged())
     }
 
     /// How many partitions are fenced.
@@ -158,35 +169,29 @@ impl Replicas {
     /// The first partition that could not be deleted, with the reason. The node cannot go on.
     pub(crate) async fn reconcile(self: &Arc<Self>) -> Result<bool, String> {
         self.configure_engine();
-        let mut done = true;
-        let mut wanted = self.wanted();
-        let mut leftovers = self.leftovers(&wanted);
-        if !leftovers.unplaced.is_empty() {
-            match self.controller.linearize().await {
-                Ok(()) => {
-                    wanted = self.wanted();
-                    leftovers = self.leftovers(&wanted);
-                }
-                Err(error) => {
-                    tracing::debug!(%error, "cannot confirm the metadata with the controller; deferring deletion of unassigned replicas");
-                    leftovers.unplaced.clear();
-                    done = false;
-                }
-            }
-        }
+        let mut tracker = self.tracker.lock().await;
+        let Delta { mut wanted, leftovers, mut deferred } =
+            tracker.delta(&self.controller, &self.engine).await;
         for id in leftovers.unplaced.iter().chain(&leftovers.replaced) {
             self.delete(*id).await?;
         }
         for id in &leftovers.unknown {
             tracing::debug!(partition = %id, "the local metadata is older than the replica; deferring its start");
         }
-        let ids: Vec<_> = wanted.keys().copied().collect();
-        self.start_missing(wanted, &leftovers.unknown).await?;
+        deferred.extend(self.follow_settings(&wanted).await);
         let is_settled = |id: &PartitionId| {
             self.get(*id).is_some() || self.is_fenced(*id) || leftovers.unknown.contains(id)
         };
-        done &= ids.iter().all(is_settled);
-        self.version.send_modify(|version| *version += 1);
+        wanted.retain(|id, _| !is_settled(id));
+        let missing: Vec<_> = wanted.keys().copied().collect();
+        self.start_missing(wanted).await?;
+        let (started, failed): (Vec<_>, Vec<_>) = missing.into_iter().partition(is_settled);
+        if !(started.is_empty() && leftovers.unplaced.is_empty() && leftovers.replaced.is_empty()) {
+            self.version.send_modify(|version| *version += 1);
+        }
+        deferred.extend(failed);
+        let done = deferred.is_empty();
+        tracker.settle(deferred);
         Ok(done)
     }
 
@@ -197,23 +202,13 @@ impl Replicas {
         self.engine.set_payload_files(is_wanted && image.metadata_version >= version::STORAGE);
     }
 
+    /// In the order of their ids: neighbours share blocks on disk, so that what one start reads serves the next.
     async fn start_missing(
         self: &Arc<Self>,
-        wanted: HashMap<PartitionId, Wanted>,
-        unknown: &HashSet<PartitionId>,
+        missing: BTreeMap<PartitionId, Wanted>,
     ) -> Result<(), String> {
-        self.follow_settings(&wanted).await;
-        let mut missing: Vec<Wanted> = {
-            let (running, fenced) = (self.running.read(), self.fenced.read());
-            let runs = |id: PartitionId| {
-                running.contains_key(&id) || fenced.contains_key(&id) || unknown.contains(&id)
-            };
-            wanted.into_values().filter(|w| !runs(w.partition.group)).collect()
-        };
-        // Neighbours share blocks on disk, so that what one start reads serves the next.
-        missing.sort_unstable_by_key(|wanted| wanted.partition.group);
         let (mut tasks, is_prompt) = (JoinSet::new(), Arc::new(AtomicBool::new(true)));
-        for wanted in missing {
+        for wanted in missing.into_values() {
             if tasks.len() >= PARALLEL_MAX {
                 joined(tasks.join_next().await)?;
             }
@@ -234,44 +229,29 @@ impl Replicas {
         Ok(())
     }
 
-    /// Tells the partitions that run what their topics' settings are now.
-    async fn follow_settings(&self, wanted: &HashMap<PartitionId, Wanted>) {
-        let running: Vec<_> = {
-            let running = self.running.read();
-            let both = wanted.iter().filter_map(|(id, wanted)| Some((running.get(id)?, wanted)));
-            both.map(|(partition, wanted)| (Arc::clone(partition), wanted)).collect()
-        };
-        for (partition, wanted) in running {
+    /// Applies the topics' settings, and returns the partitions for which that failed.
+    async fn follow_settings(&self, wanted: &BTreeMap<PartitionId, Wanted>) -> Vec<PartitionId> {
+        let mut failed = Vec::new();
+        for (id, wanted) in wanted {
+            self.classify(*id, wanted.partition.brokers == [self.broker], wanted.keyed);
+            let Some(partition) = self.get(*id) else { continue };
             partition.set_durability(wanted.durability);
             if let Err(error) = partition.set_keyed(wanted.keyed).await {
-                tracing::debug!(%error, partition = %partition.id(), "failed to enable or disable the key index");
+                tracing::debug!(%error, partition = %id, "failed to enable or disable the key index");
+                failed.push(*id);
             }
         }
+        failed
     }
 
-    fn wanted(&self) -> HashMap<PartitionId, Wanted> {
-        let image = self.controller.image();
-        let mut wanted = HashMap::new();
-        for topic in image.topics() {
-            let class = retention::class(&topic.settings);
-            let durability = topic.settings.durability;
-            let keyed = topic.settings.keyed();
-            for partition in &topic.partitions {
-                if let Some(replica) = partition.replica_of(self.broker) {
-                    let partition = partition.clone();
-                    let group = partition.group;
-                    let one = Wanted { partition, replica, class, durability, keyed };
-                    wanted.insert(group, one);
-                }
+    fn classify(&self, id: PartitionId, is_sole: bool, is_keyed: bool) {
+        for (ids, is_member) in [(&self.sole, is_sole), (&self.keyed, is_keyed)] {
+            if is_member {
+                ids.write().insert(id);
+            } else {
+                ids.write().remove(&id);
             }
         }
-        wanted
-    }
-
-    fn leftovers(&self, wanted: &HashMap<PartitionId, Wanted>) -> Leftovers {
-        let stored = self.engine.partitions().into_iter().filter(|id| *id != METADATA);
-        let stored = stored.filter_map(|id| Some((id, self.engine.replica(id)?)));
-        leftovers(stored, |id| wanted.get(&id).map(|wanted| wanted.replica.epoch()))
     }
 
     async fn start_or_fence(&self, wanted: Wanted) -> Result<(), String> {
@@ -289,6 +269,8 @@ impl Replicas {
             );
             self.fenced.write().insert(id, replica);
         }
+        // It may have entered its term before it was listed as running.
+        self.terms().note(id);
         Ok(())
     }
 
@@ -300,8 +282,7 @@ impl Replicas {
         self.resume_repaired(&log, &wanted).await.map_err(|e| failed(e.to_string()))?;
         // Before anything can be appended: each record is entered with its batch.
         let log = keyed(log, wanted.keyed).await.map_err(|e| failed(e.to_string()))?;
-        let first = self.first_live(&wanted.partition) == Some(self.broker);
-        if first && let Some(members) = self.first_members(&wanted.partition) {
+        if let Some(members) = self.first_members(&wanted.partition) {
             let last = self.controller.image().last_term;
             let begun = consensus::begin(&log, wanted.replica, &members, last).await;
             begun.map_err(|e| failed(e.to_string()))?;
@@ -322,29 +303,24 @@ impl Replicas {
         let (voters, last_term) = (wanted.partition.replicas(), self.controller.image().last_term);
         let resume =
             move || repaired::resume_partition((&engine, &log), replica, &voters, last_term);
-        tokio::task::spawn_blocking(resume).await?
+        spawn_blocking(resume).await?
     }
 
     /// The members that a partition's group begins with, unless it may have some already.
-    pub(crate) fn first_members(&self, placed: &TopicPartition) -> Option<Vec<ReplicaId>> {
+    fn first_members(&self, placed: &TopicPartition) -> Option<Vec<ReplicaId>> {
         let led = self.controller.image().leader(placed.group).is_some();
         (placed.is_new() && !led).then(|| placed.replicas())
     }
 
-    /// The first of a partition's replicas that is not known to be dead.
-    fn first_live(&self, placed: &TopicPartition) -> Option<i32> {
-        let image = self.controller.image();
-        placed.brokers.iter().copied().find(|id| *id == self.broker || image.lives(*id))
-    }
-
     async fn delete(&self, id: PartitionId) -> Result<(), String> {
+        self.classify(id, false, false);
         self.fenced.write().remove(&id);
         let stopped = self.running.write().remove(&id);
         if let Some(partition) = stopped {
             partition.shutdown().await;
         }
         let engine = self.engine.clone();
-        let deleting = tokio::task::spawn_blocking(move || delete_log(&engine, id));
+        let deleting = spawn_blocking(move || delete_log(&engine, id));
         let deleted = deleting.await.map_err(|e| e.to_string())?;
         deleted.map_err(|e| format!("failed to delete partition {id}: {e}"))
     }
@@ -410,28 +386,8 @@ async fn keyed(log: PartitionLog, keyed: bool) -> jangbu_engine::Result<Partitio
     if (log.key_index() != KeyIndex::Off) == keyed {
         return Ok(log);
     }
-    let setting = tokio::task::spawn_blocking(move || log.set_keyed(keyed).map(|()| log));
+    let setting = spawn_blocking(move || log.set_keyed(keyed).map(|()| log));
     setting.await.unwrap_or(Err(jangbu_engine::Error::Closed))
-}
-
-/// What to do with the logs on disk, each with the epoch of its replica; `placed` is the epoch that the image places
-/// here.
-fn leftovers(
-    stored: impl Iterator<Item = (PartitionId, u32)>,
-    placed: impl Fn(PartitionId) -> Option<u32>,
-) -> Leftovers {
-    let mut leftovers = Leftovers::default();
-    for (id, epoch) in stored {
-        match placed(id) {
-            None => leftovers.unplaced.push(id),
-            Some(placed) if placed > epoch => leftovers.replaced.push(id),
-            Some(placed) if placed < epoch => {
-                leftovers.unknown.insert(id);
-            }
-            Some(_) => {}
-        }
-    }
-    leftovers
 }
 
 fn joined(
@@ -441,23 +397,5 @@ fn joined(
         Some(Ok(result)) => result,
         Some(Err(error)) => Err(error.to_string()),
         None => Ok(()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_log_goes_when_its_replica_is_placed_here_no_longer_or_a_later_one_is() {
-        let stored = [(1, 0), (2, 0), (3, 4), (4, 4)].map(|(id, epoch)| (PartitionId(id), epoch));
-        let placed = HashMap::from([(2, 0), (3, 5), (4, 2), (5, 0)]);
-        let found = leftovers(stored.into_iter(), |id| placed.get(&id.0).copied());
-        let expected = Leftovers {
-            unplaced: vec![PartitionId(1)],
-            replaced: vec![PartitionId(3)],
-            unknown: HashSet::from([PartitionId(4)]),
-        };
-        assert_eq!(found, expected);
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tokio::sync::Semaphore;
 
+use crate::platform::spawn_blocking;
 use crate::replication::partition::Partition;
 
 const THREADS_MAX: usize = 2;
@@ -46,7 +47,7 @@ impl Sizer {
                 let _permit = permit;
                 replicas.into_iter().map(size).collect::<Vec<_>>()
             };
-            tokio::task::spawn_blocking(measure_all).await.ok()
+            spawn_blocking(measure_all).await.ok()
         };
         tokio::time::timeout(TIMEOUT, measuring).await.ok().flatten()
     }

@@ -6,12 +6,11 @@ pub(super) mod choice;
 mod report;
 pub(crate) mod scrub;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::time::Duration;
 
 use jangbu_engine::PartitionId;
 use parking_lot::RwLock;
-use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::replication::consensus::ReplicaId;
@@ -36,19 +35,5 @@ impl Stalled {
     /// For how long a move makes no headway, if it is that long that something should be done.
     pub(crate) fn of(&self, id: PartitionId) -> Option<Duration> {
         self.0.read().get(&id).map(Instant::elapsed)
-    }
-}
-
-/// The silent nodes that do not count as stalled.
-#[derive(Debug, Default)]
-pub(crate) struct LostNodes(pub(super) watch::Sender<BTreeSet<i32>>);
-
-impl LostNodes {
-    pub(super) fn changes(&self) -> watch::Receiver<BTreeSet<i32>> {
-        self.0.subscribe()
-    }
-
-    pub(super) fn contains(&self, node: i32) -> bool {
-        self.0.borrow().contains(&node)
     }
 }

@@ -1,11 +1,12 @@
 //! Observes the whole cluster for DescribeHealth: the metadata quorum, every node and every partition.
 //!
 //! Invariants:
-//! - A survey needs no quorum and no running replicas, and waits at most [`TIMEOUT`] per round for other nodes.
+//! - A survey needs no quorum and no running replicas, and takes at most [`SURVEY_MAX`].
 //! - Liveness and leadership come from the nodes themselves, never from the metadata image.
 //!
 //! Not here: the verdict, which the client derives (`client/src/health.rs`).
 
+mod links;
 mod partitions;
 mod poll;
 mod report;
@@ -16,23 +17,26 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use self::poll::Polled;
 pub(crate) use self::report::{probe_disk, report};
 use crate::broker::Broker;
 use crate::broker::endpoints::ListenerView;
 use crate::controller::{self, Controller};
-use crate::protocol::proto::health::{Node, Snapshot, node::State};
-use crate::protocol::proto::peer::QuorumState;
+use crate::protocol::proto::health::{Node, Partition, Snapshot, node::State};
+use crate::protocol::proto::peer::quorum_state::Member;
 use crate::replication::peer::Peers;
 
 /// Surveys that one node runs at the same time; further requests wait.
 pub(crate) const SURVEYS_MAX: usize = 8;
 /// How long a peer may take to report, and the quorum to confirm its leader.
-const TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a follower may take to reach the commit index and still count as caught up.
-const CATCH_UP: Duration = Duration::from_millis(500);
+const TIMEOUT: Duration = Duration::from_secs(4);
+/// Clients wait for eight seconds.
+const SURVEY_MAX: Duration = Duration::from_secs(7);
+/// How long a follower may take to catch up, a leader to commit, and a connection to respond. It allows for round trips of a
+/// second, and is less than the two seconds for which earlier releases wait for a report.
+const CATCH_UP: Duration = Duration::from_millis(1500);
 /// The interval at which its progress is checked.
 const CATCH_UP_POLL: Duration = Duration::from_millis(50);
 /// The pause before the second round, which outlasts a leadership transfer.
@@ -77,11 +81,15 @@ impl Observer<'_> {
         };
         let begun = Instant::now();
         let snapshot = self.round(controller).await;
-        // Nodes report at different instants, so during a transfer neither may claim the partition.
+        // Nodes report at different instants, so during a transfer they disagree about the leader.
+        let is_unsettled =
+            |p: &Partition| p.leader.is_none() || p.stalled || !p.misrouting.is_empty();
         let mut partitions = snapshot.topics.iter().flat_map(|topic| &topic.partitions);
-        if begun.elapsed() < TIMEOUT / 2 && partitions.any(|partition| partition.leader.is_none()) {
+        if snapshot.controller.is_some() && partitions.any(is_unsettled) {
             sleep(TRANSFER).await;
-            return self.round(controller).await;
+            return timeout_at(begun + SURVEY_MAX, self.round(controller))
+                .await
+                .unwrap_or(snapshot);
         }
         snapshot
     }
@@ -91,9 +99,10 @@ impl Observer<'_> {
             .members(controller)
             .into_iter()
             .map(|id| async move { (id, poll::poll(self, controller, id).await) });
-        let (quorum, polled) = tokio::join!(confirm_quorum(controller), join_all(polls));
+        let (quorum, polled) =
+            tokio::join!(confirm_quorum(controller, self.peers), join_all(polls));
         let polled: BTreeMap<i32, Polled> = polled.into_iter().collect();
-        let (leader, voters_in_sync) = quorum.unzip();
+        let Confirmed { leader, voters_in_sync, observers_behind } = quorum.unwrap_or_default();
         let voters = controller.voters();
         let image = controller.image();
         let node = |(id, polled): (&i32, &Polled)| self.node(*id, image.brokers.get(id), polled);
@@ -103,7 +112,8 @@ impl Observer<'_> {
             topics: partitions::topics(&image, leader.is_some(), &polled),
             voters,
             controller: leader,
-            voters_in_sync: voters_in_sync.unwrap_or_default(),
+            voters_in_sync,
+            observers_behind,
             metadata_version: image.metadata_version,
             waiting_for: String::new(),
             error_code: 0,
@@ -134,29 +144,53 @@ impl Observer<'_> {
             version_max: polled.report.version_max,
             vitals: polled.report.vitals.clone(),
             refuses_leadership: polled.refuses_leadership,
+            rack: registered.map(|broker| broker.rack.clone()).unwrap_or_default(),
         }
     }
 }
 
-/// The controller and the voters that have its committed log, if a majority confirms it in time. The local image is then
-/// up to date.
-async fn confirm_quorum(controller: &Controller) -> Option<(i32, Vec<i32>)> {
-    let confirmed = async {
-        controller.linearize().await.ok()?;
-        controller.quorum().await
+/// The metadata group as its leader sees it.
+#[derive(Debug, Default)]
+struct Confirmed {
+    leader: Option<i32>,
+    voters_in_sync: Vec<i32>,
+    observers_behind: Vec<i32>,
+}
+
+/// `None` unless a majority confirms the controller in time. The local image is then up to date.
+async fn confirm_quorum(controller: &Controller, peers: &Peers) -> Option<Confirmed> {
+    let is_up = |id: i32| id == controller.broker() || peers.is_direct(id);
+    let confirmed = async { tokio::join!(controller.linearize(), controller.quorum()) };
+    let expired = async {
+        sleep(TIMEOUT / 2).await;
+        // Only slow links are worth the second half.
+        let voters = controller.voters();
+        if 2 * voters.iter().filter(|id| is_up(**id)).count() > voters.len() {
+            sleep(TIMEOUT / 2).await;
+        }
     };
-    let mut state = timeout(TIMEOUT, confirmed).await.ok()??;
-    let committed = state.committed;
-    let lags = |state: &QuorumState| state.members.iter().any(|m| m.voter && m.end < committed);
+    let mut state = tokio::select! {
+        biased;
+        (linearized, state) = confirmed => linearized.ok().and(state)?,
+        () = expired => return None,
+    };
+    // The end of the log instead of the commit index, so that a controller whose entries do not commit is noticed.
+    let end = state.members.iter().map(|member| member.end).max().unwrap_or_default();
     let catching_up = async {
-        while lags(&state) {
+        while state.members.iter().any(|member| member.end < end && is_up(member.broker)) {
             sleep(CATCH_UP_POLL).await;
             let Some(later) = controller.quorum().await else { return };
             state = later;
         }
     };
-    // A voter that is still behind after the timeout is left out below.
+    // Whoever still lags after the timeout is reported below.
     let _ = timeout(CATCH_UP, catching_up).await;
-    let in_sync = state.members.iter().filter(|member| member.voter && member.end >= committed);
-    Some((state.leader, in_sync.map(|member| member.broker).collect()))
+    let brokers = |wanted: &dyn Fn(&&Member) -> bool| {
+        state.members.iter().filter(wanted).map(|member| member.broker).collect()
+    };
+    Some(Confirmed {
+        leader: Some(state.leader),
+        voters_in_sync: brokers(&|member| member.voter && member.end >= end),
+        observers_behind: brokers(&|member| !member.voter && member.end < end),
+    })
 }

@@ -110,10 +110,7 @@ pub(crate) fn check_name(broker: &Broker, name: &str) -> Result<(), Refusal> {
         let text = format!("Topic '{name}' already exists.");
         return Err(Refusal::new(ResponseError::TopicAlreadyExists, text));
     }
-    let folded = name.replace('.', "_");
-    if name.contains(['.', '_'])
-        && let Some(other) = image.topics().find(|t| t.name.replace('.', "_") == folded)
-    {
+    if let Some(other) = image.colliding_topic(name) {
         let text = format!("Topic '{name}' collides with existing topic: {}", other.name);
         return Err(Refusal::new(ResponseError::InvalidTopicException, text));
     }

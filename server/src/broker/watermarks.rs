@@ -1,7 +1,7 @@
 //! The high watermarks of partitions anywhere in the cluster, from which consumer lag is computed.
 //!
 //! Invariants:
-//! - A lookup takes at most [`TIMEOUT`], and sends nothing to a node that is known to be down.
+//! - A lookup takes at most [`TIMEOUT`], and does not wait for a node that is known to be down.
 //! - Leaders read their memory only: there is no Raft round, and a quiesced partition stays quiesced.
 //! - The cache holds only the partitions of the last lookup.
 
@@ -14,11 +14,10 @@ use parking_lot::Mutex;
 
 use super::Broker;
 use crate::protocol::proto::peer::{HighWatermarks, ReadHighWatermarks};
-use crate::protocol::version;
-use crate::replication::peer::{Lane, Request, Response};
+use crate::replication::peer::{Request, Response};
 
 /// How long a leader may take to respond.
-const TIMEOUT: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_millis(1500);
 /// Partitions in one request.
 const PARTITIONS_MAX: usize = 16_384;
 /// In a response: the node does not lead the partition.
@@ -108,12 +107,8 @@ impl Broker {
     }
 
     async fn ask_peer(&self, node: i32, groups: &[u32]) -> Option<HighWatermarks> {
-        let is_alive = self.peers.states().borrow().get(&node).is_some_and(|state| state.alive);
-        if !is_alive || self.peers.version(node) < version::OPERATIONS {
-            return None;
-        }
         let request = Request::ReadHighWatermarks(ReadHighWatermarks { groups: groups.to_vec() });
-        let call = self.peers.call(node, Lane::Control, request, Vec::new(), TIMEOUT);
+        let call = self.peers.forward(node, request, TIMEOUT);
         // The call's own timeout is extended while large requests occupy the connection.
         match tokio::time::timeout(TIMEOUT, call).await {
             Ok(Ok(Response::HighWatermarks(response))) => Some(response),

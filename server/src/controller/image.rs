@@ -4,6 +4,9 @@
 //!
 //! Written only by applying commands (`machine.rs`); read by everybody, under a short read lock.
 
+mod index;
+mod visits;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -20,6 +23,7 @@ use crate::config::kafka::{
 use crate::protocol::proto::metadata as proto;
 use crate::protocol::version;
 use crate::replication::consensus::ReplicaId;
+use crate::resources::journal::Journal;
 use crate::resources::metrics::Traffic;
 use crate::resources::quotas::Table;
 use crate::security::acl::AclSet;
@@ -123,6 +127,7 @@ pub(crate) struct Data {
     pub(crate) cluster_id: String,
     /// The version that every broker supports; see `protocol/version.rs`.
     pub(crate) metadata_version: u32,
+    pub(super) outcomes: super::outcomes::Outcomes,
     pub(crate) next_group: u32,
     pub(crate) next_producer_id: i64,
     pub(crate) brokers: BTreeMap<i32, Broker>,
@@ -150,10 +155,20 @@ pub(crate) struct Data {
     pub(crate) users: Arc<Users>,
     /// Changes with topics, placements, configs, ACLs and users; not with leaders and liveness.
     pub(crate) layout: u64,
+    /// The holder's partitions that were created, deleted, moved or reconfigured.
+    pub(crate) replica_changes: Journal<PartitionId>,
+    /// The topics that were created or deleted, or whose partitions, replicas or configs changed.
+    pub(crate) topic_changes: Journal<Uuid>,
+    /// Changes when topics are deleted.
+    pub(crate) deletions: u64,
+    pub(crate) visits: visits::Visits,
+    index: index::Index,
+    /// The topic names that contain a dot, each after its form with underscores.
+    dotted: BTreeSet<(String, String)>,
     holder: i32,
     /// The configs of the node that holds the image.
     own_configs: BrokerConfigs,
-    pub(super) topics: BTreeMap<String, Arc<Topic>>,
+    topics: BTreeMap<String, Arc<Topic>>,
     names: HashMap<Uuid, String>,
     /// The place of each partition: its topic, and its number there.
     groups: HashMap<PartitionId, (Uuid, usize)>,
@@ -177,6 +192,22 @@ impl Data {
         }
     }
 
+    /// Replaces the image by that of a snapshot. Readers of its journals scan once.
+    pub(super) fn replace(&mut self, new: Self) {
+        let old = std::mem::replace(self, new);
+        self.layout = old.layout + 1;
+        let has_deletions = old.names.keys().any(|id| !self.names.contains_key(id));
+        self.deletions = old.deletions + u64::from(has_deletions);
+        (self.replica_changes, self.topic_changes) = (old.replica_changes, old.topic_changes);
+        self.replica_changes.invalidate();
+        self.topic_changes.invalidate();
+    }
+
+    /// Roughly the size of a checkpoint, without encoding one.
+    pub(super) fn checkpoint_bytes(&self) -> u64 {
+        (32 * self.groups.len() + 64 * self.topics.len() + self.acl_bytes) as u64
+    }
+
     /// The configs of this node, by the place where they were set.
     pub(crate) fn own_configs(&self) -> &BrokerConfigs {
         &self.own_configs
@@ -187,7 +218,7 @@ impl Data {
         self.broker_configs.get(&broker).cloned().unwrap_or_default()
     }
 
-    /// Replaces what is set on a broker or on every broker. Every topic's settings are worked out again.
+    /// Replaces what is set on a broker or on every broker. If that concerns this node, every topic's settings are resolved again.
     pub(super) fn set_broker_configs(
         &mut self,
         broker: Option<i32>,
@@ -201,6 +232,11 @@ impl Data {
         } else {
             self.broker_configs.insert(broker, configs);
         }
+        if broker.is_some_and(|id| id != self.holder) {
+            return;
+        }
+        self.visits.add(self.topics.len());
+        self.replica_changes.invalidate();
         self.own_configs.own = self.set_on(Some(self.holder));
         self.own_configs.every = self.set_on(None);
         for topic in self.topics.values_mut() {
@@ -236,11 +272,18 @@ impl Data {
 
     /// All topics, by name.
     pub(crate) fn topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
-        self.topics.values()
+        self.topics.values().inspect(|topic| self.visits.add(topic.partitions.len()))
     }
 
     pub(crate) fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
         self.topics.get(name)
+    }
+
+    /// A topic whose name equals `name` if dots are read as underscores.
+    pub(crate) fn colliding_topic(&self, name: &str) -> Option<&Arc<Topic>> {
+        let folded = name.replace('.', "_");
+        let next = self.dotted.range((folded.clone(), String::new())..).next();
+        self.topic(next.filter(|(key, _)| *key == folded).map_or(&folded, |(_, name)| name))
     }
 
     pub(crate) fn topic_by_id(&self, id: Uuid) -> Option<&Arc<Topic>> {
@@ -249,6 +292,7 @@ impl Data {
 
     /// The topic of a partition, and the partition's number there.
     pub(crate) fn partition(&self, group: PartitionId) -> Option<(&Arc<Topic>, usize)> {
+        self.visits.add(1);
         let (id, number) = *self.groups.get(&group)?;
         let topic = self.topic_by_id(id)?;
         (number < topic.partitions.len()).then_some((topic, number))
@@ -259,13 +303,6 @@ impl Data {
         self.partition(group).and_then(|(topic, number)| topic.partitions.get(number))
     }
 
-    /// The placement of a partition, to be changed.
-    pub(super) fn placement_mut(&mut self, group: PartitionId) -> Option<&mut TopicPartition> {
-        let (id, number) = *self.groups.get(&group)?;
-        let topic = self.topics.get_mut(self.names.get(&id)?)?;
-        Arc::make_mut(topic).partitions.get_mut(number)
-    }
-
     /// Whether a broker is known and not dead.
     pub(crate) fn lives(&self, broker: i32) -> bool {
         self.brokers.get(&broker).is_some_and(|broker| !broker.dead)
@@ -273,6 +310,7 @@ impl Data {
 
     /// Who leads a partition in which term, as reported; `None` before the first report.
     pub(crate) fn leader(&self, group: PartitionId) -> Option<(i32, Term)> {
+        self.visits.add(1);
         self.leaders.get(&group).copied()
     }
 
@@ -287,11 +325,6 @@ impl Data {
     /// The replicas of a partition that lack entries, as its leader has reported, in order.
     pub(crate) fn behind(&self, group: PartitionId) -> &[ReplicaId] {
         self.behind.get(&group).map_or(&[], Vec::as_slice)
-    }
-
-    /// The partitions that have replicas behind.
-    pub(crate) fn with_replicas_behind(&self) -> impl Iterator<Item = PartitionId> {
-        self.behind.keys().copied()
     }
 
     /// Takes note of what the leader of a term says about who is behind, unless a later one leads. Only who may be a member
@@ -369,11 +402,17 @@ impl Data {
         self.topics().flat_map(|topic| topic.partitions.iter())
     }
 
-    /// Adds or replaces a topic; its settings are worked out here.
+    /// Adds a topic, or replaces it by one with at least its partitions; its settings are worked out here.
     pub(super) fn insert(&mut self, mut topic: Topic) {
         topic.resolve(&self.own_configs);
         self.names.insert(topic.id, topic.name.clone());
+        self.topic_changes.push(topic.id);
+        if topic.name.contains('.') {
+            self.dotted.insert((topic.name.replace('.', "_"), topic.name.clone()));
+        }
+        let old = self.topics.remove(&topic.name);
         for (number, partition) in topic.partitions.iter().enumerate() {
+            self.reindex(old.as_ref().and_then(|old| old.partitions.get(number)), Some(partition));
             self.groups.insert(partition.group, (topic.id, number));
         }
         self.topics.insert(topic.name.clone(), Arc::new(topic));
@@ -385,7 +424,11 @@ impl Data {
             return false;
         };
         self.last_term = self.last_term.max(last_term);
+        self.topic_changes.push(id);
+        self.deletions += 1;
+        self.dotted.remove(&(topic.name.replace('.', "_"), topic.name.clone()));
         for partition in &topic.partitions {
+            self.reindex(Some(partition), None);
             self.groups.remove(&partition.group);
             let reported = self.leaders.remove(&partition.group).map_or(0, |(_, term)| term.0);
             self.last_term = self.last_term.max(Term(reported.saturating_add(1)));

@@ -1,13 +1,14 @@
 //! Group 0's state machine: commands in, image out. Deterministic, no clock, no I/O.
 //!
-//! A command that is given twice, because its answer was lost, changes nothing the second time and is answered with
-//! success or with an error that says so (`controller.rs` knows which).
+//! A retried command is applied once (`outcomes.rs`).
 //!
 //! Not here: brokers (`machine/brokers.rs`), client quotas (`machine/quotas.rs`), moving partitions (`machine/moves.rs`), stored state
 //! (`machine/checkpoint.rs`), ACLs (`acls.rs`), users (`users.rs`).
 
 mod brokers;
 mod checkpoint;
+#[cfg(test)]
+mod deltas;
 mod moves;
 pub(super) mod quotas;
 #[cfg(test)]
@@ -21,7 +22,7 @@ use prost::Message;
 use uuid::Uuid;
 
 use super::image::{Data, Holder, SharedImage, Topic, TopicPartition};
-use super::{acls, users};
+use super::{acls, outcomes, users};
 use crate::config::kafka::{ExtraSettings, TopicSettings};
 use crate::protocol::proto::metadata::{self as proto, command::Command, outcome};
 use crate::replication::consensus::{Committed, StateMachine};
@@ -43,9 +44,12 @@ impl StateMachine for MetadataMachine {
     type Log = PartitionLog;
 
     fn apply(&mut self, entry: &Committed) -> Bytes {
-        let command = proto::Command::decode(entry.payload.clone()).ok().and_then(|c| c.command);
+        let proto::Command { command, request } =
+            proto::Command::decode(entry.payload.clone()).unwrap_or_default();
         let outcome = match command {
-            Some(command) => self.image.update(|data| apply(data, command)),
+            Some(command) => {
+                self.image.update(|data| outcomes::once(data, request, |data| apply(data, command)))
+            }
             None => refuse(outcome::Error::Stale),
         };
         outcome.encode_to_vec().into()
@@ -55,12 +59,13 @@ impl StateMachine for MetadataMachine {
         checkpoint::encode(&self.image.read()).into()
     }
 
+    fn checkpoint_bytes(&self) -> u64 {
+        self.image.read().checkpoint_bytes()
+    }
+
     fn restore(&mut self, checkpoint: &[u8], _next_offset: Offset) -> Result<(), String> {
-        let mut data = checkpoint::decode(checkpoint, &self.holder)?;
-        self.image.update(|image| {
-            data.layout = image.layout + 1;
-            *image = data;
-        });
+        let data = checkpoint::decode(checkpoint, &self.holder)?;
+        self.image.update(|image| image.replace(data));
         Ok(())
     }
 }

@@ -3,12 +3,14 @@
 //!
 //! Votes are added only while everybody concerned lives and the new voters have the group's log, so that no change makes
 //! the cluster depend on a node that may not come. Deaths take no votes away, since the dead may come back; a removal does.
-//! A voter that stays dead leaves its vote to a broker that lives, one at a time.
+//! A voter that stays dead leaves its vote to a broker that lives, one at a time. Voters are spread over racks (`racks.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use jangbu_engine::Index;
 
+use super::racks::Racks;
 use super::{Broker, Controller};
 use crate::config::voter_count;
 use crate::controller::replica_id;
@@ -17,6 +19,7 @@ use crate::replication::peer::PeerState;
 
 /// Entries of the metadata group that a new voter may still lack.
 const LAG_MAX: u64 = 1000;
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One step towards the members there should be.
 #[derive(Debug, PartialEq, Eq)]
@@ -68,14 +71,36 @@ impl Controller {
         };
         match step {
             Some(Step::AddLearner(replica)) => self.group.add_learner(replica).await,
-            Some(Step::ChangeVoters(voters)) => {
-                let brokers: Vec<i32> = voters.iter().map(|voter| voter.broker()).collect();
-                tracing::info!(?brokers, "changing the metadata quorum voters");
-                self.group.change_members(&voters).await
-            }
+            Some(Step::ChangeVoters(voters)) => self.change_voters(&members.voters, &voters).await,
             Some(Step::RemoveLearner(replica)) => self.group.remove_learner(replica).await,
             None => Ok(()),
         }
+    }
+
+    async fn change_voters(
+        &self,
+        old: &[ReplicaId],
+        new: &[ReplicaId],
+    ) -> Result<(), consensus::Error> {
+        let brokers: Vec<i32> = new.iter().map(|voter| voter.broker()).collect();
+        if !brokers.contains(&self.broker) {
+            // A successor can make the change without a time in which nobody leads.
+            let stays = |id| brokers.contains(&id) && self.peers.is_direct(id);
+            self.hand_over(stays, HAND_OVER_TIMEOUT).await;
+            if !self.leads() {
+                return Ok(());
+            }
+        }
+        tracing::info!(?brokers, "changing the metadata quorum voters");
+        self.group.change_members(new).await?;
+        // A former voter has left the group, and needs the log as an observer.
+        for former in old {
+            let id = former.broker();
+            if !brokers.contains(&id) && self.image().brokers.contains_key(&id) {
+                self.group.add_learner(*former).await?;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -89,8 +114,11 @@ fn step(members: &Members, seen: &Seen<'_>) -> Option<Step> {
     let removed = |replica: &&ReplicaId| {
         seen.removed.contains(&replica.broker()) || is_replaced(**replica, all())
     };
-    let voters = voters(members, seen);
-    if !voters.is_empty() && (voters != members.voters || members.joint) {
+    let mut voters = voters(members, seen);
+    voters.sort_by_key(|voter| voter.broker());
+    let is_same = voters.len() == members.voters.len()
+        && voters.iter().all(|voter| members.voters.contains(voter));
+    if !voters.is_empty() && (!is_same || members.joint) {
         return Some(Step::ChangeVoters(voters));
     }
     members.learners.iter().find(removed).copied().map(Step::RemoveLearner)
@@ -103,38 +131,66 @@ fn is_replaced<'a>(replica: ReplicaId, mut members: impl Iterator<Item = &'a Rep
 
 /// Who is to vote next.
 fn voters(members: &Members, seen: &Seen<'_>) -> Vec<ReplicaId> {
-    let mut able = able(members, seen).into_iter();
+    let (able, racks) = (able(members, seen), Racks::of(seen.brokers.iter().copied()));
     let stays = |voter: &&ReplicaId| {
         !seen.removed.contains(&voter.broker()) && !is_replaced(**voter, members.voters.iter())
     };
     let mut voters: Vec<ReplicaId> = members.voters.iter().filter(stays).copied().collect();
+    voters.sort_by_key(|voter| (seen.rank(*voter), seen.drains(*voter), voter.broker()));
+    // Adds the best of `from` until there are `wanted`.
+    let fill = |voters: &mut Vec<ReplicaId>, from: &[ReplicaId], wanted: usize| {
+        while voters.len() < wanted {
+            let free = from.iter().copied().filter(|one| !voters.contains(one));
+            let cost = |one: &ReplicaId| {
+                (seen.rank(*one), seen.drains(*one), racks.crowding(*one, voters))
+            };
+            let Some(best) = free.min_by_key(cost) else { return };
+            voters.push(best);
+        }
+    };
     // A change that was broken off leaves the voters of both sides.
     if voters.len() < members.voters.len() || members.joint {
-        let wanted = voter_count(seen.brokers.len());
-        voters.sort_by_key(|voter| {
-            let id = voter.broker();
-            (id != seen.own, seen.lost.contains(&id), !seen.alive.contains(&id), id)
-        });
-        voters.truncate(wanted.max(1));
-        voters.extend(able.take(wanted.saturating_sub(voters.len())));
-        return voters;
+        let (wanted, mut next) = (voter_count(seen.brokers.len()), Vec::new());
+        fill(&mut next, &voters, wanted.max(1));
+        fill(&mut next, &able, wanted);
+        return next;
     }
-    let alive = seen.brokers.iter().filter(|broker| seen.alive.contains(&broker.id)).count();
-    let (wanted, able_count) = (voter_count(alive), able.len());
-    let all_live = voters.iter().all(|voter| seen.alive.contains(&voter.broker()));
-    if all_live && voters.len() < wanted && voters.len() + able_count >= wanted {
-        let more = wanted - voters.len();
-        voters.extend(able.take(more));
-        return voters;
-    }
+    let lives = |voter: &ReplicaId| seen.alive.contains(&voter.broker());
+    let wanted =
+        voter_count(seen.brokers.iter().filter(|one| seen.alive.contains(&one.id)).count());
     let gone = voters.iter().position(|voter| seen.lost.contains(&voter.broker()));
-    if let (Some(gone), Some(next)) = (gone, able.next()) {
-        voters[gone] = next;
+    if let Some(gone) = gone.filter(|_| !able.is_empty()) {
+        voters.remove(gone);
+        fill(&mut voters, &able, members.voters.len());
+        return voters;
     }
-    voters
+    let mut next = voters.clone();
+    if voters.iter().all(lives) && voters.len() + able.len() >= wanted {
+        fill(&mut next, &able, wanted);
+    }
+    // The rack of a broker is unknown until it registers.
+    if voters.iter().all(|voter| seen.brokers.iter().any(|one| one.id == voter.broker())) {
+        let spare: Vec<_> = able.iter().copied().filter(|one| !seen.drains(*one)).collect();
+        racks.spread(&mut next, &spare);
+        next = racks.reduced(&next).unwrap_or(next);
+    }
+    let is_level = |id: i32| id == seen.own || seen.level.contains(&id);
+    if next.iter().all(|voter| lives(voter) && is_level(voter.broker())) { next } else { voters }
 }
 
-/// Learners that could vote, those first that are not about to be emptied.
+impl Seen<'_> {
+    /// Lower for a replica that should rather vote.
+    fn rank(&self, replica: ReplicaId) -> (bool, bool, bool) {
+        let id = replica.broker();
+        (id != self.own, self.lost.contains(&id), !self.alive.contains(&id))
+    }
+
+    fn drains(&self, replica: ReplicaId) -> bool {
+        self.brokers.iter().any(|broker| broker.id == replica.broker() && broker.draining)
+    }
+}
+
+/// Learners that could vote.
 fn able(members: &Members, seen: &Seen<'_>) -> Vec<ReplicaId> {
     let fits = |replica: &&ReplicaId| {
         let id = replica.broker();
@@ -149,10 +205,7 @@ fn able(members: &Members, seen: &Seen<'_>) -> Vec<ReplicaId> {
             && seen.level.contains(&id)
             && !seen.removed.contains(&id)
     };
-    let mut able: Vec<ReplicaId> = members.learners.iter().filter(fits).copied().collect();
-    let draining = |id: i32| seen.brokers.iter().any(|broker| broker.id == id && broker.draining);
-    able.sort_by_key(|replica| draining(replica.broker()));
-    able
+    members.learners.iter().filter(fits).copied().collect()
 }
 
 #[cfg(test)]
@@ -170,6 +223,8 @@ mod tests {
         removed: &'a [i32],
         dead: &'a [i32],
         lost: &'a [i32],
+        /// One letter for each broker from 1 on; a space for no rack.
+        racks: &'a str,
     }
 
     fn next(voters: &[i32], learners: &[i32], of: &Brokers<'_>) -> Option<Step> {
@@ -182,7 +237,12 @@ mod tests {
     }
 
     fn step_for(members: &Members, of: &Brokers<'_>) -> Option<Step> {
-        let broker = |id: &i32| Broker { id: *id, draining: *id == 8, ..Broker::default() };
+        let rack = |id: i32| {
+            let letter = (1..).zip(of.racks.chars()).find(|(at, rack)| *at == id && *rack != ' ');
+            letter.map(|(_, rack)| rack.to_string()).unwrap_or_default()
+        };
+        let broker =
+            |id: &i32| Broker { id: *id, rack: rack(*id), draining: *id == 8, ..Broker::default() };
         let brokers: Vec<_> = of.registered.iter().map(broker).collect();
         let brokers: Vec<_> = brokers.iter().collect();
         let set = |ids: &[i32]| ids.iter().copied().collect::<BTreeSet<_>>();
@@ -287,5 +347,55 @@ mod tests {
         let gone = Some(Step::RemoveLearner(replica_id(4)));
         let of = Brokers { registered: &[1, 2, 3, 5], removed: &[4], ..Brokers::default() };
         assert_eq!(next(&[1, 2, 3], &[4, 5], &of), gone);
+    }
+
+    /// The voters after one step, which must be the last.
+    fn settled(racks: &str, voters: &[i32], dead: &[i32], lost: &[i32]) -> Vec<i32> {
+        let registered: Vec<i32> = (1..).take(racks.len()).collect();
+        let of = Brokers { racks, dead, lost, ..all(&registered) };
+        let step = |voters: &[i32]| {
+            let others = registered.iter().copied().filter(|id| !voters.contains(id));
+            next(voters, &others.collect::<Vec<_>>(), &of)
+        };
+        let Some(Step::ChangeVoters(changed)) = step(voters) else { return voters.to_vec() };
+        let changed: Vec<i32> = changed.into_iter().map(ReplicaId::broker).collect();
+        assert_eq!(step(&changed), None, "{racks:?} from {voters:?}");
+        changed
+    }
+
+    #[test]
+    fn voters_spread_over_racks_among_the_brokers_that_are_up() {
+        assert_eq!(settled("aabc", &[1, 2, 3], &[], &[]), [1, 3, 4]);
+        assert_eq!(settled("  bc", &[1, 2, 3], &[], &[]), [1, 3, 4]);
+        assert_eq!(settled("aaabc", &[1, 2, 3, 4, 5], &[], &[]), [1, 4, 5]);
+        assert_eq!(settled("aaa  ", &[1, 2, 3, 4, 5], &[], &[]), [1, 2, 3, 4, 5]);
+        assert_eq!(settled("aaabcc", &[1, 4, 5], &[], &[]), [1, 2, 4, 5, 6]);
+        assert_eq!(settled("aabc", &[1, 2, 3], &[4], &[]), [1, 2, 3]);
+        assert_eq!(settled("aaabc", &[1, 2, 3, 4, 5], &[5], &[]), [1, 2, 3, 4, 5]);
+        assert_eq!(settled("aabc", &[1, 3, 4], &[4], &[]), [1, 3, 4]);
+        assert_eq!(settled("aabbcac", &[1, 2, 3, 4, 5], &[5], &[5]), [1, 2, 3, 4, 7]);
+    }
+
+    #[test]
+    fn every_layout_settles_in_one_step_and_with_three_racks_none_holds_a_majority() {
+        for (count, code) in
+            (3..=6).flat_map(|n| (0..1_usize << (2 * n)).map(move |code| (n, code)))
+        {
+            let racks: String =
+                (0..count).map(|at| ['a', 'b', 'c', ' '][(code >> (2 * at)) & 3]).collect();
+            for initial in [1, 3, voter_count(count)] {
+                let voters = settled(&racks, &[1, 2, 3, 4, 5][..initial], &[], &[]);
+                assert!(voters.contains(&1) && [3, 5].contains(&voters.len()), "{racks:?}");
+                let held = |rack| {
+                    (1..)
+                        .zip(racks.chars())
+                        .filter(|(id, of)| *of == rack && voters.contains(id))
+                        .count()
+                };
+                if "abc".chars().all(|rack| racks.contains(rack)) {
+                    assert!("abc".chars().all(|rack| 2 * held(rack) < voters.len()), "{racks:?}");
+                }
+            }
+        }
     }
 }

@@ -83,7 +83,9 @@ impl TopicPartition {
 
     /// Whether the replicas are those that the partition was created with.
     pub(crate) fn is_new(&self) -> bool {
-        self.reassignment == 0 && self.epochs.iter().all(|epoch| *epoch == 0)
+        // A first reassignment changes them only when it completes.
+        self.reassignment == u32::from(self.is_moving())
+            && self.epochs.iter().all(|epoch| *epoch == 0)
     }
 
     /// Whether the replicas are moving.

@@ -7,7 +7,7 @@
 //!
 //! Not here: whether there are enough brokers (`broker/topics.rs`), moving replicas (`health/moves.rs`).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::image::Data;
 
@@ -28,25 +28,18 @@ pub(crate) struct Candidate {
 
 /// The brokers of the cluster with what they hold.
 pub(crate) fn candidates(data: &Data) -> Vec<Candidate> {
-    let candidate = |broker: &super::Broker| Candidate {
-        id: broker.id,
-        rack: broker.rack.clone(),
-        usable: !broker.dead && !broker.draining,
-        draining: broker.draining,
-        ..Candidate::default()
-    };
-    let mut by_id: BTreeMap<i32, Candidate> =
-        data.brokers.values().map(|broker| (broker.id, candidate(broker))).collect();
-    for partition in data.topics().flat_map(|topic| &topic.partitions) {
-        let brokers =
-            if partition.target.is_empty() { &partition.brokers } else { &partition.target };
-        for (position, broker) in brokers.iter().enumerate() {
-            let Some(candidate) = by_id.get_mut(broker) else { continue };
-            candidate.replicas += 1;
-            candidate.leaders += usize::from(position == 0);
+    let candidate = |broker: &super::Broker| {
+        let (replicas, leaders) = data.load(broker.id);
+        Candidate {
+            id: broker.id,
+            rack: broker.rack.clone(),
+            usable: !broker.dead && !broker.draining,
+            draining: broker.draining,
+            leaders,
+            replicas,
         }
-    }
-    by_id.into_values().collect()
+    };
+    data.brokers.values().map(candidate).collect()
 }
 
 /// Replicas for `count` more partitions of a topic that has `existing` ones. There are as many replicas each as
@@ -68,6 +61,26 @@ pub(crate) fn replace(
     replicas: &[i32],
     lost: impl Fn(i32) -> bool,
 ) -> Option<Vec<i32>> {
+    let replaced = replacement(candidates, replicas, lost, |_| ())?;
+    count_added(candidates, replicas, &replaced);
+    Some(replaced)
+}
+
+/// Counts the replicas that a move from `replicas` to `target` adds.
+pub(super) fn count_added(candidates: &mut [Candidate], replicas: &[i32], target: &[i32]) {
+    for candidate in candidates {
+        candidate.replicas +=
+            usize::from(target.contains(&candidate.id) && !replicas.contains(&candidate.id));
+    }
+}
+
+/// What [`replace`] would choose. A low `rank` counts for less than a free rack, and for more than a low load.
+pub(super) fn replacement<R: Ord>(
+    candidates: &[Candidate],
+    replicas: &[i32],
+    lost: impl Fn(i32) -> bool,
+    rank: impl Fn(i32) -> R,
+) -> Option<Vec<i32>> {
     let mut replaced = replicas.to_vec();
     for place in 0..replaced.len() {
         if !lost(replaced[place]) {
@@ -82,11 +95,15 @@ pub(crate) fn replace(
         };
         let best = (0..candidates.len()).filter(free).min_by_key(|at| {
             let candidate = &candidates[*at];
-            (racks.contains(candidate.rack.as_str()), candidate.replicas, candidate.id)
+            (
+                racks.contains(candidate.rack.as_str()),
+                rank(candidate.id),
+                candidate.replicas,
+                candidate.id,
+            )
         });
         if let Some(best) = best {
             replaced[place] = candidates[best].id;
-            candidates[best].replicas += 1;
         }
     }
     (replaced != replicas).then_some(replaced)

@@ -16,7 +16,7 @@ use jangbu_engine::{Index, PartitionLog};
 
 use super::machine::MetadataMachine;
 use super::{Controller, Holder, SharedImage};
-use crate::replication::consensus::{Clock, Group, Members, Network, ReplicaId};
+use crate::replication::consensus::{Group, Members, Network, ReplicaId};
 
 /// A voter that has responded within this time is expected to acknowledge a membership change.
 const RECENT: Duration = Duration::from_secs(2);
@@ -86,7 +86,7 @@ impl Controller {
     ) -> Result<(), String> {
         let start = |image| {
             let machine = MetadataMachine::new(image, holder.clone());
-            Group::start(replica, log.clone(), machine, network, Clock::Own)
+            Group::start(replica, log.clone(), machine, network)
         };
         // It replays the log into an image of its own, and hands that over as its checkpoint.
         let catching_up = start(Arc::new(SharedImage::new(holder))).await?;

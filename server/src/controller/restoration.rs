@@ -14,7 +14,7 @@ const RESTORING_MAX: usize = 8;
 /// The reassignments to start now, for the partitions with the fewest replicas first. Brokers in `spared` get nothing.
 pub(crate) fn plan(data: &Data, spared: &BTreeSet<i32>) -> Vec<Heal> {
     let live = |brokers: &[i32]| brokers.iter().all(|id| data.lives(*id));
-    let short = data.placements().filter(|placed| placed.restore_to > placed.brokers.len());
+    let short = data.restoring();
     let (moving, mut waiting): (Vec<&TopicPartition>, Vec<_>) =
         short.partition(|placed| placed.is_moving());
     // Healing deals with dead and damaged replicas first.

@@ -1,15 +1,10 @@
 //! The way of a command: proposed here when this node leads the metadata group, else sent to the one that does.
 //!
-//! A command whose answer is lost is given again, so it may be applied twice. Each command bears that:
+//! A command whose response is lost is retried under the same request id, and takes effect once (`outcomes.rs`). Below
+//! metadata version 8 it is applied again, which is harmless unless another command has undone it in between.
 //!
-//! | Command | Given twice |
-//! |---|---|
-//! | InitCluster, RegisterBroker, RemoveBroker, SetLiveness, AlterQuotas, SetMetadataVersion, ReportLeaders, ReportInSync, ReportDamaged, CreateAcls, DeleteAcls, AlterCredentials | changes nothing more |
-//! | CreateTopic, SetTopicConfigs, SetBrokerConfigs, SetGroupConfigs, SetSubscription, Reassign, FinishReassignment, BootstrapUser | is recognized by what it has done |
-//! | DeleteTopic, CreatePartitions | is refused; whoever gave it looks whether that is why (`controller.rs`) |
-//! | AllocateProducerIds | skips ids |
-//!
-//! Whoever gets an answer has applied the command too, so that it reads what it wrote.
+//! A node that gets a response has applied the command too, so that it reads what it wrote, unless the controller cannot
+//! send it the log.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -18,16 +13,20 @@ use bytes::Bytes;
 use jangbu_engine::{EntryKind, Index};
 use prost::Message;
 use tokio::time::Instant;
+use uuid::Uuid;
 
 use super::{Command, Controller, Error, outcome, proto};
 use crate::protocol::proto::peer::{Forward, Forwarded};
+use crate::protocol::version;
 use crate::replication::consensus;
-use crate::replication::peer::{self, Lane, Request, Response};
+use crate::replication::peer::{self, ForwardError, Request, Response};
 
 /// How long a command may take, elections included.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// How long the leader may take to answer.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
+/// How long a node without a direct link to the controller waits for entries, from a successor or by a detour.
+const CUT_OFF_WAIT: Duration = Duration::from_secs(3);
 /// Between attempts, doubling from the first to the second.
 const PAUSE: std::ops::Range<Duration> = Duration::from_millis(10)..Duration::from_millis(200);
 
@@ -37,6 +36,8 @@ enum Missed {
     NotDone,
     /// The command may be carried out, or may have been.
     Unknown,
+    /// This node lacks entries, and the controller cannot send them.
+    CutOff,
     /// This node is stopping.
     Stopped,
 }
@@ -44,7 +45,8 @@ enum Missed {
 /// What a command was answered.
 pub(super) struct Answer {
     pub(super) outcome: Result<proto::Outcome, Error>,
-    /// An earlier attempt may have been carried out, so that this one was refused for what that one did.
+    /// An earlier attempt may have been carried out, so that this one was refused for what that one did. Never set
+    /// for a command with a request id.
     pub(super) given_twice: bool,
 }
 
@@ -56,21 +58,57 @@ impl Controller {
 
     /// The same for commands that are refused when they are given twice.
     pub(super) async fn submit_once(&self, command: Command) -> Answer {
-        let payload: Bytes = proto::Command { command: Some(command) }.encode_to_vec().into();
-        if payload.len() > peer::PAYLOAD_BYTES_MAX {
-            return Answer { outcome: Err(Error::TooLarge), given_twice: false };
+        let deadline = self.deadline();
+        let mut command = proto::Command { command: Some(command), request: None };
+        loop {
+            command.request = self.request_id();
+            let payload: Bytes = command.encode_to_vec().into();
+            if payload.len() > peer::PAYLOAD_BYTES_MAX {
+                return Answer { outcome: Err(Error::TooLarge), given_twice: false };
+            }
+            let (reply, in_doubt) = self.carry_out(&payload, deadline).await;
+            let outcome = reply.map(|reply| proto::Outcome::decode(reply).unwrap_or_default());
+            if let Ok(outcome) = &outcome {
+                self.position.fetch_max(outcome.position, Ordering::Relaxed);
+                // The only copy was refused, so the command can start over as a new request.
+                if outcome.error() == outcome::Error::Expired
+                    && !in_doubt
+                    && Instant::now() < deadline
+                {
+                    continue;
+                }
+            }
+            if outcome == Err(consensus::Error::NotLeader) && in_doubt && command.request.is_some()
+            {
+                // Clients take NOT_CONTROLLER to mean that nothing happened, and send the change again.
+                return Answer {
+                    outcome: Err(consensus::Error::Timeout.into()),
+                    given_twice: false,
+                };
+            }
+            let given_twice = in_doubt && command.request.is_none();
+            return Answer { outcome: outcome.map_err(Error::from).and_then(judge), given_twice };
         }
-        let (answer, given_twice) = self.carry_out(&payload).await;
-        let outcome = answer.map_err(Error::from).and_then(judge);
-        Answer { outcome, given_twice }
+    }
+
+    fn request_id(&self) -> Option<proto::RequestId> {
+        let (high, low) = Uuid::new_v4().as_u64_pair();
+        let image = self.image();
+        let position = image.outcomes.position().max(self.position.load(Ordering::Relaxed));
+        let request = proto::RequestId { id: high ^ low, position };
+        (image.metadata_version >= version::REQUEST_IDS).then_some(request)
+    }
+
+    fn deadline(&self) -> Instant {
+        Instant::now() + PATIENCE + 2 * self.disk_allowance()
     }
 
     /// Waits until this node has applied whatever any node was told to be done before the call.
     ///
     /// # Errors
-    /// [`consensus::Error`], after about ten seconds without a leader.
+    /// [`consensus::Error`], after about ten seconds without a leader, or sooner if this node is cut off from it.
     pub(crate) async fn linearize(&self) -> Result<(), consensus::Error> {
-        self.carry_out(&Bytes::new()).await.0.map(|_| ())
+        self.carry_out(&Bytes::new(), self.deadline()).await.0.map(|_| ())
     }
 
     /// Extra time for a commit on slow disks. A node whose own disk hangs is not needed for one.
@@ -79,13 +117,17 @@ impl Controller {
     }
 
     /// Tries until there is an answer. An empty command only waits for what was done before.
-    async fn carry_out(&self, command: &Bytes) -> (Result<Bytes, consensus::Error>, bool) {
-        let deadline = Instant::now() + PATIENCE + 2 * self.disk_allowance();
+    async fn carry_out(
+        &self,
+        command: &Bytes,
+        deadline: Instant,
+    ) -> (Result<Bytes, consensus::Error>, bool) {
         let (mut pause, mut given_twice) = (PAUSE.start, false);
         loop {
-            match self.attempt(command, deadline).await {
+            match self.attempt(command, pause == PAUSE.start, deadline).await {
                 Ok(reply) => return (Ok(reply), given_twice),
                 Err(Missed::Stopped) => return (Err(consensus::Error::Stopped), given_twice),
+                Err(Missed::CutOff) => return (Err(consensus::Error::NotLeader), given_twice),
                 Err(Missed::NotDone) => {}
                 Err(Missed::Unknown) => given_twice = true,
             }
@@ -97,7 +139,12 @@ impl Controller {
         }
     }
 
-    async fn attempt(&self, command: &Bytes, deadline: Instant) -> Result<Bytes, Missed> {
+    async fn attempt(
+        &self,
+        command: &Bytes,
+        is_first: bool,
+        deadline: Instant,
+    ) -> Result<Bytes, Missed> {
         if self.stopping.load(Ordering::Acquire) {
             return Err(Missed::Stopped);
         }
@@ -105,32 +152,48 @@ impl Controller {
             let here = tokio::time::timeout_at(deadline, self.carry_out_here(command.clone()));
             return here.await.unwrap_or(Err(Missed::Unknown));
         }
-        let leader = self.leader().filter(|leader| *leader != self.broker);
-        let Some(leader) = leader else { return Err(Missed::NotDone) };
+        let leader = self.find_leader(is_first).await.ok_or(Missed::NotDone)?;
         let timeout = deadline
             .saturating_duration_since(Instant::now())
             .min(ANSWER_MAX + self.disk_allowance());
         let request = Request::Forward(Forward { command: command.clone() });
-        match self.peers.call(leader, Lane::Control, request, Vec::new(), timeout).await {
+        match self.peers.forward(leader, request, timeout).await {
             Ok(Response::Forwarded(answer)) if answer.not_leader => Err(Missed::NotDone),
             Ok(Response::Forwarded(answer)) => {
-                // Should it take longer, the command is carried out all the same.
-                let applied = self.group.wait_for_applied(Index(answer.index));
-                let applied = tokio::time::timeout_at(deadline, applied).await;
-                // A replica that is being rebuilt must not take its partial image for the current one.
-                if command.is_empty() && !matches!(applied, Ok(Ok(()))) {
-                    return Err(Missed::NotDone);
+                match self.catch_up_with(leader, &answer, deadline).await {
+                    Err(missed) if command.is_empty() => Err(missed),
+                    // A command has taken effect even if this node lags.
+                    _ => Ok(answer.outcome),
                 }
-                Ok(answer.outcome)
             }
             Ok(_) => Err(Missed::Unknown),
-            Err(peer::Error::Unreachable { .. } | peer::Error::Timeout { .. }) => {
+            Err(ForwardError::NoRoute) => Err(Missed::NotDone),
+            Err(error) => {
+                tracing::debug!(leader, %error, "a forwarded command failed");
                 Err(Missed::Unknown)
             }
-            Err(peer::Error::Refused { reason, .. }) => {
-                tracing::debug!(leader, reason, "the controller rejected a forwarded command");
-                Err(Missed::Unknown)
-            }
+        }
+    }
+
+    /// Waits until this node has applied what `leader` had when it responded.
+    async fn catch_up_with(
+        &self,
+        leader: i32,
+        answer: &Forwarded,
+        deadline: Instant,
+    ) -> Result<(), Missed> {
+        let applied = self.group.wait_for_applied(Index(answer.index));
+        let mut states = self.peers.states();
+        let cut_off = async {
+            let _ = states.wait_for(|all| all.get(&leader).is_none_or(|state| !state.alive)).await;
+            tokio::time::sleep(CUT_OFF_WAIT + self.disk_allowance()).await;
+        };
+        tokio::select! {
+            biased;
+            // It fails on a replica that is being rebuilt, whose partial image is not the current one.
+            applied = applied => applied.map_err(|_| Missed::NotDone),
+            () = cut_off => Err(Missed::CutOff),
+            () = tokio::time::sleep_until(deadline) => Err(Missed::NotDone),
         }
     }
 
@@ -143,7 +206,11 @@ impl Controller {
         if command.is_empty() {
             return self.group.linearize().await.map(|()| Bytes::new()).map_err(missed);
         }
-        let proposed = self.group.propose(EntryKind::Command, command).await.map_err(missed)?;
+        let proposed =
+            self.group.propose(EntryKind::Command, command).await.map_err(|error| match error {
+                consensus::Error::NotLeader => Missed::NotDone,
+                error => missed(error),
+            })?;
         proposed.await.map(|applied| applied.reply).map_err(missed)
     }
 
@@ -167,7 +234,7 @@ impl Controller {
                 Ok(Forwarded { not_leader: false, outcome, index })
             }
             Ok(Err(Missed::NotDone)) => Ok(Forwarded { not_leader: true, ..Forwarded::default() }),
-            Ok(Err(Missed::Unknown | Missed::Stopped)) | Err(_) => {
+            Ok(Err(Missed::Unknown | Missed::CutOff | Missed::Stopped)) | Err(_) => {
                 Err("the outcome of the command is unknown".to_owned())
             }
         }
@@ -175,8 +242,7 @@ impl Controller {
 }
 
 /// What a command's answer means.
-fn judge(reply: Bytes) -> Result<proto::Outcome, Error> {
-    let outcome = proto::Outcome::decode(reply).unwrap_or_default();
+fn judge(outcome: proto::Outcome) -> Result<proto::Outcome, Error> {
     match outcome.error() {
         outcome::Error::None => Ok(outcome),
         outcome::Error::TopicExists => Err(Error::TopicExists),
@@ -187,6 +253,7 @@ fn judge(reply: Bytes) -> Result<proto::Outcome, Error> {
         outcome::Error::InUse => Err(Error::InUse),
         outcome::Error::OtherDirectory => Err(Error::OtherDirectory),
         outcome::Error::NotReassigning => Err(Error::NotReassigning),
+        outcome::Error::Expired => Err(consensus::Error::Timeout.into()),
         outcome::Error::TooManyAcls => Err(Error::TooManyAcls),
         outcome::Error::TooManyUsers => Err(Error::TooManyUsers),
     }

@@ -116,10 +116,10 @@ mod tests {
         let first = plan(&data, "t", 3, &BTreeSet::new(), 8);
         assert_eq!(first.len(), 8);
         for heal in &first {
-            data.placement_mut(heal.group).unwrap().move_to(heal.target.clone());
+            data.change_placement(heal.group, |placed| placed.move_to(heal.target.clone()));
         }
         assert!(targets(&data, 3).is_empty());
-        data.placement_mut(first[0].group).unwrap().arrive();
+        data.change_placement(first[0].group, TopicPartition::arrive);
         assert_eq!(targets(&data, 3).len(), 1);
     }
 }

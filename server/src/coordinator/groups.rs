@@ -15,7 +15,7 @@
 //! - The files of the machine do no I/O and read no clock.
 
 mod admin;
-mod catalogs;
+pub(crate) mod catalogs;
 mod commit;
 pub(crate) mod consumer;
 mod coordinator;

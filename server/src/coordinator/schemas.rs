@@ -40,6 +40,7 @@ pub(crate) use self::request::{
 };
 use super::runtime::Shards;
 use crate::broker::Broker;
+use crate::platform::spawn_blocking;
 
 /// Schemas that are parsed or compared at the same time.
 const PARSERS_MAX: usize = 2;
@@ -87,7 +88,7 @@ impl Registry {
         work: impl FnOnce() -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
         let permit = Arc::clone(&self.parsers).acquire_owned().await;
-        let work = tokio::task::spawn_blocking(move || {
+        let work = spawn_blocking(move || {
             let _permit = permit;
             work()
         });

@@ -14,13 +14,15 @@ mod identity;
 mod join;
 mod lead;
 mod rebuild;
+#[cfg(feature = "simulation")]
+pub mod scale;
 mod survey;
 
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::{Arc, OnceLock, Weak};
 
-use jangbu_engine::{PartitionId, Term};
+use jangbu_engine::PartitionId;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 use uuid::Uuid;
@@ -33,18 +35,19 @@ pub(crate) use rebuild::{EPOCH as METADATA_EPOCH, Rebuilder};
 use crate::api::http::relay;
 use crate::api::status::Status;
 use crate::broker::Broker;
+use crate::broker::leadership::{self, Supervisor};
 use crate::broker::lookup;
-use crate::broker::tasks::{health, scrub};
+use crate::broker::tasks::scrub;
 use crate::config::{Config, Role};
 use crate::controller::Controller;
 use crate::coordinator::transactions::serve_markers;
 use crate::node::error::Error;
 use crate::protocol::proto::peer::{
-    Detour, Get, Got, Leading, Led, Prefer, Preferred, Relay, VerifyTransaction, detour,
+    Detour, Get, Got, Leading, Led, Prefer, Preferred, Relay, VerifyTransaction,
 };
 use crate::protocol::version;
 use crate::replication::consensus::Network;
-use crate::replication::peer::{Identity, Incoming, Peers, Request, Response, Service};
+use crate::replication::peer::{Envelope, Identity, Incoming, Peers, Request, Response, Service};
 
 /// Requests of other nodes that are carried out at the same time, beside Raft's.
 const REQUESTS_MAX: usize = 1024;
@@ -86,6 +89,7 @@ pub(crate) struct Cluster {
     forming: Mutex<()>,
     /// Once the metadata group runs here.
     controller: OnceLock<Arc<Controller>>,
+    supervisor: OnceLock<Arc<Supervisor>>,
     /// Once partitions run here.
     broker: OnceLock<Weak<Broker>>,
     requests: Arc<Semaphore>,
@@ -139,6 +143,7 @@ impl Cluster {
             formed: watch::Sender::new(None),
             forming: Mutex::new(()),
             controller: OnceLock::new(),
+            supervisor: OnceLock::new(),
             broker: OnceLock::new(),
             requests: Arc::new(Semaphore::new(REQUESTS_MAX)),
             lookups: Arc::new(Semaphore::new(LOOKUPS_ADMITTED_MAX)),
@@ -196,24 +201,23 @@ impl Cluster {
 
     fn answer_leading(&self, leading: &Leading) -> Result<Led, String> {
         let broker = self.broker()?;
-        Ok(Led { groups: health::led(&broker, &leading.groups) })
+        Ok(Led { groups: broker.supervisor.led(leading.groups.clone()) })
     }
 
-    /// Takes a pre-vote to its replica, unless the group needs no other leader. How many there are the senders bound.
-    async fn answer_pre_vote(self: Arc<Self>, group: PartitionId, term: Term, incoming: Incoming) {
-        if let Ok(broker) = self.broker()
-            && health::is_led_by_another(&broker, group, incoming.from, term).await
-        {
-            return incoming.reply.send(Err(format!(
-                "pre-vote rejected: the leader of Raft group {group} is alive"
-            )));
-        }
-        self.network.router().serve(incoming);
+    /// The supervisor of this node's Raft groups, which is created with the first of them.
+    pub(crate) fn supervisor(&self, controller: &Arc<Controller>) -> &Arc<Supervisor> {
+        self.supervisor.get_or_init(|| {
+            Arc::new(Supervisor::new(Arc::clone(controller), self.peers.clone(), &self.network))
+        })
+    }
+
+    fn admits_pre_vote(&self, group: u32, candidate: i32) -> bool {
+        self.supervisor.get().is_some_and(|supervisor| supervisor.admits_pre_vote(group, candidate))
     }
 
     async fn answer_prefer(&self, prefer: Prefer) -> Result<Preferred, String> {
         let broker = self.broker()?;
-        let result = health::prefer(&broker, PartitionId(prefer.group)).await;
+        let result = leadership::prefer(&broker, PartitionId(prefer.group)).await;
         Ok(Preferred { result: result.into() })
     }
 
@@ -260,13 +264,35 @@ impl Cluster {
         });
     }
 
-    /// Counts against the same limit as the request that it carries.
+    /// Serves a request that came by a detour, or passes it on within the limit for its kind.
     fn detour(self: &Arc<Self>, incoming: Incoming, detour: Detour) {
-        let is_verification = matches!(detour.body, Some(detour::Body::VerifyTransaction(_)));
-        let permits = if is_verification { &self.verifications } else { &self.requests };
-        self.spawn_within(permits, incoming, async move |cluster| {
-            cluster.peers.serve_detour(detour).await
-        });
+        let envelope = match Envelope::open(incoming.from, detour) {
+            Ok(envelope) => envelope,
+            Err(reason) => return incoming.reply.send(Err(reason)),
+        };
+        let is_broker = |c: &Arc<Controller>| c.image().brokers.contains_key(&incoming.from);
+        // A relay names a principal, which only registered brokers may do.
+        let is_relay = matches!(envelope.request, Request::Relay(_) | Request::CancelRelay(_));
+        if is_relay && !self.controller().is_some_and(is_broker) {
+            return incoming.reply.send(Err("the sender is not a registered broker".to_owned()));
+        }
+        if envelope.to == self.peers.identity().node {
+            let Envelope { from, request, payloads, .. } = envelope;
+            return Answers(Arc::clone(self)).serve(Incoming {
+                from,
+                request,
+                payloads,
+                ..incoming
+            });
+        }
+        let permits = match envelope.request {
+            Request::Get(_) => &self.lookups,
+            Request::Schemas(_) => &self.schemas,
+            Request::VerifyTransaction(_) => &self.verifications,
+            Request::Relay(_) => &self.relays,
+            _ => &self.requests,
+        };
+        self.spawn_within(permits, incoming, |cluster| cluster.peers.pass_on(envelope));
     }
 
     fn relay(self: &Arc<Self>, incoming: Incoming, request: Relay) {
@@ -316,7 +342,7 @@ pub(crate) struct Answers(pub(crate) Arc<Cluster>);
 
 impl Service for Answers {
     fn serve(&self, mut incoming: Incoming) {
-        let cluster = &self.0;
+        let (cluster, from) = (&self.0, incoming.from);
         match std::mem::replace(&mut incoming.request, Request::Ping(Default::default())) {
             Request::Forward(forward) => cluster.spawn(incoming, async move |cluster| {
                 let controller = cluster.controller.get().ok_or("the node is starting")?;
@@ -326,7 +352,6 @@ impl Service for Answers {
                 cluster.answer_join(join).await.map(Response::Joined)
             }),
             Request::Form(form) => {
-                let from = incoming.from;
                 cluster.spawn(incoming, async move |cluster| {
                     cluster.answer_form(from, form).await.map(Response::Formed)
                 });
@@ -346,7 +371,6 @@ impl Service for Answers {
                 scrub::serve(cluster.broker()?, checksum).await.map(Response::Checksummed)
             }),
             Request::ReplaceReplica(replace) => {
-                let from = incoming.from;
                 cluster.spawn(incoming, async move |cluster| {
                     cluster.answer_replace(from, replace).await.map(Response::ReplicaReplaced)
                 });
@@ -373,11 +397,10 @@ impl Service for Answers {
             Request::CancelRelay(request) => cluster.cancel_relay(incoming, request.id),
             Request::Quorum(_) => incoming.reply.send(cluster.answer_quorum()),
             Request::Ping(_) => incoming.reply.send(Ok(Response::Pong(Default::default()))),
-            Request::PreVote(vote) => {
-                let group = PartitionId(vote.group);
-                let term = Term(vote.vote.map_or(0, |vote| vote.term));
-                incoming.request = Request::PreVote(vote);
-                tokio::spawn(Arc::clone(cluster).answer_pre_vote(group, term, incoming));
+            Request::PreVote(vote) if !cluster.admits_pre_vote(vote.group, incoming.from) => {
+                incoming.reply.send(Err(
+                    "pre-vote rejected: the group has a leader or a candidate".to_owned(),
+                ));
             }
             raft => {
                 incoming.request = raft;

@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::cluster::Directory;
 use super::error::Error;
 use super::opened::Opened;
+use crate::platform::spawn_blocking;
 use crate::replication::peer::{self, Peers, Request, lineage};
 
 /// Node value: the surveys of a recovery that has begun; empty once it is complete.
@@ -114,7 +115,7 @@ pub(super) async fn watch(
     };
     tracing::error!("{SUPERSEDED}; exiting");
     let storing = move || engine.set_node_value(SUCCESSOR, id.as_bytes());
-    if let Ok(Err(error)) = tokio::task::spawn_blocking(storing).await {
+    if let Ok(Err(error)) = spawn_blocking(storing).await {
         tracing::warn!(%error, "failed to record the recovery in the data directory");
     }
     failed.cancel();

@@ -3,12 +3,11 @@
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use tokio::net::TcpListener;
-
 use super::parts::{bind_named, host_port, local, told};
 use crate::config::security::{ListenerConfig, Protocol};
 use crate::controller::Endpoint;
 use crate::node::error::Error;
+use crate::platform::net::TcpListener;
 use crate::security::{Listener, Security};
 
 /// A Kafka listener of a running node.

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jangbu_engine::Engine;
-use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -26,6 +25,8 @@ use crate::controller::replica_id;
 use crate::controller::{self, Broker as Address, Controller, Endpoint, Holder};
 use crate::node::cluster::{Answers, Cluster, Directory, Own, Rebuilder, Standing, new_cluster_id};
 use crate::node::error::Error;
+use crate::platform::net::TcpListener;
+use crate::platform::spawn_blocking;
 use crate::protocol::version;
 use crate::replication::consensus;
 use crate::replication::peer;
@@ -215,6 +216,8 @@ impl Opened {
         let rebuilder = Rebuilder { cluster: Arc::clone(&self.cluster), holder };
         let controller = Arc::new(rebuilder.start().await?);
         self.cluster.set_controller(Arc::clone(&controller));
+        self.tasks
+            .spawn(Arc::clone(self.cluster.supervisor(&controller)).run(self.draining.clone()));
         check_version(&controller)?;
         self.cluster.peers.require_version(controller.image().metadata_version);
         // A rebuilt replica is empty too, but its group exists.
@@ -361,7 +364,7 @@ pub(super) async fn close(engine: Engine) {
         }
         engine.close()
     };
-    match tokio::task::spawn_blocking(closing).await {
+    match spawn_blocking(closing).await {
         Ok(Ok(())) => tracing::info!("stopped"),
         Ok(Err(error)) => tracing::error!(%error, "the storage engine did not close cleanly"),
         Err(error) => tracing::error!(%error, "failed to close the storage engine"),

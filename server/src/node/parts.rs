@@ -4,12 +4,13 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use jangbu_engine::{Engine, Options};
-use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::memory::Sizes;
 use crate::config::{Config, Role};
 use crate::node::error::Error;
+use crate::platform::net::TcpListener;
+use crate::platform::spawn_blocking;
 use crate::resources::disk::{self, Ballast, Disk, Limits};
 
 /// Where a node that joins listens for other nodes unless told otherwise, beside where it listens for clients.
@@ -86,7 +87,7 @@ pub(super) async fn open_engine(
         tracing::error!(%error, "disk failure; exiting");
         failed.cancel();
     });
-    let opening = tokio::task::spawn_blocking(move || {
+    let opening = spawn_blocking(move || {
         let needed = options.unwritten_bytes_max();
         Ballast::lend(&dir, needed, || Engine::open(&dir, options, on_failure))
     });

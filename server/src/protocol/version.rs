@@ -12,6 +12,7 @@
 //! | 5 | Transactions: markers, their partition state, and the peer requests of the coordinator |
 //! | 6 | Users, ACLs and the brokers' listeners in the metadata |
 //! | 7 | Relayed requests of the HTTP API, and the peer connection that carries them; detours of transaction requests |
+//! | 8 | Request ids of metadata commands; detours of all forwarded requests; routing and commit progress in health reports |
 //!
 //! Send a new peer request only if `Peers::version` allows it. Propose a new command, or store a new format, only if
 //! `Image::metadata_version` does.
@@ -19,7 +20,7 @@
 /// The oldest version that this release can run with.
 pub(crate) const OLDEST: u32 = 1;
 /// The newest version that this release supports.
-pub(crate) const CURRENT: u32 = 7;
+pub(crate) const CURRENT: u32 = 8;
 
 /// The first version with health reports, replica checksums, metadata rebuilds and high watermark requests.
 pub(crate) const OPERATIONS: u32 = 2;
@@ -33,6 +34,12 @@ pub(crate) const TRANSACTIONS: u32 = 5;
 pub(crate) const SECURITY: u32 = 6;
 /// The first version that relays requests of the HTTP API, and serves detours.
 pub(crate) const RELAY: u32 = 7;
+/// The first version that applies a retried metadata command once.
+pub(crate) const REQUEST_IDS: u32 = 8;
+/// The first version with detours for every forwarded request.
+pub(crate) const DETOURS: u32 = 8;
+/// The first version whose health reports say which leaders a node names to clients.
+pub(crate) const ROUTING_REPORTS: u32 = 8;
 
 /// The version in a protobuf field that version 1 does not set.
 pub(crate) fn decode(field: u32) -> u32 {

@@ -14,12 +14,11 @@ mod alone;
 mod appends;
 mod beats;
 mod begin;
-mod behind;
 mod boundary;
-mod campaign;
+mod chunks;
 mod codec;
 mod config;
-mod contact;
+mod control;
 mod disks;
 mod divergence;
 mod flags;
@@ -43,6 +42,7 @@ mod staging;
 mod state_machine;
 #[cfg(test)]
 mod suite;
+mod tail;
 #[cfg(test)]
 mod tests;
 mod throttle;
@@ -57,10 +57,11 @@ use bytes::Bytes;
 use jangbu_engine::{EntryKind, Index, Offset, Term};
 
 pub(crate) use begin::begin;
-pub(crate) use behind::GROUPS_MAX as BEHIND_MAX;
+pub(crate) use control::{Observation, Phase, TICK};
 pub(crate) use group::{Group, Proposal};
 pub(crate) use log::Log;
 pub(crate) use network::Network;
+pub(crate) use router::Router;
 pub(crate) use space::ReplicaBudget;
 pub(crate) use throttle::{Bounds, Held, Throttle};
 
@@ -93,15 +94,6 @@ impl ReplicaId {
         // Broker ids are not negative where they enter; another one is no broker that anybody knows.
         i32::try_from(self.0 >> 32).unwrap_or(-1)
     }
-}
-
-/// Who sends a group's heartbeats and holds its elections.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Clock {
-    /// The group itself, by openraft's tick.
-    Own,
-    /// Nobody unless asked: the node knows which nodes live, and calls [`Group::elect`].
-    Node,
 }
 
 /// Who belongs to a group, by the newest configuration in this replica's log, committed or not.
@@ -172,6 +164,11 @@ pub(crate) trait StateMachine: std::fmt::Debug + Send + Sync + 'static {
 
     /// The state as bytes, so that a restart need not apply everything again.
     fn checkpoint(&self) -> Bytes;
+
+    /// Roughly the size of a checkpoint, if it can be large. Large ones are taken less often.
+    fn checkpoint_bytes(&self) -> u64 {
+        0
+    }
 
     /// Replaces the state by that of a checkpoint taken where the log's next offset was `next_offset`.
     fn restore(&mut self, checkpoint: &[u8], next_offset: Offset) -> Result<(), String>;

@@ -19,6 +19,7 @@ mod quick;
 mod readers;
 mod reading;
 mod tables;
+mod terms;
 mod transactions;
 mod waiters;
 
@@ -35,9 +36,7 @@ use jangbu_engine::{
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 
-use crate::replication::consensus::{
-    self, Clock, Group, Leadership, Log, Network, Proposal, ReplicaId,
-};
+use crate::replication::consensus::{self, Group, Leadership, Log, Network, Proposal, ReplicaId};
 pub(crate) use crate::replication::producers::OpenTransaction;
 use crate::replication::producers::{Refused, Seen};
 use crate::resources::metrics::Metrics;
@@ -48,6 +47,7 @@ use machine::{PartitionMachine, Progress};
 pub(crate) use quick::Quick;
 pub(crate) use readers::Readers;
 use tables::Judgement;
+pub(crate) use terms::Terms;
 pub(crate) use waiters::Waiting;
 
 /// How long a batch may be in flight before it is looked whether it still is.
@@ -213,7 +213,7 @@ pub(crate) struct Shared {
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) network: Network,
     /// Notified when the first entry of a new leader is applied.
-    pub(crate) terms: Arc<Notify>,
+    pub(crate) terms: Arc<Terms>,
 }
 
 /// One replica of one partition.
@@ -257,23 +257,10 @@ impl<L: Log> Partition<L> {
     /// # Errors
     /// When the stored state does not decode; the text says which.
     pub(crate) async fn start(replica: ReplicaId, log: L, shared: &Shared) -> Result<Self, String> {
-        Self::start_with(replica, log, shared, Clock::Node).await
-    }
-
-    /// Like [`Partition::start`], with a clock.
-    ///
-    /// # Errors
-    /// When the stored state does not decode; the text says which.
-    pub(crate) async fn start_with(
-        replica: ReplicaId,
-        log: L,
-        shared: &Shared,
-        clock: Clock,
-    ) -> Result<Self, String> {
         let progress = Arc::new(Progress::default());
         let machine =
             PartitionMachine::new(Arc::clone(&progress), log.clone(), Arc::clone(&shared.terms));
-        let group = Group::start(replica, log.clone(), machine, &shared.network, clock).await?;
+        let group = Group::start(replica, log.clone(), machine, &shared.network).await?;
         let order = tokio::sync::Mutex::default();
         let quiet = Mutex::new((None, Instant::now()));
         let begun = Mutex::new((Term(0), tokio::time::Instant::now()));

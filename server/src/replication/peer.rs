@@ -27,9 +27,11 @@ mod link;
 mod listener;
 #[cfg(test)]
 pub(crate) mod loopback;
+mod pings;
 mod resolver;
 mod room;
 mod routes;
+mod status;
 #[cfg(test)]
 mod tests;
 mod writer;
@@ -41,16 +43,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::net::TcpStream;
 use tokio::sync::watch;
 
 pub(crate) use self::accept::AUTHENTICATION_REQUIRED;
 pub(crate) use self::answers::Reply;
+pub(crate) use self::detour::{Envelope, ForwardError};
 pub(crate) use self::elements::bounded_keys;
 pub(crate) use self::frame::{BATCH_BYTES_MAX, PAYLOAD_BYTES_MAX};
 pub(crate) use self::listener::serve;
 pub(crate) use self::routes::is_address;
+pub(crate) use self::status::{Claim, Dirty, Role};
 
+use crate::platform::net::TcpStream;
 pub(crate) use crate::protocol::proto::peer::{
     request::Body as Request, response::Body as Response,
 };
@@ -121,7 +125,7 @@ pub(crate) enum Error {
 pub(crate) struct Settings {
     /// From the answer to one ping to the next ping.
     pub(crate) ping_interval: Duration,
-    /// A node that has answered nothing for so long is not alive.
+    /// A node that has answered nothing for so long, plus two round trips, is not alive.
     pub(crate) silence_max: Duration,
     /// For each of: a name's first resolution, connecting to one address, and the TLS and the peer handshake on both sides.
     pub(crate) connect_max: Duration,
@@ -135,7 +139,7 @@ pub(crate) struct Settings {
     pub(crate) flight: link::Bounds,
     /// What one connection of another node has sent and got no answer for.
     pub(crate) held: answers::Bounds,
-    /// Connections of other nodes: up to four for each of them, and those of nodes that join.
+    /// A ceiling for the connections of other nodes, whose limit follows the cluster's size.
     pub(crate) connections_max: usize,
     /// How long a connection for one request may last.
     pub(crate) once_max: Duration,
@@ -150,14 +154,14 @@ impl Default for Settings {
         Self {
             ping_interval: Duration::from_millis(200),
             silence_max: Duration::from_millis(1200),
-            connect_max: Duration::from_secs(1),
+            connect_max: Duration::from_secs(2),
             resolver: resolver::Resolver::default(),
             patience: Duration::from_millis(100),
             backoff_min: Duration::from_millis(20),
             backoff_max: Duration::from_millis(500),
             flight: link::Bounds { requests: 4096, bytes: 64 << 20, waiting: 16 << 10 },
             held: answers::Bounds { requests: 4096, bytes: 32 << 20 },
-            connections_max: 256,
+            connections_max: 16_384,
             once_max: Duration::from_secs(60),
             drain_max: Duration::from_secs(1),
             auth: None,
@@ -241,6 +245,11 @@ impl Peers {
     /// The WAL sync latency that `node` last reported; zero if it reports none.
     pub(crate) fn sync_latency(&self, node: i32) -> Duration {
         self.book.peer(node).map_or(Duration::ZERO, |peer| *peer.sync_latency.lock())
+    }
+
+    /// The duration of the last ping of `node`.
+    pub(crate) fn round_trip(&self, node: i32) -> Duration {
+        self.book.peer(node).map_or(Duration::ZERO, |peer| *peer.round_trip.lock())
     }
 
     /// The disk space that `node` has for records.
@@ -352,13 +361,17 @@ impl Peers {
         answer.await.unwrap_or(Err(Error::Timeout { node: NO_NODE }))
     }
 
-    /// Asks a node whether it is there.
-    ///
-    /// # Errors
-    /// [`Error`]
-    pub(crate) async fn ping(&self, node: i32, timeout: Duration) -> Result<(), Error> {
-        let ping = Request::Ping(crate::protocol::proto::peer::Ping {});
-        self.call(node, Lane::Heartbeat, ping, Vec::new(), timeout).await.map(|_| ())
+    /// Whether a lane to `node` is connected. A broken connection shows here before the node counts as lost.
+    pub(crate) fn is_open(&self, node: i32, lane: Lane) -> bool {
+        self.book.peer(node).is_some_and(|peer| peer.link(lane).is_open())
+    }
+
+    /// Waits until a lane to `node` is connected; for ever if the node is unknown.
+    pub(crate) async fn until_open(&self, node: i32, lane: Lane) {
+        match self.book.peer(node) {
+            Some(peer) => peer.link(lane).until_open().await,
+            None => std::future::pending().await,
+        }
     }
 
     /// Whether a node is there, by what is known, or was `lately`: it was lost no longer ago, or it has not been looked

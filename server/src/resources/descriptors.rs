@@ -8,6 +8,10 @@ use jangbu_engine::open_files_limit;
 
 /// Standard streams, the runtime, listeners, a connection that is being refused, the spill file, and reads of `/proc`.
 const PROCESS: usize = 20;
+/// Connections from one other node: four lanes, and one that replaces a lane or carries a single request.
+const PER_PEER: usize = 5;
+/// Connections from other nodes get at most one descriptor in this many.
+const PEERS_DIVISOR: usize = 5;
 
 /// The shares of one limit.
 #[derive(Debug, Clone, Copy)]
@@ -26,14 +30,27 @@ impl Descriptors {
         (self.limit / 16).clamp(2, 512)
     }
 
-    /// Connections from other nodes. The same number is reserved for connections to them.
-    pub(crate) fn peers(self) -> usize {
-        (self.limit / 12).clamp(8, 256)
+    /// Connections from `others` other nodes. The same number is reserved for connections to them.
+    pub(crate) fn peers(self, others: usize) -> usize {
+        let least = (self.limit / 12).clamp(8, 256);
+        (PER_PEER * others).min(self.limit / PEERS_DIVISOR).max(least)
     }
 
-    /// Kafka connections, when the engine may use `storage` descriptors.
-    pub(crate) fn clients(self, storage: usize, has_peers: bool) -> usize {
-        let peers = if has_peers { 2 * self.peers() } else { 0 };
+    /// What to tell the operator if the limit is too low for `others` other nodes.
+    pub(crate) fn peer_shortage(self, others: usize) -> Option<String> {
+        let (allowed, needed) = (self.peers(others), PER_PEER * others);
+        (allowed < needed).then(|| {
+            format!(
+                "the open files limit of {} allows {allowed} peer connections, but a cluster of {} \
+                 nodes needs up to {needed}; raise it to at least {} with `ulimit -n` or LimitNOFILE",
+                self.limit, others + 1, needed * PEERS_DIVISOR
+            )
+        })
+    }
+
+    /// Kafka connections, when the engine may use `storage` descriptors. `others` is `None` without a peer port.
+    pub(crate) fn clients(self, storage: usize, others: Option<usize>) -> usize {
+        let peers = others.map_or(0, |others| 2 * self.peers(others));
         self.limit.saturating_sub(PROCESS + storage + peers + self.http())
     }
 }
@@ -43,12 +60,21 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_peers_share_grows_with_the_cluster_up_to_the_limit_that_the_message_names() {
+        let message = Descriptors { limit: 1024 }.peer_shortage(99).unwrap();
+        assert!(message.contains("allows 204") && message.contains("at least 2475"), "{message}");
+        let enough = Descriptors { limit: 2475 };
+        assert_eq!((enough.peers(99), enough.peer_shortage(99)), (495, None));
+        assert!(enough.clients(900, Some(99)) + 2 * 495 + 900 < enough.limit);
+    }
+
+    #[test]
     fn clients_get_what_storage_and_peers_leave() {
         let small = Descriptors { limit: 256 };
-        assert_eq!(small.clients(96, false), 124);
-        assert_eq!(small.clients(96, true), 82);
-        assert_eq!(small.clients(300, true), 0);
+        assert_eq!(small.clients(96, None), 124);
+        assert_eq!(small.clients(96, Some(2)), 82);
+        assert_eq!(small.clients(300, Some(2)), 0);
         let large = Descriptors { limit: 32_768 };
-        assert!(large.clients(8192, true) > 20_000, "the default of connections_max fits");
+        assert!(large.clients(8192, Some(2)) > 20_000, "the default of connections_max fits");
     }
 }

@@ -13,7 +13,7 @@ mod ledger;
 mod limits;
 
 use std::fmt::Display;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -24,7 +24,10 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::ballast::Ballast;
 use self::ledger::{Ledger, Sample};
+
 pub(crate) use self::limits::{Limits, Priority};
+pub(crate) use crate::platform::volume;
+use crate::platform::{is_simulated, spawn_blocking};
 
 /// The time between measurements, ...
 const PERIOD: Duration = Duration::from_millis(250);
@@ -119,12 +122,6 @@ pub(crate) struct Disk {
     ballast_log: Pacer,
 }
 
-/// Total bytes of the file system that holds `dir`, and those that are free for this process.
-pub(crate) fn volume(dir: &Path) -> std::io::Result<(u64, u64)> {
-    let stat = rustix::fs::statvfs(dir)?;
-    Ok((stat.f_blocks.saturating_mul(stat.f_frsize), stat.f_bavail.saturating_mul(stat.f_frsize)))
-}
-
 fn is_recent(denial: Option<Instant>) -> bool {
     denial.is_some_and(|at| at.elapsed() < PRESSED_AFTER_DENIAL)
 }
@@ -132,6 +129,8 @@ fn is_recent(denial: Option<Instant>) -> bool {
 impl Disk {
     /// The budget for `engine` in `dir`. Allocates the ballast.
     pub(crate) fn new(dir: PathBuf, limits: Limits, engine: Option<Engine>) -> Self {
+        // RocksDB's sizes differ between runs, and a simulated volume has no blocks for a ballast.
+        let engine = engine.filter(|_| !is_simulated());
         let disk = Self {
             dir,
             limits,
@@ -390,7 +389,7 @@ impl Disk {
             loop {
                 tokio::time::sleep(PERIOD).await;
                 let disk = Arc::clone(&self);
-                if tokio::task::spawn_blocking(move || disk.look()).await.is_err() {
+                if spawn_blocking(move || disk.look()).await.is_err() {
                     return;
                 }
             }

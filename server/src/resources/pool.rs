@@ -5,6 +5,8 @@ use std::io;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinHandle;
 
+use crate::platform;
+
 /// The threads are started when they are needed.
 #[derive(Debug)]
 pub(crate) struct Pool {
@@ -32,6 +34,9 @@ impl Pool {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> JoinHandle<T> {
+        if platform::is_simulated() {
+            return platform::spawn_blocking(work);
+        }
         self.runtime.as_ref().expect("it is taken when this is dropped").spawn_blocking(work)
     }
 }

@@ -20,8 +20,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
-use tokio::task::spawn_blocking;
 
+use crate::platform::spawn_blocking;
 use crate::resources::disk::{Disk, Grant, Priority};
 
 const FILE_NAME: &str = "spill.tmp";
@@ -108,8 +108,8 @@ fn create_unlinked(path: &Path) -> io::Result<File> {
 impl Drop for SpillFile {
     fn drop(&mut self) {
         // Closing an unlinked file frees its blocks, which may take long.
-        if let (Some(file), Ok(runtime)) = (self.file.take(), Handle::try_current()) {
-            runtime.spawn_blocking(move || drop(file));
+        if let (Some(file), Ok(_)) = (self.file.take(), Handle::try_current()) {
+            spawn_blocking(move || drop(file));
         }
     }
 }

@@ -20,7 +20,6 @@ use rustls::pki_types::ServerName;
 use rustls::sign::SingleCertAndKey;
 use rustls::version::TLS13;
 use rustls::{ClientConfig, ServerConfig};
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_util::sync::CancellationToken;
 
@@ -30,6 +29,7 @@ use super::tls::files::{Authorities, Identity, read_text};
 use super::tls::reload::Reloading;
 use super::tls::{self, Error};
 use crate::config::security::SecurityConfig;
+use crate::platform::net::TcpStream;
 
 /// This node's credentials, and those that it accepts from other nodes.
 #[derive(Debug)]

@@ -17,10 +17,9 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
-use tokio::net::TcpStream;
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
 use self::records::{Decryptor, Encryptor};
+use crate::platform::net::{self, OwnedReadHalf, OwnedWriteHalf, TcpStream};
 use crate::protocol::frame::Input;
 
 /// A connection after its TLS handshake, if it has one.
@@ -65,11 +64,12 @@ impl Stream {
         }
     }
 
-    /// The socket, for its addresses and options.
-    pub(crate) fn tcp(&self) -> &TcpStream {
+    /// Sets `TCP_NODELAY`.
+    pub(crate) fn set_nodelay(&self, nodelay: bool) -> io::Result<()> {
         match self {
-            Self::Plain(socket) => socket,
-            Self::Tls(halves) => halves.0.socket.as_ref(),
+            Self::Plain(socket) => socket.set_nodelay(nodelay),
+            Self::Tls(halves) => net::socket_of(&halves.0.socket)
+                .map_or(Ok(()), |socket| socket.set_nodelay(nodelay)),
         }
     }
 
@@ -140,17 +140,18 @@ impl AsyncRead for ReadHalf {
 
 impl Input for ReadHalf {
     fn has_input(&self) -> bool {
-        self.tls.as_ref().is_some_and(|tls| tls.has_plaintext())
-            || rustix::io::ioctl_fionread(self.socket.as_ref()).is_ok_and(|bytes| bytes > 0)
+        self.tls.as_ref().is_some_and(|tls| tls.has_plaintext()) || net::has_input(&self.socket)
     }
 
     /// With TLS, librdkafka writes a request in pieces, and Nagle's algorithm holds back all but the first until that is
     /// acknowledged. The kernel would delay the acknowledgement by 40 ms.
     fn expect_more(&self) {
         #[cfg(target_os = "linux")]
-        if self.tls.is_some() {
+        if self.tls.is_some()
+            && let Some(socket) = net::socket_of(&self.socket)
+        {
             // A socket that fails here also fails the next read.
-            let _ = self.socket.as_ref().set_quickack(true);
+            let _ = socket.set_quickack(true);
         }
     }
 
@@ -185,7 +186,8 @@ impl WriteHalf {
     /// `WouldBlock` if the socket is full.
     pub(crate) fn force_unsent(&mut self) -> io::Result<()> {
         let Self { socket, tls } = self;
-        tls.as_mut().map_or(Ok(()), |tls| tls.send_some(&mut |slices| force(socket, slices)))
+        tls.as_mut()
+            .map_or(Ok(()), |tls| tls.send_some(&mut |slices| net::force_write(socket, slices)))
     }
 
     /// Waits until the socket is reported writable.
@@ -207,7 +209,7 @@ impl WriteHalf {
     /// # Errors
     /// `WouldBlock` if the socket is full.
     pub(crate) fn force_write(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
-        self.write_with(slices, |socket, slices| force(socket, slices))
+        self.write_with(slices, |socket, slices| net::force_write(socket, slices))
     }
 
     fn write_with(
@@ -273,10 +275,6 @@ impl Drop for WriteHalf {
         tls.close();
         let _ = tls.send_some(&mut |slices| socket.try_write_vectored(slices));
     }
-}
-
-fn force(socket: &OwnedWriteHalf, slices: &[IoSlice<'_>]) -> io::Result<usize> {
-    Ok(rustix::io::writev(socket.as_ref(), slices)?)
 }
 
 /// `WouldBlock` means that `context` will be woken.

@@ -22,7 +22,6 @@ use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::SingleCertAndKey;
 use rustls::{CipherSuite, ServerConfig, ServerConnection, SupportedProtocolVersion};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
@@ -33,6 +32,7 @@ use super::mapping::{self, Rules};
 use super::principal::Principal;
 use super::stream::Stream;
 use crate::config::security::{ClientAuth, SecurityConfig};
+use crate::platform::net::TcpStream;
 
 /// The content type of a TLS handshake record.
 const HANDSHAKE: u8 = 22;

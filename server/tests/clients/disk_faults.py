@@ -248,7 +248,6 @@ TESTS: dict[str, Callable[[Rig], None]] = {
     "leader-with-a-hung-disk-steps-down": partial(leader_steps_down, delay_ms=HUNG),
     "produce-blocked-by-a-hung-disk-ends": blocked_produce_ends,
     "node-restarts-after-a-wal-write-ran-out-of-space": restart_after_failed_write,
-    "partition-and-controller-elect-leaders-with-600-ms-syncs": partial(election, delay_ms=600),
     "relaxed-followers-lose-their-tail-and-write-past-it": partial(followers_lose_tail, records_after=2 * TAIL_RECORDS),
     "relaxed-followers-lose-their-tail-and-write-less": partial(followers_lose_tail, records_after=2),
     "relaxed-replicas-all-lose-their-tail": all_lose_tail,

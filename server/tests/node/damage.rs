@@ -154,7 +154,8 @@ pub(crate) async fn fill_on_three(plan: &Plan, topics: [&'static str; 2], payloa
 async fn damaged_replicas_are_rebuilt_from_whole_ones_on_the_node_they_are_on() {
     let plan = Plan::new();
     fill_on_three(&plan, ["range", "end"], false).await;
-    damage(plan.dir(1), &value("range", 8));
+    // Early in the log, or a new leader would meet it while it probes its followers.
+    damage(plan.dir(1), &value("range", 3));
     damage(plan.dir(1), &value("end", BATCHES - 1));
     let nodes = plan.start_all([1, 2, 3]).await;
     tells(&nodes[1], &[1, 2, 3]).await;
@@ -173,7 +174,7 @@ async fn damaged_replicas_are_rebuilt_from_whole_ones_on_the_node_they_are_on() 
     leader(&nodes[1], "range", 0, &[1]).await;
     let mut client = Client::connect(&nodes[0]).await;
     until("the damage is met", async || {
-        (fetch(&mut client, "range", 8).await.0 == KAFKA_STORAGE_ERROR).then_some(())
+        (fetch(&mut client, "range", 3).await.0 == KAFKA_STORAGE_ERROR).then_some(())
     })
     .await;
     leader(&nodes[1], "range", 0, &[2, 3]).await;

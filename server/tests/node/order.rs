@@ -1,7 +1,7 @@
 //! The batches of one connection are stored once and in the order sent, whatever is refused or delayed in between.
 //!
 //! Nodes reach each other through gates that can hold traffic back. Client ports stay open, and the gates keep accepting
-//! connections, as the kernel does for a stopped process.
+//! connections, as a proxy does. Nodes 2 and 3 share one thread, so that they can be paused.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -15,7 +15,8 @@ use prost::Message;
 use tempfile::{TempDir, tempdir};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
+use tokio::runtime::{Builder, Runtime};
+use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 
 use crate::forming::{self, PATIENCE, started, stop_all, tells};
@@ -27,18 +28,34 @@ use crate::in_sync::{Hello, on_all};
 use crate::ports::free_addresses;
 use crate::replication::{create, described, leader, produce, topic, until};
 
-const HEARTBEAT_LANE: u32 = 1;
-
 /// Whether what a node sends to another node on a lane is held back.
 type Holds = fn(i32, i32, u32) -> bool;
 
 const NOTHING: Holds = |_, _, _| false;
-/// Node 1 gets no answers. The others still get answers to their pings, so they elect nobody, like stopped processes.
-const FOLLOWERS_STALL: Holds = |from, _, lane| from == 1 || lane != HEARTBEAT_LANE;
 const LEADER_ISOLATED: Holds = |from, to, _| from == 1 || to == 1;
+
+/// A runtime with one worker thread.
+struct Followers(Option<Runtime>);
+
+impl Followers {
+    /// Blocks that thread until the result is dropped.
+    async fn pause(&self) -> std::sync::mpsc::Sender<()> {
+        let ((resume, resumed), (begin, begun)) = (std::sync::mpsc::channel(), oneshot::channel());
+        self.0.as_ref().unwrap().spawn(async move { (begin.send(()), resumed.recv()) });
+        begun.await.unwrap();
+        resume
+    }
+}
+
+impl Drop for Followers {
+    fn drop(&mut self) {
+        self.0.take().unwrap().shutdown_background();
+    }
+}
 
 struct Cluster {
     nodes: Vec<Node>,
+    followers: Followers,
     holds: watch::Sender<Holds>,
     _gates: JoinSet<()>,
     _dirs: [TempDir; 3],
@@ -54,7 +71,10 @@ impl Cluster {
             gates.spawn(gate(listener, id, address, holds.subscribe()));
         }
         let dirs = [(); 3].map(|()| tempdir().unwrap());
+        let followers =
+            Followers(Builder::new_multi_thread().worker_threads(1).enable_all().build().ok());
         let starting = [1, 2, 3].map(|id| {
+            let _runtime = (id > 1).then(|| followers.0.as_ref().unwrap().enter());
             forming::start(Config {
                 node: i32::try_from(id).ok(),
                 cluster: Some(list.join(",")),
@@ -68,7 +88,7 @@ impl Cluster {
             nodes.push(started(starting).await);
         }
         tells(&nodes[0], &[1, 2, 3]).await;
-        Self { nodes, holds, _gates: gates, _dirs: dirs }
+        Self { nodes, followers, holds, _gates: gates, _dirs: dirs }
     }
 
     /// Creates a topic that node 1 leads, with the record "0".
@@ -160,7 +180,7 @@ impl Pipeline {
     }
 }
 
-/// Returns when the leader of `name` has asked its followers in vain for the length of a lease.
+/// Returns when the leader of `name` has asked its followers in vain.
 async fn fails_to_confirm(node: &Node, name: &str) {
     let latest = list_offsets_request::ListOffsetsPartition::default().with_timestamp(-1);
     let asked = list_offsets_request::ListOffsetsTopic::default().with_name(topic_name(name));
@@ -191,8 +211,8 @@ async fn producers_wait_for_stalled_followers_and_nothing_is_refused_or_repeated
         pipeline.send(10, 60_000).await;
         pipeline.check().await;
     }
-    cluster.holds.send_replace(FOLLOWERS_STALL);
-    // These reach the log while the lease lasts.
+    let pause = cluster.followers.pause().await;
+    // These reach the log before the followers count as silent.
     for (pipeline, timeout_ms) in &mut pipelines {
         pipeline.send(3, *timeout_ms).await;
     }
@@ -204,7 +224,7 @@ async fn producers_wait_for_stalled_followers_and_nothing_is_refused_or_repeated
     for (pipeline, timeout_ms) in &mut pipelines {
         pipeline.send(3, *timeout_ms).await;
     }
-    cluster.holds.send_replace(NOTHING);
+    drop(pause);
     for (pipeline, timeout_ms) in &mut pipelines {
         pipeline.send(3, *timeout_ms).await;
         pipeline.check().await;

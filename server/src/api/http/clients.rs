@@ -12,13 +12,13 @@ use std::time::Duration;
 use axum::extract::connect_info::Connected;
 use axum::serve::{IncomingStream, Listener};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, Sleep};
 use tokio_util::sync::WaitForCancellationFutureOwned;
 
 use super::connections::{Connection, Slot, Slots};
 use super::handshake;
+use crate::platform::net::{TcpListener, TcpStream};
 use crate::resources::descriptors::Descriptors;
 use crate::security::Security;
 use crate::security::stream::Stream;

@@ -10,6 +10,8 @@ use axum::response::{IntoResponse, Response};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
+use crate::platform::spawn_blocking;
+
 struct Asset {
     name: &'static str,
     content_type: &'static str,
@@ -67,7 +69,7 @@ impl Asset {
     async fn respond(&'static self, request: &HeaderMap) -> Response {
         let prepared = match self.prepared.get() {
             Some(prepared) => prepared,
-            None => match tokio::task::spawn_blocking(|| self.prepare()).await {
+            None => match spawn_blocking(|| self.prepare()).await {
                 Ok(prepared) => prepared,
                 Err(_) => return StatusCode::SERVICE_UNAVAILABLE.into_response(),
             },

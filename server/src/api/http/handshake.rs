@@ -4,9 +4,9 @@ use std::io;
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 
 use super::connections::{Connection, LISTENER};
+use crate::platform::net::TcpStream;
 use crate::security::Security;
 use crate::security::stream::Stream;
 

@@ -22,6 +22,7 @@ use tokio::task::JoinError;
 use crate::broker::Broker;
 use crate::coordinator::Coordinators;
 use crate::coordinator::groups::LagReport;
+use crate::platform::spawn_blocking;
 use crate::protocol::proto::health::Space;
 use crate::resources::metrics::Metrics;
 use clients::Clients;
@@ -62,7 +63,7 @@ pub(crate) async fn scrape(
         Some(coordinators) => coordinators.groups.lag(&broker, series_max).await,
         None => LagReport::default(),
     };
-    tokio::task::spawn_blocking(move || render(&broker, series_max, lag, ongoing)).await
+    spawn_blocking(move || render(&broker, series_max, lag, ongoing)).await
 }
 
 /// Queries RocksDB and the file system, so it may block.

@@ -21,13 +21,12 @@ use serde::de::DeserializeOwned;
 pub(crate) use self::serve::{Running, cancel, serve};
 use super::v1::context::Context;
 use super::v1::error::ApiError;
-use crate::protocol::proto::peer::{CancelRelay, Relay, Relayed};
+use crate::protocol::proto::peer::{Relay, Relayed};
 use crate::protocol::version;
-use crate::replication::peer::{self, Lane, Peers, Request, Response};
+use crate::replication::peer::{ForwardError, Peers, Request, Response};
 
 /// How long the response of an operation that ran until its timeout may take to arrive.
-const RESPONSE_TIME: Duration = Duration::from_millis(250);
-const CANCEL_TIMEOUT: Duration = Duration::from_secs(5);
+const RESPONSE_TIME: Duration = Duration::from_secs(1);
 
 /// Work that one node can ask of another. Its JSON holds the arguments, and the payload holds bulk data.
 pub(crate) trait Operation: Serialize + DeserializeOwned + Send + 'static {
@@ -150,45 +149,16 @@ async fn send(
             "broker {node} runs an older release without the HTTP API; upgrade it"
         )));
     }
-    if !peers.open_relay(node, timeout).await {
-        return Err(ApiError::unavailable(format!("broker {node} is unreachable")));
-    }
-    let mut awaited = Awaited { peers, node, id: Some(relay.id) };
-    let request = Request::Relay(relay);
-    let response =
-        peers.call(node, Lane::Relay, request, Vec::new(), timeout + RESPONSE_TIME).await;
-    awaited.id = None;
-    let lost = match response {
+    let lost = match peers.forward(node, Request::Relay(relay), timeout + RESPONSE_TIME).await {
         Ok(Response::Relayed(relayed)) => return Ok(relayed),
         Ok(_) => "an unexpected response".to_owned(),
-        Err(peer::Error::Timeout { .. }) => return Err(timed_out(node)),
-        Err(peer::Error::Unreachable { reason, .. } | peer::Error::Refused { reason, .. }) => {
-            reason
+        Err(ForwardError::NoRoute) => {
+            return Err(ApiError::unavailable(format!("broker {node} is unreachable")));
         }
+        Err(ForwardError::Timeout) => return Err(timed_out(node)),
+        Err(ForwardError::Lost(reason) | ForwardError::Refused(reason)) => reason,
     };
     Err(ApiError::unavailable(format!("broker {node} did not respond: {lost}")).in_doubt())
-}
-
-/// Cancels a relay that is dropped early, so that the long polls of closed streams do not pile up on the other node.
-struct Awaited<'a> {
-    peers: &'a Peers,
-    node: i32,
-    /// `None` once the call has returned.
-    id: Option<u64>,
-}
-
-impl Drop for Awaited<'_> {
-    fn drop(&mut self) {
-        let (Some(id), Ok(runtime)) = (self.id, tokio::runtime::Handle::try_current()) else {
-            return;
-        };
-        let (peers, node) = (self.peers.clone(), self.node);
-        let request = Request::CancelRelay(CancelRelay { id });
-        // If this fails, the operation ends at its timeout.
-        runtime.spawn(async move {
-            peers.call(node, Lane::Relay, request, Vec::new(), CANCEL_TIMEOUT).await
-        });
-    }
 }
 
 #[cfg(test)]

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use tokio::net::TcpStream;
 use tokio_util::task::TaskTracker;
 
 use crate::api::kafka::connection;
@@ -16,6 +15,7 @@ use crate::api::kafka::starting::Starting;
 use crate::broker::Broker;
 use crate::config::security::Protocol;
 use crate::coordinator::Coordinators;
+use crate::platform::net::TcpStream;
 use crate::resources::descriptors::Descriptors;
 use crate::resources::slots::{Admitted, Slots};
 use crate::security::Listener;
@@ -89,8 +89,8 @@ impl Acceptor {
     }
 
     fn bound(&self) -> usize {
-        let left =
-            Descriptors::of_process().clients(self.broker.engine.descriptors(), self.has_peers);
+        let others = self.has_peers.then(|| self.broker.peers.count());
+        let left = Descriptors::of_process().clients(self.broker.engine.descriptors(), others);
         // The process's own share covers one listener.
         let left = left.saturating_sub(self.broker.views.len() - 1);
         left.min(self.broker.config.connections_max)
@@ -114,7 +114,7 @@ impl Acceptor {
         for _ in 0..closed {
             tracing::warn!(
                 bound,
-                "closing a client connection to free a file descriptor for storage"
+                "closing a client connection to free a file descriptor for storage or peers"
             );
         }
     }

@@ -16,13 +16,13 @@ use bytes::BufMut;
 use futures_util::FutureExt;
 use prost::Message;
 use tokio::io::AsyncWriteExt;
-use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
 use crate::broker::survey::SURVEYS_MAX;
+use crate::platform::net::{TcpListener, TcpStream};
 use crate::protocol::Key;
 use crate::protocol::frame::{self, FrameReader};
 use crate::protocol::proto::health::Snapshot;

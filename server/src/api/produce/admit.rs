@@ -21,6 +21,7 @@ use super::check::{self, Rejection, Rules};
 use super::compression;
 use super::validate::{self, Valid};
 use crate::config::kafka::TimestampType;
+use crate::platform::spawn_blocking;
 
 /// A compressed batch up to this size is validated inline: a thread hop would add more than a few percent.
 pub(super) const INLINE_BATCH_BYTES_MAX: usize = 64 << 10;
@@ -104,7 +105,7 @@ async fn blocking(
     let stopping = |_| Rejection::new(ResponseError::NotLeaderOrFollower, "the node is stopping");
     let _permit = recoding.acquire().await.map_err(stopping)?;
     let work = rules.bind(move |rules| work(records, header, rules));
-    tokio::task::spawn_blocking(work).await.map_err(panicked)?
+    spawn_blocking(work).await.map_err(panicked)?
 }
 
 pub(super) fn panicked(_: JoinError) -> Rejection {

@@ -1,7 +1,7 @@
 //! Appends one checked batch of a Produce request, after the earlier batches of its connection.
 //!
 //! A leader whose followers are slow or stalled applies backpressure: the request waits, and its connection is not read.
-//! It answers with an error when the request times out, or when another leader may have been elected (`health/stalls.rs`).
+//! It answers with an error when the request times out, or when another leader may have been elected (`health/silence.rs`).
 //!
 //! Invariants:
 //! - A batch is not appended while an earlier one of its connection and partition may still be retried.
@@ -151,7 +151,7 @@ impl Context<'_> {
         committed.map_err(|rejection| Rejection { is_in_doubt: true, ..rejection })
     }
 
-    /// Raft drops a proposal when the leader's lease runs out before its turn, as happens on a busy disk, and all proposals
+    /// Raft drops a proposal while a new majority has not acknowledged the leader, as after a membership change, and all proposals
     /// behind it. They are proposed again in their order.
     async fn commit_or_repeat(
         self,

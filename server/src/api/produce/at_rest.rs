@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use crate::broker::Broker;
 use crate::controller::Topic;
+use crate::platform::spawn_blocking;
 use crate::protocol::version;
 use crate::replication::partition::Partition;
 
@@ -36,7 +37,7 @@ pub(super) async fn stored_form(
         let _permit = broker.recoding.acquire().await;
         let (partition, batch) = (Arc::clone(partition), batch.clone());
         let compress = move || partition.compressor.compress(&batch, level);
-        tokio::task::spawn_blocking(compress).await.ok().flatten()
+        spawn_blocking(compress).await.ok().flatten()
     };
     let Some(compressed) = compressed else { return batch };
     broker.metrics.compression_input_bytes.add(batch.len() as u64);

@@ -8,12 +8,19 @@ use super::poll::Polled;
 use super::report::replica_key;
 use crate::controller::{Data, TopicPartition};
 use crate::protocol::proto::health::{Partition, Topic};
+use crate::protocol::version;
+
+/// From this sync latency on, the client reports a slow disk, which explains slow commits.
+const SYNC_SLOW_MS: u64 = 500;
 
 /// A node's report, indexed.
 #[derive(Debug)]
 struct Indexed {
     /// Whether it includes the progress of followers, which an older release does not report.
     has_progress: bool,
+    has_routing: bool,
+    is_disk_slow: bool,
+    stalled: HashSet<u32>,
     changing: HashSet<u32>,
     out_of_sync: HashSet<u64>,
     catching_up: HashSet<u64>,
@@ -28,6 +35,8 @@ struct Reports<'a> {
     is_current: bool,
     /// The term and node of each group's latest leader.
     leaders: HashMap<PartitionId, (u64, i32)>,
+    /// By group and node: the leader that the node claims to be, or names instead of the recorded one.
+    named: BTreeMap<(u32, i32), i32>,
     nodes: BTreeMap<i32, Indexed>,
 }
 
@@ -44,13 +53,21 @@ pub(super) fn topics(image: &Data, is_current: bool, polled: &BTreeMap<i32, Poll
 impl<'a> Reports<'a> {
     fn new(image: &'a Data, is_current: bool, polled: &BTreeMap<i32, Polled>) -> Self {
         let (mut leaders, mut nodes) = (HashMap::new(), BTreeMap::new());
+        let mut named = BTreeMap::new();
         for (node, Polled { report, .. }) in polled {
+            let rerouted = report.rerouted.iter().zip(&report.rerouted_to);
+            named.extend(rerouted.map(|(group, leader)| ((*group, *node), *leader)));
             for (group, term) in report.led.iter().zip(&report.terms) {
+                named.entry((*group, *node)).or_insert(*node);
                 let latest = leaders.entry(PartitionId(*group)).or_insert((*term, *node));
                 *latest = (*term, *node).max(*latest);
             }
             let indexed = Indexed {
                 has_progress: report.vitals.is_some(),
+                has_routing: report.vitals.is_some()
+                    && report.version_max >= version::ROUTING_REPORTS,
+                is_disk_slow: report.vitals.as_ref().is_some_and(|v| v.sync_ms >= SYNC_SLOW_MS),
+                stalled: report.stalled.iter().copied().collect(),
                 changing: report.changing.iter().copied().collect(),
                 out_of_sync: report.out_of_sync.iter().copied().collect(),
                 catching_up: report.catching_up.iter().copied().collect(),
@@ -59,7 +76,19 @@ impl<'a> Reports<'a> {
             };
             nodes.insert(*node, indexed);
         }
-        Self { image, is_current, leaders, nodes }
+        Self { image, is_current, leaders, named, nodes }
+    }
+
+    /// The nodes that do not send the clients of `group` to `leader`.
+    fn misrouting(&self, group: PartitionId, leader: i32) -> Vec<i32> {
+        let named = self.named.range((group.0, i32::MIN)..=(group.0, i32::MAX));
+        let mut wrong: Vec<i32> =
+            named.filter(|(_, named)| **named != leader).map(|((_, node), _)| *node).collect();
+        if self.image.leader(group).is_none_or(|(recorded, _)| recorded != leader) {
+            let nodes = self.nodes.iter().filter(|(_, own)| own.has_routing).map(|(node, _)| *node);
+            wrong.extend(nodes.filter(|node| !self.named.contains_key(&(group.0, *node))));
+        }
+        wrong
     }
 
     fn partition(&self, placed: &TopicPartition) -> Partition {
@@ -72,6 +101,12 @@ impl<'a> Reports<'a> {
             restore_to: u32::try_from(placed.restore_to).unwrap_or(u32::MAX),
             ..Partition::default()
         };
+        let is_slow = |node: &i32| self.nodes.get(node).is_some_and(|own| own.is_disk_slow);
+        partition.stalled = led.is_some_and(|led| led.stalled.contains(&group.0))
+            && !placed.brokers.iter().any(is_slow);
+        if let Some(leader) = leader.filter(|_| self.is_current) {
+            partition.misrouting = self.misrouting(group, leader);
+        }
         if led.is_none_or(|led| led.changing.contains(&group.0)) {
             partition.target.clone_from(&placed.target);
         }
@@ -92,7 +127,8 @@ impl<'a> Reports<'a> {
                 && (!image.lives(node) || image.behind(group).contains(&replica));
             let unknown = !led.has_progress && !placed.brokers.contains(&node);
             let key = replica_key(group, node);
-            if !(excluded || unknown || led.out_of_sync.contains(&key)) {
+            let stalled = partition.stalled && leader != Some(node);
+            if !(excluded || stalled || unknown || led.out_of_sync.contains(&key)) {
                 partition.in_sync.push(node);
                 partition.catching_up.extend(led.catching_up.contains(&key).then_some(node));
             }
@@ -151,5 +187,22 @@ mod tests {
         let stopped = Report { stopped: vec![GROUP.0], ..Report::default() };
         let found = partition(false, [leading(5), corrupt, stopped]);
         assert_eq!((found.in_sync, found.corrupt, found.stopped), (vec![1], vec![2, 3], vec![3]));
+    }
+
+    #[test]
+    fn a_leader_that_commits_nothing_has_no_follower_in_sync() {
+        let stalled = Report { stalled: vec![GROUP.0], ..leading(5) };
+        let found = partition(true, [stalled, Report::default(), Report::default()]);
+        assert_eq!((found.stalled, found.in_sync), (true, vec![1]));
+    }
+
+    #[test]
+    fn nodes_that_do_not_name_the_leader_or_compete_with_it_are_found() {
+        let unaware = Report { led: Vec::new(), version_max: version::CURRENT, ..leading(0) };
+        let naming =
+            |id| Report { rerouted: vec![GROUP.0], rerouted_to: vec![id], ..unaware.clone() };
+        for wrong in [naming(-1), naming(2), leading(4), unaware.clone()] {
+            assert_eq!(partition(true, [leading(5), naming(1), wrong]).misrouting, [3]);
+        }
     }
 }

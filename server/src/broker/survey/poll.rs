@@ -23,22 +23,24 @@ pub(super) async fn poll(observer: &Observer<'_>, controller: &Controller, node:
         return Polled { report: report(observer.broker).await, refuses_leadership: false };
     }
     let peers = observer.peers;
-    let state = peers.states().borrow().get(&node).copied();
-    let Some(state) = state.filter(|state| state.alive) else { return Polled::default() };
+    let state = peers.states().borrow().get(&node).copied().filter(|state| state.alive);
     let version_max = peers.version(node);
-    let report = if version_max >= version::OPERATIONS {
+    let report = if state.is_none() || version_max >= version::OPERATIONS {
         request_report(peers, node).await
     } else {
         let report = request_leadership(peers, controller, node).await;
         report.map(|report| Report { version_max, ..report })
     };
-    Polled { report: report.unwrap_or_default(), refuses_leadership: state.steps_back }
+    Polled {
+        report: report.unwrap_or_default(),
+        refuses_leadership: state.is_some_and(|state| state.steps_back),
+    }
 }
 
 async fn request_report(peers: &Peers, node: i32) -> Option<Report> {
     let sent_ms = now_ms();
     let request = Request::Health(Health {});
-    let response = peers.call(node, Lane::Control, request, Vec::new(), TIMEOUT).await;
+    let response = peers.forward(node, request, TIMEOUT).await;
     let Ok(Response::Health(response)) = response else { return None };
     let received_ms = now_ms();
     let mut report = Report::decode(response.report).ok()?;
@@ -53,7 +55,7 @@ async fn request_report(peers: &Peers, node: i32) -> Option<Report> {
 async fn request_leadership(peers: &Peers, controller: &Controller, node: i32) -> Option<Report> {
     let groups = {
         let image = controller.image();
-        let hosted = image.placements().filter(|placed| placed.replica_of(node).is_some());
+        let hosted = image.hosted(node).filter(|placed| placed.replica_of(node).is_some());
         hosted.map(|placed| placed.group.0).collect()
     };
     let request = Request::Leading(Leading { groups });

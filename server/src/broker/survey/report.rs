@@ -1,4 +1,5 @@
-//! This node's report: its disk, clock and scrub, its corrupt replicas, and the followers of the partitions it leads.
+//! This node's report: its disk, clock and scrub, its corrupt replicas, the progress of the partitions it leads, and the
+//! leaders that it names to clients.
 //!
 //! Invariant: it waits at most [`PROBE_WAIT`] for the disk, so a node whose disk hangs still reports.
 
@@ -8,13 +9,15 @@ use std::time::Duration;
 use jangbu_engine::{Index, PartitionId};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{CATCH_UP, CATCH_UP_POLL};
+use super::{CATCH_UP, CATCH_UP_POLL, links};
 use crate::broker::usage::{TopicSize, largest};
 use crate::broker::{Broker, now_ms};
+use crate::platform::spawn_blocking;
 use crate::protocol::proto::health::{Report, Vitals, node::State};
 use crate::protocol::version;
 use crate::replication::consensus::ReplicaId;
 use crate::replication::partition::Partition;
+use crate::replication::peer::NO_NODE;
 
 /// Longer than the latency at which the client calls a disk slow.
 const PROBE_WAIT: Duration = Duration::from_millis(600);
@@ -48,21 +51,29 @@ pub(crate) async fn report(broker: Option<&Broker>) -> Report {
         ..Report::default()
     };
     let Some(broker) = broker else { return report };
-    let mut lagging = Vec::new();
+    let (mut lagging, mut pending) = (Vec::new(), Vec::new());
     for partition in broker.replicas.all() {
         if partition.is_broken() {
             report.stopped.push(partition.id().0);
         } else if partition.leads() && broker.hears_majority(&partition) {
             add_leader(broker, &partition, &mut report, &mut lagging);
+            let applied = partition.applied_index();
+            if applied < partition.last_index() {
+                pending.push((Arc::clone(&partition), applied));
+            }
         }
     }
     report.stopped.extend(broker.replicas.fenced().iter().map(|(group, _)| group.0));
     report.corrupt = broker.replicas.damaged().iter().map(|partition| partition.id().0).collect();
-    let (lagging, _, sizes) = tokio::join!(
+    (report.rerouted, report.rerouted_to) = rerouted(broker);
+    let (lagging, stalled, unreachable, _, sizes) = tokio::join!(
         wait_for_followers(broker, lagging),
+        wait_for_commits(pending),
+        links::unreachable(&broker.peers),
         timeout(PROBE_WAIT, probe_disk(broker)),
         timeout(PROBE_WAIT, broker.topic_sizes())
     );
+    report.stalled = stalled;
     for one in lagging {
         let list = match one.matching() {
             Some(_) => &mut report.catching_up,
@@ -71,7 +82,7 @@ pub(crate) async fn report(broker: Option<&Broker>) -> Report {
         list.push(replica_key(one.partition.id(), one.follower.broker()));
     }
     report.set_state(if broker.is_stopping() { State::Stopping } else { State::Running });
-    report.vitals = Some(vitals(broker, sizes.ok().flatten()));
+    report.vitals = Some(vitals(broker, sizes.ok().flatten(), unreachable));
     report.sent_ms = now_ms();
     report
 }
@@ -103,13 +114,35 @@ fn add_leader(
 /// The followers that still lag after [`CATCH_UP`]. Under load, a healthy one is always a few entries behind.
 async fn wait_for_followers(broker: &Broker, mut lagging: Vec<Lagging>) -> Vec<Lagging> {
     let deadline = Instant::now() + CATCH_UP;
-    let states = broker.peers.states().borrow().clone();
-    let is_alive = |one: &Lagging| states.get(&one.follower.broker()).is_some_and(|s| s.alive);
+    let is_alive = |one: &Lagging| broker.peers.is_direct(one.follower.broker());
     while lagging.iter().any(is_alive) && Instant::now() < deadline {
         sleep(CATCH_UP_POLL).await;
         lagging.retain(|one| one.matching() < one.committed);
     }
     lagging
+}
+
+/// The groups that are still at the given applied index after [`CATCH_UP`].
+async fn wait_for_commits(mut pending: Vec<(Arc<Partition>, Option<Index>)>) -> Vec<u32> {
+    let deadline = Instant::now() + CATCH_UP;
+    while !pending.is_empty() && Instant::now() < deadline {
+        sleep(CATCH_UP_POLL).await;
+        pending.retain(|(partition, applied)| partition.applied_index() == *applied);
+    }
+    pending.iter().map(|(partition, _)| partition.id().0).collect()
+}
+
+/// The groups for which clients are told another leader than the metadata records, and those leaders. Usually none, so the
+/// report does not grow with the partitions of other nodes.
+fn rerouted(broker: &Broker) -> (Vec<u32>, Vec<i32>) {
+    let groups: Vec<_> =
+        broker.controller.image().placements().map(|placed| placed.group).collect();
+    let differing = groups.into_iter().filter_map(|group| {
+        let named = broker.leader_of(group).map(|leader| leader.broker);
+        let recorded = broker.controller.image().leader(group).map(|(leader, _)| leader);
+        (named != recorded).then_some((group.0, named.unwrap_or(NO_NODE)))
+    });
+    differing.unzip()
 }
 
 /// Syncs one small write, because the latency of an idle disk is that of its last sync, however long ago.
@@ -119,7 +152,7 @@ pub(crate) async fn probe_disk(broker: &Broker) {
     }
     let Ok(permit) = Arc::clone(&broker.surveys.probe).acquire_owned().await else { return };
     let engine = broker.engine.clone();
-    let probe = tokio::task::spawn_blocking(move || {
+    let probe = spawn_blocking(move || {
         let _permit = permit;
         engine.set_node_value(PROBE_KEY, &[])
     });
@@ -128,14 +161,13 @@ pub(crate) async fn probe_disk(broker: &Broker) {
     }
 }
 
-fn vitals(broker: &Broker, sizes: Option<Vec<TopicSize>>) -> Vitals {
+fn vitals(broker: &Broker, sizes: Option<Vec<TopicSize>>, unreachable: Vec<i32>) -> Vitals {
     let mut space = broker.space();
     if let Some(sizes) = sizes {
         let (names, bytes): (Vec<_>, Vec<_>) = largest(sizes).unzip();
         (space.largest_topics, space.largest_topic_bytes) = (Some(names.join(",")), bytes);
     }
     let scrub = broker.scrub.summary();
-    let states = broker.peers.states().borrow().clone();
     Vitals {
         disk_free_bytes: broker.disk.free_bytes(),
         disk_reserve_bytes: broker.disk.reserve_bytes(),
@@ -147,7 +179,7 @@ fn vitals(broker: &Broker, sizes: Option<Vec<TopicSize>>) -> Vitals {
         scrub_errors: scrub.errors.saturating_add(scrub.mismatches),
         scrub_unresolved: scrub.unresolved.len() as u64,
         scrub_example: scrub.unresolved.into_iter().next().unwrap_or_default(),
-        unreachable: states.iter().filter(|(_, state)| !state.alive).map(|(id, _)| *id).collect(),
+        unreachable,
         space: Some(space),
     }
 }

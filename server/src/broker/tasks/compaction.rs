@@ -171,17 +171,16 @@ fn failed(broker: &Broker, name: &str, id: PartitionId, error: &Error) {
 
 /// The replicas here of topics that keep an index of keys.
 fn candidates(broker: &Broker) -> Vec<Candidate> {
-    let topics: Vec<_> = broker.controller.image().topics().cloned().collect();
-    let mut found = Vec::new();
-    for topic in topics.into_iter().filter(|topic| topic.settings.keyed()) {
-        let (roll, is_internal) = (Roll::of(&topic), is_internal(&topic.name));
-        for (number, placed) in topic.partitions.iter().enumerate() {
-            let Some(partition) = broker.replicas.get(placed.group) else { continue };
-            let name = format!("{}-{number}", topic.name);
-            found.push(Candidate { name, partition, settings: topic.settings, roll, is_internal });
-        }
-    }
-    found
+    let partitions = broker.replicas.keyed();
+    let image = broker.controller.image();
+    let found = partitions.into_iter().filter_map(|partition| {
+        let (topic, number) =
+            image.partition(partition.id()).filter(|(topic, _)| topic.settings.keyed())?;
+        let (roll, is_internal) = (Roll::of(topic), is_internal(&topic.name));
+        let name = format!("{}-{number}", topic.name);
+        Some(Candidate { name, partition, settings: topic.settings, roll, is_internal })
+    });
+    found.collect()
 }
 
 /// Enters the records in the key index that were there before it was turned on.

@@ -12,6 +12,7 @@ use jangbu_engine::{Engine, Index, Offset, PartitionId, ReclaimRules};
 use tokio::task::JoinSet;
 
 use crate::broker::{Broker, now_ms};
+use crate::platform::spawn_blocking;
 use crate::replication::partition::Partition;
 use crate::replication::retention::{self, Limits};
 
@@ -106,20 +107,19 @@ async fn run_passes(broker: &Arc<Broker>) {
 
 /// Moves the log start of every partition that holds more than it may.
 async fn expire(broker: &Broker) {
-    let topics: Vec<_> = broker.controller.image().topics().cloned().collect();
     let mut tasks = JoinSet::new();
-    for topic in topics {
+    for partition in broker.replicas.all() {
+        let topic =
+            broker.controller.image().partition(partition.id()).map(|(topic, _)| Arc::clone(topic));
+        let Some(topic) = topic else { continue };
+        partition.set_class(retention::class(&topic.settings));
         let limits = retention::limits(&topic.settings, now_ms());
+        let Some(limits) = limits.filter(|_| partition.leads()) else { continue };
         let slack_ms = retention::slack_ms(&topic.settings, &topic.extra);
-        for partition in &topic.partitions {
-            let Some(partition) = broker.replicas.get(partition.group) else { continue };
-            partition.set_class(retention::class(&topic.settings));
-            let Some(limits) = limits.filter(|_| partition.leads()) else { continue };
-            if tasks.len() >= PARALLEL_MAX {
-                tasks.join_next().await;
-            }
-            tasks.spawn(async move { expire_partition(&partition, limits, slack_ms).await });
+        if tasks.len() >= PARALLEL_MAX {
+            tasks.join_next().await;
         }
+        tasks.spawn(async move { expire_partition(&partition, limits, slack_ms).await });
     }
     tasks.join_all().await;
 }
@@ -190,6 +190,6 @@ async fn blocking<T: Send + 'static>(
     work: impl FnOnce(&Engine) -> jangbu_engine::Result<T> + Send + 'static,
 ) -> jangbu_engine::Result<T> {
     let engine = broker.engine.clone();
-    let working = tokio::task::spawn_blocking(move || work(&engine));
+    let working = spawn_blocking(move || work(&engine));
     working.await.unwrap_or(Err(jangbu_engine::Error::Closed))
 }

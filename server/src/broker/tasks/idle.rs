@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use jangbu_engine::clock;
 
 use crate::broker::{Broker, now_ms};
+use crate::platform::spawn_blocking;
 
 /// How often is looked, as a part of the time that makes idle.
 const LOOKS: u32 = 4;
@@ -42,7 +43,7 @@ pub(crate) async fn run(broker: Arc<Broker>) {
             () = tokio::time::sleep(pause) => {}
         }
         save_checkpoints(&broker, &mut seen).await;
-        for partition in broker.replicas.all() {
+        for partition in broker.replicas.sole() {
             partition.rest(idle).await;
         }
         rest(&broker, &mut seen, idle).await;
@@ -67,7 +68,7 @@ async fn save_checkpoints(broker: &Arc<Broker>, seen: &mut Seen) {
     seen.appended_bytes = appended_bytes;
     let partitions = broker.replicas.all();
     // The engine's queue may be full, and then this waits for room.
-    let saving = tokio::task::spawn_blocking(move || {
+    let saving = spawn_blocking(move || {
         partitions.iter().for_each(|partition| partition.save_checkpoint());
     });
     if let Err(error) = saving.await {
@@ -85,7 +86,7 @@ async fn rest(broker: &Arc<Broker>, seen: &mut Seen, idle: Duration) {
         return;
     }
     let engine = broker.engine.clone();
-    match tokio::task::spawn_blocking(move || engine.release_memory()).await {
+    match spawn_blocking(move || engine.release_memory()).await {
         Ok(Ok(())) => tracing::debug!("released storage engine memory while idle"),
         Ok(Err(error)) => tracing::debug!(%error, "failed to release storage engine memory"),
         Err(error) => tracing::warn!(%error, "the task that releases storage engine memory failed"),

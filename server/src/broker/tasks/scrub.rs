@@ -28,6 +28,8 @@ use progress::Progress;
 
 /// Startup has the disk to itself for this long, unless the interval is shorter.
 const START_DELAY: Duration = Duration::from_secs(20);
+/// The same on a broker that starts without replicas, and so has no old data to verify.
+const EMPTY_DELAY: Duration = Duration::from_secs(120);
 /// The same when a pass was interrupted.
 const RESUME_DELAY: Duration = Duration::from_secs(2);
 
@@ -57,11 +59,10 @@ async fn repeat(broker: &Broker, pass: &mut Pass<'_>) {
     let age_ms = last_pass_ms.and_then(|ms| u64::try_from(now_ms().saturating_sub(ms)).ok());
     // The marks on damaged logs are kept in memory only, so a restart must renew them soon.
     let age = age_ms.filter(|_| !has_findings).map_or(Duration::MAX, Duration::from_millis);
+    let delay = if broker.replicas.count() == 0 { EMPTY_DELAY } else { START_DELAY };
     pace::wait(broker, started, |settings: Settings| match position {
         Some(_) => RESUME_DELAY.min(settings.interval),
-        None => {
-            settings.pause(cost_bytes).saturating_sub(age).max(START_DELAY.min(settings.interval))
-        }
+        None => settings.pause(cost_bytes).saturating_sub(age).max(delay.min(settings.interval)),
     })
     .await;
     let mut has_lost_findings = position.is_some() && has_findings;

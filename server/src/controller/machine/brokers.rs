@@ -3,7 +3,7 @@
 //! Invariant: a broker id stands for one data directory for ever, and is not given out again when its broker leaves.
 
 use crate::config::kafka::says_draining;
-use crate::controller::image::{Broker, Data, TopicPartition};
+use crate::controller::image::{Broker, Data};
 use crate::protocol::proto::metadata::{self as proto, outcome::Error};
 use crate::protocol::version;
 
@@ -62,10 +62,7 @@ pub(super) fn remove(data: &mut Data, broker: i32) -> Result<(), Error> {
     if !data.brokers.contains_key(&broker) {
         return Err(Error::UnknownBroker);
     }
-    let is_used = |partition: &TopicPartition| {
-        partition.replica_of(broker).is_some() || partition.then.contains(&broker)
-    };
-    if data.placements().any(is_used) {
+    if data.hosted(broker).next().is_some() {
         return Err(Error::InUse);
     }
     data.brokers.remove(&broker);

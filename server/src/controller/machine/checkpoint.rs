@@ -12,6 +12,7 @@ use uuid::Uuid;
 use super::quotas;
 use crate::config::kafka::{ExtraSettings, TopicSettings};
 use crate::controller::image::{Broker, Data, Holder, Topic, TopicPartition};
+use crate::controller::outcomes::Outcomes;
 use crate::controller::{acls, subscriptions, users};
 use crate::protocol::proto::metadata as proto;
 use crate::protocol::version;
@@ -59,6 +60,7 @@ pub(super) fn encode(data: &Data) -> Vec<u8> {
         subscriptions: subscriptions::encode(&data.subscriptions),
         acls: acls::encode(&data.acls),
         users: users::encode(&data.users),
+        outcomes: data.outcomes.to_proto(),
     }
     .encode_to_vec()
 }
@@ -72,6 +74,7 @@ pub(super) fn decode(bytes: &[u8], holder: &Holder) -> Result<Data, String> {
     let mut data = Data::new(holder);
     data.cluster_id = stored.cluster_id;
     data.metadata_version = version::decode(stored.metadata_version);
+    data.outcomes = Outcomes::from_proto(stored.outcomes.unwrap_or_default());
     data.next_group = stored.next_group;
     data.next_producer_id = stored.next_producer_id;
     data.last_broker = stored.last_broker;

@@ -115,7 +115,8 @@ fn command() -> impl Strategy<Value = Command> {
 
 /// Commands as they are stored.
 fn commands() -> impl Strategy<Value = Vec<Vec<u8>>> {
-    let encoded = |command| proto::Command { command: Some(command) }.encode_to_vec();
+    let encoded =
+        |command| proto::Command { command: Some(command), request: None }.encode_to_vec();
     vec(prop_oneof![command(), security_command()].prop_map(encoded), 0..40)
 }
 

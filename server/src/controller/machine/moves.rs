@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use jangbu_engine::{PartitionId, Term};
 
-use crate::controller::image::Data;
+use crate::controller::image::{Data, TopicPartition};
 use crate::protocol::proto::metadata::{self as proto, outcome::Error};
 use crate::replication::consensus::ReplicaId;
 
@@ -59,12 +59,11 @@ pub(super) fn reassign(data: &mut Data, command: proto::Reassign) -> Result<(), 
     if !is_set(&target) || !is_set(&then) {
         return Err(Error::Stale);
     }
-    let placed = data.placement_mut(group).ok_or(Error::UnknownTopic)?;
     if placed.restore_to > 0 && placed.stays_on(&target) && then.is_empty() {
         // The operator accepts the replicas that a recovery has left.
-        placed.restore_to = 0;
+        data.change_placement(group, |placed| placed.restore_to = 0);
     } else {
-        placed.move_on(target, then);
+        data.change_placement(group, |placed| placed.move_on(target, then));
     }
     Ok(())
 }
@@ -78,7 +77,7 @@ pub(super) fn finish(data: &mut Data, command: &proto::FinishReassignment) -> Re
     }
     // Else it has been finished before.
     if placed.is_moving() {
-        data.placement_mut(group).ok_or(Error::UnknownTopic)?.arrive();
+        data.change_placement(group, TopicPartition::arrive);
         data.forget_departed(group);
     }
     Ok(())

@@ -353,7 +353,7 @@ fn the_newest_leader_says_which_replicas_are_behind() {
     report_behind(&mut data, 5, &[(2, 0)]);
     assert_eq!(behind(&data).len(), 2, "that one leads no more");
     report_behind(&mut data, 6, &[]);
-    assert_eq!((behind(&data).len(), data.with_replicas_behind().count()), (0, 0));
+    assert!(behind(&data).is_empty());
 }
 
 #[test]

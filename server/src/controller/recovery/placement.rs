@@ -80,9 +80,7 @@ pub(super) fn place_all(data: &mut Data, logs: &Logs<'_>, term: Term) -> Vec<Par
     for plan in &plans {
         let group = plan.after.group;
         let damaged: Vec<i32> = data.damaged(group).map(|(replica, _)| replica.broker()).collect();
-        if let Some(placed) = data.placement_mut(group) {
-            placed.clone_from(&plan.after);
-        }
+        data.change_placement(group, |placed| placed.clone_from(&plan.after));
         data.forget_departed(group);
         let kept = damaged.into_iter().filter(|broker| plan.holders.contains(broker));
         for replica in kept.filter_map(|broker| plan.after.replica_of(broker)) {

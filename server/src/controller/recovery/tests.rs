@@ -136,9 +136,10 @@ fn replicas_are_added_as_brokers_join_until_the_replication_factor_is_restored()
         image.update(|data| {
             data.brokers.insert(id, Broker { id, ..Broker::default() });
             for heal in restoration::plan(data, &BTreeSet::new()) {
-                let placed = data.placement_mut(heal.group).unwrap();
-                placed.move_to(heal.target);
-                placed.arrive();
+                data.change_placement(heal.group, |placed| {
+                    placed.move_to(heal.target);
+                    placed.arrive();
+                });
             }
             let placed = data.placement(PartitionId(1)).unwrap();
             (placed.brokers.clone(), placed.restore_to)

@@ -1,7 +1,7 @@
 //! What the metadata says of topics, made into what groups use of it, once for each version of it that a group of the consumer
 //! protocol meets.
 //!
-//! All topics are gone through for it, so that classic groups, which hardly need it, make do with the last.
+//! A catalog shares the topics that did not change with the one before. Classic groups, which hardly need it, make do with the last.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,39 +11,48 @@ use parking_lot::Mutex;
 use super::consumer::{Catalog, Overrides, TopicFacts};
 use crate::config::kafka::{ASSIGNMENT_INTERVAL, HEARTBEAT_INTERVAL, SESSION_TIMEOUT};
 use crate::controller::{Image, Topic};
+use crate::resources::journal::Cursor;
 
 /// The newest catalog.
 #[derive(Debug)]
-pub(super) struct Catalogs {
-    newest: Mutex<Arc<Catalog>>,
+pub(crate) struct Catalogs {
+    newest: Mutex<Newest>,
     is_restricted: bool,
+}
+
+/// A catalog, and what it was made from.
+#[derive(Debug, Default)]
+struct Newest {
+    catalog: Arc<Catalog>,
+    cursor: Cursor,
+    racks: BTreeMap<i32, Arc<str>>,
 }
 
 impl Catalogs {
     /// `is_restricted`: whether ACLs are enforced.
-    pub(super) fn new(is_restricted: bool) -> Self {
+    pub(crate) fn new(is_restricted: bool) -> Self {
         Self { newest: Mutex::default(), is_restricted }
     }
 
     /// The last catalog, if there is one.
     pub(super) fn last(&self, image: &Image<'_>) -> Arc<Catalog> {
-        let last = Arc::clone(&self.newest.lock());
+        let last = Arc::clone(&self.newest.lock().catalog);
         if last.layout == 0 { self.of(image) } else { last }
     }
 
     /// The catalog of what the image says, or a newer one.
-    pub(super) fn of(&self, image: &Image<'_>) -> Arc<Catalog> {
+    pub(crate) fn of(&self, image: &Image<'_>) -> Arc<Catalog> {
         let mut newest = self.newest.lock();
-        if newest.layout < image.layout {
-            let mut catalog = read(image);
+        if newest.catalog.layout < image.layout {
+            let mut catalog = read(image, &mut newest);
             catalog.is_restricted = self.is_restricted;
-            *newest = Arc::new(catalog);
+            newest.catalog = Arc::new(catalog);
         }
-        Arc::clone(&newest)
+        Arc::clone(&newest.catalog)
     }
 }
 
-fn read(image: &Image<'_>) -> Catalog {
+fn read(image: &Image<'_>, last: &mut Newest) -> Catalog {
     let racks: BTreeMap<i32, Arc<str>> = image
         .brokers
         .values()
@@ -72,5 +81,17 @@ fn read(image: &Image<'_>) -> Catalog {
         (group.clone(), overrides)
     };
     let overrides = image.group_configs().iter().map(overrides).collect();
-    Catalog::new(image.layout, image.topics().map(facts).collect(), overrides)
+    let changed = image.topic_changes.since(&mut last.cursor).filter(|_| racks == last.racks);
+    let Some(changed) = changed else {
+        last.racks.clone_from(&racks);
+        return Catalog::new(image.layout, image.topics().map(facts).collect(), overrides);
+    };
+    let mut catalog = Catalog::clone(&last.catalog);
+    (catalog.layout, catalog.overrides) = (image.layout, overrides);
+    // First, because a new topic may have the name of a deleted one.
+    changed.iter().for_each(|id| catalog.remove(*id));
+    for (name, facts) in changed.iter().filter_map(|id| image.topic_by_id(*id)).map(facts) {
+        catalog.insert(name, facts);
+    }
+    catalog
 }

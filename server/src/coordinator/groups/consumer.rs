@@ -33,6 +33,7 @@ mod range;
 mod reconcile;
 pub(super) mod records;
 mod regex;
+mod shared_map;
 pub(super) mod stored;
 mod target;
 mod uniform;

@@ -2,13 +2,11 @@
 //!
 //! Not here: running the shards (`coordinator/runtime.rs`), what handlers do with one (`shard.rs`).
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use jangbu_engine::clock;
 use kafka_protocol::ResponseError;
-use uuid::Uuid;
 
 use super::driver::{Shared, code};
 use super::trend::Trends;
@@ -76,19 +74,20 @@ impl Coordinator {
     /// Follows the broker configs and expires offsets.
     async fn maintain(&self) {
         let broker = &self.shared.broker;
-        let mut started = broker.replicas.changes();
-        let mut seen = Seen::default();
+        let mut changes = broker.controller.changes();
+        let mut seen = broker.controller.image().deletions;
         let mut cleaned = clock::monotonic();
         loop {
             self.shared.reload_limits();
             let is_due = clock::monotonic() >= cleaned.saturating_add(check_interval(broker));
-            if lost_topics(broker, &mut seen) || is_due {
+            let deletions = broker.controller.image().deletions;
+            if std::mem::replace(&mut seen, deletions) != deletions || is_due {
                 cleaned = clock::monotonic();
                 self.clean().await;
             }
             tokio::select! {
                 () = broker.draining.cancelled() => return,
-                changed = started.changed() => if changed.is_err() { return },
+                changed = changes.changed() => if changed.is_err() { return },
                 () = tokio::time::sleep(LOOK_EVERY) => {}
             }
         }
@@ -111,27 +110,6 @@ impl Coordinator {
             }
         }
     }
-}
-
-/// What is remembered between looks at the metadata.
-#[derive(Default)]
-struct Seen {
-    /// The topics' and partitions' version.
-    layout: Option<u64>,
-    topics: BTreeSet<Uuid>,
-}
-
-/// Whether topics have been deleted since the last look.
-fn lost_topics(broker: &Broker, seen: &mut Seen) -> bool {
-    let image = broker.controller.image();
-    if seen.layout == Some(image.layout) {
-        return false;
-    }
-    let topics: BTreeSet<Uuid> = image.topics().map(|topic| topic.id).collect();
-    seen.layout = Some(image.layout);
-    let lost = !seen.topics.is_subset(&topics);
-    seen.topics = topics;
-    lost
 }
 
 /// `offsets.retention.check.interval.ms`.

@@ -30,12 +30,16 @@ impl<M: StateMachine> Shards<M> {
     /// The shard that `key` belongs to.
     ///
     /// # Errors
-    /// [`Error::NoTopic`]; [`Error::NotLeader`] when its partition has no replica here.
+    /// [`Error::NoTopic`]; [`Error::NotLeader`] when its partition has no replica here, or the others may have
+    /// elected a leader without it. Clients then look for the coordinator again.
     pub(crate) fn find(&self, key: &str) -> Result<Arc<Shard<M>>, Error> {
         let count = self.broker.controller.image().topic(M::TOPIC.name).map(|t| t.partitions.len());
         let number = partition_of(key, count.ok_or(Error::NoTopic)?);
         let number = i32::try_from(number).unwrap_or(i32::MAX);
-        self.running.read().get(&number).cloned().ok_or(Error::NotLeader)
+        let shard = self.running.read().get(&number).cloned().ok_or(Error::NotLeader)?;
+        let may_be_deposed =
+            !shard.partition.has_quorum() && shard.partition.members().voters.len() > 2;
+        if may_be_deposed { Err(Error::NotLeader) } else { Ok(shard) }
     }
 
     /// All shards that run here.

@@ -19,7 +19,7 @@ use crate::broker::topics::SCHEMAS_TOPIC;
 use crate::coordinator::runtime::StateMachine;
 use crate::protocol::proto::peer::{Schemas, SchemasResult};
 use crate::protocol::version;
-use crate::replication::peer::{self, Lane};
+use crate::replication::peer::{self, ForwardError};
 
 /// How long a request waits for a leader.
 const RETRY_TIME: Duration = Duration::from_secs(10);
@@ -27,7 +27,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(25);
 /// How long a request may take in all.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
 /// How long a write waits for a node to invalidate its cache.
-const INVALIDATE_TIMEOUT: Duration = Duration::from_millis(250);
+const INVALIDATE_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Registry {
@@ -114,17 +114,13 @@ impl Registry {
     }
 
     async fn send(&self, to: i32, request: &Request, timeout: Duration) -> Result<Bytes, Error> {
-        let peers = &self.broker.peers;
-        if peers.version(to) < version::SCHEMAS {
-            return Err(Error::no_leader());
-        }
         let request = peer::Request::Schemas(Schemas { request: json(request).into() });
-        match peers.call(to, Lane::Control, request, Vec::new(), timeout).await {
+        match self.broker.peers.forward(to, request, timeout).await {
             Ok(peer::Response::Schemas(SchemasResult { error_code: 0, body })) => Ok(body),
             Ok(peer::Response::Schemas(SchemasResult { error_code, body })) => {
                 Err(Error { code: error_code, message: String::from_utf8_lossy(&body).into() })
             }
-            Err(peer::Error::Refused { .. }) => Err(Error::no_leader()),
+            Err(ForwardError::NoRoute | ForwardError::Refused(_)) => Err(Error::no_leader()),
             Ok(_) | Err(_) => Err(Error::in_doubt()),
         }
     }
@@ -150,8 +146,7 @@ impl Registry {
     pub(super) async fn invalidate_everywhere(&self) {
         self.cache.invalidate();
         let states = self.broker.peers.states().borrow().clone();
-        let alive = states.iter().filter(|(id, state)| state.alive && **id != self.broker.id());
-        join_all(alive.map(|(id, _)| self.send(*id, &Request::Invalidate, INVALIDATE_TIMEOUT)))
+        join_all(states.keys().map(|id| self.send(*id, &Request::Invalidate, INVALIDATE_TIMEOUT)))
             .await;
     }
 

@@ -13,9 +13,8 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::markers::APPEND_TIMEOUT;
-use crate::protocol::proto::peer::detour::Body;
 use crate::protocol::proto::peer::{TransactionMarker, WriteMarkers};
-use crate::replication::peer::{Peers, Response};
+use crate::replication::peer::{Peers, Request, Response};
 
 /// Requests to one node at the same time. More than one, so that a slow partition does not delay all others.
 const IN_FLIGHT_MAX: usize = 16;
@@ -68,8 +67,8 @@ impl Outbox {
     async fn flush(self: Arc<Self>, node: i32) {
         while let Some(batch) = self.take(node) {
             let (markers, senders): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
-            let request = Body::WriteMarkers(WriteMarkers { markers });
-            let response = self.peers.call_or_detour(node, request, TIMEOUT).await;
+            let request = Request::WriteMarkers(WriteMarkers { markers });
+            let response = self.peers.forward(node, request, TIMEOUT).await;
             if let Ok(Response::ErrorCodes(results)) = response {
                 for (sender, code) in senders.into_iter().zip(results.codes) {
                     // The coordinator may have been deposed meanwhile.

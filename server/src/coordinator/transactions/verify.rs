@@ -10,9 +10,8 @@ use kafka_protocol::ResponseError;
 use tokio::time::{Instant, sleep};
 
 use super::{Coordinator, Operation, Outcome, Producer, REQUEST_TIMEOUT, check_enabled, check_id};
-use crate::protocol::proto::peer::detour::Body;
 use crate::protocol::proto::peer::{ErrorCodes, TransactionPartition, VerifyTransaction};
-use crate::replication::peer::Response;
+use crate::replication::peer::{Request, Response};
 
 /// How long a verification waits for a coordinator that is moving.
 const RETRY_TIME: Duration = Duration::from_millis(500);
@@ -91,8 +90,8 @@ impl Coordinator {
         if leader.broker == broker.id() {
             return Some(self.verify_here(request).await);
         }
-        let request = Body::VerifyTransaction(request.clone());
-        let call = broker.peers.call_or_detour(leader.broker, request, REQUEST_TIMEOUT);
+        let request = Request::VerifyTransaction(request.clone());
+        let call = broker.peers.forward(leader.broker, request, REQUEST_TIMEOUT);
         tokio::select! {
             biased;
             response = call => match response {

@@ -12,6 +12,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::Cluster;
 use crate::controller::{Controller, Data};
+use crate::platform::spawn_blocking;
+use crate::resources::descriptors::Descriptors;
 
 /// Runs until the node drains. A node that was removed from its cluster fails.
 pub(crate) async fn keep(
@@ -40,6 +42,9 @@ pub(crate) async fn keep(
         if std::mem::take(&mut is_first) || nodes != known {
             cluster.nodes.lock().clone_from(&nodes);
             cluster.peers.set_addresses(nodes.clone());
+            if let Some(shortage) = Descriptors::of_process().peer_shortage(cluster.peers.count()) {
+                tracing::warn!("{shortage}");
+            }
             if let Err(error) = store(&cluster, nodes.clone()).await {
                 tracing::warn!(%error, "failed to store peer addresses");
             }
@@ -58,7 +63,7 @@ async fn store(cluster: &Arc<Cluster>, nodes: BTreeMap<i32, String>) -> Result<(
         return Ok(());
     }
     let directory = cluster.directory.clone();
-    let storing = tokio::task::spawn_blocking(move || directory.set_nodes(&nodes));
+    let storing = spawn_blocking(move || directory.set_nodes(&nodes));
     storing.await.map_err(|e| e.to_string())?.map_err(|e| e.to_string())
 }
 

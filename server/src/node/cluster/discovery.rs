@@ -25,7 +25,7 @@ use crate::replication::peer::{Lane, Request, Response, is_address};
 /// Before each round. Most starts are over before the first one.
 const PAUSE: Duration = Duration::from_millis(500);
 /// For one request.
-const TIMEOUT: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(6);
 /// Addresses asked at the same time.
 const REQUESTS_MAX: usize = 16;
 /// Nodes are not added from responses beyond this many.
@@ -99,7 +99,8 @@ impl Cluster {
     /// reachable. So the registration goes to every such peer; those that do not lead decline it.
     async fn register_with_old_peers(&self, own: &Broker) {
         let register = RegisterBroker { broker: Some(own.to_proto()) };
-        let command = Command { command: Some(command::Command::RegisterBroker(register)) };
+        let command =
+            Command { request: None, command: Some(command::Command::RegisterBroker(register)) };
         let request = Request::Forward(Forward { command: command.encode_to_vec().into() });
         let is_old = |node: &i32| self.peers.version(*node) == version::OLDEST;
         let send =

@@ -21,13 +21,14 @@ use std::time::Duration;
 use super::{Cluster, Standing, names};
 use crate::config::Role;
 use crate::node::error::Error;
+use crate::platform::spawn_blocking;
 use crate::protocol::proto::peer::{Form, Formed};
 use crate::replication::peer::{self, Request, Response};
 
 /// Between two rounds of asking.
 const PAUSE: Duration = Duration::from_millis(300);
 /// How long one node may take to answer.
-const ANSWER_MAX: Duration = Duration::from_secs(3);
+const ANSWER_MAX: Duration = Duration::from_secs(6);
 
 /// What a round of asking came to.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -154,7 +155,7 @@ impl Cluster {
         form: Form,
     ) -> Result<Formed, String> {
         // The disk is waited for.
-        let storing = tokio::task::spawn_blocking(move || self.be_formed(from, &form));
+        let storing = spawn_blocking(move || self.be_formed(from, &form));
         storing.await.map_err(|e| e.to_string())?.map_err(|e| e.to_string())
     }
 

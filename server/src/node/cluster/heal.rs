@@ -9,18 +9,23 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use tokio::time::Instant;
 
 use crate::broker::Broker;
-use crate::controller::{Data, HealingPlan, healing_plan, restoration, top_up_plan};
+use crate::controller::{
+    Controller, Data, Heal, HealingPlan, HealingPlanner, restoration, top_up_plan,
+};
 use crate::coordinator::groups::Machine;
 use crate::coordinator::runtime::{InternalTopic, StateMachine};
 use crate::coordinator::{schemas, transactions};
 
 /// How often it is looked what is to be healed.
 const LOOK: Duration = Duration::from_millis(500);
-/// Partitions healed at a time in the whole cluster.
-const HEALS_MAX: usize = 8;
+/// Repairs that a broker sends at a time, and as many that it receives.
+pub(super) const HEALS_MAX: usize = 8;
+/// Reassignments proposed at a time, so that they share syncs and messages.
+const PROPOSALS_MAX: usize = 128;
 
 /// Since when brokers are dead.
 #[derive(Debug)]
@@ -29,6 +34,7 @@ pub(super) struct Healing {
     after: Option<Duration>,
     since: BTreeMap<i32, Instant>,
     next: Instant,
+    planner: HealingPlanner,
     /// What was said last, so that it is said once.
     said: (BTreeSet<i32>, usize, usize),
 }
@@ -37,7 +43,8 @@ impl Healing {
     /// Heals brokers that are dead for `after_ms`; none when that is 0.
     pub(super) fn new(after_ms: u64, now: Instant) -> Self {
         let after = (after_ms > 0).then(|| Duration::from_millis(after_ms));
-        Self { after, since: BTreeMap::new(), next: now, said: Default::default() }
+        let planner = HealingPlanner::new(if after.is_some() { HEALS_MAX } else { 0 });
+        Self { after, planner, since: BTreeMap::new(), next: now, said: Default::default() }
     }
 
     /// Takes in what the metadata say. On every node, whether it leads or not.
@@ -62,7 +69,6 @@ impl Healing {
             return;
         }
         self.next = now + LOOK;
-        let lost = self.lost(now);
         // Their disk is nearly full, or they stop.
         let mut spared: BTreeSet<i32> = {
             let states = broker.peers.states();
@@ -73,31 +79,32 @@ impl Healing {
         if broker.steps_back() {
             spared.insert(broker.id());
         }
-        let at_a_time = if self.after.is_some() { HEALS_MAX } else { 0 };
-        let plan = healing_plan(&broker.controller.image(), &lost, &spared, at_a_time);
-        self.say(lost, &plan);
-        let restored = restoration::plan(&broker.controller.image(), &spared);
-        for heal in plan.begin.into_iter().chain(restored) {
-            let (group, target) = (heal.group, heal.target.clone());
-            let then = heal.then.clone();
-            let reassigned =
-                broker.controller.reassign_on(heal.group, heal.seen, heal.target, heal.then).await;
-            match reassigned {
-                Ok(()) => {
-                    broker.metrics.heals.add(1);
-                    tracing::info!(
-                        partition = %group, to = ?target, ?then,
-                        "re-replicating lost or corrupt replicas"
-                    );
-                }
-                Err(error) => {
-                    tracing::debug!(%error, partition = %group, "failed to start re-replication; will retry");
-                }
-            }
-        }
+        broker.metrics.heals.add(self.repair(&broker.controller, &spared, now).await);
         top_up(broker, &Machine::TOPIC, &spared).await;
         top_up(broker, &schemas::Machine::TOPIC, &spared).await;
         top_up(broker, &transactions::Driver::TOPIC, &spared).await;
+    }
+
+    /// Plans one round of repairs, and returns how many it started. After a failure the rest wait for the next round.
+    pub(super) async fn repair(
+        &mut self,
+        controller: &Controller,
+        spared: &BTreeSet<i32>,
+        now: Instant,
+    ) -> u64 {
+        let lost = self.lost(now);
+        let mut plan = self.planner.plan(&controller.image(), &lost, spared, now);
+        self.say(lost, &plan);
+        plan.begin.extend(restoration::plan(&controller.image(), spared));
+        let mut count = 0;
+        for batch in plan.begin.chunks(PROPOSALS_MAX) {
+            let started = join_all(batch.iter().map(|heal| start(controller, heal))).await;
+            count += started.iter().copied().map(u64::from).sum::<u64>();
+            if started.contains(&false) {
+                break;
+            }
+        }
+        count
     }
 
     fn say(&mut self, lost: BTreeSet<i32>, plan: &HealingPlan) {
@@ -128,6 +135,22 @@ impl Healing {
         }
         self.said = said;
     }
+}
+
+/// Whether the reassignment was committed.
+async fn start(controller: &Controller, heal: &Heal) -> bool {
+    let Heal { group, seen, target, then } = heal.clone();
+    let started = controller.reassign_on(group, seen, target, then).await;
+    match &started {
+        Ok(()) => tracing::info!(
+            partition = %group, to = ?heal.target, then = ?heal.then,
+            "re-replicating lost or corrupt replicas"
+        ),
+        Err(error) => {
+            tracing::debug!(%error, partition = %group, "failed to start re-replication; will retry");
+        }
+    }
+    started.is_ok()
 }
 
 /// Starts the next reassignments that bring an internal topic up to its configured replication factor.

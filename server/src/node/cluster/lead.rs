@@ -38,7 +38,12 @@ pub(crate) async fn run(
         if leads {
             let seen = states.borrow_and_update().clone();
             changes.mark_unchanged();
-            tell_liveness(controller, &seen, started.elapsed() >= GRACE).await;
+            // A broker behind a broken link gets the metadata by a detour, and can serve clients.
+            let mut served = BTreeMap::clone(&seen);
+            for (id, state) in served.iter_mut().filter(|(_, state)| !state.alive) {
+                state.alive = cluster.peers.is_within_two_hops(*id);
+            }
+            tell_liveness(controller, &served, started.elapsed() >= GRACE).await;
             if let Err(error) = controller.raise_version().await {
                 tracing::debug!(%error, "failed to raise the metadata version; will retry");
             }

@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 use super::Cluster;
 use crate::controller::{Controller, Holder, METADATA};
 use crate::node::error::Error;
+use crate::platform::spawn_blocking;
 use crate::protocol::proto::peer::{ReplaceReplica, ReplicaReplaced};
 use crate::protocol::version;
 use crate::replication::consensus::ReplicaId;
@@ -64,7 +65,7 @@ impl Rebuilder {
         work: impl FnOnce(Engine) -> jangbu_engine::Result<()> + Send + 'static,
     ) -> Result<(), Error> {
         let engine = self.engine().clone();
-        let done = tokio::task::spawn_blocking(move || work(engine)).await;
+        let done = spawn_blocking(move || work(engine)).await;
         Ok(done.map_err(|error| Error::Start(error.to_string()))??)
     }
 
@@ -78,7 +79,7 @@ impl Rebuilder {
         if self.engine().was_repaired().unwrap_or(false) {
             let (engine, log, replica) = (self.engine().clone(), log.clone(), self.replica(epoch));
             let resume = move || repaired::resume_metadata(&engine, &log, replica);
-            let resumed = async { tokio::task::spawn_blocking(resume).await? };
+            let resumed = async { spawn_blocking(resume).await? };
             resumed.await.map_err(|error| Error::Start(error.to_string()))?;
         }
         let started =

@@ -23,8 +23,8 @@ const WAITING_MAX: usize = 4096;
 const FRAME_MAX: usize = 1024;
 /// Frames to one node that are not answered yet.
 const FRAMES_MAX: usize = 4;
-/// How long a frame may take; its senders give up before that.
-const TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a frame may take. A follower responds after its pending writes are synced.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A heartbeat and whoever waits for its answer.
 #[derive(Debug)]

@@ -1,18 +1,15 @@
 //! How openraft is set up for a group.
 
-use std::time::Duration;
+use jangbu_engine::PartitionId;
+use openraft::{SnapshotPolicy, StepDownPolicy};
 
-use openraft::SnapshotPolicy;
-
-use super::Clock;
-
-/// Leaders of groups that have a clock send heartbeats this often.
-const HEARTBEAT_MS: u64 = 250;
-/// A follower with a clock that hears nothing for a time in this range stands for election.
-const ELECTION_TIMEOUT_MS: std::ops::Range<u64> = 700..1000;
-/// For as long after a majority has heard of a leader no other one is elected, and it takes writes: openraft takes the
-/// end of the range for it.
-pub(super) const LEASE: Duration = Duration::from_millis(ELECTION_TIMEOUT_MS.end);
+/// The group of the cluster metadata.
+pub(super) const METADATA: PartitionId = PartitionId(0);
+/// Without a tick, `heartbeat_interval` is only the deadline of a heartbeat, and `election_timeout_min` that of a vote.
+const DEADLINE_MS: u64 = 60_000;
+/// `election_timeout_max` is the leader lease. It lasts a century, so an idle leader accepts a write without renewing it.
+/// No read may rely on it, because followers release it whenever the node asks them to vote (`control.rs`).
+const LEASE_MS: u64 = 100 * 365 * 86_400_000;
 /// Proposals waiting for one group's core.
 const PROPOSALS_MAX: u64 = 4096;
 /// How long another node may take to begin anew behind a snapshot.
@@ -22,14 +19,14 @@ const BACKOFF: &str = "20ms 40ms 80ms ...1000ms";
 
 /// `same_leader` goes on in the term in which this replica led. Else it stands for election, since a leader
 /// that restarts has lost the part of its state that was not checkpointed.
-pub(super) fn config(name: String, clock: Clock, same_leader: bool) -> openraft::Config {
+pub(super) fn config(group: PartitionId, same_leader: bool) -> openraft::Config {
     openraft::Config {
-        cluster_name: name,
-        enable_tick: clock == Clock::Own,
-        heartbeat_interval: HEARTBEAT_MS,
-        heartbeat_min_interval: Some(HEARTBEAT_MS * 4 / 5),
-        election_timeout_min: ELECTION_TIMEOUT_MS.start,
-        election_timeout_max: ELECTION_TIMEOUT_MS.end,
+        cluster_name: format!("partition {group}"),
+        enable_tick: false,
+        heartbeat_interval: DEADLINE_MS / 2,
+        election_timeout_min: DEADLINE_MS,
+        election_timeout_max: LEASE_MS,
+        removed_leader_step_down: StepDownPolicy::Never,
         enable_pre_vote: Some(true),
         enable_leader_restore: Some(same_leader),
         snapshot_policy: SnapshotPolicy::Never,
@@ -46,7 +43,7 @@ pub(super) fn config(name: String, clock: Clock, same_leader: bool) -> openraft:
         backoff: BACKOFF.to_owned(),
         // A follower of a relaxed topic may lose entries it has confirmed, also just after the topic became strict. This only
         // lets the leader resend them; it never lowers the commit index (docs/design.md, "Log reversion").
-        allow_log_reversion: Some(clock == Clock::Node),
+        allow_log_reversion: Some(group != METADATA),
         ..openraft::Config::default()
     }
 }

@@ -1,4 +1,4 @@
-//! How long syncs currently take on this node and its peers, so that timeouts can allow for slow disks.
+//! How long syncs currently take on this node and its peers, round trips included, so that timeouts can allow for slow disks and links.
 //!
 //! Not here: whether this node's disk is too slow to lead (`broker/tasks/health/slow_disk.rs`).
 
@@ -10,8 +10,6 @@ use jangbu_engine::Engine;
 use super::ReplicaId;
 use crate::replication::peer::Peers;
 
-/// From this latency on, a vote may not be synced within openraft's fixed timeout of 525 ms.
-pub(super) const SLOW: Duration = Duration::from_millis(200);
 /// Timeouts grow with the latency up to this.
 const LATENCY_MAX: Duration = Duration::from_secs(30);
 
@@ -26,10 +24,6 @@ impl Disks {
         let _ = self.0.set((engine, peers));
     }
 
-    pub(super) fn is_watched(&self) -> bool {
-        self.0.get().is_some()
-    }
-
     /// Whether another node reports a full disk.
     pub(super) fn is_full(&self, node: i32) -> bool {
         self.0.get().is_some_and(|(_, peers)| peers.room(node).full_since.is_some())
@@ -37,7 +31,9 @@ impl Disks {
 
     /// The latency of another node.
     pub(super) fn of(&self, node: i32) -> Duration {
-        self.0.get().map_or(Duration::ZERO, |(_, peers)| peers.sync_latency(node).min(LATENCY_MAX))
+        self.0.get().map_or(Duration::ZERO, |(_, peers)| {
+            (peers.sync_latency(node) + peers.round_trip(node)).min(LATENCY_MAX)
+        })
     }
 
     /// The latency of the fastest majority of `voters` that includes the local replica `own`.
@@ -46,7 +42,7 @@ impl Disks {
         let states = peers.states().borrow().clone();
         let others = voters.iter().filter(|voter| **voter != own).map(|voter| voter.broker());
         let alive = others.filter(|node| states.get(node).is_some_and(|state| state.alive));
-        let others = alive.map(|node| peers.sync_latency(node)).collect();
+        let others = alive.map(|node| self.of(node)).collect();
         slowest_of_majority(engine.sync_latency(), others, voters.len()).min(LATENCY_MAX)
     }
 }

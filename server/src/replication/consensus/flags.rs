@@ -3,13 +3,17 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use super::log::Log;
+use super::types::Vote;
 
 /// Shared by a replica and its connections.
 #[derive(Debug, Default)]
 pub(super) struct Flags {
     abdicated: AtomicBool,
+    lacks_quorum: AtomicBool,
+    heard: Mutex<Option<(Vote, Instant)>>,
     durability: Mutex<Durability>,
 }
 
@@ -27,8 +31,28 @@ impl Flags {
         self.abdicated.load(Ordering::Acquire)
     }
 
-    pub(super) fn set_abdicated(&self, abdicated: bool) {
+    pub(super) fn has_quorum(&self) -> bool {
+        !self.lacks_quorum.load(Ordering::Acquire)
+    }
+
+    pub(super) fn restrict(&self, has_quorum: bool, abdicated: bool) {
+        self.lacks_quorum.store(!has_quorum, Ordering::Release);
         self.abdicated.store(abdicated, Ordering::Release);
+    }
+
+    /// Notes a request of the leader with this vote. False if a newer leader is known.
+    pub(super) fn hear(&self, vote: Vote) -> bool {
+        let mut heard = self.heard.lock();
+        let is_newest = heard.is_none_or(|(known, _)| vote >= known);
+        if is_newest {
+            *heard = Some((vote, Instant::now()));
+        }
+        is_newest
+    }
+
+    /// The newest leader that has sent a request since the replica started, and the time of its last one.
+    pub(super) fn heard(&self) -> Option<(Vote, Instant)> {
+        *self.heard.lock()
     }
 
     /// Whether the topic is relaxed according to this broker's metadata.

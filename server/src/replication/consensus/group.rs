@@ -22,32 +22,30 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use jangbu_engine::EntryKind;
+use openraft::RaftState;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::Fatal;
 use openraft::impls::ProgressResponder;
 use openraft::raft::ClientWriteResult;
 use openraft::type_config::alias::OneshotReceiverOf;
-use openraft::{RaftState, ServerState};
 use parking_lot::{Mutex, RwLock};
-use tokio::sync::oneshot;
+use tokio::sync::{Semaphore, oneshot};
 
 pub(super) use self::switch::Switch;
 use super::alone::Alone;
-use super::behind::Seen;
-use super::campaign;
 use super::flags::Flags;
 use super::instance::{Instance, to_the_end};
 use super::lease::has_sole_voter;
 use super::log::Log;
 use super::network::Network;
 use super::purge::Held;
-use super::replica::{Replica, Seat};
+use super::replica::{Replica, Seat, WAITING_MAX, stored_vote};
 use super::staging::Staging;
 use super::state_machine::Applier;
 use super::transfer::Transfers;
 use super::turns::Turns;
 use super::types::{Payload, Types};
-use super::{Applied, Clock, Error, Leadership, ReplicaId, StateMachine};
+use super::{Applied, Error, Leadership, ReplicaId, StateMachine};
 use crate::resources::disk::Disk;
 
 /// So many batches go by a Raft instance until a group of one does without it.
@@ -57,13 +55,12 @@ const BUSY: u32 = 16;
 #[derive(Debug)]
 pub(crate) struct Group<M: StateMachine> {
     pub(super) replica: Arc<Replica<M>>,
-    switch: Arc<Switch<M>>,
+    pub(super) switch: Arc<Switch<M>>,
     /// Held while it purges.
     pub(super) purging: tokio::sync::Mutex<()>,
     pub(super) held: Mutex<Option<Held>>,
     /// Held for writing while it hands over its leadership.
     pub(super) handing: tokio::sync::RwLock<()>,
-    pub(super) seen: Seen,
     /// Batches that went by an instance since [`Group::is_busy_alone`] said yes.
     by_instance: AtomicU32,
 }
@@ -109,14 +106,12 @@ impl<M: StateMachine> Group<M> {
         log: M::Log,
         machine: M,
         network: &Network,
-        clock: Clock,
     ) -> Result<Self, String> {
         let applier = Applier::recover(machine, log).map_err(|e| e.to_string())?;
-        let group = applier.log().id().0;
+        let (group, first_vote) = (applier.log().id().0, stored_vote(applier.log()));
         let turns = Arc::<Turns>::default();
         let flags = Arc::<Flags>::default();
-        let raft =
-            switch::instance(replica, &applier, (&turns, &flags), network, clock, false).await?;
+        let raft = switch::instance(replica, &applier, (&turns, &flags), network, false).await?;
         let replica = Arc::new(Replica {
             id: replica,
             applier,
@@ -124,10 +119,9 @@ impl<M: StateMachine> Group<M> {
             alone: Alone::default(),
             staging: Staging::default(),
             flags,
-            contact: Default::default(),
-            campaign: Default::default(),
+            first_vote,
+            waiting: Arc::new(Semaphore::new(WAITING_MAX)),
             disks: Arc::clone(&network.disks),
-            transport: network.transport.clone(),
             switch: Default::default(),
             diverged: Default::default(),
         });
@@ -135,21 +129,16 @@ impl<M: StateMachine> Group<M> {
             replica: Arc::clone(&replica),
             changing: tokio::sync::Mutex::default(),
             network: network.clone(),
-            clock,
             turns,
         });
         replica.switch.get_or_init(|| Arc::downgrade(&switch));
         network.router().insert(group, replica.id, Arc::clone(&replica));
-        if clock == Clock::Own && network.disks.is_watched() {
-            tokio::spawn(campaign::watch_leader(Arc::downgrade(&replica)));
-        }
         let group = Self {
             replica,
             switch,
             purging: tokio::sync::Mutex::default(),
             held: Mutex::default(),
             handing: tokio::sync::RwLock::default(),
-            seen: Seen::default(),
             by_instance: AtomicU32::new(0),
         };
         group.elect_if_sole_voter(&raft).await?;
@@ -207,26 +196,6 @@ impl<M: StateMachine> Group<M> {
         to_the_end(Arc::clone(&self.switch).awake()).await
     }
 
-    /// Stops the Raft instance and starts another one, which leads only once it was elected anew.
-    ///
-    /// # Errors
-    /// [`Error::Stopped`].
-    pub(super) async fn begin_anew(&self) -> Result<(), Error> {
-        to_the_end(Arc::clone(&self.switch).begin_anew()).await
-    }
-
-    /// Starts [`Switch::drop_stale_leadership`] if the metrics suggest it. They do so too while a new leader syncs its vote.
-    pub(super) fn check_for_stale_leadership(&self) {
-        let is_suspect = self.running().is_some_and(|raft| {
-            let metrics = raft.server_metrics();
-            let metrics = metrics.borrow_watched();
-            metrics.state == ServerState::Leader && !metrics.vote.is_committed()
-        });
-        if is_suspect {
-            tokio::spawn(Arc::clone(&self.switch).drop_stale_leadership());
-        }
-    }
-
     /// Stops the Raft instance until one is needed, if nothing is under way and no other replica could
     /// be waiting for this one. The caller lets no proposal in meanwhile. Whether the group sleeps now.
     pub(crate) async fn sleep(&self) -> bool {
@@ -265,7 +234,7 @@ impl<M: StateMachine> Group<M> {
         self.write(Payload::new(kind, payload)).await
     }
 
-    /// Waits while the engine's write queue is full. A batch that waited for it in Raft's queue instead would outlast the lease.
+    /// Waits while the engine's write queue is full, so that batches do not pile up in Raft's queue.
     pub(crate) async fn wait_for_disk(&self) {
         let gate = &self.switch.network.write_gate;
         if !gate.is_open(self.log()) {

@@ -65,11 +65,6 @@ impl<M: StateMachine> Instance<M> {
         self.call(|core| async move { core.shutdown().await.is_ok() }).await
     }
 
-    /// Turns openraft's own election timeout on or off.
-    pub(super) fn set_election_timer(&self, enabled: bool) {
-        self.0.runtime_config().elect(enabled);
-    }
-
     pub(super) fn id(&self) -> u64 {
         *self.0.node_id()
     }

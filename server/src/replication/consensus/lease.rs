@@ -1,7 +1,6 @@
 //! Whether this replica still leads: asked of the others when it is not known.
 //!
-//! Followers that hear of their leader let nobody else be elected for a while, and openraft takes writes only for as
-//! long. A group without traffic sends no heartbeats, so its leader asks before the first write after a pause.
+//! A write needs no such check, because its commit is one. Reads use ReadIndex, never openraft's lease.
 //!
 //! Not here: elections (`members.rs`).
 
@@ -10,26 +9,45 @@ use std::time::Duration;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{LinearizableReadError, RaftError};
 use openraft::raft::linearizable_read::Linearizer;
-use openraft::{Instant, ReadPolicy};
+use openraft::{LinearizerOption, ReadPolicy};
 
-use super::config;
-use super::instance::{Core, Instance};
+use super::instance::Instance;
 use super::types::{StoredMembership, Types};
 use super::{Error, Group, StateMachine};
 
 /// How long everything proposed so far may take to be applied, plus two syncs.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(1);
+/// Rounds of heartbeats until a read fails.
+const READ_ATTEMPTS: u32 = 3;
 
 impl<M: StateMachine> Group<M> {
-    /// Makes sure that a proposal that follows at once finds a leader that may write.
+    /// Makes sure that a proposal that follows at once finds a leader that may write. That takes a round trip only if no
+    /// majority of the current members has acknowledged this leader yet.
     ///
     /// # Errors
-    /// [`Error::NotLeader`] also when too few of the other replicas answer; [`Error::Stopped`].
+    /// [`Error::NotLeader`], also without a quorum; [`Error::Stopped`].
     pub(crate) async fn renew_lease(&self) -> Result<(), Error> {
-        match self.running() {
-            Some(raft) => renew_lease(&raft).await,
-            None => Ok(()),
+        let Some(raft) = self.running() else { return Ok(()) };
+        let is_acknowledged = raft.data_metrics().borrow_watched().last_quorum_acked.is_some();
+        if (is_acknowledged && self.has_quorum()) || is_sole_voter(&raft) {
+            return Ok(());
         }
+        self.read_index(&raft).await.map(drop)
+    }
+
+    /// Confirms the leadership with a majority. openraft does not repeat a lost heartbeat, so this does.
+    async fn read_index(&self, raft: &Instance<M>) -> Result<Linearizer<Types>, Error> {
+        for _ in (0..READ_ATTEMPTS).take_while(|_| self.has_quorum() && !self.has_abdicated()) {
+            let timeout = BARRIER_TIMEOUT + 3 * self.sync_latency();
+            let option = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(timeout);
+            match raft.call(|core| async move { core.get_read_linearizer(option).await }).await {
+                Ok(linearizer) => return Ok(linearizer),
+                Err(RaftError::Fatal(_)) => return Err(Error::Stopped),
+                Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => {}
+                Err(RaftError::APIError(_)) => break,
+            }
+        }
+        Err(Error::NotLeader)
     }
 
     /// Waits until everything proposed so far is either applied or will never be.
@@ -43,8 +61,7 @@ impl<M: StateMachine> Group<M> {
             None => self.awake().await?,
         };
         // It goes to openraft behind the proposals: when it is answered, those are in the log or refused.
-        let read = raft.call(read_index);
-        let _ = read.await.map_err(|e| not_read(&e))?;
+        let _ = self.read_index(&raft).await?;
         let end = self.last_index();
         let mut data = raft.data_metrics();
         let applied = async {
@@ -75,41 +92,17 @@ impl<M: StateMachine> Group<M> {
         if is_sole_voter(&raft) && self.leadership().local {
             return Ok(());
         }
-        let read =
-            raft.call(|core| async move { core.ensure_linearizable(ReadPolicy::ReadIndex).await });
+        let read = async {
+            let linearizer = self.read_index(&raft).await?;
+            let applied = raft.call(|core| async move { linearizer.await_ready(&core).await });
+            applied.await.map_err(|_| Error::Stopped)
+        };
         match read.await {
             Ok(_) => Ok(()),
             Err(_) if self.is_asleep() => Ok(()),
-            Err(error) => Err(not_read(&error)),
+            Err(error) => Err(error),
         }
     }
-}
-
-/// Asks the other replicas whether this one still leads when none has said so for a while: a group without traffic
-/// sends no heartbeats, and openraft takes writes only while it knows. Asked for at half of that time, so that the
-/// proposal after it is not late.
-async fn renew_lease<M: StateMachine>(raft: &Instance<M>) -> Result<(), Error> {
-    let acknowledged = raft.data_metrics().borrow_watched().last_quorum_acked;
-    let fresh = acknowledged.is_some_and(|at| at.elapsed() < config::LEASE / 2);
-    if fresh || is_sole_voter(raft) {
-        return Ok(());
-    }
-    match raft.call(read_index).await {
-        Ok(_) => Ok(()),
-        Err(error) => Err(not_read(&error)),
-    }
-}
-
-/// Asks a majority.
-async fn read_index<M: StateMachine>(
-    core: Core<M>,
-) -> Result<Linearizer<Types>, RaftError<Types, LinearizableReadError<Types>>> {
-    core.get_read_linearizer(ReadPolicy::ReadIndex).await
-}
-
-/// What a read that could not be confirmed means.
-fn not_read(error: &RaftError<Types, LinearizableReadError<Types>>) -> Error {
-    if error.fatal().is_some() { Error::Stopped } else { Error::NotLeader }
 }
 
 /// Whether nobody else can lead.

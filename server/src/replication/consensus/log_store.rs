@@ -25,6 +25,7 @@ use super::log::{Done, Log, holds};
 use super::turns::Turns;
 use super::types::{Entry, LogId, Payload, Types, Vote, log_id};
 use super::write_gate::WriteGate;
+use crate::platform::spawn_blocking;
 
 /// Payload bytes handed to one follower at a time.
 const REPLICATION_BYTES_MAX: usize = 1 << 20;
@@ -77,7 +78,7 @@ impl<L: Log> LogStore<L> {
         let found = if self.log.is_index_cached(Index(start)) {
             read()
         } else {
-            tokio::task::spawn_blocking(read).await.map_err(io::Error::other)?
+            spawn_blocking(read).await.map_err(io::Error::other)?
         };
         found.map_err(to_io)?.into_iter().map(from_engine).collect()
     }
@@ -94,7 +95,7 @@ impl<L: Log> LogStore<L> {
         let found = if self.log.is_index_cached(index) {
             read()
         } else {
-            tokio::task::spawn_blocking(read).await.map_err(io::Error::other)?
+            spawn_blocking(read).await.map_err(io::Error::other)?
         };
         let start = self.log.state().log_start_offset;
         let start = settled.map_or(start, |settled| settled.next_offset.max(start));

@@ -1,77 +1,47 @@
 //! Who belongs to a group and who leads it: elections, transfers, changes of members.
 //!
-//! Not here: who decides that any of this happens (`health.rs`, `replicas.rs`).
+//! Not here: who decides that any of this happens (`broker/leadership.rs`, `replicas.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use jangbu_engine::{EntryKind, Index};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
-use openraft::raft::TransferLeaderRequest;
 use openraft::{ChangeMembers, Instant, ServerState};
 
-use super::campaign::{Cause, ELECTION_SYNCS};
-use super::instance::Instance;
+use super::instance::{Instance, to_the_end};
 use super::log::Log;
 use super::types::{Payload, StoredMembership, Types};
 use super::{Error, Group, Members, ReplicaId, StateMachine};
 
 /// For so long, at most, a write that came while the leadership is handed over is not answered.
 const HANDING_MAX: Duration = Duration::from_millis(500);
+/// The syncs and round trips that a transfer may take: each of its steps can queue behind another.
+const TRANSFER_SYNCS: u32 = 10;
 
 impl<M: StateMachine> Group<M> {
-    /// Asks the other voters whether they would elect this replica, and stands for election if a majority would.
+    /// Stands for election, in tests without a supervisor.
+    #[cfg(test)]
     pub(crate) async fn elect(&self) {
-        self.check_for_stale_leadership();
-        if self.has_abdicated() || self.replica.stand_if_slow(Cause::Vacancy) {
-            return;
-        }
-        let Some(raft) = self.running() else { return };
-        let elected = raft.call(|core| async move { core.trigger().elect(true).await });
-        if elected.await.is_err() {
-            tracing::debug!(
-                replica = self.replica.id.0,
-                "election skipped: the replica has stopped"
-            );
-        }
+        self.replica.elect().await;
     }
 
-    /// Stops or resumes acting as a leader or candidate, without using the disk. Has no effect on a group that cannot elect a
-    /// leader without this replica.
-    pub(crate) fn set_abdicated(&self, abdicated: bool) {
-        self.replica.flags.set_abdicated(abdicated && self.members().voters.len() > 2);
+    /// Whether a majority of the voters is reachable and, if this replica leads, still follows it.
+    pub(crate) fn has_quorum(&self) -> bool {
+        self.replica.flags.has_quorum()
     }
 
-    /// See [`Group::set_abdicated`].
+    /// Whether the replica has stopped acting as a leader or candidate, because the local disk hangs.
     pub(crate) fn has_abdicated(&self) -> bool {
         self.replica.flags.has_abdicated()
     }
 
-    /// How long a majority of the voters, this replica included, currently needs for a sync.
+    /// How long a majority of the voters, this replica included, currently needs for a sync and a round trip.
     pub(crate) fn sync_latency(&self) -> Duration {
         self.replica.sync_latency()
-    }
-
-    /// Lets others be elected at once although this replica has heard of its leader a moment ago: the leader's node is
-    /// gone. Votes are kept back for the length of a lease only so that nobody disturbs a leader that is there.
-    pub(crate) async fn let_go(&self) {
-        let Some(raft) = self.running() else { return };
-        let vote = raft.server_metrics().borrow_watched().vote;
-        let leader = vote.leader_id().voted_for;
-        if !vote.is_committed() || leader == self.replica.id.0 {
-            return;
-        }
-        // What openraft makes of the word of a leader that hands over to another replica is to end its lease.
-        let word = TransferLeaderRequest::new(vote, leader, None);
-        let handed = raft.call(|core| async move { core.handle_transfer_leader(word).await });
-        if handed.await.is_err() {
-            tracing::debug!(
-                replica = self.replica.id.0,
-                "leader lease not released: the replica has stopped"
-            );
-        }
     }
 
     /// Hands the leadership to another voter; done once that one is seen to lead. When it is not in time, this
@@ -92,25 +62,30 @@ impl<M: StateMachine> Group<M> {
         }
         // On slow disks, both the last entry and the election take several syncs.
         let latency = self.sync_latency().max(self.replica.disks.of(to.broker()));
-        let deadline = tokio::time::Instant::now() + timeout + 2 * ELECTION_SYNCS * latency;
+        let deadline = tokio::time::Instant::now() + timeout + TRANSFER_SYNCS * latency;
         let able = tokio::time::timeout_at(deadline, self.lets_catch_up(to)).await;
         able.map_err(|_| Error::Timeout)??;
         let _handing = self.handing.write().await;
         if !self.leadership().local {
             return Err(Error::NotLeader);
         }
-        let begun =
-            raft.call(move |core| async move { core.trigger().transfer_leader(to.0).await });
-        begun.await.map_err(|_| Error::Stopped)?;
-        match tokio::time::timeout_at(deadline, led_by(&raft, to)).await {
-            Ok(led) => led,
-            Err(_) => {
-                // openraft takes no more writes once it was told to hand over, until somebody is elected.
-                self.begin_anew().await?;
-                self.elect().await;
-                Err(Error::Timeout)
+        let term = self.leadership().term.0;
+        let (replica, switch) = (Arc::clone(&self.replica), Arc::clone(&self.switch));
+        // openraft takes no more writes once it was told to hand over, until somebody is elected. So this must not be cancelled.
+        to_the_end(async move {
+            let begun =
+                raft.call(move |core| async move { core.trigger().transfer_leader(to.0).await });
+            begun.await.map_err(|_| Error::Stopped)?;
+            if let Ok(led) = tokio::time::timeout_at(deadline, led_by(&raft, to, term)).await {
+                return led;
             }
-        }
+            if raft.server_metrics().borrow_watched().state == ServerState::Leader {
+                switch.begin_anew().await?;
+                replica.elect().await;
+            }
+            Err(Error::Timeout)
+        })
+        .await
     }
 
     /// Waits until no leadership is being handed over, for as long as that takes a replica that is there: who was refused
@@ -205,6 +180,19 @@ impl<M: StateMachine> Group<M> {
         }
     }
 
+    /// The voters of the current configuration; of both sides if it is joint.
+    #[cfg(feature = "simulation")]
+    pub(crate) fn voter_sets(&self) -> Vec<Vec<ReplicaId>> {
+        let sets = |stored: &StoredMembership| {
+            let sides = stored.membership().get_joint_config().iter();
+            sides.map(|side| side.iter().copied().map(ReplicaId).collect()).collect()
+        };
+        match self.running() {
+            Some(raft) => sets(&raft.server_metrics().borrow_watched().membership_config),
+            None => sets(&self.replica.applier.membership()),
+        }
+    }
+
     /// On the leader, how far the log of each other replica is known to match; empty elsewhere.
     pub(crate) fn replication(&self) -> BTreeMap<ReplicaId, Option<Index>> {
         let Some(raft) = self.running() else { return BTreeMap::new() };
@@ -248,14 +236,22 @@ async fn change<M: StateMachine>(
     changed.await.map(|_| ()).map_err(|error| refused(&error))
 }
 
-/// Waits until another replica is seen to lead.
-async fn led_by<M: StateMachine>(raft: &Instance<M>, leader: ReplicaId) -> Result<(), Error> {
+/// Waits until a term after `term` has a leader, which should be `leader`.
+async fn led_by<M: StateMachine>(
+    raft: &Instance<M>,
+    leader: ReplicaId,
+    term: u64,
+) -> Result<(), Error> {
     let mut metrics = raft.server_metrics();
     loop {
         {
             let seen = metrics.borrow_watched();
-            if seen.current_leader == Some(leader.0) && seen.state != ServerState::Leader {
-                return Ok(());
+            if seen.vote.is_committed() && seen.vote.leader_id().term > term {
+                return if seen.current_leader == Some(leader.0) {
+                    Ok(())
+                } else {
+                    Err(Error::NotLeader)
+                };
             }
         }
         metrics.changed().await.map_err(|_| Error::Stopped)?;

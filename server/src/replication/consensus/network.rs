@@ -32,6 +32,7 @@ use openraft::{EntryPayload, OptionalSend, RPCTypes};
 
 use super::ReplicaId;
 use super::beats::Beats;
+use super::config::METADATA;
 use super::disks::Disks;
 use super::flags::Flags;
 use super::router::Router;
@@ -50,6 +51,8 @@ const APPENDS_MAX: usize = 32;
 const APPEND_TIMEOUT: Duration = Duration::from_secs(5);
 /// The first append of a term syncs the vote and then the entries, and each may queue behind another sync.
 const APPEND_SYNCS: u32 = 4;
+/// See [`Way::connected`].
+const CONNECT_WAIT: Duration = Duration::from_secs(1);
 
 type Refused = RPCError<Types>;
 
@@ -153,6 +156,12 @@ pub(super) struct Way {
 }
 
 impl Way {
+    /// The metadata log goes around a broken link, because a broker without it can serve nobody. Partitions move their leader instead.
+    fn detour(&self) -> Option<&Peers> {
+        (self.to.group == METADATA.0)
+            .then(|| self.network.transport.detour(self.to.replica.broker()))?
+    }
+
     async fn call(
         &self,
         lane: Lane,
@@ -161,7 +170,11 @@ impl Way {
         timeout: Duration,
     ) -> Result<Response, peer::Error> {
         let to = self.to.replica.broker();
-        self.network.transport.call(to, lane, request, payloads, timeout).await
+        let Some(peers) = self.detour() else {
+            return self.network.transport.call(to, lane, request, payloads, timeout).await;
+        };
+        let response = peers.route(to, lane, request, payloads, timeout).await;
+        response.map_err(|error| peer::Error::Unreachable { node: to, reason: error.to_string() })
     }
 
     async fn control(
@@ -192,6 +205,17 @@ impl Way {
         tokio::time::sleep(PAUSE_STEP).await;
         let (node, reason) = (self.to.replica.broker(), "its disk is nearly full".to_owned());
         Err(RPCError::Unreachable(Unreachable::new(&peer::Error::Refused { node, reason })))
+    }
+
+    /// Waits for the connection, so that nothing is read for a follower that is down. It gives up now and then, because
+    /// openraft does not purge the log meanwhile.
+    async fn connected(&self) -> Result<(), Refused> {
+        if self.detour().is_some() {
+            return Ok(());
+        }
+        let node = self.to.replica.broker();
+        let open = tokio::time::timeout(CONNECT_WAIT, self.network.transport.until_open(node));
+        open.await.map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))
     }
 
     /// A request, once it may be sent.
@@ -228,7 +252,7 @@ impl Way {
         let previous = request.prev_log_id;
         let last = request.entries.last().map(|entry| entry.log_id).or(previous);
         let is_empty = request.entries.is_empty();
-        let lone = self.beats && is_empty;
+        let lone = self.beats && is_empty && self.detour().is_none();
         let (append, payloads) = wire::to_append(self.to, request, !self.flags.is_relaxed());
         let answer = if lone {
             self.network.beats.send(self.to.replica.broker(), append).await
@@ -311,7 +335,12 @@ impl RaftNetworkV2<Types> for Way {
             .map(move |request| way.clone().append_of_many(request))
             .buffered(APPENDS_MAX);
         let answers: BoxStream<'s, _> = Box::pin(answers);
-        Box::pin(async move { Ok(answers) })
+        Box::pin(async move {
+            if !self.beats {
+                self.connected().await?;
+            }
+            Ok(answers)
+        })
     }
 
     async fn vote(
@@ -346,7 +375,10 @@ impl RaftNetworkV2<Types> for Way {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        let sending = self.send(vote, snapshot, option.soft_ttl());
+        let sending = async {
+            self.connected().await?;
+            self.send(vote, snapshot, option.soft_ttl()).await
+        };
         tokio::select! {
             biased;
             sent = sending => Ok(sent?),

@@ -18,6 +18,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use super::log::Log;
 use super::types::LogId;
 use super::{Error, Group, StateMachine};
+use crate::platform::spawn_blocking;
 
 /// How long a purge may take, its snapshot included.
 const PURGE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -86,6 +87,15 @@ impl<M: StateMachine> Group<M> {
         tokio::time::timeout(PURGE_TIMEOUT, purging).await.map_err(|_| Error::Stopped)?
     }
 
+    /// Purges the entries that a snapshot replaces at less cost (`tail.rs`).
+    ///
+    /// # Errors
+    /// Those of [`Group::purge`].
+    pub(crate) async fn trim(&self) -> Result<(), Error> {
+        let Some(upto) = self.replica.applier.purgeable() else { return Ok(()) };
+        self.purge(upto, false).await
+    }
+
     /// How much may go of what is settled, as far as others have it; `None` when nothing may.
     fn hold_back(&self, upto: Index) -> Option<Index> {
         let mut held = self.held.lock();
@@ -105,7 +115,7 @@ impl<M: StateMachine> Group<M> {
         let moved = if self.log().is_index_cached(upto) {
             Ok(replica.applier.move_boundary(upto))
         } else {
-            tokio::task::spawn_blocking(move || replica.applier.move_boundary(upto)).await
+            spawn_blocking(move || replica.applier.move_boundary(upto)).await
         };
         match moved {
             Ok(Ok(())) => Ok(()),

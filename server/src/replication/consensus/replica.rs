@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
 
 use bytes::Bytes;
 use jangbu_engine::Term;
@@ -15,22 +16,29 @@ use openraft::raft::{
 };
 use openraft::storage::Snapshot;
 use parking_lot::RwLock;
+use tokio::sync::Semaphore;
 
 use super::alone::Alone;
-use super::campaign::{Campaign, Cause};
-use super::contact::Contact;
 use super::disks::Disks;
 use super::flags::Flags;
 use super::group::Switch;
 use super::instance::{Instance, to_the_end};
 use super::log::{self, Log};
+use super::members::members;
 use super::router::{Answers, Remote};
 use super::staging::{self, Piece, StageAnswer, Staging};
 use super::state_machine::{Applier, check_snapshot};
-use super::transport::Transport;
-use super::types::{LogId, SnapshotMeta, Types, Vote};
+use super::types::{LogId, SnapshotMeta, Types, Vote, log_id};
 use super::{Leadership, ReplicaId, StateMachine};
 use super::{codec, divergence};
+
+/// See [`Replica::waiting`].
+pub(super) const WAITING_MAX: usize = 64;
+
+/// The vote that was last handed to the log. openraft's metrics show it only after its sync.
+pub(super) fn stored_vote(log: &impl Log) -> Option<Vote> {
+    codec::decode_vote(&log.vote()?).ok()
+}
 
 /// What runs the replica.
 #[derive(Debug)]
@@ -51,10 +59,11 @@ pub(super) struct Replica<M: StateMachine> {
     /// What it is sent before a snapshot.
     pub(super) staging: Staging,
     pub(super) flags: Arc<Flags>,
-    pub(super) contact: Contact,
-    pub(super) campaign: Campaign,
+    /// The vote with which it started.
+    pub(super) first_vote: Option<Vote>,
+    /// Bounds the heartbeats and triggers that wait for a Raft instance whose disk hangs.
+    pub(super) waiting: Arc<Semaphore>,
     pub(super) disks: Arc<Disks>,
-    pub(super) transport: Transport,
     /// Restarts its Raft instance for a rollback.
     pub(super) switch: OnceLock<Weak<Switch<M>>>,
     /// It has stopped because its log differs from the leader's and could not be rolled back.
@@ -68,6 +77,13 @@ impl<M: StateMachine> Replica<M> {
             Seat::Awake(raft) => Some(raft.clone()),
             Seat::Asleep(_) | Seat::Stopped => None,
         }
+    }
+
+    /// See [`super::Group::sync_latency`].
+    pub(super) fn sync_latency(&self) -> Duration {
+        let Some(raft) = self.running() else { return Duration::ZERO };
+        let voters = members(&raft.server_metrics().borrow_watched().membership_config).voters;
+        self.disks.of_majority(self.id, &voters)
     }
 
     /// Whether the group sleeps.
@@ -87,7 +103,7 @@ impl<M: StateMachine> Replica<M> {
         let abdicated = self.flags.has_abdicated();
         // With a hung disk, openraft cannot take in a new term.
         if abdicated
-            && let Some((newer, _)) = self.contact.last()
+            && let Some((newer, _)) = self.flags.heard()
             && newer.leader_id().term > term
         {
             let (term, leader) = (newer.leader_id().term, ReplicaId(newer.leader_id().voted_for));
@@ -137,7 +153,7 @@ impl<M: StateMachine> Remote for Replica<M> {
     }
 
     fn arrived(&self, leader: Vote, strict: bool) {
-        if self.contact.note(leader) {
+        if self.flags.hear(leader) {
             self.flags.follow_leader(self.applier.log(), strict);
         }
     }
@@ -152,7 +168,17 @@ impl<M: StateMachine> Remote for Replica<M> {
         self: Arc<Self>,
         request: AppendEntriesRequest<Types>,
     ) -> BoxFuture<'static, Result<StreamAppendResult<Types>, String>> {
-        Box::pin(async move { self.take_heartbeat(request).await })
+        Box::pin(async move {
+            let (matching, raft) = (request.prev_log_id, self.asked()?);
+            self.flags.hear(request.vote);
+            let busy = "the replica is waiting for its disk";
+            let permit = Arc::clone(&self.waiting).try_acquire_owned().map_err(|_| busy)?;
+            let asked =
+                raft.call(|core| async move { (core.append_entries(request).await, permit) });
+            let (response, _) =
+                tokio::time::timeout(super::beats::TIMEOUT, asked).await.map_err(|_| busy)?;
+            Ok(response.map_err(|e| e.to_string())?.into_stream_result(matching, matching))
+        })
     }
 
     fn vote(
@@ -161,18 +187,19 @@ impl<M: StateMachine> Remote for Replica<M> {
         pre: bool,
     ) -> BoxFuture<'static, Result<VoteResponse<Types>, String>> {
         Box::pin(async move {
-            let candidate = request.clone();
-            if pre && self.supports_another(&candidate) {
-                return Err("pre-vote rejected: another election is in progress".to_owned());
+            // An openraft leader grants no vote, but a candidate may need that of a leader that has lost its majority.
+            if !self.flags.has_quorum()
+                && self.leadership().leader == Some(self.id)
+                && request.last_log_id >= self.applier.log().state().last.map(log_id)
+                && let Some(switch) = self.switch.get().and_then(Weak::upgrade)
+            {
+                to_the_end(switch.begin_anew()).await.map_err(|e| e.to_string())?;
             }
+            self.release_lease(&self.asked()?).await;
             let asked = self.asked()?.call(|core| async move {
                 if pre { core.pre_vote(request).await } else { core.vote(request).await }
             });
-            let response = asked.await.map_err(|e| e.to_string())?;
-            if response.vote_granted {
-                self.campaign.support(&candidate, pre);
-            }
-            Ok(response)
+            asked.await.map_err(|e| e.to_string())
         })
     }
 
@@ -229,22 +256,9 @@ impl<M: StateMachine> Remote for Replica<M> {
     ) -> BoxFuture<'static, Result<TransferLeaderResponse<Types>, String>> {
         Box::pin(async move {
             let raft = self.asked()?;
-            let is_chosen = *request.to_node_id() == self.id.0
-                && self.stored_vote().as_ref() == Some(request.from_leader());
-            if is_chosen && self.stand_if_slow(Cause::Transfer(request.last_log_id().copied())) {
-                return Ok(Ok(()));
-            }
             let handed =
                 raft.call(|core| async move { core.handle_transfer_leader(request).await });
             handed.await.map_err(|e| e.to_string())
-        })
-    }
-
-    /// With a heartbeat, which openraft sends only where it leads.
-    fn tell(self: Arc<Self>) -> BoxFuture<'static, Result<(), String>> {
-        Box::pin(async move {
-            let told = self.asked()?.call(|core| async move { core.trigger().heartbeat().await });
-            told.await.map_err(|e| e.to_string())
         })
     }
 }

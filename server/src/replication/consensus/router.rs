@@ -24,17 +24,18 @@ use openraft::raft::{
     AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 
 use super::ReplicaId;
 use super::appends::Appends;
-use super::behind::GROUPS_MAX;
+use super::chunks::Assembly;
+use super::control::Control;
 use super::space::{self, ReplicaBudget};
 use super::staging::{Piece, StageAnswer};
 use super::types::{LogId, SnapshotMeta, Types, Vote};
 use super::wire;
 use crate::protocol::proto::peer as proto;
-use crate::replication::peer::{Incoming, Reply, Request, Response};
+use crate::replication::peer::{Dirty, Incoming, Reply, Request, Response};
 use crate::resources::disk::{Disk, Grant};
 
 /// The answers of a replica to appends, in their order.
@@ -44,7 +45,7 @@ pub(super) type Answers = BoxStream<'static, Result<StreamAppendResult<Types>, F
 type Outcome<T> = Result<T, String>;
 
 /// What a replica does for the others of its group.
-pub(super) trait Remote: fmt::Debug + Send + Sync {
+pub(super) trait Remote: Control + fmt::Debug {
     /// Takes in what a leader sends, until the first that cannot be taken in; `None` while nothing runs.
     fn appends(
         self: Arc<Self>,
@@ -87,9 +88,6 @@ pub(super) trait Remote: fmt::Debug + Send + Sync {
         self: Arc<Self>,
         request: TransferLeaderRequest<Types>,
     ) -> BoxFuture<'static, Outcome<TransferLeaderResponse<Types>>>;
-
-    /// Tells its followers what is committed, if it leads.
-    fn tell(self: Arc<Self>) -> BoxFuture<'static, Outcome<()>>;
 }
 
 /// A replica that takes requests.
@@ -104,6 +102,9 @@ struct Running {
 #[derive(Debug, Default)]
 pub(crate) struct Router {
     running: RwLock<HashMap<u32, Running>>,
+    /// The groups whose local replica has changed.
+    pub(crate) dirty: Arc<Dirty>,
+    snapshots: Mutex<Assembly>,
     space: OnceLock<(Arc<Disk>, Weak<dyn ReplicaBudget>)>,
 }
 
@@ -166,6 +167,12 @@ impl Router {
         let remote: Arc<dyn Remote> = remote;
         let appends = Appends::start(group, Arc::clone(&remote));
         self.running.write().insert(group, Running { replica, remote, appends });
+        self.dirty.mark([group]);
+    }
+
+    /// The local replica of a group.
+    pub(crate) fn control(&self, group: u32) -> Option<Arc<dyn Control>> {
+        Some(Arc::clone(&self.running.read().get(&group)?.remote) as _)
     }
 
     /// Takes no more requests for a replica; another one of the group is left alone.
@@ -174,6 +181,7 @@ impl Router {
         let it = Arc::as_ptr(remote);
         if running.get(&group).is_some_and(|known| ptr::addr_eq(Arc::as_ptr(&known.remote), it)) {
             running.remove(&group);
+            self.dirty.mark([group]);
         }
     }
 
@@ -273,7 +281,14 @@ impl Router {
     }
 
     fn snapshot(&self, snapshot: proto::Snapshot, reply: Reply) {
-        let asked = self.find(snapshot.group, snapshot.replica).and_then(|running| {
+        let complete = self.find(snapshot.group, snapshot.replica).and_then(|running| {
+            let whole = self.snapshots.lock().add(snapshot, tokio::time::Instant::now())?;
+            Ok(whole.map(|whole| (running, whole)))
+        });
+        let Some(complete) = complete.transpose() else {
+            return reply.send(Ok(Response::Installed(proto::Installed { vote: None })));
+        };
+        let asked = complete.and_then(|(running, snapshot)| {
             let staged = snapshot.staged;
             let (vote, meta, data) = wire::snapshot(snapshot)?;
             Ok(running.remote.snapshot(vote, meta, data, staged))
@@ -293,25 +308,14 @@ impl Router {
         });
     }
 
-    /// Groups that do not run here are passed over: whoever asks will hear who leads them.
+    /// Followers of release 0.2.0 and earlier request the commit index this way.
     fn behind(&self, behind: &proto::Behind, reply: Reply) {
-        if behind.groups.len() > GROUPS_MAX {
-            return reply.send(Err(format!(
-                "the request has more than {GROUPS_MAX} Raft groups; split it"
-            )));
-        }
-        let running = self.running.read();
-        let asked = behind.groups.iter().filter_map(|group| running.get(group));
-        let remotes: Vec<_> = asked.map(|running| Arc::clone(&running.remote)).collect();
-        drop(running);
-        tokio::spawn(async move {
-            for remote in remotes {
-                if let Err(why) = remote.tell().await {
-                    tracing::debug!(why, "failed to send the commit index to followers");
-                }
-            }
-            reply.send(Ok(Response::Told(proto::Told {})));
-        });
+        behind
+            .groups
+            .iter()
+            .filter_map(|group| self.control(*group))
+            .for_each(Control::send_heartbeat);
+        reply.send(Ok(Response::Told(proto::Told {})));
     }
 }
 

@@ -43,7 +43,6 @@ use self::random::Random;
 use self::transactions::Transactor;
 use self::world::World;
 
-use crate::replication::consensus::Clock;
 use crate::replication::mutation::{self, Mutation};
 
 pub(crate) use self::link::Link;
@@ -146,20 +145,13 @@ async fn live(world: &Arc<World>) {
     recover(world, &incidents, producing).await;
 }
 
-/// Has followers ask what is committed, as nodes do (`health/followers.rs`) for groups without a clock.
+/// Has leaders send heartbeats, in place of the supervisor.
 async fn look_after_followers(world: Arc<World>) {
-    if world.plan.clock == Clock::Own {
-        return;
-    }
     loop {
         tokio::time::sleep(FOLLOWERS_LOOK).await;
-        for (node, replica, _) in world.running() {
-            let Some(leader) = replica.leader_to_ask() else { continue };
-            world.note(format_args!("{:#x} asks {:#x}", replica.replica().0, leader.0));
-            if let Some(process) = world.process(node) {
-                tokio::spawn(async move {
-                    process.network.ask_what_is_committed(leader.broker(), vec![GROUP.0]).await;
-                });
+        for process in world.nodes(true).into_iter().filter_map(|node| world.process(node)) {
+            if let Some(replica) = process.network.router().control(GROUP.0) {
+                replica.send_heartbeat();
             }
         }
     }

@@ -5,7 +5,7 @@
 //! - A snapshot that was installed is stored before the log begins anew behind it, or on top of what was staged for it
 //!   (`staging.rs`). A log that holds the snapshot's entry is left as it is, and applied (`state_machine/held.rs`).
 //! - What is applied again after a restart is bounded by [`CHECKPOINT_ENTRIES_MAX`] and
-//!   [`CHECKPOINT_BYTES_MAX`], never by the length of the log.
+//!   [`CHECKPOINT_BYTES_MAX`], or by the size of a larger checkpoint, never by the length of the log.
 
 mod held;
 
@@ -23,6 +23,7 @@ use super::boundary::{Boundary, Memberships};
 use super::codec::{self, Checkpoint};
 use super::log::{self, Log};
 use super::log_store::{durably, to_io};
+use super::tail::{ENTRY_BYTES, Tail};
 use super::transfer::Transfers;
 use super::types::{Entry, LogId, SnapshotMeta, StoredMembership, Types};
 use super::{Applied, Committed, StateMachine};
@@ -31,6 +32,8 @@ use super::{Applied, Committed, StateMachine};
 const CHECKPOINT_ENTRIES_MAX: u32 = 4096;
 /// ... or after this much batch data, whichever comes first.
 const CHECKPOINT_BYTES_MAX: i64 = 16 << 20;
+/// Bounds the time of [`State::recover_tail`].
+const RECOVERED_ENTRIES_MAX: u64 = 1 << 22;
 
 type Snapshot = openraft::type_config::alias::SnapshotOf<Types, Bytes>;
 
@@ -65,6 +68,8 @@ struct State<M> {
     bytes_since_checkpoint: i64,
     /// Bytes of batches applied since the process started.
     applied_bytes: u64,
+    /// What the log keeps, for a machine that is not idempotent.
+    tail: Tail,
     /// Where snapshots stand, for an idempotent machine whose log was purged.
     boundary: Option<Boundary>,
     /// Whether a snapshot is stored that this state does not hold yet.
@@ -83,6 +88,7 @@ impl<M: StateMachine> State<M> {
             entries_since_checkpoint: 0,
             bytes_since_checkpoint: 0,
             applied_bytes: 0,
+            tail: Tail::default(),
             boundary: None,
             installing: false,
             snapshot: None,
@@ -141,6 +147,14 @@ impl<M: StateMachine> State<M> {
             self.machine.new_term(Term(term(&entry.log_id)), self.next_offset);
         }
         self.entries_since_checkpoint += 1;
+        if !M::IDEMPOTENT {
+            let bytes = match &entry.payload {
+                EntryPayload::Normal(payload) => payload.bytes.len() as u64,
+                EntryPayload::Blank | EntryPayload::Membership(_) => 0,
+            };
+            let index = Index(entry.log_id.index);
+            self.tail.push(index, ENTRY_BYTES + bytes, self.machine.checkpoint_bytes());
+        }
         match entry.payload {
             EntryPayload::Blank => Applied::nothing(),
             EntryPayload::Membership(membership) => {
@@ -179,9 +193,24 @@ impl<M: StateMachine> State<M> {
         Ok(())
     }
 
+    /// Accounts for the entries that a restart finds applied. Their payloads are not read, so they are kept somewhat longer.
+    fn recover_tail(&mut self, purged: Option<EngineLogId>) {
+        let Some(applied) = self.applied.filter(|_| !M::IDEMPOTENT) else { return };
+        let snapshot_bytes = self.machine.checkpoint_bytes();
+        let first = purged.map_or(0, |purged| purged.index.0.saturating_add(1));
+        for index in first.max(applied.index.saturating_sub(RECOVERED_ENTRIES_MAX))..=applied.index
+        {
+            self.tail.push(Index(index), ENTRY_BYTES, snapshot_bytes);
+        }
+    }
+
     fn checkpoint_is_due(&self) -> bool {
-        self.entries_since_checkpoint >= CHECKPOINT_ENTRIES_MAX
-            || self.bytes_since_checkpoint >= CHECKPOINT_BYTES_MAX
+        let is_due = self.entries_since_checkpoint >= CHECKPOINT_ENTRIES_MAX
+            || self.bytes_since_checkpoint >= CHECKPOINT_BYTES_MAX;
+        // A checkpoint must not cost more than the entries that it covers.
+        let bytes = ENTRY_BYTES * u64::from(self.entries_since_checkpoint)
+            + self.bytes_since_checkpoint.unsigned_abs();
+        is_due && bytes >= self.machine.checkpoint_bytes()
     }
 }
 
@@ -244,6 +273,7 @@ impl<M: StateMachine> Applier<M> {
                 log.reset(applied, next_offset, Box::new(|_| {})).map_err(to_io)?;
             }
             state.restore(checkpoint)?;
+            state.recover_tail(log.state().purged);
             if let Some(purged) = log.state().purged {
                 state.stand_at(&log, purged, bytes)?;
             }
@@ -307,6 +337,11 @@ impl<M: StateMachine> Applier<M> {
     /// Bytes of batches applied since the process started.
     pub(crate) fn applied_bytes(&self) -> u64 {
         self.shared.lock().applied_bytes
+    }
+
+    /// The last entry that need not be kept for other replicas (`tail.rs`).
+    pub(super) fn purgeable(&self) -> Option<Index> {
+        self.shared.lock().tail.purgeable
     }
 
     /// Who belongs to the group, by what is applied here.
@@ -451,13 +486,16 @@ impl<M: StateMachine> RaftSnapshotBuilder<Types> for Applier<M> {
         durably(|done| {
             let _saving = self.saving.lock();
             let state = self.shared.lock();
-            snapshot = Some(as_snapshot(&state.snapshot()));
+            let built = snapshot.insert(as_snapshot(&state.snapshot()));
             if state.installing {
                 // What is stored is newer than this.
                 done(Ok(()));
                 return Ok(());
             }
-            let stored = state.checkpoint().encode();
+            let stored = match state.boundary {
+                Some(_) => state.checkpoint().encode(),
+                None => built.snapshot.clone(),
+            };
             drop(state);
             self.log.save_checkpoint(stored, Some(done))
         })

@@ -1,7 +1,6 @@
 //! Three replicas on three nodes are one log, whoever leads and whatever breaks.
 
 mod cluster;
-mod own_vote;
 mod power_cut;
 
 use std::time::Duration;
@@ -9,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use jangbu_engine::{EntryKind, Index, Offset};
 
-use super::{Clock, Error, Log, ReplicaId, config};
+use super::{Error, Log, ReplicaId};
 use crate::protocol::proto::peer as proto;
 use crate::replication::peer::{self, Lane, Request};
 use cluster::{Cluster, GROUP, eventually, propose, replica};
@@ -68,7 +67,7 @@ async fn what_a_majority_has_survives_its_leader_and_what_it_has_not_goes() {
     cluster.node(1).group().linearize().await.unwrap();
     let cut = cluster.cut(1);
     let lost = cluster.node(1).group().propose(EntryKind::Batch, batch(3, 99)).await;
-    assert!(lost.is_ok(), "the leader takes writes for half of its lease");
+    assert!(lost.is_ok(), "the leader takes writes until it is told that it has no quorum");
     eventually("the old leader has a tail", || cluster.node(1).state().end_offset == Offset(13))
         .await;
     cluster.elect(2).await;
@@ -86,22 +85,22 @@ async fn who_gives_up_its_leader_elects_another_one_at_once() {
     cluster.write(1, 1).await;
     cluster.level(1, &[2, 3]).await;
     cluster.cut(1);
-    for id in [2, 3] {
-        cluster.node(id).group().let_go().await;
-    }
-    // Once: within the lease nobody else would give it a vote.
     cluster.node(2).group().elect().await;
     eventually("the other one leads", || cluster.node(2).group().leadership().local).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_without_a_majority_takes_no_writes_and_confirms_no_reads() {
+async fn a_deposed_leader_confirms_no_read_although_its_lease_holds() {
     let mut cluster = Cluster::of_three().await;
     cluster.write(1, 1).await;
+    cluster.level(1, &[2, 3]).await;
     cluster.cut(1);
-    tokio::time::sleep(config::LEASE).await;
-    assert_eq!(propose(cluster.node(1), batch(1, 1)).await.unwrap_err(), Error::NotLeader);
+    cluster.elect(2).await;
+    cluster.write(2, 1).await;
+    assert!(cluster.node(1).group().leadership().local);
     assert_eq!(cluster.node(1).group().linearize().await, Err(Error::NotLeader));
+    cluster.node(1).network.router().control(GROUP.0).unwrap().restrict(false, false);
+    assert_eq!(propose(cluster.node(1), batch(1, 1)).await.unwrap_err(), Error::NotLeader);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -120,19 +119,6 @@ async fn reads_at_the_same_time_are_confirmed_and_see_what_was_acknowledged_befo
         assert!(applied.iter().all(|index| *index == last), "{applied:?}, the end is {end}");
     }
     assert_eq!(cluster.node(2).group().linearize().await, Err(Error::NotLeader));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_first_write_after_a_pause_is_taken() {
-    let cluster = Cluster::of_three().await;
-    cluster.write(1, 1).await;
-    for _ in 0..2 {
-        tokio::time::sleep(config::LEASE + Duration::from_millis(100)).await;
-        propose(cluster.node(1), batch(1, 1)).await.unwrap();
-        tokio::time::sleep(config::LEASE + Duration::from_millis(100)).await;
-        cluster.node(1).group().linearize().await.unwrap();
-    }
-    assert_eq!(cluster.node(1).group().leadership().term.0, 1, "nobody was elected meanwhile");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -178,7 +164,7 @@ async fn a_leader_that_cannot_hand_over_leads_again() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_replica_gets_what_the_purged_entries_came_to_and_every_entry_behind() {
-    let cluster = Cluster::new(4, Clock::Node).await;
+    let cluster = Cluster::new(4).await;
     cluster.form(&[1, 2, 3]).await;
     cluster.write(1, 10).await;
     let boundary = cluster.node(1).group().last_index().unwrap();
@@ -252,7 +238,7 @@ async fn a_follower_that_missed_purged_entries_goes_on_behind_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_that_was_started_again_asks_what_is_committed() {
+async fn a_restarted_follower_learns_the_commit_index_from_a_heartbeat() {
     let mut cluster = Cluster::of_three().await;
     cluster.write(1, 1).await;
     cluster.level(1, &[2, 3]).await;
@@ -260,32 +246,17 @@ async fn a_follower_that_was_started_again_asks_what_is_committed() {
     let before = Log::checkpoint(&cluster.node(3).log()).unwrap();
     cluster.write(1, 3).await;
     cluster.level(1, &[2, 3]).await;
-    cluster.node_mut(3).restart(Clock::Node, before).await;
-    let (follower, network) = (cluster.node(3).group(), &cluster.node(3).network);
+    cluster.node_mut(3).restart(before).await;
+    let (follower, network) = (cluster.node(3).group(), &cluster.node(1).network);
     assert!(follower.applied_index() < follower.last_index(), "nobody has told it yet");
     let asking = async {
         while follower.applied_index() < follower.last_index() {
-            if let Some(leader) = follower.leader_to_ask() {
-                network.ask_what_is_committed(leader.broker(), vec![GROUP.0]).await;
-            }
+            network.router().control(GROUP.0).unwrap().send_heartbeat();
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
     tokio::time::timeout(cluster::PATIENCE, asking).await.unwrap();
     cluster.level(1, &[3]).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_group_with_a_clock_elects_a_leader_by_itself() {
-    let mut cluster = Cluster::new(3, Clock::Own).await;
-    cluster.form(&[1, 2, 3]).await;
-    cluster.write(1, 3).await;
-    cluster.cut(1);
-    let leads = |id: i32| cluster.node(id).group().leadership().local;
-    eventually("another one leads", || leads(2) || leads(3)).await;
-    let leader = if leads(2) { 2 } else { 3 };
-    cluster.write(leader, 3).await;
-    cluster.level(leader, &[5 - leader]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -306,7 +277,7 @@ async fn a_message_to_another_replica_is_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_sole_voter_sleeps() {
-    let cluster = Cluster::new(2, Clock::Node).await;
+    let cluster = Cluster::new(2).await;
     cluster.form(&[1]).await;
     cluster.write(1, 1).await;
     let group = cluster.node(1).group();

@@ -22,6 +22,7 @@ use openraft::base::BoxFuture;
 use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock};
 
 use super::log::Log;
+use crate::platform::spawn_blocking;
 
 /// Bytes of batches in a piece, about; a batch is never cut.
 pub(super) const PIECE_BYTES: usize = 1 << 20;
@@ -95,7 +96,7 @@ impl<L: Log> Source for Settled<L> {
             let found = if L::IN_MEMORY {
                 read()
             } else {
-                tokio::task::spawn_blocking(read).await.map_err(|error| error.to_string())?
+                spawn_blocking(read).await.map_err(|error| error.to_string())?
             };
             found.map_err(|error| error.to_string())
         })

@@ -19,6 +19,35 @@ pub(super) enum Transport {
 }
 
 impl Transport {
+    /// The peers, if only a third node reaches node `to`.
+    pub(super) fn detour(&self, to: i32) -> Option<&Peers> {
+        match self {
+            Self::Peers(peers) => {
+                (!peers.is_direct(to) && peers.is_within_two_hops(to)).then_some(peers)
+            }
+            #[cfg(test)]
+            Self::Simulated(_) => None,
+        }
+    }
+
+    /// Waits until entries can be sent to node `to`.
+    pub(super) async fn until_open(&self, to: i32) {
+        match self {
+            Self::Peers(peers) => peers.until_open(to, Lane::Append).await,
+            #[cfg(test)]
+            Self::Simulated(_) => {}
+        }
+    }
+
+    /// See [`Peers::version`].
+    pub(super) fn version(&self, node: i32) -> u32 {
+        match self {
+            Self::Peers(peers) => peers.version(node),
+            #[cfg(test)]
+            Self::Simulated(_) => crate::protocol::version::CURRENT,
+        }
+    }
+
     /// See [`Peers::call`].
     pub(super) async fn call(
         &self,

@@ -285,6 +285,7 @@ pub(super) fn to_snapshot(
         membership: codec::encode_membership(membership.membership()),
         data,
         staged,
+        chunk: None,
     }
 }
 

@@ -8,6 +8,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::log::Log;
+use crate::platform::spawn_blocking;
 
 /// Shared by all groups of a node.
 #[derive(Debug, Default)]
@@ -34,7 +35,7 @@ impl WriteGate {
             self.is_waiting.store(true, Ordering::Relaxed);
             let log = log.clone();
             // It fails only when the runtime is shutting down.
-            let _ = tokio::task::spawn_blocking(move || log.wait_for_queue()).await;
+            let _ = spawn_blocking(move || log.wait_for_queue()).await;
         }
         self.is_waiting.store(false, Ordering::Relaxed);
     }

@@ -16,8 +16,8 @@ use jangbu_engine::batch::{Header, Marker};
 use jangbu_engine::{Aborted, EntryKind, Offset, Term};
 use parking_lot::Mutex;
 use prost::Message;
-use tokio::sync::Notify;
 
+use super::Terms;
 use super::guards::Guard;
 use super::tables::{Judgement, Tables};
 use super::waiters::Waiters;
@@ -156,7 +156,7 @@ pub(crate) struct PartitionMachine<L> {
     progress: Arc<Progress>,
     log: L,
     /// Notified when the first entry of a new leader is applied.
-    terms: Arc<Notify>,
+    terms: Arc<Terms>,
     /// Where the log is to begin once it is long enough: a snapshot said so.
     owed_start: Option<Offset>,
     /// A copy of [`OpenTransactions::first`], so that batches without a producer take no lock.
@@ -176,7 +176,7 @@ pub(super) fn set_log_start(offset: Offset) -> Bytes {
 }
 
 impl<L: Log> PartitionMachine<L> {
-    pub(super) fn new(progress: Arc<Progress>, log: L, terms: Arc<Notify>) -> Self {
+    pub(super) fn new(progress: Arc<Progress>, log: L, terms: Arc<Terms>) -> Self {
         let machine = Self {
             progress,
             log_start: log.state().log_start_offset,
@@ -285,7 +285,7 @@ impl<L: Log> StateMachine for PartitionMachine<L> {
         if self.newest_term != Term(0) || next_offset >= self.restored_end {
             self.newest_term = self.newest_term.max(term);
         }
-        self.terms.notify_one();
+        self.terms.note(self.log.id());
         // Whoever waits here for what another replica gives now.
         self.progress.waiters.notify_all();
     }

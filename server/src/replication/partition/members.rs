@@ -28,30 +28,18 @@ impl<L: Log> Partition<L> {
         self.group.applied_index()
     }
 
-    /// Gives a new partition its replicas; does nothing when it has some.
-    ///
-    /// # Errors
-    /// [`Error::Stopped`].
-    pub(crate) async fn initialize(&self, replicas: &[ReplicaId]) -> Result<(), Error> {
-        Ok(self.group.initialize(replicas).await?)
-    }
-
-    /// The leader to be asked what is committed; see [`crate::replication::consensus::Group::leader_to_ask`].
-    pub(crate) fn leader_to_ask(&self) -> Option<ReplicaId> {
-        self.group.leader_to_ask()
-    }
-
     /// Asks the other voters to elect this replica.
+    #[cfg(test)]
     pub(crate) async fn elect(&self) {
         self.group.elect().await;
     }
 
-    /// Stops or resumes acting as a leader or candidate, because the local disk hangs.
-    pub(crate) fn set_abdicated(&self, abdicated: bool) {
-        self.group.set_abdicated(abdicated);
+    /// See [`crate::replication::consensus::Group::has_quorum`].
+    pub(crate) fn has_quorum(&self) -> bool {
+        self.group.has_quorum()
     }
 
-    /// See [`Partition::set_abdicated`].
+    /// Whether the replica has stopped serving because the local disk hangs.
     pub(crate) fn has_abdicated(&self) -> bool {
         self.group.has_abdicated()
     }
@@ -61,11 +49,6 @@ impl<L: Log> Partition<L> {
         while !self.has_abdicated() {
             tokio::time::sleep(ABDICATION_POLL).await;
         }
-    }
-
-    /// Gives up the leader it has heard of last: its node is gone.
-    pub(crate) async fn let_go(&self) {
-        self.group.let_go().await;
     }
 
     /// Hands the leadership to another voter; done once that one is seen to lead.
@@ -103,6 +86,12 @@ impl<L: Log> Partition<L> {
     /// Who has a replica.
     pub(crate) fn members(&self) -> Members {
         self.group.members()
+    }
+
+    /// The voters of the current configuration; of both sides if it is joint.
+    #[cfg(feature = "simulation")]
+    pub(crate) fn voter_sets(&self) -> Vec<Vec<ReplicaId>> {
+        self.group.voter_sets()
     }
 
     /// On the leader, how far the log of each other replica is known to match; empty elsewhere.

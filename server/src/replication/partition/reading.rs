@@ -9,6 +9,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::{Bounds, Error, Partition};
 use crate::config::kafka::Durability;
+use crate::platform::spawn_blocking;
 use crate::replication::retention::Limits;
 
 /// The least that room is set aside for when something is read ahead.
@@ -166,7 +167,7 @@ impl Partition {
     ) -> Result<T, Error> {
         let (log, reads) = (self.log.clone(), Arc::clone(&self.disk.reads));
         let permit = reads.acquire_owned().await.map_err(|_| Error::Stopped)?;
-        let reading = tokio::task::spawn_blocking(move || {
+        let reading = spawn_blocking(move || {
             let result = read(log);
             drop(permit);
             result

@@ -5,10 +5,10 @@
 //! Invariant: if authentication is required, nothing from a plaintext connection is parsed, and it learns nothing about the cluster.
 
 use tokio::io::AsyncReadExt;
-use tokio::net::TcpStream;
 
 use super::frame::HANDSHAKE_BYTES_MAX;
 use super::handshake;
+use crate::platform::net::TcpStream;
 use crate::protocol::proto::peer::Welcome;
 use crate::security::peer::PeerAuth;
 use crate::security::stream::Stream;

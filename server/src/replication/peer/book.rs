@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use super::caller::Peer;
 use super::handshake::Other;
 use super::routes::Routes;
+use super::status::{Dirty, Table};
 use super::{Identity, PeerState, Service, Settings};
 
 /// What each node is known to be.
@@ -24,11 +25,16 @@ pub(super) struct Core {
     /// Why connections fell back to plaintext.
     pub(super) fallbacks: super::causes::Causes,
     pub(super) successor: super::lineage::Successor,
+    /// How many nodes of this cluster were connected to this one when it last accepted a connection.
+    pub(super) callers: std::sync::atomic::AtomicUsize,
     identity: RwLock<Identity>,
     /// Where this node listens for peers.
     pub(super) advertised: OnceLock<String>,
     pub(super) routes: Routes,
-    states: watch::Sender<States>,
+    pub(super) states: watch::Sender<States>,
+    /// The claims of this node, by receiver.
+    pub(super) published: Mutex<BTreeMap<i32, Table>>,
+    pub(super) changed_claims: Dirty,
     /// When nodes were lost that had been there.
     lost: Mutex<BTreeMap<i32, Instant>>,
     /// Who knows the directories, once requests are served.
@@ -57,8 +63,13 @@ impl Core {
 
     /// A node has answered.
     pub(super) fn found(&self, peer: &Peer, incarnation: u64, version: u32) {
-        if self.change(peer, |_| PeerState { alive: true, incarnation, steps_back: false, version })
-        {
+        let known = self.states.borrow().get(&peer.node).copied();
+        let same = known.filter(|state| state.incarnation == incarnation);
+        if same.is_none() {
+            *peer.status.lock() = None;
+        }
+        let steps_back = same.is_some_and(|state| state.steps_back);
+        if self.change(peer, |_| PeerState { alive: true, incarnation, steps_back, version }) {
             tracing::info!(node = peer.node, incarnation, version, "peer connected");
         }
     }
@@ -114,10 +125,13 @@ impl Book {
             settings,
             fallbacks: super::causes::Causes::default(),
             successor: Default::default(),
+            callers: Default::default(),
             identity: RwLock::new(identity),
             advertised: OnceLock::new(),
             routes: Routes::default(),
             states: watch::Sender::default(),
+            published: Mutex::default(),
+            changed_claims: Dirty::default(),
             lost: Mutex::default(),
             service: Mutex::default(),
         });

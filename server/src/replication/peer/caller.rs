@@ -9,7 +9,6 @@
 //! A node is alive from its welcome on. It is not alive any more when no ping was answered for as long as
 //! [`Settings::silence_max`](super::Settings), or when its connection was lost and the next attempt fails.
 
-use std::future::pending;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,8 +24,8 @@ use super::frame::{self, Reader};
 use super::handshake::{self, Other};
 use super::link::Link;
 use super::room::Room;
-use super::{Error, Lane, NO_NODE, Request, Response, writer};
-use crate::protocol::proto::peer::Ping;
+use super::status::Received;
+use super::{Error, Lane, NO_NODE, Request, Response, pings, writer};
 use crate::security::stream::ReadHalf;
 
 /// Connections that end sooner, one after the other, are made anew only after a while.
@@ -52,10 +51,12 @@ pub(super) struct Peer {
     /// From its last ping response.
     pub(super) sync_latency: Mutex<Duration>,
     pub(super) room: Mutex<Room>,
+    pub(super) round_trip: Mutex<Duration>,
+    pub(super) status: Mutex<Option<Received>>,
     /// Ends the tasks of the lanes.
     pub(super) stop: CancellationToken,
     /// When it was last heard of; at first, since when it is looked for.
-    heard: Mutex<Instant>,
+    pub(super) heard: Mutex<Instant>,
     /// Why it could not be reached since it last was.
     causes: Mutex<Vec<String>>,
 }
@@ -73,6 +74,8 @@ impl Peer {
             lookups: Semaphore::new(LOOKUPS_MAX),
             sync_latency: Mutex::default(),
             room: Mutex::default(),
+            round_trip: Mutex::default(),
+            status: Mutex::default(),
             stop: CancellationToken::new(),
             heard: Mutex::new(Instant::now()),
             causes: Mutex::default(),
@@ -190,7 +193,10 @@ impl Keeper {
         let settings = &self.core.settings;
         let mut attempt = pin!(self.connect());
         let mut patience = pin!(sleep(settings.patience));
-        let mut silence = pin!(sleep_until(*self.peer.heard.lock() + settings.silence_max));
+        // If it was this process that stood still, the peer gets time to respond.
+        let earliest = Instant::now() + settings.silence_max / 2 + 3 * *self.peer.round_trip.lock();
+        let mut silence =
+            pin!(sleep_until(earliest.max(self.peer.heard_at() + settings.silence_max)));
         let (mut waiting, mut listening) = (patient, self.is_heartbeat());
         loop {
             tokio::select! {
@@ -226,19 +232,17 @@ impl Keeper {
 
     /// Uses a connection until it ends.
     async fn use_up(&self, connection: Connection) {
-        let Connection { mut input, mut output, other } = connection;
+        let Connection { mut input, mut output, other, round_trip } = connection;
         let abort = self.link().abort.notified();
         self.link().open(other.version);
         if self.is_heartbeat() {
+            *self.peer.round_trip.lock() = round_trip;
             self.found(&other);
         }
         let reason = tokio::select! {
             reason = self.read(&mut input) => reason,
             error = writer::run(&mut output, self.link()) => format!("write failed: {error}"),
-            () = self.listen() => {
-                self.silent();
-                format!("no response for {:?}", self.core.settings.silence_max)
-            }
+            () = self.listen() => "the connection is silent".to_owned(),
             () = abort => "the peer is not responding".to_owned(),
         };
         self.link().close(&reason);
@@ -285,35 +289,13 @@ impl Keeper {
         }
     }
 
-    /// Pings, on the heartbeat lane, until no answer comes.
+    /// Returns when the connection is silent.
     async fn listen(&self) {
-        if !self.is_heartbeat() {
-            return pending().await;
-        }
-        let settings = &self.core.settings;
-        loop {
-            sleep(settings.ping_interval).await;
-            let silent = self.peer.heard.lock().elapsed();
-            let left = settings.silence_max.saturating_sub(silent).max(settings.ping_interval);
-            let mut answer = pin!(self.link().call(
-                Request::Ping(Ping {}),
-                Vec::new(),
-                settings.silence_max * 2
-            ));
-            let mut answered = timeout(left, &mut answer).await;
-            if answered.is_err() {
-                // When it was this process that stood still, the answer is there and only has to be read.
-                answered = timeout(settings.ping_interval / 4, &mut answer).await;
-            }
-            match answered {
-                Ok(Ok(_) | Err(Error::Refused { .. })) => *self.peer.heard.lock() = Instant::now(),
-                Ok(Err(_)) | Err(_) => return,
-            }
-            if let Ok(Ok(Response::Pong(pong))) = answered {
-                *self.peer.sync_latency.lock() = Duration::from_millis(pong.sync_ms.into());
-                self.peer.room.lock().report(pong.room_bytes);
-                self.core.told(&self.peer, pong.steps_back);
-            }
+        if self.is_heartbeat() {
+            pings::exchange_status(&self.core, &self.peer).await;
+            self.silent();
+        } else {
+            pings::keep_alive(&self.core, &self.peer, self.link()).await;
         }
     }
 }
@@ -326,7 +308,7 @@ pub(super) async fn ask(core: &Core, address: &str, request: Request) -> Result<
     let unreachable = |reason| Error::Unreachable { node: NO_NODE, reason };
     let (addresses, never) = (|| vec![address.to_owned()], Notify::new());
     let connected = connect(core, addresses, &never, NO_NODE, handshake::ONCE).await;
-    let Connection { mut input, mut output, other } =
+    let Connection { mut input, mut output, other, .. } =
         connected.map_err(|failure| match failure {
             Failure::Unreachable(reason) | Failure::Late(reason) => unreachable(reason),
             Failure::Refused(reason) => Error::Refused { node: NO_NODE, reason },

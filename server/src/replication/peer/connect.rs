@@ -10,15 +10,16 @@
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::pin::pin;
+use std::time::Duration;
 
-use tokio::net::TcpStream;
 use tokio::sync::Notify;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::book::Core;
 use super::dial::Dial;
 use super::frame::{self, Reader};
 use super::handshake::{self, Other};
+use crate::platform::net::TcpStream;
 use crate::protocol::proto::peer::{Hello, Welcome};
 use crate::security::peer::PeerAuth;
 use crate::security::stream::{ReadHalf, Stream, WriteHalf};
@@ -28,6 +29,8 @@ pub(super) struct Connection {
     pub(super) input: Reader<ReadHalf>,
     pub(super) output: WriteHalf,
     pub(super) other: Other,
+    /// From hello to welcome.
+    pub(super) round_trip: Duration,
 }
 
 /// Why there is no connection.
@@ -97,7 +100,7 @@ struct Attempt<'a> {
 }
 
 /// A connection whose welcome has not been judged.
-type Greeted = (Reader<ReadHalf>, WriteHalf, Welcome);
+type Greeted = (Reader<ReadHalf>, WriteHalf, Welcome, Duration);
 
 impl Attempt<'_> {
     async fn run(&self, socket: TcpStream) -> Result<Connection, Failure> {
@@ -147,7 +150,7 @@ impl Attempt<'_> {
     }
 
     async fn greet(&self, stream: Stream) -> Result<Greeted, Failure> {
-        stream.tcp().set_nodelay(true).map_err(|error| error.to_string())?;
+        stream.set_nodelay(true).map_err(|error| error.to_string())?;
         let (input, mut output) = stream.into_split();
         let mut input = Reader::new(input, frame::HANDSHAKE_BYTES_MAX);
         let address = self.core.advertised.get().cloned().unwrap_or_default();
@@ -165,17 +168,23 @@ impl Attempt<'_> {
                 (Err(error), _) => Err(error.to_string().into()),
             }
         };
+        let begun = Instant::now();
         let welcome: Welcome = self.in_time(exchange).await??;
-        Ok((input, output, welcome))
+        Ok((input, output, welcome, begun.elapsed()))
     }
 
-    fn judge(&self, (input, output, welcome): Greeted) -> Result<Connection, Failure> {
+    fn judge(&self, (input, output, welcome, round_trip): Greeted) -> Result<Connection, Failure> {
         let identity = self.core.identity();
         self.core.successor.observe(&welcome.cluster_id, &identity.cluster_id);
         let known = welcome.node.and_then(|node| self.core.known_directory(node));
         let other = handshake::judge_welcome(&welcome, &identity, self.to, known);
         let other = other.map_err(Failure::Refused)?;
-        Ok(Connection { input: input.with_bytes_max(frame::FRAME_BYTES_MAX), output, other })
+        Ok(Connection {
+            input: input.with_bytes_max(frame::FRAME_BYTES_MAX),
+            output,
+            other,
+            round_trip,
+        })
     }
 
     /// Each step has the whole limit, so TLS does not shorten the time for the hello.

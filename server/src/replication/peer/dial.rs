@@ -11,12 +11,12 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::Settings;
 use super::resolver::Resolver;
 use crate::config::parse_host_port;
+use crate::platform::net::TcpStream;
 
 /// Between the starts of two attempts, unless the first one fails sooner.
 const STAGGER: Duration = Duration::from_millis(100);

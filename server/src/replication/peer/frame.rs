@@ -38,7 +38,7 @@ pub(crate) const PAYLOAD_BYTES_MAX: usize = 63 << 20;
 /// A whole frame of a handshake.
 pub(super) const HANDSHAKE_BYTES_MAX: usize = 4 << 10;
 
-const LENGTH_BYTES: usize = 4;
+pub(super) const LENGTH_BYTES: usize = 4;
 /// Checksum and length of the message.
 const HEAD_BYTES: usize = 8;
 /// The bit of the message length that says that the checksum does not cover the payloads.

@@ -57,6 +57,7 @@ struct Inner {
     /// In the order of their sequences.
     waiting: VecDeque<Waiting>,
     flights: HashMap<u64, Flight>,
+    responses: u64,
     bytes: usize,
 }
 
@@ -105,6 +106,7 @@ impl Link {
             sequence: 0,
             waiting: VecDeque::new(),
             flights: HashMap::new(),
+            responses: 0,
             bytes: 0,
         };
         let (changed, retry, abort) = (Notify::new(), Notify::new(), Notify::new());
@@ -198,9 +200,19 @@ impl Link {
     /// Waits until there is a connection.
     pub(super) async fn until_open(&self) {
         let opened = self.opened.notified();
-        if !matches!(self.inner.lock().state, State::Open) {
+        if !self.is_open() {
             opened.await;
         }
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        matches!(self.inner.lock().state, State::Open)
+    }
+
+    /// How many responses have arrived, and the time that the requests in flight may need on the wire.
+    pub(super) fn progress(&self) -> (u64, Duration) {
+        let inner = self.inner.lock();
+        (inner.responses, Duration::from_secs((inner.bytes / BYTES_PER_SECOND_MIN) as u64))
     }
 
     /// There is no connection: everything that waits fails, and so does what is called from now on.
@@ -222,6 +234,7 @@ impl Link {
         let mut inner = self.inner.lock();
         let Some(flight) = inner.flights.remove(&sequence) else { return false };
         inner.bytes -= flight.bytes;
+        inner.responses += 1;
         let more = !inner.waiting.is_empty();
         drop(inner);
         if more {

@@ -7,13 +7,13 @@
 //! - With peer credentials, connections in their handshake hold a bounded share of the slots and give way to new ones.
 //! - Pings are answered here, so that a node is alive as long as its process is.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -25,6 +25,7 @@ use super::causes::Causes;
 use super::frame::{self, Reader};
 use super::handshake::{self, Other, Terms};
 use super::{Incoming, Peers, Request, Response, Service, writer};
+use crate::platform::net::{TcpListener, TcpStream};
 use crate::protocol::proto::peer::{Hello, Located, Pong};
 use crate::resources::descriptors::Descriptors;
 use crate::resources::slots::Slots;
@@ -51,6 +52,8 @@ type PlaceKey = ([u8; 16], u32);
 #[derive(Clone)]
 struct Tokens {
     id: u64,
+    /// The node, if it belongs to this cluster.
+    member: Option<i32>,
     /// Ends the connection.
     stop: CancellationToken,
     /// It is not read any more.
@@ -83,7 +86,7 @@ pub(crate) async fn serve(
 ) {
     let core = Arc::clone(peers.core());
     core.serve(&service);
-    let count = core.settings.connections_max.min(Descriptors::of_process().peers());
+    let descriptors = Descriptors::of_process();
     let (places, slots, refusals) = (Mutex::default(), Mutex::default(), Causes::default());
     let host = Arc::new(Host { core, peers, service, draining, places, slots, refusals });
     let tasks = TaskTracker::new();
@@ -96,10 +99,14 @@ pub(crate) async fn serve(
                 continue;
             }
         };
+        host.count_callers();
+        let others = host.peers.count();
+        let count = descriptors.peers(others).min(host.core.settings.connections_max);
         let pending = host.core.settings.auth.as_ref().map(|_| address.ip());
         let evicted = CancellationToken::new();
         let Some(slot) = host.slots.lock().admit(count, pending, evicted.clone()) else {
-            host.log_once(address, &format!("the limit of {count} peer connections is reached"));
+            let reached = || format!("the limit of {count} peer connections is reached");
+            host.log_once(address, &descriptors.peer_shortage(others).unwrap_or_else(reached));
             continue;
         };
         let host = Arc::clone(&host);
@@ -117,7 +124,21 @@ pub(crate) async fn serve(
     tasks.wait().await;
 }
 
+impl Peers {
+    /// The number of other nodes. A node that was down while the cluster grew knows them only by their connections, and must
+    /// not refuse the one that brings it the metadata.
+    pub(crate) fn count(&self) -> usize {
+        self.states().borrow().len().max(self.core().callers.load(Ordering::Relaxed))
+    }
+}
+
 impl Host {
+    fn count_callers(&self) {
+        let members: BTreeSet<i32> =
+            self.places.lock().values().filter_map(|tokens| tokens.member).collect();
+        self.core.callers.store(members.len(), Ordering::Relaxed);
+    }
+
     fn log_once(&self, address: SocketAddr, cause: &str) {
         if self.refusals.is_new(cause) {
             tracing::warn!(%address, "refused a peer connection: {cause}");
@@ -191,7 +212,9 @@ impl Host {
         }
         let place = match &judged {
             Ok(other) if hello.lane != handshake::ONCE => {
-                Some(self.take_place((other.directory, hello.lane)).await)
+                let terms = handshake::terms(&identity.cluster_id, &other.cluster_id);
+                let member = (terms == Terms::Everything).then_some(other.node);
+                Some(self.take_place((other.directory, hello.lane), member).await)
             }
             _ => None,
         };
@@ -201,8 +224,8 @@ impl Host {
     }
 
     /// Takes the place of the lane's former connection, which is not read any more afterwards.
-    async fn take_place(&self, key: PlaceKey) -> Place<'_> {
-        let (tokens, former) = self.swap(key);
+    async fn take_place(&self, key: PlaceKey, member: Option<i32>) -> Place<'_> {
+        let (tokens, former) = self.swap(key, member);
         let place = Place { host: self, key, tokens };
         if let Some(former) = former {
             former.stop.cancel();
@@ -211,10 +234,11 @@ impl Host {
         place
     }
 
-    fn swap(&self, key: PlaceKey) -> (Tokens, Option<Tokens>) {
+    fn swap(&self, key: PlaceKey, member: Option<i32>) -> (Tokens, Option<Tokens>) {
         let mut places = self.places.lock();
         let id = places.get(&key).map_or(0, |former| former.id + 1);
-        let tokens = Tokens { id, stop: CancellationToken::new(), done: CancellationToken::new() };
+        let tokens =
+            Tokens { id, member, stop: CancellationToken::new(), done: CancellationToken::new() };
         (tokens.clone(), places.insert(key, tokens))
     }
 
@@ -287,12 +311,14 @@ impl Host {
             (identity.node, handshake::terms(&identity.cluster_id, &other.cluster_id))
         });
         match request {
-            Request::Ping(_) => {
+            Request::Ping(ping) => {
+                let seen = ping.claims_seen.filter(|_| terms == Terms::Everything);
+                let status = seen.map(|seen| self.peers.status_for(other.node, seen));
                 let steps_back = self.service.steps_back();
                 let sync_ms =
                     self.service.sync_latency().as_millis().try_into().unwrap_or(u32::MAX);
                 let room_bytes = self.service.room_bytes();
-                reply.send(Ok(Response::Pong(Pong { steps_back, sync_ms, room_bytes })));
+                reply.send(Ok(Response::Pong(Pong { steps_back, sync_ms, room_bytes, status })));
             }
             Request::Locate(_) if terms == Terms::Everything => {
                 reply.send(Ok(Response::Located(Located { addresses: self.peers.addresses() })));

@@ -5,6 +5,7 @@
 mod addresses;
 mod authentication;
 mod bounds;
+mod detours;
 mod liveness;
 mod refusals;
 
@@ -17,7 +18,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -25,6 +25,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     Error, Identity, Incoming, Lane, NO_NODE, Peers, Request, Response, Service, Settings, serve,
 };
+use crate::platform::net::TcpListener;
 use crate::protocol::proto::peer::{
     Append, Appended, Entry, Forward, Forwarded, Join, Joined, Transfer, Transferred,
 };
@@ -316,4 +317,11 @@ async fn a_node_that_has_joined_is_let_in_under_its_new_identity() {
     };
     let (answered, ()) = tokio::join!(call, answer);
     assert_eq!(answered, Ok(Response::Transferred(Transferred { accepted: true })));
+}
+
+impl super::Peers {
+    async fn ping(&self, node: i32, timeout: Duration) -> Result<(), super::Error> {
+        let ping = super::Request::Ping(Default::default());
+        self.call(node, super::Lane::Heartbeat, ping, Vec::new(), timeout).await.map(drop)
+    }
 }

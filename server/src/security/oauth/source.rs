@@ -18,6 +18,7 @@ use hyper_util::rt::TokioExecutor;
 use rustls::{ClientConfig, RootCertStore};
 
 use super::keys::KeySet;
+use crate::platform::spawn_blocking;
 use crate::security::tls::files::{Authorities, read_text};
 use crate::security::tls::provider;
 
@@ -76,7 +77,7 @@ impl Source {
             match self {
                 Self::File(path) => {
                     let path = path.clone();
-                    let reading = tokio::task::spawn_blocking(move || read(&path));
+                    let reading = spawn_blocking(move || read(&path));
                     reading.await.map_err(|error| error.to_string())?
                 }
                 Self::Url(uri, http) => {

@@ -15,10 +15,10 @@ use proptest::prelude::{prop_assert, proptest};
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
-use tokio::net::TcpListener;
 
 use super::keys::KeySet;
 use super::*;
+use crate::platform::net::TcpListener;
 
 fn encoded(bytes: impl AsRef<[u8]>) -> String {
     URL_SAFE_NO_PAD.encode(bytes)

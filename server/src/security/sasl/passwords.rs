@@ -42,7 +42,7 @@ pub(super) struct Passwords {
 impl Passwords {
     /// Threads start with the first check.
     pub(super) fn new() -> Result<Self, String> {
-        let cores = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
+        let cores = crate::platform::cores();
         let threads = cores.div_ceil(CORES_PER_THREAD);
         let pool =
             Pool::new("password", threads, |pool| pool.on_thread_start(|| make_way(NICE)))

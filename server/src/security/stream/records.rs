@@ -17,8 +17,8 @@ use bytes::{Buf, BytesMut};
 use parking_lot::Mutex;
 use rustls::Connection;
 use tokio::io::{AsyncRead, ReadBuf};
-use tokio::net::tcp::OwnedReadHalf;
 
+use crate::platform::net::OwnedReadHalf;
 use crate::security::tls;
 
 /// One full record with its overhead.

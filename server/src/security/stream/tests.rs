@@ -7,6 +7,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::records::WRITE_BYTES_MAX;
 use super::*;
+use crate::platform::net::socket_of;
 use crate::protocol::frame::FrameReader;
 use crate::security::peer::PeerAuth;
 use crate::security::tls::testing::{Ca, sockets};
@@ -86,7 +87,7 @@ async fn waiting_for_the_end_keeps_a_request_that_arrives_instead() {
     let (mut input, _output) = server.into_split();
     assert!(!input.has_input());
     client.write_all(b"request").await.unwrap();
-    input.socket.readable().await.unwrap();
+    input.socket.ready(tokio::io::Interest::READABLE).await.unwrap();
     assert_ne!(input.is_closed_next().now_or_never(), Some(true));
     assert!(input.has_input());
     let mut request = [0; 7];
@@ -121,8 +122,8 @@ async fn a_corrupt_record_is_an_error_after_the_bytes_before_it() {
 async fn waiting_for_the_rest_of_a_frame_ends_delayed_acknowledgements() {
     let (_client, server) = pair().await;
     let (input, _output) = server.into_split();
-    input.socket.as_ref().set_quickack(false).unwrap();
-    assert!(!input.socket.as_ref().quickack().unwrap());
+    socket_of(&input.socket).unwrap().set_quickack(false).unwrap();
+    assert!(!socket_of(&input.socket).unwrap().quickack().unwrap());
     input.expect_more();
-    assert!(input.socket.as_ref().quickack().unwrap());
+    assert!(socket_of(&input.socket).unwrap().quickack().unwrap());
 }

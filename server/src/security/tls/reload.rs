@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::files::read_bytes;
 use crate::config::security::SecurityConfig;
+use crate::platform::spawn_blocking;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -69,7 +70,7 @@ impl<T: Send + Sync + 'static> Reloading<T> {
             while !self.paths.is_empty() {
                 tokio::time::sleep(POLL_INTERVAL).await;
                 let this = Arc::clone(self);
-                if let Err(error) = tokio::task::spawn_blocking(move || this.poll()).await {
+                if let Err(error) = spawn_blocking(move || this.poll()).await {
                     tracing::debug!(%error, "failed to poll the files of the {}", self.what);
                 }
             }

@@ -6,9 +6,9 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedName, DnType, IsCa, KeyPair,
 };
 use tempfile::TempDir;
-use tokio::net::{TcpListener, TcpStream};
 
 use crate::config::security::SecurityConfig;
+use crate::platform::net::{TcpListener, TcpStream};
 
 /// A CA, and a directory for files.
 pub(crate) struct Ca {

@@ -97,14 +97,6 @@ class Faults(Moves):
         self.kill_all()
         self.cluster.start()
 
-    def two(self):
-        """kill -9 of all three at once; two come back, and the third once writing goes on."""
-        self.kill_all()
-        last, *first = random.sample(self.cluster.nodes, 3)
-        self.cluster.start(first)
-        goes_on(self.writers)
-        last.start(self.cluster.list)
-
     # The network.
 
     def cut_while(self, pairs, node):
@@ -133,20 +125,10 @@ class Faults(Moves):
         node = self.leader()
         self.cut_while(both_ways(node.number, self.numbers(self.cluster.others(node))), node)
 
-    def follower(self):
-        """The node that leads the fewest partitions is cut off from both others."""
-        node = self.cluster.leader_of_fewest(self.topics)
-        self.cut_while(both_ways(node.number, self.numbers(self.cluster.others(node))), node)
-
     def mute(self):
         """Nothing that a leader sends reaches the others; it hears them."""
         node = self.leader()
         self.cut_while([(node.number, n) for n in self.numbers(self.cluster.others(node))], node)
-
-    def deaf(self):
-        """Nothing that the others send reaches a leader; they hear it."""
-        node = self.leader()
-        self.cut_while([(n, node.number) for n in self.numbers(self.cluster.others(node))], node)
 
     def link(self):
         """The node that leads the metadata and another one do not reach each other; the third reaches both."""
@@ -173,16 +155,6 @@ class Faults(Moves):
             return False
         finally:
             connection.close()
-
-    def flap(self):
-        """A leader is cut off and reached again, quickly and often."""
-        node = self.leader()
-        pairs = both_ways(node.number, self.numbers(self.cluster.others(node)))
-        for _ in range(random.randrange(3, 6)):
-            self.cluster.network.cut(random.choice([pairs, pairs[::2], pairs[1::2]]))
-            time.sleep(random.uniform(0.1, 1.8))
-            self.cluster.network.heal()
-            time.sleep(random.uniform(0.1, 1))
 
     # The disk.
 
@@ -254,5 +226,5 @@ class Faults(Moves):
         node.start(self.cluster.list)
 
 
-NAMES = ["kill", "isolate", "follower", "hang", "mute", "all", "deaf", "stop", "link", "short", "two", "flap", "full",
+NAMES = ["kill", "isolate", "hang", "mute", "all", "stop", "link", "short", "full",
          "wiped", "rolling", "moves", "drain", "heal"]

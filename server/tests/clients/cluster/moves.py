@@ -188,8 +188,6 @@ class Moves:
             self.interrupt(one, fourth, lambda: one, slowly=True)
             self.interrupt(fourth, one, self.controller, slowly=True)
             self.turn_back(other, fourth)
-            self.interrupt(other, fourth, self.leader, slowly=False)
-            self.interrupt(fourth, other, lambda: other, slowly=False)
             self.interrupt(one, fourth, self.controller, slowly=False)
 
     # What an operator does.

@@ -178,11 +178,6 @@ class Cluster:
         """A node that leads a partition, one of them at random."""
         return random.choice([node for node, count in self.led(topics).items() if count] or self.nodes)
 
-    def leader_of_fewest(self, topics):
-        """A node that is hardly more than a follower."""
-        led = self.led(topics)
-        return min(self.nodes, key=lambda node: led[node])
-
     def stop(self):
         self.network.heal()
         nodes = self.living()

@@ -314,7 +314,7 @@ static FAMILIES: &[Family] = &[
         "Partitions in the cluster with a reassignment in progress; the same on every node.",
         |from, page| {
             let image = from.broker.controller.image();
-            page.value(image.placements().filter(|placed| placed.is_moving()).count() as u64);
+            page.value(image.moving().count() as u64);
         },
     ),
     gauge(

@@ -25,6 +25,11 @@ pub(super) static FAMILIES: &[Family] = &[
         },
     ),
     gauge(
+        "jangbu_metadata_rack_majority",
+        "1 if one of several racks holds a majority of the metadata voters, otherwise 0.",
+        |from, page| page.value(from.broker.controller.one_rack_holds_majority().into()),
+    ),
+    gauge(
         "jangbu_metadata_version",
         "The cluster's metadata version; it rises once every broker supports a newer one.",
         |from, page| page.value(from.broker.controller.image().metadata_version.into()),

@@ -15,6 +15,7 @@ use super::error::ApiError;
 use crate::api::http::relay::Operation;
 use crate::broker::Broker;
 use crate::coordinator::runtime::partition_of;
+use crate::platform::spawn_blocking;
 
 const PATIENCE: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -149,7 +150,7 @@ where
 pub(super) async fn scan<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, ApiError> {
-    let scanned = tokio::task::spawn_blocking(work).await;
+    let scanned = spawn_blocking(work).await;
     scanned.map_err(|error| ApiError::internal(format!("the scan failed: {error}")))
 }
 

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use futures_util::stream::FuturesOrdered;
 use kafka_protocol::protocol::StrBytes;
-use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
@@ -20,6 +19,7 @@ use super::{Connection, Error, Responses, idle_max};
 use crate::api::kafka::origin::Origin;
 use crate::broker::Broker;
 use crate::coordinator::Coordinators;
+use crate::platform::net::TcpStream;
 use crate::protocol::frame::{self, FrameReader};
 use crate::resources::metrics::Failure;
 use crate::security::principal::Principal;

@@ -16,11 +16,11 @@ use tokio::time::Instant;
 
 use crate::api::kafka::call::Call;
 use crate::broker::Broker;
-use crate::broker::tasks::health::{self, Preference};
+use crate::broker::leadership::{self, Preference};
 use crate::broker::topics::Refusal;
 use crate::controller::{Topic, TopicPartition};
 use crate::protocol::proto::peer::Prefer;
-use crate::replication::peer::{Lane, Request, Response};
+use crate::replication::peer::{Request, Response};
 
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
@@ -147,10 +147,10 @@ async fn elect_preferred(
 async fn prefer(broker: &Broker, placed: &TopicPartition, leader: Option<i32>) -> Preference {
     let Some(leader) = leader else { return Preference::NotLeader };
     if leader == broker.id() {
-        return health::prefer(broker, placed.group).await;
+        return leadership::prefer(broker, placed.group).await;
     }
     let request = Request::Prefer(Prefer { group: placed.group.0 });
-    let answer = broker.peers.call(leader, Lane::Control, request, Vec::new(), TIMEOUT).await;
+    let answer = broker.peers.forward(leader, request, TIMEOUT).await;
     match answer {
         Ok(Response::Preferred(preferred)) => preferred.result(),
         Ok(_) => Preference::NotLeader,

@@ -16,6 +16,7 @@ use super::groups::text;
 use crate::api::kafka::call::Call;
 use crate::broker::{Broker, now_ms};
 use crate::coordinator::transactions::{Listed, State};
+use crate::platform::spawn_blocking;
 use crate::security::acl::{Operation, Resource};
 
 /// Bytes of a pattern.
@@ -67,7 +68,7 @@ async fn list(
     let Some(pattern) = request.transactional_id_pattern.clone().filter(|p| !p.is_empty()) else {
         return Ok(listed);
     };
-    let matching = tokio::task::spawn_blocking(move || {
+    let matching = spawn_blocking(move || {
         let pattern = compile(&pattern).ok_or(ResponseError::InvalidRegularExpression)?;
         listed.retain(|(id, _)| pattern.is_match(id));
         Ok(listed)

@@ -14,6 +14,7 @@ use super::get_telemetry_subscriptions::{CODECS, PUSH_BYTES_MAX, terms};
 use crate::api::kafka::call::Call;
 use crate::broker::Broker;
 use crate::broker::telemetry::{Push, PushHeader};
+use crate::platform::spawn_blocking;
 
 const UNCOMPRESSED: i8 = 0;
 
@@ -52,7 +53,7 @@ async fn push(
     let series_max = broker.controller.image().own_configs().series_max();
     let client_id = call.client_id.clone().unwrap_or_default();
     let _permit = broker.recoding.acquire().await;
-    let decoding = tokio::task::spawn_blocking(move || {
+    let decoding = spawn_blocking(move || {
         let payload = decompress(codec, &request.metrics)?;
         Push::decode(&payload, &client_id, &terms, series_max)
             .map_err(|_| ResponseError::InvalidRecord)

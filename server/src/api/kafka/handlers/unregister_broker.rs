@@ -3,6 +3,8 @@
 //! Unlike Kafka, only a broker that is dead and holds nothing: its replicas would otherwise be missed without
 //! anybody having said so.
 
+use std::time::Duration;
+
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 use kafka_protocol::protocol::StrBytes;
@@ -11,6 +13,9 @@ use crate::api::kafka::call::Call;
 use crate::broker::Broker;
 use crate::broker::error_codes::controller_code;
 use crate::controller;
+
+/// How long a broker that has just stopped may take to be marked dead: the controller waits for its peers' status.
+const DETECTION: Duration = Duration::from_secs(3);
 
 pub(crate) async fn handle(
     broker: &Broker,
@@ -23,8 +28,11 @@ pub(crate) async fn handle(
             .with_error_code(code.code())
             .with_error_message(Some(StrBytes::from_string(message)))
     };
-    let dead = broker.controller.image().brokers.get(&id).map(|known| known.dead);
-    if dead == Some(false) {
+    let (mut changes, is_alive) =
+        (broker.controller.changes(), || broker.controller.image().lives(id));
+    let stopped = async { while is_alive() && changes.changed().await.is_ok() {} };
+    let _ = tokio::time::timeout(DETECTION, stopped).await;
+    if is_alive() {
         let message = format!("broker {id} is still alive; shut it down permanently first");
         return refuse(ResponseError::InvalidRequest, message);
     }

@@ -17,6 +17,9 @@ const NICE: i32 = 5;
 
 /// Cleans until the node drains.
 pub(crate) async fn run(broker: Arc<Broker>) {
+    if crate::platform::is_simulated() {
+        return super::run(broker).await;
+    }
     let own =
         Builder::new_current_thread().enable_time().on_thread_start(|| make_way(NICE)).build();
     let (ended, end) = oneshot::channel::<()>();

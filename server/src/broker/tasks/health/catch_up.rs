@@ -9,7 +9,7 @@
 //!
 //! Not here: waiting for one's turn (`consensus/throttle.rs`).
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 
 use crate::broker::Broker;
 use crate::config::kafka::{FOLLOWER_REPLICAS, LEADER_REPLICAS, names_replica};
@@ -40,10 +40,9 @@ pub(super) fn bounds(broker: &Broker, moving: &[TopicPartition]) -> Bounds {
             added.insert((placed.group, replica), holds);
         }
     }
-    let senders = senders(&image, moving);
     let share = |to: &i32| {
         let rate = image.follower_rate(*to)?;
-        let among = senders.get(to).map_or(1, |leaders| leaders.len().max(1)) as u64;
+        let among = senders(&image, *to).len().max(1) as u64;
         Some((*to, (rate / among).max(1)))
     };
     Bounds {
@@ -64,15 +63,8 @@ fn holds(image: &Data, placed: &TopicPartition, (from, to): (i32, i32)) -> Held 
     Held { by_leader: names(LEADER_REPLICAS, from), by_follower: names(FOLLOWER_REPLICAS, to) }
 }
 
-/// The leaders that send to each broker which gets replicas.
-fn senders(image: &Data, moving: &[TopicPartition]) -> BTreeMap<i32, BTreeSet<i32>> {
-    let mut senders: BTreeMap<i32, BTreeSet<i32>> = BTreeMap::new();
-    for placed in moving {
-        let Some((leader, _)) = image.leader(placed.group) else { continue };
-        let replicas = placed.replicas();
-        for added in placed.target_replicas().iter().filter(|replica| !replicas.contains(replica)) {
-            senders.entry(added.broker()).or_default().insert(leader);
-        }
-    }
-    senders
+/// The leaders that send new replicas to a broker.
+fn senders(image: &Data, to: i32) -> BTreeSet<i32> {
+    let added = image.moving_on(to).filter(|p| p.target.contains(&to) && !p.brokers.contains(&to));
+    added.filter_map(|placed| image.leader(placed.group)).map(|(leader, _)| leader).collect()
 }

@@ -3,7 +3,7 @@
 //! Damage is what a read or the scrub has met, a partition that could not be started, and a group that has ended because of what is
 //! stored of it. The only replica of a partition is never told of: what is whole of it goes on answering.
 //!
-//! Not here: who leads then (`leaders.rs`), what is rebuilt when (`controller/healing.rs`).
+//! Not here: who leads then (`broker/leadership.rs`), what is rebuilt when (`controller/healing.rs`).
 
 use std::sync::Arc;
 use std::time::Duration;

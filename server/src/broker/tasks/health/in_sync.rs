@@ -10,7 +10,7 @@
 //!
 //! Not here: what clients are told (`broker.rs`), what is refused for it (`api/produce/append.rs`).
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,9 +21,12 @@ use crate::broker::Broker;
 use crate::controller::Behind;
 use crate::replication::consensus::ReplicaId;
 use crate::replication::partition::Partition;
+use crate::resources::journal::Cursor;
 
 /// How often is looked.
 const LOOK: Duration = Duration::from_secs(1);
+/// Once in this many looks, all replicas are checked for leadership, and not only those with a new term.
+const SCAN_EVERY: u64 = 10;
 /// Partitions told with one command.
 const BATCH: usize = 1000;
 /// How long the metadata group may take.
@@ -130,8 +133,18 @@ impl Led {
 /// Looks from time to time.
 pub(super) async fn run(broker: &Arc<Broker>) {
     let mut led: HashMap<PartitionId, Led> = HashMap::new();
-    loop {
+    let mut cursor = Cursor::default();
+    for count in 1_u64.. {
         tokio::time::sleep(LOOK).await;
+        if count.is_multiple_of(SCAN_EVERY) {
+            cursor = Cursor::default();
+        }
+        for partition in broker.replicas.with_new_terms(&mut cursor) {
+            let leadership = partition.leadership();
+            if leadership.local {
+                led.entry(partition.id()).or_insert_with(|| Led::new(leadership.term));
+            }
+        }
         look(broker, &mut led);
         tell(broker, &led).await;
     }
@@ -139,23 +152,20 @@ pub(super) async fn run(broker: &Arc<Broker>) {
 
 fn look(broker: &Broker, led: &mut HashMap<PartitionId, Led>) {
     let at = (Instant::now(), Duration::from_millis(broker.config.replica_lag_max_ms));
-    let mut leads = HashSet::new();
-    for partition in broker.replicas.all() {
+    led.retain(|id, known| {
+        let Some(partition) = broker.replicas.get(*id) else { return false };
         let leadership = partition.leadership();
-        let Some(end) = partition.last_index().filter(|_| leadership.local) else { continue };
-        leads.insert(partition.id());
-        let known = led.entry(partition.id()).or_insert_with(|| Led::new(leadership.term));
+        let Some(end) = partition.last_index().filter(|_| leadership.local) else { return false };
         if known.term != leadership.term {
             *known = Led::new(leadership.term);
         }
-        if known.is_unchanged(end, at.0) {
-            continue;
+        if !known.is_unchanged(end, at.0) {
+            let (others, told) = others(broker, &partition);
+            known.look(end, &others, &told, at);
         }
-        let (others, told) = others(broker, &partition);
-        known.look(end, &others, &told, at);
-    }
-    led.retain(|id, _| leads.contains(id));
-    let behind = led.iter().map(|(id, led)| (*id, led.behind()));
+        true
+    });
+    let behind = led.iter().filter(|(_, led)| !led.level).map(|(id, led)| (*id, led.behind()));
     let behind: HashMap<_, _> = behind.filter(|(_, behind)| !behind.is_empty()).collect();
     for (id, partitions) in newly_behind(&broker.in_sync.0.read(), &behind) {
         let count = partitions.len();
@@ -213,14 +223,9 @@ async fn tell(broker: &Broker, led: &HashMap<PartitionId, Led>) {
 
 fn unknown(broker: &Broker, led: &HashMap<PartitionId, Led>) -> Vec<Behind> {
     let image = broker.controller.image();
-    let here = broker.in_sync.0.read();
-    let told: Vec<PartitionId> =
-        image.with_replicas_behind().filter(|id| !here.contains_key(id)).collect();
-    let ids = here.keys().copied().chain(told);
-    let differs = ids.filter_map(|id| {
-        let led = led.get(&id)?;
-        let behind = led.behind();
-        let known = image.placement(id).is_some() && image.behind(id) != behind;
+    let differs = led.iter().filter_map(|(&id, led)| {
+        let behind = if led.level { Vec::new() } else { led.behind() };
+        let known = image.behind(id) != behind && image.placement(id).is_some();
         known.then_some((id, led.term, behind))
     });
     differs.collect()

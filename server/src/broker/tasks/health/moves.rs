@@ -35,7 +35,7 @@ const LOOK: Duration = Duration::from_millis(500);
 const REST: Duration = Duration::from_millis(50);
 /// How often is looked although the metadata has not changed.
 const COMPARE: Duration = Duration::from_secs(30);
-/// Moves under way at a time on this node as the leader; as many others may wait for brokers that are dead, or make no headway.
+/// Moves under way at a time on this node as the leader; as many others may wait for brokers that are dead. Stalled ones do not count.
 const MOVES_MAX: usize = 8;
 /// How long a change of members may take.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -105,11 +105,11 @@ impl Moves {
         }
     }
 
-    /// Takes each move on that this node leads. Whether anything moves in the cluster.
+    /// Takes each move on that this node leads. Whether any partition of this node moves.
     fn look(&mut self, broker: &Arc<Broker>) -> bool {
         let moving: Vec<TopicPartition> = {
             let image = broker.controller.image();
-            image.placements().filter(|placed| placed.is_moving()).cloned().collect()
+            image.moving_on(broker.id()).cloned().collect()
         };
         broker.catch_up.set(catch_up::bounds(broker, &moving));
         let (mut ends, now) = (HashMap::new(), Instant::now());
@@ -122,9 +122,9 @@ impl Moves {
             let Some(end) = partition.last_index() else { continue };
             led.insert(placed.group);
             let lives = |id: &i32| broker.controller.image().lives(*id);
-            let waits =
-                !placed.target.iter().all(lives) || broker.stalled.of(placed.group).is_some();
-            if !room.take(waits) {
+            let waits = !placed.target.iter().all(lives);
+            let is_stalled = !waits && broker.stalled.of(placed.group).is_some();
+            if !is_stalled && !room.take(waits) {
                 continue;
             }
             let before = self.seen.get(&placed.group).copied();
@@ -241,7 +241,9 @@ async fn go_on(
                 image.is_damaged(placed.group, *replica)
                     || state(replica).is_some_and(|state| state.steps_back)
             };
-            able.min_by_key(|replica| back(replica)).copied()
+            let claim = |replica: &ReplicaId| broker.peers.claim(replica.broker(), placed.group.0);
+            able.min_by_key(|replica| (back(replica), claim(replica).map_or(0, |it| it.handicap)))
+                .copied()
         };
         let next = next.ok_or("no target replica can become leader yet")?;
         return pass_on(partition, &target, next).await.map(|()| false);

@@ -7,38 +7,48 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jangbu_engine::{PartitionId, Term};
+use tokio::time::Instant;
 
 use crate::broker::Broker;
+use crate::replication::partition::Partition;
+use crate::resources::journal::Cursor;
 
 /// Leaders that come within this time are told together.
 const COLLECT: Duration = Duration::from_millis(20);
 /// Partitions told with one command.
 const BATCH: usize = 1000;
-/// How often is compared although nothing has happened.
-const COMPARE: Duration = Duration::from_secs(30);
+/// How often all replicas are compared, and not only those with a new term.
+const COMPARE: Duration = Duration::from_secs(10);
 /// How long the metadata group may take, and how long is waited when it does not answer.
 const TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY: Duration = Duration::from_millis(200);
 
 /// Reports whenever a leader begins to answer.
 pub(super) async fn run(broker: &Arc<Broker>) {
-    let mut partitions = broker.replicas.changes();
+    let mut terms = broker.replicas.terms().subscribe();
+    let (mut cursor, mut compared) = (Cursor::default(), Instant::now());
     loop {
-        while !report(broker).await {
-            tokio::time::sleep(RETRY).await;
+        if compared.elapsed() >= COMPARE {
+            (cursor, compared) = (Cursor::default(), Instant::now());
         }
+        terms.mark_unchanged();
+        let mut next = cursor;
+        if !report(broker, broker.replicas.with_new_terms(&mut next)).await {
+            tokio::time::sleep(RETRY).await;
+            continue;
+        }
+        cursor = next;
         tokio::select! {
-            () = broker.replicas.terms().notified() => {}
-            changed = partitions.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep(COMPARE) => {}
+            changed = terms.changed() => if changed.is_err() { return },
+            () = tokio::time::sleep_until(compared + COMPARE) => {}
         }
         tokio::time::sleep(COLLECT).await;
     }
 }
 
-/// Whether all that this node leads is known.
-async fn report(broker: &Broker) -> bool {
-    for led in unknown(broker).chunks(BATCH) {
+/// Whether all that this node leads of `partitions` is known.
+async fn report(broker: &Broker, partitions: Vec<Arc<Partition>>) -> bool {
+    for led in unknown(broker, partitions).chunks(BATCH) {
         let count = led.len();
         let told =
             tokio::time::timeout(TIMEOUT, broker.controller.report_leaders(led.to_vec())).await;
@@ -55,8 +65,8 @@ async fn report(broker: &Broker) -> bool {
 }
 
 /// What this node leads and the metadata does not say.
-fn unknown(broker: &Broker) -> Vec<(PartitionId, Term)> {
-    let led = broker.replicas.all().into_iter().filter_map(|partition| {
+fn unknown(broker: &Broker, partitions: Vec<Arc<Partition>>) -> Vec<(PartitionId, Term)> {
+    let led = partitions.into_iter().filter_map(|partition| {
         let leadership = partition.leadership();
         leadership.local.then_some((partition.id(), leadership.term))
     });

@@ -1,31 +1,23 @@
-//! Gives up leadership while this node's disk hangs or is far slower than those of the other nodes.
+//! Judges whether this node's disk hangs or is far slower than those of the other nodes.
 //!
-//! A node with a slow disk steps back and transfers its leadership (`leaders.rs`). A transfer needs that disk, so if it hangs,
-//! the node's replicas abdicate instead: they stop acting as leaders, and the other replicas, which learn of it from ping
-//! responses, elect new ones (`elections.rs`). When most disks are slow, nothing changes: no other leader would be faster.
+//! Not here: giving up leadership for it (`broker/leadership/decide.rs`).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use crate::broker::Broker;
 use crate::broker::survey::probe_disk;
+use crate::broker::{Broker, HUNG};
 
 const SAMPLE: Duration = Duration::from_millis(200);
 /// A disk is slow from this latency on, if that is also [`FACTOR`] times the others'.
 const SLOW: Duration = Duration::from_millis(100);
 const FACTOR: u32 = 10;
-/// A slow disk counts as hung from this latency on.
-const HUNG: Duration = Duration::from_secs(2);
-/// From this latency on, one far faster node is enough: a node that is unreachable from here may still reach that one.
-const STUCK: Duration = Duration::from_secs(10);
 /// Slow samples raise a score and the others lower it. The node steps back at the first value (3 s), and returns at zero,
 /// which takes at most the second (10 s).
 const SCORE: (u32, u32) = (15, 50);
 /// While any disk looks slow, each node writes this often, so that idle nodes report current latencies too.
 const PROBE: Duration = Duration::from_secs(1);
-/// Time for a transfer of the metadata leadership.
-const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Whether the disk has been slow for long enough to act.
 #[derive(Debug, Default)]
@@ -38,8 +30,8 @@ impl Verdict {
     /// Takes in this node's latency and those of the other live nodes.
     fn sample(&mut self, own: Duration, others: &[Duration]) {
         let faster = others.iter().filter(|other| own >= **other * FACTOR).count();
-        // A group needs two other replicas to do without this one.
-        let needed = if own >= STUCK { 1 } else { 2 };
+        // A group needs two other replicas to do without this one, but one of them may be unreachable from here.
+        let needed = if own >= HUNG { 1 } else { 2 };
         let is_slow = own >= SLOW && faster >= needed && 2 * faster >= others.len();
         self.score =
             if is_slow { SCORE.1.min(self.score + 1) } else { self.score.saturating_sub(1) };
@@ -47,15 +39,9 @@ impl Verdict {
     }
 }
 
-/// Whether the leaders on another node have abdicated.
-pub(super) fn has_abdicated(broker: &Broker, node: i32) -> bool {
-    broker.peers.sync_latency(node) >= HUNG
-        && broker.peers.states().borrow().get(&node).is_some_and(|state| state.steps_back)
-}
-
 /// Runs until it is dropped.
 pub(super) async fn run(broker: &Arc<Broker>) {
-    tokio::join!(judge(broker), probe(broker), hand_over_metadata(broker));
+    tokio::join!(judge(broker), probe(broker));
 }
 
 fn peer_latencies(broker: &Broker) -> Vec<Duration> {
@@ -70,11 +56,7 @@ async fn judge(broker: &Broker) {
         tokio::time::sleep(SAMPLE).await;
         let latency = broker.sync_latency();
         verdict.sample(latency, &peer_latencies(broker));
-        let hung = verdict.slow && latency >= HUNG;
-        if hung || was_hung {
-            broker.controller.set_abdicated(hung);
-            broker.replicas.all().iter().for_each(|partition| partition.set_abdicated(hung));
-        }
+        let hung = broker.controller.has_abdicated();
         match (broker.disk_slow.swap(verdict.slow, Ordering::AcqRel), verdict.slow) {
             (false, true) => tracing::warn!(
                 ?latency,
@@ -100,18 +82,6 @@ async fn probe(broker: &Broker) {
     }
 }
 
-async fn hand_over_metadata(broker: &Broker) {
-    loop {
-        tokio::time::sleep(PROBE).await;
-        if broker.is_disk_slow() {
-            let states = broker.peers.states().borrow().clone();
-            let able =
-                |node| states.get(&node).is_some_and(|state| state.alive && !state.steps_back);
-            broker.controller.hand_over(able, TRANSFER_TIMEOUT).await;
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -130,9 +100,9 @@ mod tests {
         assert!(is_slow(500, &[2, 3, 600, 700]));
         assert!(!is_slow(50, &[1, 1]), "fast enough");
         assert!(!is_slow(3000, &[2800, 3100]), "all are slow");
-        assert!(!is_slow(3000, &[2, 3100]), "every majority is slow");
-        assert!(!is_slow(3000, &[2]), "the third node is down");
-        assert!(is_slow(10_000, &[2]), "the third node may be cut off only from this one");
+        assert!(!is_slow(1000, &[2, 1100]), "every majority is slow");
+        assert!(!is_slow(1000, &[2]), "the third node is down");
+        assert!(is_slow(2000, &[2]), "the third node may be cut off only from this one");
         assert!(!is_slow(10_000, &[9000]));
     }
 

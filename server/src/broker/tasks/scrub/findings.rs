@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::broker::Broker;
 use crate::broker::state::scrub::Unresolved;
+use crate::platform::spawn_blocking;
 
 const KEY: &str = "scrub.findings";
 /// How often the findings are compared with the stored ones.
@@ -16,7 +17,7 @@ impl StoredFindings {
     /// Lists the stored findings again. If they cannot be read, the next pass finds them.
     pub(super) async fn restore(broker: &Broker, is_resumed: bool) -> Self {
         let engine = broker.engine.clone();
-        let stored = tokio::task::spawn_blocking(move || engine.node_value(KEY)).await;
+        let stored = spawn_blocking(move || engine.node_value(KEY)).await;
         let Ok(Ok(Some(stored))) = stored else { return Self(Vec::new()) };
         let stored: Unresolved = serde_json::from_slice(&stored).unwrap_or_default();
         broker.scrub.restore(stored.clone(), is_resumed);
@@ -38,7 +39,7 @@ impl StoredFindings {
             return;
         }
         let Ok(value) = serde_json::to_vec(&current) else { return };
-        match tokio::task::spawn_blocking(move || engine.set_node_value(KEY, &value)).await {
+        match spawn_blocking(move || engine.set_node_value(KEY, &value)).await {
             Ok(Ok(())) => self.0 = current,
             Ok(Err(error)) => tracing::debug!(%error, "failed to save the scrub's findings"),
             Err(_) => {}

@@ -15,6 +15,7 @@ use super::replica::Replica;
 use crate::broker::state::scrub::Subject;
 use crate::broker::{Broker, now_ms};
 use crate::controller::METADATA;
+use crate::platform::spawn_blocking;
 use crate::protocol::proto::peer::Sum;
 use crate::replication::consensus::stored_checkpoint;
 
@@ -25,7 +26,7 @@ const SAVE_EVERY: Duration = Duration::from_secs(5);
 pub(super) async fn timed<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Option<(T, Duration)> {
-    let measured = tokio::task::spawn_blocking(move || {
+    let measured = spawn_blocking(move || {
         let started = std::time::Instant::now();
         (work(), started.elapsed())
     });
@@ -119,6 +120,10 @@ impl<'a> Pass<'a> {
     }
 
     async fn files(&mut self) {
+        // RocksDB's own threads decide which files there are, so a simulation could not repeat this.
+        if crate::platform::is_simulated() {
+            return;
+        }
         let engine = self.broker.engine.clone();
         let Some((Ok(files), _)) = timed(move || engine.sst_files()).await else { return };
         for file in files {

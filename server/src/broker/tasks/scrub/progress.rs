@@ -3,6 +3,8 @@
 use jangbu_engine::Engine;
 use serde::{Deserialize, Serialize};
 
+use crate::platform::spawn_blocking;
+
 const KEY: &str = "scrub.progress";
 
 /// The next thing to verify. Positions are ordered as a pass visits them.
@@ -28,14 +30,14 @@ impl Progress {
     /// What was stored last; a value that cannot be read only costs a new pass.
     pub(super) async fn load(engine: &Engine) -> Self {
         let engine = engine.clone();
-        let stored = tokio::task::spawn_blocking(move || engine.node_value(KEY)).await;
+        let stored = spawn_blocking(move || engine.node_value(KEY)).await;
         let Ok(Ok(Some(stored))) = stored else { return Self::default() };
         serde_json::from_slice(&stored).unwrap_or_default()
     }
 
     pub(super) async fn save(self, engine: &Engine) {
         let (engine, Ok(value)) = (engine.clone(), serde_json::to_vec(&self)) else { return };
-        let saved = tokio::task::spawn_blocking(move || engine.set_node_value(KEY, &value)).await;
+        let saved = spawn_blocking(move || engine.set_node_value(KEY, &value)).await;
         if let Ok(Err(error)) = saved {
             tracing::debug!(%error, "failed to save the scrub position");
         }

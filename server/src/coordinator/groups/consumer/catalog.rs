@@ -2,10 +2,12 @@
 //!
 //! Invariant: two catalogs with the same layout are the same.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use uuid::Uuid;
+
+use super::shared_map::SharedMap;
 
 /// A topic as assignors see it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,15 +35,15 @@ pub(crate) struct Overrides {
 }
 
 /// Topics by name, and what is set for groups.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Catalog {
     /// Grows with each change.
     pub(crate) layout: u64,
     /// ACLs are enforced, so a member may not see every topic (`visibility.rs`).
     pub(crate) is_restricted: bool,
-    topics: BTreeMap<String, TopicFacts>,
-    names: HashMap<Uuid, String>,
-    overrides: BTreeMap<String, Overrides>,
+    topics: SharedMap<String, Arc<TopicFacts>>,
+    names: SharedMap<Uuid, String>,
+    pub(crate) overrides: BTreeMap<String, Overrides>,
 }
 
 impl Catalog {
@@ -50,12 +52,24 @@ impl Catalog {
         topics: BTreeMap<String, TopicFacts>,
         overrides: BTreeMap<String, Overrides>,
     ) -> Self {
-        let names = topics.iter().map(|(name, facts)| (facts.id, name.clone())).collect();
-        Self { layout, is_restricted: false, topics, names, overrides }
+        let mut catalog = Self { layout, overrides, ..Self::default() };
+        topics.into_iter().for_each(|(name, facts)| catalog.insert(name, facts));
+        catalog
+    }
+
+    pub(crate) fn insert(&mut self, name: String, facts: TopicFacts) {
+        self.names.insert(facts.id, name.clone());
+        self.topics.insert(name, Arc::new(facts));
+    }
+
+    pub(crate) fn remove(&mut self, id: Uuid) {
+        if let Some(name) = self.names.remove(&id) {
+            self.topics.remove(&name);
+        }
     }
 
     pub(super) fn by_id(&self, id: Uuid) -> Option<&TopicFacts> {
-        self.names.get(&id).and_then(|name| self.topics.get(name))
+        self.names.get(&id).and_then(|name| self.topics.get(name)).map(Arc::as_ref)
     }
 
     /// The name of a topic that exists.

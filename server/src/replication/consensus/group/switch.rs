@@ -13,7 +13,6 @@ use jangbu_engine::{Index, Term};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{Raft, RaftState, ServerState};
 
-use super::super::config;
 use super::super::flags::Flags;
 use super::super::instance::Instance;
 use super::super::log::Log;
@@ -25,8 +24,10 @@ use super::super::state_machine::Applier;
 use super::super::transfer::Settled;
 use super::super::turns::Turns;
 use super::super::types::Types;
-use super::super::{Clock, Error, Members, ReplicaId, StateMachine};
+use super::super::{Error, Members, ReplicaId, StateMachine};
+use super::super::{config, control};
 use super::memory::untouched;
+use crate::platform::spawn_blocking;
 
 /// How long a group may take to lead again when it wakes; it waits for no disk.
 pub(super) const WAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -38,7 +39,6 @@ pub(in crate::replication::consensus) struct Switch<M: StateMachine> {
     /// Held while the group falls asleep, wakes, begins anew or stops.
     pub(super) changing: tokio::sync::Mutex<()>,
     pub(super) network: Network,
-    pub(super) clock: Clock,
     pub(super) turns: Arc<Turns>,
 }
 
@@ -54,7 +54,7 @@ impl<M: StateMachine> Switch<M> {
 
     async fn instance(&self, same_leader: bool) -> Result<Instance<M>, String> {
         let Replica { id, applier, flags, .. } = &*self.replica;
-        instance(*id, applier, (&self.turns, flags), &self.network, self.clock, same_leader).await
+        instance(*id, applier, (&self.turns, flags), &self.network, same_leader).await
     }
 
     /// The running instance; a group that sleeps is woken.
@@ -85,31 +85,14 @@ impl<M: StateMachine> Switch<M> {
     }
 
     /// Stops the instance and starts another one, which leads only once it was elected anew.
-    pub(super) async fn begin_anew(self: Arc<Self>) -> Result<(), Error> {
+    pub(in crate::replication::consensus) async fn begin_anew(
+        self: Arc<Self>,
+    ) -> Result<(), Error> {
         let _changing = self.changing.lock().await;
         let Some(before) = self.replica.running() else { return Ok(()) };
         // Whatever waits for the old one is answered that it has stopped.
         before.shutdown().await;
         self.restart().await
-    }
-
-    /// Restarts an instance that still acts as the leader of an earlier term.
-    ///
-    /// A campaign collects votes for the next term while openraft may yet win the current one. The followers then respond with
-    /// this replica's own later vote. openraft adopts it without stepping down, stops replicating, and ignores every election.
-    pub(super) async fn drop_stale_leadership(self: Arc<Self>) {
-        let Ok(_changing) = self.changing.try_lock() else { return };
-        let Some(raft) = self.replica.running() else { return };
-        let is_stale = |state: &RaftState<Types>| {
-            state.server_state == ServerState::Leader && !state.vote_ref().is_committed()
-        };
-        let stale = raft.call(move |core| async move { core.with_raft_state(is_stale).await });
-        if stale.await.is_ok_and(|stale| stale) {
-            tracing::debug!(partition = %self.log().id(), "restarting a leader of an earlier term");
-            raft.shutdown().await;
-            // A failure is logged.
-            let _ = self.restart().await;
-        }
     }
 
     /// Starts another instance after the last one was shut down.
@@ -122,6 +105,7 @@ impl<M: StateMachine> Switch<M> {
         }
         let raft = self.instance(false).await.map_err(|e| failed(&e))?;
         *self.replica.seat.write() = Seat::Awake(raft);
+        self.network.router().dirty.mark([self.log().id().0]);
         Ok(())
     }
 
@@ -133,7 +117,7 @@ impl<M: StateMachine> Switch<M> {
         let Some(before) = self.replica.running() else { return };
         before.shutdown().await;
         let (applier, log) = (self.replica.applier.clone(), self.log().id());
-        let rolled = tokio::task::spawn_blocking(move || applier.roll_back(first)).await;
+        let rolled = spawn_blocking(move || applier.roll_back(first)).await;
         match rolled.map_err(std::io::Error::other).flatten() {
             Ok(offset) => {
                 tracing::warn!(
@@ -213,17 +197,18 @@ pub(super) async fn instance<M: StateMachine>(
     applier: &Applier<M>,
     (turns, flags): (&Arc<Turns>, &Arc<Flags>),
     network: &Network,
-    clock: Clock,
     same_leader: bool,
 ) -> Result<Instance<M>, String> {
     let log = applier.log().clone();
-    let config = config::config(format!("partition {}", log.id()), clock, same_leader);
+    let config = config::config(log.id(), same_leader);
     let config = Arc::new(config.validate().map_err(|e| e.to_string())?);
     let source = Settled::new(log.clone(), applier.transfers().clone());
     let ways = network.of(log.id().0, replica, Arc::new(source), Arc::clone(flags));
     let store = LogStore::new(log, Arc::clone(turns), Arc::clone(&network.write_gate));
     let raft = untouched(Raft::new(replica.0, config, ways, store, applier.clone())).await;
-    raft.map(Instance::new).map_err(|e| e.to_string())
+    let raft = Instance::new(raft.map_err(|e| e.to_string())?);
+    control::watch(applier.log().id().0, &raft, network.router());
+    Ok(raft)
 }
 
 /// Waits until `raft` leads.

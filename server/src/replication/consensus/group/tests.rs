@@ -45,7 +45,7 @@ async fn start(log: &PartitionLog) -> Group<Counter> {
         directory: [1; 16],
         incarnation: 1,
     }));
-    let start = Group::start(REPLICA, log.clone(), Counter::default(), &network, Clock::Node);
+    let start = Group::start(REPLICA, log.clone(), Counter::default(), &network);
     start.await.unwrap()
 }
 

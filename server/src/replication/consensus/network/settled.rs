@@ -18,7 +18,7 @@ use crate::replication::consensus::staging::{Piece, StageAnswer};
 use crate::replication::consensus::state_machine::next_offset;
 use crate::replication::consensus::transfer::{self, ATTEMPTS, PAUSE, PIECE_TIMEOUT};
 use crate::replication::consensus::types::{Types, Vote};
-use crate::replication::consensus::wire;
+use crate::replication::consensus::{chunks, wire};
 use crate::replication::peer::{self, Lane, Request, Response};
 
 type Snapshot = openraft::type_config::alias::SnapshotOf<Types, Bytes>;
@@ -28,7 +28,7 @@ fn unreadable(why: String) -> Refused {
 }
 
 impl Way {
-    /// A snapshot with what belongs to it. `timeout` is that of the snapshot alone.
+    /// A snapshot with what belongs to it. `timeout` is that of each chunk of the snapshot.
     pub(super) async fn send(
         &self,
         vote: Vote,
@@ -55,11 +55,23 @@ impl Way {
             None
         };
         let message = wire::to_snapshot(self.to, &vote, &snapshot.meta, snapshot.snapshot, staged);
-        let request = Request::Snapshot(message);
-        match self.control(RPCTypes::InstallSnapshot, request, timeout).await? {
-            Response::Installed(installed) => read(Some(installed), wire::installed),
-            _ => read(None, wire::installed),
+        let (lane, messages) =
+            if self.network.transport.version(self.to.replica.broker()) >= chunks::VERSION {
+                let stream = self.network.streams.fetch_add(1, Ordering::Relaxed);
+                (Lane::Append, chunks::split(message, stream))
+            } else {
+                (Lane::Control, vec![message])
+            };
+        let mut installed = None;
+        for message in messages {
+            installed = match self.call(lane, Request::Snapshot(message), Vec::new(), timeout).await
+            {
+                Ok(Response::Installed(installed)) => Some(installed),
+                Ok(_) => return read(None, wire::installed),
+                Err(error) => return Err(self.refused(&error, RPCTypes::InstallSnapshot, timeout)),
+            };
         }
+        read(installed, wire::installed)
     }
 
     /// Delays the next attempt if the replica has refused a piece for lack of space: a transfer begins anew each time.

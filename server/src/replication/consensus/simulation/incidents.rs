@@ -7,7 +7,7 @@ use std::time::Duration;
 use jangbu_engine::{CleanRules, EntryKind, Index, Offset};
 
 use super::world::{Replica, World};
-use crate::replication::consensus::{Clock, ReplicaId, codec};
+use crate::replication::consensus::{ReplicaId, codec};
 
 /// Something that happens.
 #[derive(Debug, Clone, Copy)]
@@ -171,19 +171,9 @@ impl Incidents {
         }
     }
 
-    /// Sees to it that somebody is elected, as nodes do (`health/elections.rs`): a group whose beginning was lost is
-    /// begun again, and where nobody stands for election by itself, somebody is told to.
+    /// Starts an election if no replica leads.
     pub(super) async fn see_to_a_leader(&self) {
-        let running = self.world.running();
-        if running.iter().any(|(_, replica, _)| replica.leads()) {
-            return;
-        }
-        let first = self.world.first_voters();
-        let begins = running.iter().find(|(_, replica, _)| first.contains(&replica.replica()));
-        if let Some((_, replica, _)) = begins {
-            let _ = replica.initialize(&first).await;
-        }
-        if self.world.plan.clock == Clock::Node {
+        if !self.world.running().iter().any(|(_, replica, _)| replica.leads()) {
             self.elect().await;
         }
     }

@@ -3,7 +3,6 @@
 use std::ops::Range;
 
 use super::random::Random;
-use crate::replication::consensus::Clock;
 
 /// How a simulation differs from others, beside what happens in it.
 #[derive(Debug, Clone)]
@@ -11,7 +10,6 @@ pub(super) struct Plan {
     /// Nodes 1 to so many; the first `voters` of them begin as the group.
     pub(super) nodes: i32,
     pub(super) voters: i32,
-    pub(super) clock: Clock,
     /// How long a message takes, and a sync, in ms.
     pub(super) delay_ms: Range<u64>,
     pub(super) sync_ms: Range<u64>,
@@ -40,12 +38,10 @@ impl Plan {
             1..=2 => 5,
             _ => 3,
         };
-        let clock = if random.chance(500) { Clock::Own } else { Clock::Node };
         let trouble = random.chance(600);
         Self {
             nodes: voters + 2,
             voters,
-            clock,
             delay_ms: 1..random.within(2..30),
             sync_ms: 1..random.within(2..40),
             lost: if trouble { random.within(0..40) } else { 0 },

@@ -15,7 +15,6 @@ use super::records::{batch, transactional};
 use super::transactions::fetch;
 use super::world::{Replica, World};
 use super::{recover, simulate_with};
-use crate::replication::consensus::Clock;
 use crate::replication::fixtures::marker;
 use crate::replication::partition::{Error, Guard};
 use crate::replication::producers::Refused;
@@ -24,15 +23,7 @@ const ID: i64 = 9;
 const SECOND: Duration = Duration::from_secs(1);
 
 fn scenario(script: impl AsyncFnOnce(&Arc<World>)) {
-    let calm = |plan: Plan| Plan {
-        nodes: 3,
-        voters: 3,
-        clock: Clock::Node,
-        lost: 0,
-        late: 0,
-        twice: 0,
-        ..plan
-    };
+    let calm = |plan: Plan| Plan { nodes: 3, voters: 3, lost: 0, late: 0, twice: 0, ..plan };
     let outcome = simulate_with(1, calm, async |world: &Arc<World>| {
         script(world).await;
         recover(world, &Incidents::new(world), Vec::new()).await;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use jangbu_engine::{Entry, LogId, Term};
 use parking_lot::Mutex;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -250,7 +250,7 @@ impl World {
         self.oracle.lock().restarted(replica);
         let log = disk.open(self);
         let voters = self.first_voters();
-        if starts == 1 && voters.first() == Some(&replica) {
+        if starts == 1 && voters.contains(&replica) {
             let last = Term(self.draw(|random| random.within(0..3)));
             begin(&log, replica, &voters, last).await.expect("nothing has failed yet");
         }
@@ -268,10 +268,10 @@ impl World {
             },
             metrics: Arc::new(Metrics::new([])),
             network,
-            terms: Arc::new(Notify::new()),
+            terms: Arc::default(),
         };
         self.note(format_args!("{:#x} starts for the {starts}. time", replica.0));
-        match Replica::start_with(replica, log, &shared, self.plan.clock).await {
+        match Replica::start(replica, log, &shared).await {
             Ok(partition) => {
                 let partition = Some(Arc::new(partition));
                 self.set_process(node, Some(Process { partition, ..process }));

@@ -8,6 +8,7 @@ use std::io;
 use jangbu_engine::{Index, PayloadPart};
 
 use super::Applier;
+use crate::platform::spawn_blocking;
 use crate::replication::consensus::StateMachine;
 use crate::replication::consensus::boundary::Boundary;
 use crate::replication::consensus::codec::{self, Checkpoint};
@@ -50,7 +51,7 @@ impl<M: StateMachine> Applier<M> {
             let found = if self.log.is_index_cached(start) {
                 read()
             } else {
-                tokio::task::spawn_blocking(read).await.map_err(io::Error::other)?
+                spawn_blocking(read).await.map_err(io::Error::other)?
             };
             let found = found.map_err(to_io)?;
             if found.first().is_none_or(|first| first.index != start) {

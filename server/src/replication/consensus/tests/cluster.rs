@@ -12,13 +12,13 @@ use jangbu_engine::{
 };
 use parking_lot::Mutex;
 use tempfile::TempDir;
-use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::batch;
+use crate::platform::net::TcpListener;
 use crate::replication::consensus::{
-    Applied, Clock, Committed, Error, Group, Log, Network, ReplicaId, StateMachine, router::Router,
+    Applied, Committed, Error, Group, Log, Network, ReplicaId, StateMachine, router::Router,
 };
 use crate::replication::peer::{self, Identity, Incoming, Peers, Service};
 
@@ -109,7 +109,6 @@ pub(super) struct Node {
 /// A cluster.
 pub(super) struct Cluster {
     pub(super) nodes: Vec<Node>,
-    clock: Clock,
 }
 
 pub(super) fn replica(node: i32) -> ReplicaId {
@@ -151,11 +150,11 @@ impl Node {
         self.listening = Some(Listening { address, draining, task: tokio::spawn(serving) });
     }
 
-    pub(super) async fn start_group(&mut self, clock: Clock) {
+    pub(super) async fn start_group(&mut self) {
         let log = self.log();
         let journal = Journal::default();
         let applied = Arc::clone(&journal.applied);
-        let group = Group::start(replica(self.id), log, journal, &self.network, clock).await;
+        let group = Group::start(replica(self.id), log, journal, &self.network).await;
         self.group = Some((group.unwrap(), applied));
     }
 
@@ -193,12 +192,12 @@ impl Node {
     pub(super) async fn lose_after(&mut self, last: Index, checkpoint: Bytes) {
         self.group.take().expect("the group runs").0.shutdown().await;
         self.log().truncate_after(Some(last)).unwrap();
-        self.restart(Clock::Node, Some(checkpoint)).await;
+        self.restart(Some(checkpoint)).await;
     }
 
     /// Stops the process, as far as anybody can see, and starts it again; with the checkpoint that it had `before`, if
     /// one is given, as after a crash.
-    pub(super) async fn restart(&mut self, clock: Clock, before: Option<Bytes>) {
+    pub(super) async fn restart(&mut self, before: Option<Bytes>) {
         if let Some((group, _)) = self.group.take() {
             group.shutdown().await;
         }
@@ -207,7 +206,7 @@ impl Node {
         }
         self.engine.close().unwrap();
         self.engine = open(&self.dir);
-        self.start_group(clock).await;
+        self.start_group().await;
     }
 }
 
@@ -218,15 +217,15 @@ fn open(dir: &TempDir) -> Engine {
 
 impl Cluster {
     /// Nodes 1 to `count`, each with a replica that belongs to nothing yet.
-    pub(super) async fn new(count: i32, clock: Clock) -> Self {
+    pub(super) async fn new(count: i32) -> Self {
         let mut nodes = Vec::new();
         for id in 1..=count {
             let mut node = Node::new(id);
             node.listen(None).await;
-            node.start_group(clock).await;
+            node.start_group().await;
             nodes.push(node);
         }
-        let cluster = Self { nodes, clock };
+        let cluster = Self { nodes };
         for node in &cluster.nodes {
             node.peers.set_addresses(cluster.addresses());
         }
@@ -235,7 +234,7 @@ impl Cluster {
 
     /// Three nodes, of which the first leads.
     pub(super) async fn of_three() -> Self {
-        let cluster = Self::new(3, Clock::Node).await;
+        let cluster = Self::new(3).await;
         cluster.form(&[1, 2, 3]).await;
         cluster
     }
@@ -268,8 +267,7 @@ impl Cluster {
 
     /// Stops the process of a node, as far as anybody can see, and starts it again.
     pub(super) async fn restart(&mut self, id: i32) {
-        let clock = self.clock;
-        self.node_mut(id).restart(clock, None).await;
+        self.node_mut(id).restart(None).await;
     }
 
     /// Nobody reaches this node any more, and it reaches nobody.

@@ -211,7 +211,7 @@ fn payloads_and_entries_that_do_not_fit_are_refused_by_both_ends() {
         (body(append(&payloads)), &payloads[..1]),
         (body(append(&payloads[..1])), &payloads[..]),
         (body(Append::default()), &payloads[..]),
-        (request::Body::Ping(Ping {}), &payloads[..]),
+        (request::Body::Ping(Ping::default()), &payloads[..]),
         (request::Body::Heartbeats(heartbeats), &[][..]),
     ];
     for (body, payloads) in wrong {
@@ -240,7 +240,12 @@ fn a_response_says_what_came_out_or_why_nothing_did() {
         let body = read(&wire(encode(&response, Vec::new()).unwrap())).unwrap().unwrap();
         decode_response(body).unwrap()
     };
-    let pong = Some(response::Body::Pong(Pong { steps_back: true, sync_ms: 7, room_bytes: None }));
+    let pong = Some(response::Body::Pong(Pong {
+        status: None,
+        steps_back: true,
+        sync_ms: 7,
+        room_bytes: None,
+    }));
     let response = Response { sequence: 4, error: String::new(), body: pong.clone() };
     assert_eq!(taken(response), (4, Ok(pong.clone().unwrap())));
     let refused = Response { sequence: 5, error: "no".to_owned(), body: pong };

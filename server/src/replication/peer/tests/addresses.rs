@@ -4,8 +4,9 @@ use std::io;
 use std::net::SocketAddr;
 
 use prost::Message;
-use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
+
+use tokio::net::{TcpSocket, TcpStream};
 
 use super::{Node, identity, settings, *};
 use crate::protocol::proto::peer::{Hello, Locate, Welcome};
@@ -24,7 +25,7 @@ fn port(node: &Node) -> u16 {
 }
 
 /// Drops packets to `address` while the result lives: Linux ignores SYNs when the accept queue is full.
-async fn black_hole(address: SocketAddr) -> (TcpListener, TcpStream) {
+async fn black_hole(address: SocketAddr) -> (tokio::net::TcpListener, TcpStream) {
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind(address).unwrap();
     let listener = socket.listen(0).unwrap();

@@ -1,10 +1,10 @@
 //! Nodes with peer credentials talk only to each other, unless authentication is optional.
 
 use tokio::io::AsyncReadExt;
-use tokio::net::TcpStream;
 
 use super::{Node, identity, pair, settings, *};
 use crate::config::security::{PeerAuthMode, SecurityConfig};
+use crate::platform::net::TcpStream;
 use crate::protocol::proto::peer::Welcome;
 use crate::replication::peer::frame::{HANDSHAKE_BYTES_MAX, Reader};
 use crate::replication::peer::{AUTHENTICATION_REQUIRED, handshake};

@@ -154,3 +154,16 @@ async fn more_connections_than_allowed_are_refused_until_others_end() {
     one.peers.set_addresses(BTreeMap::new());
     three.sees(2, true).await;
 }
+
+#[tokio::test]
+async fn nodes_of_the_cluster_count_towards_the_limit_before_their_addresses_are_known() {
+    let one = Node::start(identity(1), settings()).await;
+    let mut others = Vec::new();
+    for id in 2..=6 {
+        let other = Node::start(identity(id), settings()).await;
+        other.knows(&[&one]);
+        other.sees(1, true).await;
+        others.push(other);
+    }
+    assert!((4..=5).contains(&one.peers.count()), "counted at the last accept");
+}

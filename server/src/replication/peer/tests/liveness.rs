@@ -1,8 +1,7 @@
 //! What is known of nodes that come, go, fall silent and come back.
 
-use tokio::net::TcpListener;
-
 use super::{Node, identity, pair, settings, *};
+use crate::platform::net::TcpListener;
 use crate::protocol::proto::peer::Hello;
 use crate::replication::peer::PeerState;
 use crate::replication::peer::frame::{HANDSHAKE_BYTES_MAX, Reader};

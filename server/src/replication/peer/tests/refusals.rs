@@ -1,9 +1,9 @@
 //! Whoever does not belong is refused, and told why.
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 
 use super::{Node, identity, pair, settings, *};
+use crate::platform::net::TcpStream;
 use crate::protocol::proto::peer::{Form, Formed, Hello, Response as WireResponse, Welcome};
 use crate::protocol::version::CURRENT;
 use crate::replication::peer::frame::{self, HANDSHAKE_BYTES_MAX, Reader};
@@ -163,7 +163,7 @@ async fn a_connection_takes_the_place_of_the_former_one_of_its_lane() {
     let second = connect(&two, &hello_to_two()).await;
     assert!(matches!(first.input.message::<WireResponse>().await, Ok(None) | Err(_)));
     for mut alive in [other_lane, second] {
-        let ping = Request::Ping(crate::protocol::proto::peer::Ping {});
+        let ping = Request::Ping(crate::protocol::proto::peer::Ping::default());
         let ping = frame::encode_request(3, ping, Vec::new()).unwrap();
         write_frame(&mut alive.output, ping).await.unwrap();
         let pong = alive.input.response().await.unwrap().unwrap();

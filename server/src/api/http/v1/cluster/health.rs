@@ -13,6 +13,7 @@ use crate::api::http::v1::context::{Context, require};
 use crate::api::http::v1::error::ApiError;
 use crate::api::http::v1::extract::Json;
 use crate::broker::survey::Observer;
+use crate::platform::spawn_blocking;
 use crate::security::acl::{Operation, Resource};
 
 /// How long a request waits for one of the node's concurrent surveys to end.
@@ -88,7 +89,7 @@ pub(super) async fn get_health(context: Context) -> Result<Json<Health>, ApiErro
         view,
     };
     let snapshot = observer.survey().await;
-    let verdict = tokio::task::spawn_blocking(move || {
+    let verdict = spawn_blocking(move || {
         let json = evaluate(&snapshot.encode_to_vec())?;
         serde_json::from_str::<Health>(&json).map_err(|error| error.to_string())
     });

@@ -78,7 +78,7 @@ impl Workers {
 }
 
 fn start() -> io::Result<Pool> {
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let cores = crate::platform::cores();
     Pool::new("scanner", (cores / 2).clamp(1, THREADS_MAX), |pool| {
         pool.thread_stack_size(STACK_BYTES).on_thread_start(|| make_way(NICE))
     })

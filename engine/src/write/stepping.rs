@@ -1,0 +1,106 @@
+//! Lets a simulation do the work of the log threads, one step at a time on its own thread. Not a stable API.
+//!
+//! Invariants:
+//! - Only [`Stepper::finish_sync`] and closing complete a command that needs a sync, so the simulation decides how long that takes.
+//! - A call that would block until its command is durable writes the queue and returns. [`Stepper::waits`] counts these calls.
+
+use std::cell::RefCell;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+
+use crate::error::{Error, Result};
+use crate::state::command::Command;
+use crate::store::db::Db;
+use crate::write::core::Core;
+use crate::write::{sync, writer};
+
+thread_local! {
+    static CURRENT: RefCell<Option<Arc<Stepper>>> = const { RefCell::new(None) };
+}
+
+/// Replaces the log threads of one engine.
+#[derive(Debug, Default)]
+pub struct Stepper {
+    engine: Mutex<Option<(Arc<Core>, Arc<Db>)>>,
+    /// Written, and waiting for a sync.
+    written: Mutex<Vec<Command>>,
+    waits: AtomicU64,
+}
+
+impl Stepper {
+    /// Sets the stepper of the engine that this thread opens or calls next.
+    pub fn enter(stepper: Option<Arc<Self>>) {
+        CURRENT.set(stepper);
+    }
+
+    pub(crate) fn current() -> Option<Arc<Self>> {
+        CURRENT.try_with(|current| current.borrow().clone()).ok().flatten()
+    }
+
+    pub(crate) fn attach(&self, core: &Arc<Core>, db: &Arc<Db>) {
+        *self.engine.lock() = Some((Arc::clone(core), Arc::clone(db)));
+    }
+
+    fn engine(&self) -> Option<(Arc<Core>, Arc<Db>)> {
+        self.engine.lock().clone()
+    }
+
+    /// Starts the clock of a sync if any command needs one, and returns whether it did.
+    pub fn begin_sync(&self) -> bool {
+        let Some((core, _)) = &*self.engine.lock() else { return false };
+        let has_work = !core.commands.is_empty() || !self.written.lock().is_empty();
+        if has_work {
+            core.write_latency.begin();
+        }
+        has_work
+    }
+
+    /// Writes the queued commands. They then survive a crash.
+    pub fn write(&self) {
+        let Some((core, db)) = self.engine() else { return };
+        let mut commands = core.write_latency.excluding(|| writer::write_queued(&core, &db));
+        self.written.lock().append(&mut commands);
+    }
+
+    /// Syncs and completes the written commands.
+    ///
+    /// # Errors
+    /// The first failure of a write or sync.
+    pub fn finish_sync(&self) -> Result<()> {
+        let Some((core, db)) = self.engine() else { return Ok(()) };
+        let commands = std::mem::take(&mut *self.written.lock());
+        let result = sync::sync(&core, &db);
+        core.write_latency.end();
+        sync::complete(&core, commands, &result);
+        result
+    }
+
+    /// How many calls have returned early that would have blocked until the next [`Stepper::finish_sync`].
+    pub fn waits(&self) -> u64 {
+        self.waits.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn wait(&self) -> Result<()> {
+        self.waits.fetch_add(1, Ordering::Relaxed);
+        self.write();
+        self.engine().ok_or(Error::Closed)?.0.failure().map_or(Ok(()), Err)
+    }
+
+    pub(crate) fn close(&self) {
+        self.write();
+        // A failure is latched, and `Engine::close` returns it.
+        let _ = self.finish_sync();
+        *self.engine.lock() = None;
+    }
+
+    /// Drops the queued commands and all completions, and releases the data directory.
+    pub fn crash(&self) {
+        let Some((core, _db)) = self.engine.lock().take() else { return };
+        core.stop_taking();
+        let written = std::mem::take(&mut *self.written.lock());
+        drop((written, core.commands.drain(|_| true)));
+        core.drop_database();
+    }
+}

@@ -1,0 +1,76 @@
+//! jangbu's own APIs: GetKeys, with the fields of `server/proto/get.proto` that are used here, and DescribeHealth.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use jangbu_client::ClusterHealth;
+use prost::Message;
+
+use super::connection::Frame;
+use super::records::Value;
+use super::{Client, Error, Partition, Route};
+
+#[derive(Message)]
+struct GetRequest {
+    #[prost(string, tag = "1")]
+    topic: String,
+    #[prost(int32, tag = "2")]
+    partition: i32,
+    #[prost(string, tag = "4")]
+    key: String,
+}
+
+#[derive(Message)]
+struct GetResponse {
+    #[prost(int32, tag = "1")]
+    error: i32,
+    #[prost(message, repeated, tag = "4")]
+    records: Vec<KeyRecord>,
+}
+
+#[derive(Message)]
+struct KeyRecord {
+    #[prost(int64, tag = "2")]
+    offset: i64,
+    #[prost(bytes = "vec", tag = "4")]
+    value: Vec<u8>,
+}
+
+impl Client {
+    /// The offset and value of a key's latest record.
+    pub(crate) async fn look_up(
+        &mut self,
+        partition: &Partition,
+        key: u32,
+    ) -> Result<Option<(i64, Value)>, Error> {
+        let request = GetRequest {
+            topic: partition.topic.clone(),
+            partition: partition.index,
+            key: key.to_string(),
+        };
+        let decode = |body: Bytes| {
+            let response = GetResponse::decode(body).expect("brokers send valid responses");
+            Error::check(i16::try_from(response.error).unwrap_or(-1))?;
+            Ok(response.records.first().map(|found| (found.offset, Value::parse(&found.value))))
+        };
+        self.call_frame(
+            &partition.leader(),
+            frame("GetKeys", 10_000, request.encode_to_vec()),
+            decode,
+        )
+        .await
+    }
+
+    /// Whether `jangbu cluster health` would report a healthy cluster.
+    pub(crate) async fn is_healthy(&mut self, route: &Route) -> bool {
+        let body = self.call_frame(route, frame("DescribeHealth", 10_001, Vec::new()), Ok).await;
+        body.is_ok_and(|body| {
+            let health = ClusterHealth::from_snapshot(&body).expect("brokers send valid snapshots");
+            health.checks().iter().all(|check| check.status().is_healthy())
+        })
+    }
+}
+
+fn frame(name: &'static str, key: i16, body: Vec<u8>) -> Frame {
+    Frame { name, key, version: 0, header_version: 2, timeout: Duration::from_secs(5), body }
+}

@@ -1,0 +1,172 @@
+//! Produce and Fetch, for records whose value identifies them.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use bytes::BytesMut;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::fetch_response::PartitionData;
+use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use kafka_protocol::messages::{FetchRequest, ProduceRequest, ProduceResponse};
+use kafka_protocol::records::{
+    Compression, Record, RecordBatchDecoder, RecordBatchEncoder, RecordEncodeOptions, TimestampType,
+};
+
+use super::{Client, Error, Partition, text};
+
+/// The number of distinct record keys.
+pub(crate) const KEYS: u32 = 3;
+const PRODUCE_TIMEOUT_MS: i32 = 4000;
+const FETCH_WAIT_MS: i32 = 2000;
+
+/// A record's value. The records of one writer must be stored in the order of their numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Value {
+    pub writer: u32,
+    pub number: u32,
+}
+
+impl Value {
+    pub(crate) fn key(self) -> u32 {
+        (self.writer + self.number) % KEYS
+    }
+
+    pub(crate) fn parse(bytes: &[u8]) -> Self {
+        let parsed = String::from_utf8_lossy(bytes).split_once(':').and_then(|(writer, number)| {
+            Some(Self { writer: writer.parse().ok()?, number: number.parse().ok()? })
+        });
+        parsed.expect("brokers return values as they were written")
+    }
+}
+
+impl fmt::Display for Value {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}:{}", self.writer, self.number)
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Producer {
+    pub id: i64,
+    pub epoch: i16,
+    pub transactional: bool,
+}
+
+impl Producer {
+    /// A producer without idempotence.
+    pub(crate) const NONE: Self = Self { id: -1, epoch: -1, transactional: false };
+
+    /// A request with one batch that starts at `sequence`.
+    pub(crate) fn request(
+        self,
+        partition: &Partition,
+        sequence: i32,
+        values: &[Value],
+    ) -> ProduceRequest {
+        let now = std::time::UNIX_EPOCH.elapsed().expect("the clock is past 1970");
+        let record = |(value, delta): (&Value, i32)| Record {
+            transactional: self.transactional,
+            control: false,
+            delete_horizon: false,
+            partition_leader_epoch: -1,
+            producer_id: self.id,
+            producer_epoch: self.epoch,
+            timestamp_type: TimestampType::Creation,
+            offset: delta.into(),
+            sequence: sequence + delta,
+            timestamp: i64::try_from(now.as_millis()).unwrap_or(i64::MAX),
+            key: Some(value.key().to_string().into()),
+            value: Some(value.to_string().into()),
+            headers: Default::default(),
+        };
+        let records: Vec<_> = values.iter().zip(0..).map(record).collect();
+        let options = RecordEncodeOptions { version: 2, compression: Compression::None };
+        let mut batch = BytesMut::new();
+        RecordBatchEncoder::encode(&mut batch, &records, &options).expect("the records are valid");
+        let data = PartitionProduceData::default()
+            .with_index(partition.index)
+            .with_records(Some(batch.freeze()));
+        let topic = TopicProduceData::default()
+            .with_name(text(&partition.topic))
+            .with_partition_data(vec![data]);
+        ProduceRequest::default()
+            .with_acks(-1)
+            .with_timeout_ms(PRODUCE_TIMEOUT_MS)
+            .with_topic_data(vec![topic])
+    }
+}
+
+pub(crate) fn base_offset(response: &ProduceResponse) -> i64 {
+    response.responses[0].partition_responses[0].base_offset
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Isolation {
+    Uncommitted,
+    Committed,
+}
+
+/// What an offset holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Entry {
+    Record(Value),
+    Marker { producer: i64, commit: bool },
+}
+
+pub(crate) struct Fetched {
+    pub offset: i64,
+    pub entry: Entry,
+    /// The response lists the record's transaction as aborted, so a consumer would skip it.
+    pub aborted: bool,
+}
+
+impl Client {
+    /// The entries from `offset` on, including markers and aborted records.
+    pub(crate) async fn fetch(
+        &mut self,
+        partition: &Partition,
+        offset: i64,
+        isolation: Isolation,
+    ) -> Result<Vec<Fetched>, Error> {
+        let route = partition.leader();
+        let wanted = FetchPartition::default()
+            .with_partition(partition.index)
+            .with_current_leader_epoch(self.leader_epoch(&route).await?)
+            .with_fetch_offset(offset)
+            .with_partition_max_bytes(1 << 16);
+        let topic =
+            FetchTopic::default().with_topic(text(&partition.topic)).with_partitions(vec![wanted]);
+        let request = FetchRequest::default()
+            .with_max_wait_ms(FETCH_WAIT_MS)
+            .with_min_bytes(1)
+            .with_isolation_level((isolation == Isolation::Committed).into())
+            .with_topics(vec![topic]);
+        let mut response = self.call(&route, &request).await?;
+        let mut entries = entries(response.responses.remove(0).partitions.remove(0));
+        entries.retain(|entry| entry.offset >= offset);
+        Ok(entries)
+    }
+}
+
+fn entries(data: PartitionData) -> Vec<Fetched> {
+    let batches = RecordBatchDecoder::decode_all(&mut data.records.unwrap_or_default())
+        .expect("brokers send valid batches");
+    let mut upcoming = data.aborted_transactions.unwrap_or_default();
+    let mut aborting = BTreeSet::new();
+    let entry = |record: Record| {
+        let begun = upcoming.extract_if(.., |aborted| aborted.first_offset <= record.offset);
+        aborting.extend(begun.map(|aborted| aborted.producer_id.0));
+        let producer = record.producer_id;
+        let entry = if record.control {
+            let commit = record.key.is_some_and(|key| key.ends_with(&[1]));
+            if !commit {
+                aborting.remove(&producer);
+            }
+            Entry::Marker { producer, commit }
+        } else {
+            Entry::Record(Value::parse(&record.value.unwrap_or_default()))
+        };
+        Fetched { offset: record.offset, entry, aborted: aborting.contains(&producer) }
+    };
+    batches.into_iter().flat_map(|batch| batch.records).map(entry).collect()
+}

@@ -1,0 +1,92 @@
+//! Draws the workloads of a seed and takes them through the phases of a run.
+//!
+//! To add a workload, write a module with a `start` function and list it in [`WORKLOADS`]. `start` creates what it needs while
+//! there are no faults, and spawns actors. An actor repeats an operation until the cluster is healed, tells an oracle what it
+//! sees, and reports each success with [`Actor::completed`](actor::Actor::completed). Then it audits its state and returns.
+//! Every actor is subject to the liveness checks, and every partition that was written to is audited.
+
+mod actor;
+mod consume;
+mod groups;
+mod http_produce;
+mod idle;
+mod liveness;
+mod lookups;
+mod metadata;
+mod offsets;
+mod produce;
+mod racks;
+mod reassign;
+mod run;
+mod schemas;
+mod topics;
+mod transactions;
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_util::future::{LocalBoxFuture, try_join_all};
+use tokio::time::timeout;
+
+use self::run::Run;
+use crate::context::{Context, Failure, Summary};
+use crate::oracle::Checked;
+
+/// The time for each stage without faults.
+const STAGE_TIMEOUT: Duration = Duration::from_secs(60);
+
+type Start = fn(&Rc<Run>) -> LocalBoxFuture<'_, Checked>;
+
+/// Each workload's name, and the percentage of seeds that run it.
+const WORKLOADS: &[(&str, u32, Start)] = &[
+    ("producers", 70, |run| Box::pin(produce::start(run))),
+    ("idle partitions", 100, |run| Box::pin(idle::start(run))),
+    ("wide request", 30, |run| Box::pin(idle::check_wide_request(run))),
+    ("new topics", 100, |run| Box::pin(topics::start(run))),
+    ("transactions", 40, |run| Box::pin(transactions::start(run))),
+    ("groups", 30, |run| Box::pin(groups::start(run))),
+    ("lookups", 30, |run| Box::pin(lookups::start(run))),
+    ("HTTP produce", 25, |run| Box::pin(http_produce::start(run))),
+    ("schemas", 25, |run| Box::pin(schemas::start(run))),
+    ("metadata changes", 50, |run| Box::pin(metadata::start(run))),
+    ("reassignments", 35, |run| Box::pin(reassign::start(run))),
+];
+
+/// Runs the clients of one seed, up to the first violation.
+pub(crate) async fn run(context: Context) -> Result<Summary, Failure> {
+    let run = Rc::new(Run::new(context));
+    tokio::select! {
+        biased;
+        failure = run.failure() => Err(failure),
+        outcome = phases(&run) => outcome.map(|()| run.summary.take()),
+    }
+}
+
+async fn phases(run: &Rc<Run>) -> Checked {
+    let drawn: Vec<_> = WORKLOADS.iter().filter(|(_, percent, _)| run.chance(*percent)).collect();
+    let names: Vec<_> = drawn.iter().map(|(name, ..)| *name).collect();
+    tracing::info!("workloads: {}", names.join(", "));
+    stage(run, "liveness/setup", topics::configure_internal(run)).await?;
+    stage(run, "liveness/setup", try_join_all(drawn.iter().map(|(.., start)| start(run))))
+        .await??;
+    run.context.setup_done();
+
+    liveness::check(run).await?;
+    run.context.liveness_done();
+
+    stage(run, "liveness/healed", run.join()).await?;
+    let audits = run.partitions().into_iter().map(|partition| consume::audit(run, partition));
+    stage(run, "liveness/audit", try_join_all(audits)).await??;
+    racks::check(run).await
+}
+
+async fn stage<T>(run: &Run, check: &'static str, work: impl Future<Output = T>) -> Checked<T> {
+    // Pinned here, so that its actors still exist after the timeout.
+    let mut work = std::pin::pin!(work);
+    timeout(STAGE_TIMEOUT, &mut work).await.map_err(|_| {
+        let mut goals = run.goals();
+        goals.sort_by_key(|goal| std::cmp::Reverse(goal.trail.last_error()));
+        let stuck = liveness::describe(run, &goals);
+        Failure::new(check, format!("not finished after {STAGE_TIMEOUT:?} without faults: {stuck}"))
+    })
+}

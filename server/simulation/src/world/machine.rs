@@ -1,0 +1,223 @@
+//! The machine of one node: starts, steps and ends its process, and times its disk.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use jangbu_engine::Stepper;
+use jangbu_server::simulation::{self, ReplicaState};
+use jangbu_server::{Node, Settings};
+use tokio::sync::oneshot;
+
+use super::host::SimulatedHost;
+use super::runtime::Runtime;
+use crate::context::Failure;
+use crate::timeline::{self, Source};
+use crate::{network, system};
+
+/// A supervisor kills a process that takes longer to shut down.
+const SHUTDOWN_MS_MAX: u64 = 10_000;
+
+thread_local! {
+    static SERVING: RefCell<BTreeMap<i32, Weak<Node>>> = RefCell::default();
+}
+
+/// The replicas of a node, that of the metadata group first. Empty unless it serves.
+pub(crate) fn replicas(node: i32) -> Vec<ReplicaState> {
+    let node = SERVING.with_borrow(|serving| serving.get(&node)?.upgrade());
+    node.map(|node| simulation::replicas(&node)).unwrap_or_default()
+}
+
+/// What happens to the process. Of several, the last in this order applies.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Power {
+    #[default]
+    Running,
+    Paused,
+    /// By a graceful shutdown.
+    Stopped,
+    Killed,
+    /// With its host.
+    Crashed,
+}
+
+/// The sum of a machine's faults.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Condition {
+    pub power: Power,
+    /// Added to every sync.
+    pub sync_delay_ms: u64,
+    pub is_full: bool,
+    /// How far the wall clock is ahead.
+    pub skew_ms: i64,
+}
+
+struct Process {
+    runtime: Runtime<Result<(), Failure>>,
+    host: Arc<SimulatedHost>,
+    stop: Option<oneshot::Sender<()>>,
+    kill_at_ms: u64,
+    sync: Option<DiskSync>,
+}
+
+#[derive(Clone, Copy)]
+struct DiskSync {
+    /// On a healthy disk.
+    end_ms: u64,
+    /// Whether the commands were written when it began. Otherwise a crash loses them.
+    is_written: bool,
+}
+
+pub(super) struct Machine {
+    pub id: i32,
+    /// Its replica of the metadata group, when it was last seen serving.
+    pub metadata: Option<ReplicaState>,
+    settings: Settings,
+    condition: Condition,
+    process: Option<Process>,
+}
+
+impl Machine {
+    pub(super) fn new(id: i32, settings: Settings) -> Self {
+        Self { id, metadata: None, settings, condition: Condition::default(), process: None }
+    }
+
+    /// Updates [`Machine::metadata`].
+    pub(super) fn observe(&mut self) {
+        self.metadata = replicas(self.id).into_iter().next().or(self.metadata.take());
+    }
+
+    pub(super) fn set_condition(&mut self, condition: Condition) {
+        self.observe();
+        self.condition = condition;
+        let Some(process) = &mut self.process else { return };
+        process.host.is_full.store(condition.is_full, Ordering::Relaxed);
+        match condition.power {
+            Power::Running | Power::Paused => {}
+            Power::Stopped => {
+                if process.stop.take().is_some() {
+                    process.kill_at_ms = system::now_ms() + SHUTDOWN_MS_MAX;
+                }
+            }
+            Power::Killed => self.kill(),
+            Power::Crashed => {
+                network::with(|network| network.power_off(self.id));
+                self.kill();
+            }
+        }
+    }
+
+    /// Runs the current millisecond.
+    pub(super) fn step(&mut self, now: u64, has_input: bool) -> Result<(), Failure> {
+        let Condition { power, sync_delay_ms, .. } = self.condition;
+        if self.process.is_none() && power == Power::Running {
+            self.start();
+        }
+        let Some(process) = self.process.as_mut().filter(|_| power != Power::Paused) else {
+            return Ok(());
+        };
+        let sync = process.sync.take_if(|sync| sync.end_ms.saturating_add(sync_delay_ms) <= now);
+        if !has_input && sync.is_none() && !process.runtime.is_due(now) {
+            return Ok(());
+        }
+        let entered = Entered::new(&process.host, self.condition.skew_ms);
+        if let Some(sync) = sync {
+            process.finish_sync(sync)?;
+        }
+        let has_exited = process.runtime.step().transpose()?.is_some();
+        process.begin_sync(now);
+        drop(entered);
+        if has_exited || now >= process.kill_at_ms {
+            tracing::info!(gracefully = has_exited, "node {} has ended", self.id);
+            self.kill();
+        }
+        Ok(())
+    }
+
+    fn start(&mut self) {
+        tracing::info!("node {} starts", self.id);
+        let is_full = self.condition.is_full.into();
+        let host = Arc::new(SimulatedHost { id: self.id, is_full, ..SimulatedHost::default() });
+        let (stop, stopped) = oneshot::channel();
+        let _entered = Entered::new(&host, self.condition.skew_ms);
+        let runtime = Runtime::start(Box::pin(serve(self.id, self.settings.clone(), stopped)));
+        self.process =
+            Some(Process { runtime, host, stop: Some(stop), kill_at_ms: u64::MAX, sync: None });
+    }
+
+    fn kill(&mut self) {
+        let Some(Process { runtime, host, .. }) = self.process.take() else { return };
+        let _entered = Entered::new(&host, self.condition.skew_ms);
+        timeline::set_source(Source::Killed);
+        network::with(|network| network.close_all(self.id));
+        host.engine.crash();
+        runtime.kill();
+    }
+}
+
+impl Process {
+    fn begin_sync(&mut self, now: u64) {
+        if self.sync.is_none() && self.host.engine.begin_sync() {
+            let is_written = rand::random();
+            if is_written {
+                self.host.engine.write();
+            }
+            self.sync = Some(DiskSync { end_ms: now + rand::random_range(1..=4), is_written });
+        }
+    }
+
+    fn finish_sync(&self, sync: DiskSync) -> Result<(), Failure> {
+        let SimulatedHost { id, engine, synced, .. } = &*self.host;
+        if !sync.is_written {
+            engine.write();
+        }
+        synced.notify_waiters();
+        engine
+            .finish_sync()
+            .map_err(|error| Failure::new("node/engine", format!("node {id}: {error}")))
+    }
+}
+
+/// The `main` of a node's process.
+async fn serve(
+    id: i32,
+    settings: Settings,
+    mut stop: oneshot::Receiver<()>,
+) -> Result<(), Failure> {
+    let started = Node::start_with_settings(settings, async { drop((&mut stop).await) }).await;
+    let started =
+        started.map_err(|error| Failure::new("node/start", format!("node {id}: {error}")));
+    let Some(node) = started?.map(Rc::new) else { return Ok(()) };
+    SERVING.with_borrow_mut(|serving| serving.insert(id, Rc::downgrade(&node)));
+    tracing::info!("serving");
+    tokio::select! {
+        () = node.failed() => return Err(Failure::new("node/exit", format!("node {id} has failed"))),
+        _ = stop => {}
+    }
+    Rc::into_inner(node).expect("other references are weak").shutdown().await;
+    Ok(())
+}
+
+/// While it lives, the thread runs on a node's machine.
+struct Entered;
+
+impl Entered {
+    fn new(host: &Arc<SimulatedHost>, skew_ms: i64) -> Self {
+        simulation::enter(Some(Arc::clone(host) as _));
+        Stepper::enter(Some(Arc::clone(&host.engine)));
+        system::set_skew_ms(skew_ms);
+        timeline::set_source(Source::Node(host.id));
+        Self
+    }
+}
+
+impl Drop for Entered {
+    fn drop(&mut self) {
+        simulation::enter(None);
+        Stepper::enter(None);
+        system::set_skew_ms(0);
+        timeline::set_source(Source::World);
+    }
+}

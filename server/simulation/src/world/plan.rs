@@ -1,0 +1,134 @@
+//! What a seed decides before the run: the cluster, its settings, and which faults can happen.
+
+use jangbu_server::{Config, Settings};
+use rand::Rng;
+use rand::rngs::StdRng;
+
+use super::faults::{KINDS, Kind};
+use crate::context::NodeInfo;
+use crate::network::address;
+
+/// Lower seeds have no [`Plan::last_faults`], so those in `seeds.txt` keep their scenarios.
+const COMPOUND_FROM: u64 = 1000;
+
+/// How faults are scheduled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Schedule {
+    /// One permanent fault, at the end of the fault phase.
+    Single,
+    /// One permanent fault, at a moment that the workload suggests.
+    Hinted,
+    /// One rack of a settled cluster fails for good.
+    RackLoss,
+    /// Overlapping faults, this far apart on average.
+    Storm { interval_ms: u64 },
+}
+
+#[derive(Debug)]
+pub(super) struct Plan {
+    pub nodes: i32,
+    /// The rack of each node; empty if there are none.
+    pub racks: Vec<i32>,
+    pub round_trip_ms: u64,
+    pub schedule: Schedule,
+    pub faults_ms: u64,
+    /// Further faults, mostly broken links, that begin together at the end of the fault phase.
+    pub last_faults: u32,
+    /// A random subset, since some faults hide others (swarm testing). Not empty.
+    pub kinds: Vec<Kind>,
+    /// Whether replicas go idle, leave the ISR and are replaced within a run. Otherwise these settings have their defaults.
+    pub has_short_timeouts: bool,
+}
+
+/// One of `items`, which must not be empty.
+pub(super) fn pick<T: Clone>(random: &mut StdRng, items: &[T]) -> T {
+    items[random.random_range(0..items.len())].clone()
+}
+
+impl Plan {
+    pub(super) fn draw(seed: u64, random: &mut StdRng) -> Self {
+        let schedule = match random.random_range(0..20) {
+            0..7 => Schedule::Single,
+            7..10 => Schedule::Hinted,
+            10 => Schedule::RackLoss,
+            _ => Schedule::Storm { interval_ms: pick(random, &[700, 2000, 5000]) },
+        };
+        let (nodes, rack_count, faults_ms) = match schedule {
+            Schedule::RackLoss => (pick(random, &[5, 6, 7, 7]), 3, 30_000),
+            _ => (
+                pick(random, &[3, 3, 3, 3, 4, 5, 5, 5, 6, 7]),
+                pick(random, &[0, 0, 2, 3]),
+                random
+                    .random_range(5000..if schedule == Schedule::Single { 12_000 } else { 40_000 }),
+            ),
+        };
+        let mut racks: Vec<_> =
+            (0..nodes).filter_map(|index: i32| index.checked_rem(rack_count)).collect();
+        if random.random_bool(0.7) {
+            racks.sort_unstable();
+        }
+        let mut kinds: Vec<_> = KINDS.into_iter().filter(|_| random.random_bool(0.3)).collect();
+        kinds.push(pick(random, &KINDS));
+        let round_trip_ms = pick(random, &[0, 0, 0, 0, 0, 0, 0, 20, 100, 300]);
+        let has_short_timeouts = round_trip_ms < 100 && random.random_bool(0.3);
+        let is_compound =
+            seed >= COMPOUND_FROM && schedule != Schedule::RackLoss && random.random();
+        let last_faults = if is_compound { random.random_range(1..=6) } else { 0 };
+        Self {
+            last_faults,
+            nodes,
+            racks,
+            round_trip_ms,
+            schedule,
+            faults_ms,
+            kinds,
+            has_short_timeouts,
+        }
+    }
+
+    pub(super) fn ids(&self) -> Vec<i32> {
+        (1..=self.nodes).collect()
+    }
+
+    fn rack(&self, id: i32) -> Option<i32> {
+        self.racks.get(usize::try_from(id - 1).ok()?).copied()
+    }
+
+    /// The nodes in the rack of `id`; without racks, only that one.
+    pub(super) fn rack_mates(&self, id: i32) -> Vec<i32> {
+        let Some(rack) = self.rack(id) else { return vec![id] };
+        (1..=self.nodes).filter(|other| self.rack(*other) == Some(rack)).collect()
+    }
+
+    pub(super) fn node(&self, id: i32) -> NodeInfo {
+        let rack = self.rack(id).map(|rack| format!("rack-{rack}"));
+        NodeInfo { id, kafka: address(id, 9092), http: address(id, 9600), rack }
+    }
+
+    pub(super) fn settings(&self, id: i32) -> Settings {
+        let node = self.node(id);
+        let members: Vec<_> =
+            (1..=self.nodes).map(|id| format!("{id}@{}", address(id, 9093))).collect();
+        let mut settings = Settings::default();
+        settings.node = Config {
+            // Relative, so that logs and responses are the same in every run.
+            data: format!("node-{id}").into(),
+            listen: node.kafka,
+            http: node.http,
+            node: Some(id),
+            cluster: Some(members.join(",")),
+            rack: node.rack.unwrap_or_default(),
+            memory: Some(512 << 20),
+            ..Config::default()
+        };
+        if self.has_short_timeouts {
+            settings.node.idle_ms = 3000;
+            settings.node.replica_lag_max_ms = 5000;
+            settings.node.heal_after_ms = 10_000;
+            settings.node.retention_check_ms = 5000;
+        }
+        settings.security.authorize = true;
+        settings.security.super_users = vec!["User:ANONYMOUS".to_owned()];
+        settings
+    }
+}

@@ -1,0 +1,14 @@
+//! TCP sockets: tokio's, or with the `simulation` feature, wrappers that have the same methods.
+
+mod real;
+#[cfg(feature = "simulation")]
+mod switched;
+
+#[cfg(not(feature = "simulation"))]
+use real as chosen;
+#[cfg(feature = "simulation")]
+use switched as chosen;
+
+pub(crate) use chosen::{
+    OwnedReadHalf, OwnedWriteHalf, TcpListener, TcpStream, force_write, has_input, socket_of,
+};
