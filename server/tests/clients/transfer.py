@@ -16,6 +16,8 @@ import pathlib
 import random
 import sys
 
+from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
+
 from cluster import network
 from cluster.failed import Failed, wait_for
 from cluster.moves import Moves
@@ -49,14 +51,26 @@ def on(*nodes):
     return {(TOPIC, p): list(nodes) for p in range(PARTITIONS)}
 
 
+def set_compaction_lag(admin, lag_ms):
+    entry = ConfigEntry("min.compaction.lag.ms", str(lag_ms), incremental_operation=AlterConfigOpType.SET)
+    resource = ConfigResource(ConfigResource.Type.TOPIC, TOPIC, incremental_configs=[entry])
+    admin.incremental_alter_configs([resource])[resource].result(60)
+
+
 def fill(topic):
     """The topic on the first two nodes, cleaned, with a writer that goes on."""
     cluster = topic.cluster
     create(cluster.admin(), replica_assignment=[[1, 2]] * PARTITIONS)
+    # If cleaning began early, the last records could land in a bucket of their own, too small to be worth reclaiming.
+    set_compaction_lag(cluster.admin(), 3_600_000)
     updates = Updates(cluster.bootstrap)
     for key in LASTING:
         updates.send(key, os.urandom(1000))
     updates.producer.flush()
+    set_compaction_lag(cluster.admin(), 0)
+    wait_for(lambda: all(metric(node.http, "jangbu_compaction_settled_bytes") >= LASTING_BYTES for node in cluster.nodes[:2]),
+             120, "two replicas have cleaned every lasting key")
+
     # A log is purged where that gives space back: the bucket of what was written, of which the cleaned batches are a copy.
     def held():
         return [metric(node.http, "jangbu_log_stored_bytes") for node in cluster.nodes[:2]]

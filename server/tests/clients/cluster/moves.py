@@ -21,10 +21,10 @@ from kafka.errors import KafkaConnectionError, NoReassignmentInProgressError
 
 from cluster.failed import Failed, wait_for
 from cluster.nodes import HEAL_AFTER
-from cluster.writers import goes_on
+from cluster.writers import goes_on, outgrow_one_request
 
 # Bytes a second for new replicas: far less than is written meanwhile, so that a move cannot end.
-SLOW = 20_000
+SLOW = 100
 RATE = "leader.replication.throttled.rate"
 # Seconds for whatever moves as fast as it can.
 SOON = 120
@@ -38,6 +38,7 @@ class Moves:
     @contextlib.contextmanager
     def fourth(self, dead=False):
         """Another node; when the case is done it goes, drained or `dead`. After a failure make_good sees to it."""
+        outgrow_one_request(self.writers)
         node = self.cluster.join()
         yield node
         if dead:

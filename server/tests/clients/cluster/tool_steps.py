@@ -10,14 +10,14 @@ import time
 
 from cluster.failed import wait_for
 from cluster.tools import CONFIGS, ELECT, LOG_DIRS, REASSIGN, TOPICS
-from cluster.writers import goes_on
+from cluster.writers import goes_on, outgrow_one_request
 from crash import report
 
 # Where the three partitions of each topic are put.
 FIRST, SECOND = [[1, 2], [2, 3], [3, 1]], [[2, 3], [3, 1], [1, 2]]
 ALL = [[1, 2, 3], [2, 3, 1], [3, 1, 2]]
 # Bytes a second: far less than is written meanwhile, so that a move cannot end, and far more.
-SLOW, FAST = 20_000, 500_000_000
+SLOW, FAST = 100, 500_000_000
 MOVED_WITHIN = 120
 THROTTLE_NOTE = "Warning: You must run --verify periodically, until the reassignment completes, to ensure the throttle is removed."
 SAVE_NOTE = "Save this to use as the --reassignment-json-file option during rollback"
@@ -183,6 +183,7 @@ class Steps:
         assignment, other = self.tools.assignment(self.spread(FIRST)), self.tools.assignment(self.spread(ALL))
         added, removed = ([next(b for b in one[p] if b not in of[p]) for p in range(3)] for one, of in
                           [(FIRST, SECOND), (SECOND, FIRST)])
+        outgrow_one_request(self.writers)
         self.expect("execute-with-a-throttle", self.execute(assignment, "--throttle", str(SLOW)), 0,
                     *self.started(self.as_json(SECOND), SLOW))
         leaders = ",".join(sorted(f"{p}:{b}" for p in range(3) for b in SECOND[p]))

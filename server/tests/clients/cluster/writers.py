@@ -17,6 +17,8 @@ PATIENCE = {"request.timeout.ms": 3000, "socket.timeout.ms": 4000}
 PAUSE = 0.002
 # Acknowledgements of one partition that say that writing goes on: more than may have been under way before.
 SOME = 80
+# More records than fit into one replication request, which holds 1 MiB.
+OVER_ONE_REQUEST = 5500
 
 
 class PythonWriter(threading.Thread):
@@ -69,6 +71,12 @@ def goes_on(writers, seconds=60):
     wait_for(lambda: not behind(), seconds,
              lambda: "writing goes on in " + ", ".join(f"{topic}-{p}" for topic, p in behind()))
     return time.monotonic() - began
+
+
+def outgrow_one_request(writers):
+    """Waits until a throttle can hold back every partition: it delays only the requests after the first."""
+    wait_for(lambda: min(counts(writers).values()) >= OVER_ONE_REQUEST, 300,
+             lambda: f"every partition has {OVER_ONE_REQUEST} records ({counts(writers)})")
 
 
 class Gaps(threading.Thread):
