@@ -31,7 +31,7 @@ use crate::store::format;
 use crate::store::payload::{self, Payloads};
 use crate::store::watermark::{self, Stated};
 
-pub use repair::{Rebuilt, Repair, repair};
+pub use repair::{Forgotten, Loss, Rebuilt, Repair, Salvage, repair};
 pub use verify::{Problem, Report};
 
 /// A stopped store, open for looking.

@@ -15,6 +15,7 @@ mod frames;
 mod logs;
 mod manifest;
 mod notes;
+mod outcome;
 mod runs;
 mod tables;
 mod write_batch;
@@ -27,6 +28,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{FlockOperation, flock};
 
 pub use self::notes::Rebuilt;
+pub use self::outcome::{Forgotten, Loss, Salvage};
 use crate::clock;
 use crate::encoding::keys::{self, BucketId, Tag};
 use crate::encoding::rows::{self, BucketState};
