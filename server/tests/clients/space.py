@@ -24,10 +24,11 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 
+from cluster.arguments import integers, names
 from cluster.history import conclude
 from cluster.network import Network, enter_own_namespaces
 from cluster.rig import PATIENCE_SECONDS
@@ -106,19 +107,6 @@ def run(options: argparse.Namespace, seed: int) -> bool:
     if passed:
         shutil.rmtree(home)
     return passed
-
-
-def names(valid: Sequence[str]) -> Callable[[str], list[str]]:
-    def parse(text: str) -> list[str]:
-        if not set(text.split(",")) <= set(valid):
-            raise argparse.ArgumentTypeError(f"choose from {','.join(valid)}")
-        return text.split(",")
-
-    return parse
-
-
-def integers(text: str) -> list[int]:
-    return [int(each) for each in text.split(",")]
 
 
 def main() -> int:

@@ -110,7 +110,9 @@ class Round(mixed_faults.Round):
                 teller.write(LONG_SLOT, attempt, [Write(partition, "after", 0) for partition in LEDGERS])
         bank.progress(commits=10)
         sent = self.snapshot_bytes()
-        self.replace("a replica is to be rebuilt from a snapshot")
+        self.note(f"replace {self.victim}, so that its replicas are rebuilt from snapshots")
+        self.rig.replace(self.victim)
+        self.rig.settle()
         if self.snapshot_bytes() == sent:
             raise Failed("the new replica was not sent a snapshot of the compacted topics")
         with bank.paused():

@@ -59,6 +59,17 @@ static int delayed(int (*sync)(int), int fd) {
     return result;
 }
 
+static int touches_bad_range(int fd, size_t count, off64_t offset) {
+    struct stat file;
+    if (!control->bad_inode || offset >= control->bad_end || offset + (off64_t)count <= control->bad_start) return 0;
+    return !fstat(fd, &file) && S_ISREG(file.st_mode) && (int64_t)file.st_ino == control->bad_inode;
+}
+
+/* A disk remaps a bad sector when it is written. */
+static void remap(int fd, size_t count, off64_t offset) {
+    if (touches_bad_range(fd, count, offset)) control->bad_inode = 0;
+}
+
 static int unreadable(int fd, size_t count, off64_t offset) {
     struct stat file;
     int64_t next = -1;
@@ -69,8 +80,7 @@ static int unreadable(int fd, size_t count, off64_t offset) {
         /* An open file keeps its inode number from being reused. */
         fcntl(fd, F_DUPFD_CLOEXEC, 0);
     }
-    if (!control->bad_inode || offset >= control->bad_end || offset + (off64_t)count <= control->bad_start) return 0;
-    if (fstat(fd, &file) || (int64_t)file.st_ino != control->bad_inode) return 0;
+    if (!touches_bad_range(fd, count, offset)) return 0;
     control->reads_failed++;
     errno = EIO;
     return 1;
@@ -101,20 +111,35 @@ ssize_t pread64(int fd, void *buffer, size_t count, off64_t offset) {
     return unreadable(fd, count, offset) ? -1 : REAL(pread64)(fd, buffer, count, offset);
 }
 
+ssize_t read(int fd, void *buffer, size_t count) {
+    if (control->bad_inode > 0 && unreadable(fd, count, lseek64(fd, 0, SEEK_CUR))) return -1;
+    return REAL(read)(fd, buffer, count);
+}
+
+/* RocksDB reads its WAL and MANIFEST with this, and the C library's own calls of `read` cannot be intercepted. */
+#undef fread_unlocked
+size_t fread_unlocked(void *buffer, size_t size, size_t count, FILE *file) {
+    if (control->bad_inode > 0 && unreadable(fileno(file), size * count, ftello64(file))) return 0;
+    return REAL(fread_unlocked)(buffer, size, count, file);
+}
+
 /* Log messages are slow after a failed write, so that RocksDB's threads can react before the node exits, as they do
  * on a busy machine. */
 ssize_t write(int fd, const void *buffer, size_t count) {
     static _Atomic int has_failed;
     if (has_failed && fd == STDERR_FILENO) usleep(200000);
+    if (control->bad_inode > 0) remap(fd, count, lseek64(fd, 0, SEEK_CUR));
     if (!over_quota(fd, count)) return REAL(write)(fd, buffer, count);
     has_failed = 1;
     return -1;
 }
 
 ssize_t pwrite(int fd, const void *buffer, size_t count, off_t offset) {
+    remap(fd, count, offset);
     return over_quota(fd, count) ? -1 : REAL(pwrite)(fd, buffer, count, offset);
 }
 
 ssize_t pwrite64(int fd, const void *buffer, size_t count, off64_t offset) {
+    remap(fd, count, offset);
     return over_quota(fd, count) ? -1 : REAL(pwrite64)(fd, buffer, count, offset);
 }

@@ -36,17 +36,15 @@ def build_library(directory: Path) -> Path:
     return library
 
 
-class Device(Disk):
-    """A mounted file system. A process that runs under `wrapper` is subject to its faults."""
+class Injector:
+    """A process that runs under `wrapper` is subject to these faults, on any file system."""
 
-    def __init__(self, library: Path) -> None:
-        super().__init__("cluster-disk-")
-        path = Path(self.home, "control")
+    def __init__(self, library: Path, root: str, path: Path) -> None:
+        self.root = root
         path.write_bytes(bytes(8 * len(Field)))
         with path.open("r+b") as file:
             self.control = memoryview(mmap.mmap(file.fileno(), 0)).cast("q")
         self.wrapper = ["env", f"LD_PRELOAD={library}", f"DEVICE_CONTROL={path}"]
-        self.mount()
 
     def delay_syncs(self, delay_ms: int) -> None:
         self.control[Field.SYNC_DELAY_MS] = delay_ms
@@ -64,15 +62,6 @@ class Device(Disk):
         """A process that was killed during a sync is still counted."""
         self.control[Field.SYNCS_RUNNING] = 0
 
-    def flush(self) -> None:
-        """Makes everything that was written so far durable, as the kernel's writeback may at any time."""
-        if ctypes.CDLL(None, use_errno=True).syncfs(self.handle):
-            raise Failed(f"syncfs: {os.strerror(ctypes.get_errno())}")
-
-    def remount(self) -> None:
-        self.unmount()
-        self.mount()
-
     @contextlib.contextmanager
     def bad_range(self, inode: int, start: int, end: int) -> Iterator[None]:
         self.control[Field.READS_FAILED] = 0
@@ -85,7 +74,7 @@ class Device(Disk):
 
     @contextlib.contextmanager
     def bad_sector(self, path: Path, offset: int) -> Iterator[None]:
-        """Reads of the sector at this offset fail with EIO."""
+        """Reads of the sector at this offset fail with EIO until it is written again."""
         start = offset - offset % SECTOR_BYTES
         # An open file keeps its inode number from being reused.
         with path.open("rb") as file, self.bad_range(os.fstat(file.fileno()).st_ino, start, start + SECTOR_BYTES):
@@ -97,3 +86,21 @@ class Device(Disk):
 
     def reads_failed(self) -> int:
         return self.control[Field.READS_FAILED]
+
+
+class Device(Disk, Injector):
+    """A mounted file system with injected faults."""
+
+    def __init__(self, library: Path) -> None:
+        Disk.__init__(self, "cluster-disk-")
+        Injector.__init__(self, library, self.root, Path(self.home, "control"))
+        self.mount()
+
+    def flush(self) -> None:
+        """Makes everything that was written so far durable, as the kernel's writeback may at any time."""
+        if ctypes.CDLL(None, use_errno=True).syncfs(self.handle):
+            raise Failed(f"syncfs: {os.strerror(ctypes.get_errno())}")
+
+    def remount(self) -> None:
+        self.unmount()
+        self.mount()

@@ -7,6 +7,7 @@ nodes could destroy every copy of a record.
 
 import contextlib
 import random
+import shutil
 import signal
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -17,16 +18,14 @@ from cluster.device import HUNG
 from cluster.failed import Failed
 from cluster.load import Load
 from cluster.network import both_ways
-from cluster.rig import Rig, Server, until
+from cluster.rig import PATIENCE_SECONDS, Rig, Server, until
 
 # In the order in which overlapping faults begin.
 OVERLAPPING = ["full", "slow-all", "slow", "hang", "partition", "pause", "kill", "power", "power-two", "power-all"]
-DAMAGE = ["eio", "eio-start", "flip", "flip-wal"]
+DAMAGE = ["eio", "eio-start", "flip", "flip-wal", "wipe"]
 NAMES = [*OVERLAPPING, "stop", *DAMAGE]
 # Writes may wait while these last: a node with a full disk rejects them, and the others leave no majority.
 BLOCKING = {"full", "power-two", "power-all"}
-# Longer than the durable sequence number lags. Newer damage to the WAL is undetectable (docs/durability.md).
-WATERMARK_SECONDS = 4
 FLOOD, FLOOD_RECORDS, FLOOD_RECORD_BYTES = ("flood", 0), 24, 900_000
 
 
@@ -229,33 +228,27 @@ class Round:
                 file.seek(offset)
                 file.write(bytes([byte ^ 1 << self.rng.randrange(8)]))
         self.note(f"flip a bit in byte {offset} of {path.name} on {self.victim}")
-        time.sleep(WATERMARK_SECONDS)
+        time.sleep(self.rng.uniform(0, 4))
         self.kill()
         self.rig.start([self.victim])
         self.repair()
         self.rig.kill([self.victim])
-        if self.victim.verify():
-            self.replace("`jangbu inspect verify` still finds the damage")
+        if problem := self.victim.verify():
+            raise Failed(f"{self.victim} is still damaged: {problem}")
         self.restart()
 
-    def repair(self) -> None:
-        """Reads every replica. The cluster must rebuild damaged ones itself, unless the node cannot run at all."""
-        for restarted in (False, True):
-            try:
-                # Damage that the node found at startup is repaired under load; an audit pauses the producers.
-                self.rig.settle()
-                self.note(f"audit: {self.load.audit()}")
-                return
-            except Failed:
-                if self.victim.runs() or self.rig.panics():
-                    raise
-            if not restarted:
-                self.note(f"{self.victim} exited; start it again")
-                self.rig.start([self.victim])
-        self.replace(f"it does not start: {self.victim.last_words()[-300:]}")
-        self.note(f"audit: {self.load.audit()}")
+    def wipe(self) -> None:
+        self.kill()
+        self.note(f"empty the disk of {self.victim}")
+        shutil.rmtree(self.victim.data)
+        self.rig.start([self.victim])
+        self.repair()
 
-    def replace(self, reason: str) -> None:
-        self.note(f"replace {self.victim}, because {reason}")
-        self.rig.replace(self.victim)
+    def repair(self) -> None:
+        """Reads and scrubs every replica of the victim, which must heal without an operator."""
+        # Damage that the node found at startup is repaired under load; an audit pauses the producers.
         self.rig.settle()
+        self.note(f"audit: {self.load.audit()}")
+        self.rig.scrub(self.victim)
+        # After some rounds, the disk is rightly reported as failing.
+        self.rig.run("cluster", "health", "--ignore", "disks", "--wait", f"{PATIENCE_SECONDS}s")

@@ -19,6 +19,7 @@ from cluster.nodes import Node
 
 # The bound on anything that must happen eventually. It is generous because tests share the machine.
 PATIENCE_SECONDS = 120
+WEEK_MS = 7 * 24 * 3600 * 1000
 
 
 def until(problem: Callable[[], str | None], what: str, seconds: float = PATIENCE_SECONDS) -> None:
@@ -165,8 +166,28 @@ class Rig:
     def settle(self) -> None:
         until(self.not_settled, "every partition has a leader and three replicas in sync")
 
+    def until(self, problem: Callable[[], str | None], what: str) -> None:
+        until(problem, what)
+
+    def configure(self, configs: Mapping[str, str]) -> None:
+        self.until(lambda: direct.set_configs(self.running()[0].kafka, direct.BROKER, "", configs), f"{configs} is set")
+
+    def scrub(self, node: Server) -> None:
+        """Waits for one whole pass on the node, which a running node's counter shows by rising twice."""
+        counts: list[float] = []
+
+        def unfinished() -> str | None:
+            if problem := self.not_ready([node]):
+                return problem
+            counts.append(node.metric("jangbu_scrub_passes_total") or 0)
+            return None if counts[-1] >= min(counts) + 2 else f"{counts[-1]} passes"
+
+        self.configure({"jangbu.scrub.interval.ms": "200", "jangbu.scrub.rate.bytes.per.second": str(1 << 30)})
+        self.until(unfinished, f"{node} completes a scrub")
+        self.configure({"jangbu.scrub.interval.ms": str(WEEK_MS)})
+
     def replace(self, node: Server) -> None:
-        """Follows "Replacing a lost disk"."""
+        """Replaces the node by an empty one with a new id."""
         old, taken = node.number, {each.number for each in self.nodes}
         self.kill([node])
         shutil.rmtree(node.data)
