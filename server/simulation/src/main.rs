@@ -7,6 +7,7 @@ mod context;
 mod network;
 mod oracle;
 mod runner;
+mod scenario;
 mod system;
 mod timeline;
 mod workload;

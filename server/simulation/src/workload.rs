@@ -17,6 +17,7 @@ mod offsets;
 mod produce;
 mod racks;
 mod reassign;
+mod repair;
 mod run;
 mod schemas;
 mod topics;
@@ -31,6 +32,7 @@ use tokio::time::timeout;
 use self::run::Run;
 use crate::context::{Context, Failure, Summary};
 use crate::oracle::Checked;
+use crate::scenario::Scenario;
 
 /// The time for each stage without faults.
 const STAGE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -69,6 +71,10 @@ async fn phases(run: &Rc<Run>) -> Checked {
     stage(run, "liveness/setup", topics::configure_internal(run)).await?;
     stage(run, "liveness/setup", try_join_all(drawn.iter().map(|(.., start)| start(run))))
         .await??;
+    let scenario = Scenario::of(run.context.seed);
+    if scenario != Scenario::Intact {
+        stage(run, "liveness/setup", repair::start(run, scenario)).await??;
+    }
     run.context.setup_done();
 
     liveness::check(run).await?;
@@ -77,6 +83,9 @@ async fn phases(run: &Rc<Run>) -> Checked {
     stage(run, "liveness/healed", run.join()).await?;
     let audits = run.partitions().into_iter().map(|partition| consume::audit(run, partition));
     stage(run, "liveness/audit", try_join_all(audits)).await??;
+    if scenario != Scenario::Intact {
+        stage(run, "liveness/repair", repair::check(run, scenario)).await??;
+    }
     racks::check(run).await
 }
 

@@ -1,5 +1,6 @@
 //! One run: steps the network, the nodes and the workload through the phases, a millisecond at a time.
 
+mod disk;
 mod faults;
 mod host;
 mod machine;
@@ -12,6 +13,7 @@ use std::time::Duration;
 
 use tokio::sync::{mpsc, watch};
 
+pub(crate) use self::disk::copies;
 use self::machine::Machine;
 pub(crate) use self::machine::replicas;
 use self::nemesis::Nemesis;

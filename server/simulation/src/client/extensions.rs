@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use jangbu_client::ClusterHealth;
+use jangbu_client::{ClusterHealth, HealthCheck};
 use prost::Message;
 
 use super::connection::Frame;
@@ -63,11 +63,13 @@ impl Client {
 
     /// Whether `jangbu cluster health` would report a healthy cluster.
     pub(crate) async fn is_healthy(&mut self, route: &Route) -> bool {
-        let body = self.call_frame(route, frame("DescribeHealth", 10_001, Vec::new()), Ok).await;
-        body.is_ok_and(|body| {
-            let health = ClusterHealth::from_snapshot(&body).expect("brokers send valid snapshots");
-            health.checks().iter().all(|check| check.status().is_healthy())
-        })
+        self.failed_checks(route).await.is_ok_and(|failed| failed.is_empty())
+    }
+
+    pub(crate) async fn failed_checks(&mut self, route: &Route) -> Result<Vec<HealthCheck>, Error> {
+        let body = self.call_frame(route, frame("DescribeHealth", 10_001, Vec::new()), Ok).await?;
+        let health = ClusterHealth::from_snapshot(&body).expect("brokers send valid snapshots");
+        Ok(health.checks().into_iter().filter(|check| !check.status().is_healthy()).collect())
     }
 }
 

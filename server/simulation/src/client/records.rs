@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::sync::LazyLock;
 
 use bytes::BytesMut;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -11,11 +12,19 @@ use kafka_protocol::messages::{FetchRequest, ProduceRequest, ProduceResponse};
 use kafka_protocol::records::{
     Compression, Record, RecordBatchDecoder, RecordBatchEncoder, RecordEncodeOptions, TimestampType,
 };
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
 
 use super::{Client, Error, Partition, text};
 
 /// The number of distinct record keys.
 pub(crate) const KEYS: u32 = 3;
+/// The values of writers from this one on are large and incompressible.
+pub(crate) const LARGE_WRITERS: u32 = 1 << 20;
+/// A large value starts and ends with this and its id, by which it is found in files even if it spans two WAL blocks.
+pub(crate) const LARGE_MARK: &[u8; 8] = b"~intact~";
+/// Such a batch goes to a payload file. One of a quarter the size does so only together with others.
+const LARGE_BYTES: usize = 33_000;
 const PRODUCE_TIMEOUT_MS: i32 = 4000;
 const FETCH_WAIT_MS: i32 = 2000;
 
@@ -31,7 +40,28 @@ impl Value {
         (self.writer + self.number) % KEYS
     }
 
+    pub(crate) fn from_id([a, b, c, d, number @ ..]: [u8; 8]) -> Self {
+        Self { writer: u32::from_be_bytes([a, b, c, d]), number: u32::from_be_bytes(number) }
+    }
+
+    fn to_bytes(self) -> Vec<u8> {
+        static PADDING: LazyLock<[u8; LARGE_BYTES]> =
+            LazyLock::new(|| StdRng::seed_from_u64(0).random());
+        if self.writer < LARGE_WRITERS {
+            return self.to_string().into_bytes();
+        }
+        let label =
+            [&LARGE_MARK[..], &self.writer.to_be_bytes(), &self.number.to_be_bytes()].concat();
+        let bytes = if self.number.is_multiple_of(11) { LARGE_BYTES } else { LARGE_BYTES / 4 };
+        [&label, &PADDING[..bytes], &label].concat()
+    }
+
     pub(crate) fn parse(bytes: &[u8]) -> Self {
+        if let Some(id) = bytes.strip_prefix(LARGE_MARK).and_then(<[u8]>::first_chunk) {
+            let value = Self::from_id(*id);
+            assert!(bytes == value.to_bytes(), "brokers return values as they were written");
+            return value;
+        }
         let parsed = String::from_utf8_lossy(bytes).split_once(':').and_then(|(writer, number)| {
             Some(Self { writer: writer.parse().ok()?, number: number.parse().ok()? })
         });
@@ -76,7 +106,7 @@ impl Producer {
             sequence: sequence + delta,
             timestamp: i64::try_from(now.as_millis()).unwrap_or(i64::MAX),
             key: Some(value.key().to_string().into()),
-            value: Some(value.to_string().into()),
+            value: Some(value.to_bytes().into()),
             headers: Default::default(),
         };
         let records: Vec<_> = values.iter().zip(0..).map(record).collect();

@@ -25,18 +25,40 @@ pub(super) async fn start(run: &Rc<Run>) -> Checked {
 
 /// Starts an idempotent producer.
 pub(super) fn attach(run: &Rc<Run>, partition: &Partition) {
-    let actor =
-        Actor::new(run, "liveness/produce", format!("producer of {partition}"), [partition]);
-    run.spawn(produce(actor, partition.clone()));
+    attach_from(run, partition, 0);
 }
 
-async fn produce(mut actor: Actor, partition: Partition) -> Checked {
-    let run = Rc::clone(&actor.run);
+/// Starts an idempotent producer whose writer is above `writers`.
+pub(super) fn attach_from(run: &Rc<Run>, partition: &Partition, writers: u32) {
+    run.spawn(produce(producing(run, partition), partition.clone(), writers));
+}
+
+/// Writes each value, numbered from 0, as a batch of its own.
+pub(super) async fn fill(run: &Rc<Run>, partition: &Partition, values: &[Value]) -> Checked {
+    let mut actor = producing(run, partition);
+    let producer = init(&mut actor).await;
+    for window in values.chunks(5) {
+        window.iter().for_each(|value| run.log(partition).send(*value));
+        let batches: Vec<_> = window.iter().map(|value| vec![*value]).collect();
+        deliver(&mut actor, producer, partition, &batches).await?;
+    }
+    Ok(())
+}
+
+fn producing(run: &Rc<Run>, partition: &Partition) -> Actor {
+    Actor::new(run, "liveness/produce", format!("producer of {partition}"), [partition])
+}
+
+async fn init(actor: &mut Actor) -> Producer {
     let request = InitProducerIdRequest::default().with_transactional_id(None);
     let granted = actor.client.retry(&Route::Any, &request).await;
-    let producer =
-        Producer { id: granted.producer_id.0, epoch: granted.producer_epoch, transactional: false };
-    let (writer, pause_ms_max) = (run.unique_id(), run.draw(500..3000));
+    Producer { id: granted.producer_id.0, epoch: granted.producer_epoch, transactional: false }
+}
+
+async fn produce(mut actor: Actor, partition: Partition, writers: u32) -> Checked {
+    let run = Rc::clone(&actor.run);
+    let producer = init(&mut actor).await;
+    let (writer, pause_ms_max) = (writers + run.unique_id(), run.draw(500..3000));
     let mut values = (0..).map(|number| Value { writer, number });
     while !run.is_healed() {
         let count = if run.chance(30) { run.draw(2..6) } else { 1 };

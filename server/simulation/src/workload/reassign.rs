@@ -61,7 +61,10 @@ async fn reassign(run: Rc<Run>, partition: Partition) -> Checked {
     Ok(())
 }
 
-fn request(partition: &Partition, target: Option<Vec<i32>>) -> AlterPartitionReassignmentsRequest {
+pub(super) fn request(
+    partition: &Partition,
+    target: Option<Vec<i32>>,
+) -> AlterPartitionReassignmentsRequest {
     let moved = ReassignablePartition::default()
         .with_partition_index(partition.index)
         .with_replicas(target.map(|target| target.into_iter().map(Into::into).collect()));

@@ -128,6 +128,11 @@ impl Run {
         value
     }
 
+    /// Leaves the partition out of the audit.
+    pub(super) fn forget(&self, partition: &Partition) {
+        self.logs.borrow_mut().remove(partition);
+    }
+
     pub(super) fn partitions(&self) -> Vec<Partition> {
         self.logs.borrow().keys().cloned().collect()
     }

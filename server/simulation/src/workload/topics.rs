@@ -140,18 +140,25 @@ pub(super) async fn coordinator_partition(run: &Rc<Run>, route: &Route) -> Parti
 
 /// Gives the coordinators' topics few partitions, to save CPU time, and draws their replication factor.
 pub(super) async fn configure_internal(run: &Rc<Run>) {
-    const BROKER: i8 = 4;
-    let config = |name, value: usize| {
-        AlterableConfig::default().with_name(text(name)).with_value(Some(text(&value.to_string())))
-    };
-    let resource = AlterConfigsResource::default().with_resource_type(BROKER).with_configs(vec![
-        config("offsets.topic.num.partitions", run.draw(1..3)),
-        config("offsets.topic.replication.factor", run.draw_replicas().len()),
-        config("transaction.state.log.num.partitions", run.draw(1..3)),
-        config("transaction.state.log.replication.factor", run.draw_replicas().len()),
-    ]);
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    creator(run, "broker configs").client.retry(&Route::Any, &request).await;
+    let configs = [
+        ("offsets.topic.num.partitions", run.draw(1..3)),
+        ("offsets.topic.replication.factor", run.draw_replicas().len()),
+        ("transaction.state.log.num.partitions", run.draw(1..3)),
+        ("transaction.state.log.replication.factor", run.draw_replicas().len()),
+    ];
+    configure_brokers(run, &configs).await;
     // Any node may create the topics, so all must have applied the change.
     tokio::time::sleep(2 * run.context.round_trip + std::time::Duration::from_millis(100)).await;
+}
+
+pub(super) async fn configure_brokers(run: &Rc<Run>, configs: &[(&str, usize)]) {
+    const BROKER: i8 = 4;
+    let config = |(name, value): &(&str, usize)| {
+        AlterableConfig::default().with_name(text(name)).with_value(Some(text(&value.to_string())))
+    };
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(BROKER)
+        .with_configs(configs.iter().map(config).collect());
+    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+    creator(run, "broker configs").client.retry(&Route::Any, &request).await;
 }

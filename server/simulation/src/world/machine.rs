@@ -11,6 +11,7 @@ use jangbu_server::simulation::{self, ReplicaState};
 use jangbu_server::{Node, Settings};
 use tokio::sync::oneshot;
 
+use super::disk::Disk;
 use super::host::SimulatedHost;
 use super::runtime::Runtime;
 use crate::context::Failure;
@@ -18,7 +19,9 @@ use crate::timeline::{self, Source};
 use crate::{network, system};
 
 /// A supervisor kills a process that takes longer to shut down.
-const SHUTDOWN_MS_MAX: u64 = 10_000;
+pub(super) const SHUTDOWN_MS_MAX: u64 = 10_000;
+/// How long a node may try to start from a stale disk before it gets its current one back.
+const STALE_MS_MAX: u64 = 5000;
 
 thread_local! {
     static SERVING: RefCell<BTreeMap<i32, Weak<Node>>> = RefCell::default();
@@ -74,6 +77,7 @@ pub(super) struct Machine {
     pub id: i32,
     /// Its replica of the metadata group, when it was last seen serving.
     pub metadata: Option<ReplicaState>,
+    pub disk: Disk,
     settings: Settings,
     condition: Condition,
     process: Option<Process>,
@@ -81,12 +85,15 @@ pub(super) struct Machine {
 
 impl Machine {
     pub(super) fn new(id: i32, settings: Settings) -> Self {
-        Self { id, metadata: None, settings, condition: Condition::default(), process: None }
+        let disk = Disk::new(settings.node.data.clone());
+        Self { id, disk, metadata: None, settings, condition: Condition::default(), process: None }
     }
 
     /// Updates [`Machine::metadata`].
     pub(super) fn observe(&mut self) {
-        self.metadata = replicas(self.id).into_iter().next().or(self.metadata.take());
+        let serving = replicas(self.id).into_iter().next();
+        self.disk.has_served |= serving.is_some();
+        self.metadata = serving.or(self.metadata.take());
     }
 
     pub(super) fn set_condition(&mut self, condition: Condition) {
@@ -138,13 +145,16 @@ impl Machine {
 
     fn start(&mut self) {
         tracing::info!("node {} starts", self.id);
+        self.disk.prepare().expect("the data directory is writable");
+        let is_stale = self.disk.is_stale;
+        let kill_at_ms = if is_stale { system::now_ms() + STALE_MS_MAX } else { u64::MAX };
         let is_full = self.condition.is_full.into();
         let host = Arc::new(SimulatedHost { id: self.id, is_full, ..SimulatedHost::default() });
         let (stop, stopped) = oneshot::channel();
         let _entered = Entered::new(&host, self.condition.skew_ms);
-        let runtime = Runtime::start(Box::pin(serve(self.id, self.settings.clone(), stopped)));
-        self.process =
-            Some(Process { runtime, host, stop: Some(stop), kill_at_ms: u64::MAX, sync: None });
+        let runtime =
+            Runtime::start(Box::pin(serve(self.id, self.settings.clone(), is_stale, stopped)));
+        self.process = Some(Process { runtime, host, stop: Some(stop), kill_at_ms, sync: None });
     }
 
     fn kill(&mut self) {
@@ -184,9 +194,23 @@ impl Process {
 async fn serve(
     id: i32,
     settings: Settings,
+    is_stale: bool,
     mut stop: oneshot::Receiver<()>,
 ) -> Result<(), Failure> {
     let started = Node::start_with_settings(settings, async { drop((&mut stop).await) }).await;
+    match &started {
+        Ok(Some(_)) if is_stale => {
+            return Err(Failure::new(
+                "safety/stale-disk",
+                format!("node {id} serves from its old disk"),
+            ));
+        }
+        Err(error) if is_stale => {
+            tracing::info!("refused: {error}");
+            return Ok(());
+        }
+        _ => {}
+    }
     let started =
         started.map_err(|error| Failure::new("node/start", format!("node {id}: {error}")));
     let Some(node) = started?.map(Rc::new) else { return Ok(()) };

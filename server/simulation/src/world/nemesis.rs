@@ -8,11 +8,13 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
 
+use super::disk::{Damage, Harm, Target};
 use super::faults::{Fault, KINDS, Kind};
-use super::machine::{Condition, Machine, Power};
+use super::machine::{Condition, Machine, Power, SHUTDOWN_MS_MAX};
 use super::plan::{Plan, Schedule, pick};
 use crate::context::Hint;
 use crate::network::{self, Conditions};
+use crate::scenario::Scenario;
 use crate::system::now_ms;
 
 const NEVER: u64 = u64::MAX;
@@ -25,6 +27,7 @@ pub(super) struct Nemesis {
     /// The hint to follow next, and when.
     hinted: Option<(u64, Hint)>,
     next_ms: u64,
+    next_damage_ms: u64,
     end_ms: u64,
 }
 
@@ -32,7 +35,15 @@ impl Nemesis {
     pub(super) fn new(seed: u64) -> Self {
         let mut random = StdRng::seed_from_u64(seed);
         let plan = Plan::draw(seed, &mut random);
-        Self { plan, random, active: Vec::new(), hinted: None, next_ms: 0, end_ms: NEVER }
+        Self {
+            plan,
+            random,
+            active: Vec::new(),
+            hinted: None,
+            next_ms: 0,
+            next_damage_ms: 0,
+            end_ms: NEVER,
+        }
     }
 
     /// Starts the fault phase.
@@ -44,7 +55,8 @@ impl Nemesis {
         let follows = match self.plan.schedule {
             Schedule::Single | Schedule::RackLoss => false,
             Schedule::Hinted => self.active.is_empty() && matches!(hint, Hint::Node(_)),
-            Schedule::Storm { .. } => true,
+            // A node that is down would keep the records in its WAL.
+            Schedule::Storm { .. } => !matches!(self.plan.scenario, Scenario::Subsets { .. }),
         };
         if follows && self.hinted.is_none() && self.random.random_bool(0.3) {
             let delay = match hint {
@@ -61,6 +73,9 @@ impl Nemesis {
         if self.active.iter().any(|(end, _)| *end <= now) {
             self.heal(machines, |end, _| end <= now);
         }
+        if now >= self.next_damage_ms {
+            self.next_damage_ms = self.damage(machines);
+        }
         if let Some((_, hint)) = self.hinted.take_if(|(at, _)| *at <= now) {
             self.follow(machines, hint);
         }
@@ -72,6 +87,59 @@ impl Nemesis {
             self.inject(machines, faults);
         }
         (now >= self.end_ms).then(|| self.finish(machines))
+    }
+
+    /// Restarts nodes with damaged files. Returns when to do so again.
+    fn damage(&mut self, machines: &mut [Machine]) -> u64 {
+        let (now, scenario) = (now_ms(), self.plan.scenario);
+        if scenario == Scenario::Intact {
+            return NEVER;
+        }
+        if matches!(scenario, Scenario::Subsets { .. }) && self.next_damage_ms == 0 {
+            // Recovery moves the records out of the WAL, where damage to one would take all later ones with it.
+            let kill = |node| (now + 1, Fault::Process { node, power: Power::Killed });
+            self.active.extend(self.plan.ids().into_iter().map(kill));
+            self.apply(machines);
+            self.next_ms = now + self.random.random_range(200..4000);
+            return self.next_ms;
+        }
+        let power = pick(&mut self.random, &[Power::Stopped, Power::Killed, Power::Crashed]);
+        let (mut end, mut next) = (now + self.random.random_range(10..1000), NEVER);
+        for machine in &mut *machines {
+            let node = machine.id;
+            if scenario == Scenario::FailingDisk(node) {
+                let damage = self.draw_damage(machine.disk.can_return());
+                tracing::info!("damage: node {node} {power:?}, {damage:?}");
+                machine.disk.pending.push(damage);
+                let longest = pick(&mut self.random, &[500, 3000, 15_000, 30_000]);
+                next = end + self.random.random_range(1..longest);
+            } else if let Scenario::Subsets { .. } = scenario {
+                tracing::info!("damage: node {node} {power:?}, subsets of the records");
+                machine.disk.pending.push(Damage::Records(scenario.damaged_on(node)));
+                // No node may start while another still has intact copies in memory.
+                end = end.max(now + if power == Power::Stopped { SHUTDOWN_MS_MAX + 10 } else { 0 });
+                self.next_ms = end;
+            } else {
+                continue;
+            }
+            self.active.push((end, Fault::Process { node, power }));
+        }
+        self.apply(machines);
+        next
+    }
+
+    fn draw_damage(&mut self, can_return: bool) -> Damage {
+        let random = &mut self.random;
+        if can_return && random.random() {
+            return Damage::Return;
+        }
+        if random.random_bool(0.25) {
+            return Damage::Loss;
+        }
+        let targets =
+            [Target::Payload, Target::Bucket, Target::Wal, Target::Manifest, Target::Meta];
+        let harms = [Harm::Flip, Harm::Zero, Harm::Truncate, Harm::Remove];
+        Damage::File(pick(random, &targets), pick(random, &harms), random.random_range(0..1 << 30))
     }
 
     fn follow(&mut self, machines: &mut [Machine], hint: Hint) {
@@ -161,6 +229,10 @@ impl Nemesis {
     /// The majorities of the nodes that include a quorum of every metadata configuration that any node holds.
     fn cores(&self, machines: &[Machine]) -> Vec<BTreeSet<i32>> {
         let all: BTreeSet<_> = self.plan.ids().into_iter().collect();
+        // The only intact copy may be on any node, and a node that has lost data has no vote.
+        if self.plan.scenario != Scenario::Intact {
+            return vec![all];
+        }
         let mut sets = vec![&all];
         // It is the cluster's duty to place its voters so that it survives the loss of a rack.
         if self.plan.schedule != Schedule::RackLoss {

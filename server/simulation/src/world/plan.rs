@@ -4,9 +4,12 @@ use jangbu_server::{Config, Settings};
 use rand::Rng;
 use rand::rngs::StdRng;
 
+use super::disk;
 use super::faults::{KINDS, Kind};
+use super::machine::Power;
 use crate::context::NodeInfo;
 use crate::network::address;
+use crate::scenario::Scenario;
 
 /// Lower seeds have no [`Plan::last_faults`], so those in `seeds.txt` keep their scenarios.
 const COMPOUND_FROM: u64 = 1000;
@@ -26,6 +29,7 @@ pub(super) enum Schedule {
 
 #[derive(Debug)]
 pub(super) struct Plan {
+    pub scenario: Scenario,
     pub nodes: i32,
     /// The rack of each node; empty if there are none.
     pub racks: Vec<i32>,
@@ -74,7 +78,8 @@ impl Plan {
         let is_compound =
             seed >= COMPOUND_FROM && schedule != Schedule::RackLoss && random.random();
         let last_faults = if is_compound { random.random_range(1..=6) } else { 0 };
-        Self {
+        let plan = Self {
+            scenario: Scenario::of(seed),
             last_faults,
             nodes,
             racks,
@@ -83,7 +88,26 @@ impl Plan {
             faults_ms,
             kinds,
             has_short_timeouts,
+        };
+        if plan.scenario == Scenario::Intact { plan } else { plan.with_damage(random) }
+    }
+
+    /// Makes crashes and leader changes overlap with the repairs.
+    fn with_damage(mut self, random: &mut StdRng) -> Self {
+        self.schedule = Schedule::Storm { interval_ms: pick(random, &[2000, 5000]) };
+        self.kinds.extend([
+            Kind::Process(Power::Killed),
+            Kind::Process(Power::Crashed),
+            Kind::Isolate,
+        ]);
+        self.faults_ms = random.random_range(25_000..40_000);
+        self.last_faults = 0;
+        if matches!(self.scenario, Scenario::Subsets { .. }) {
+            self.nodes = 3;
+            self.racks.clear();
+            self.round_trip_ms = self.round_trip_ms.min(20);
         }
+        self
     }
 
     pub(super) fn ids(&self) -> Vec<i32> {
@@ -111,8 +135,7 @@ impl Plan {
             (1..=self.nodes).map(|id| format!("{id}@{}", address(id, 9093))).collect();
         let mut settings = Settings::default();
         settings.node = Config {
-            // Relative, so that logs and responses are the same in every run.
-            data: format!("node-{id}").into(),
+            data: disk::directory(id),
             listen: node.kafka,
             http: node.http,
             node: Some(id),
