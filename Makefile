@@ -15,10 +15,10 @@ LOADS ?= .
 PARTS ?= run,compaction,groups,cluster,stored,clients
 SIDES ?= kafka,kafka-fsync,nats,nats-always,jangbu
 PAGE =
-# Options of `make sim`, `make scale` and `make bench-space`.
+# Options of `make sim`, `make scale`, `make bench-space` and `make bench-repair`.
 OPTIONS =
 
-.PHONY: help demo cluster-demo check test-one test test-clients sim scale soak build console fmt lint docs bench bench-short bench-schemas bench-transactions bench-security bench-http bench-space bench-page bench-micro deb
+.PHONY: help demo cluster-demo check test-one test test-clients sim scale soak build console fmt lint docs bench bench-short bench-schemas bench-transactions bench-security bench-http bench-space bench-repair bench-page bench-micro deb
 
 help: ## List the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1|\2/p' Makefile | awk -F '|' '{ printf "%-25s %s\n", $$1, $$2 }'
@@ -91,6 +91,9 @@ bench-http: build ## Measure HTTP produce, filters and list requests in under fi
 
 bench-space: build ## Measure space reclamation and a node with many buckets in under four minutes; OPTIONS=--help
 	@benches/side-by-side/space_bench.py "$${CARGO_TARGET_DIR:-target}/release/jangbu" $(OPTIONS)
+
+bench-repair: build ## Measure the repair of one batch in 5 GB and the refill of an empty node; OPTIONS=--help
+	@benches/side-by-side/repair_bench.py "$${CARGO_TARGET_DIR:-target}/release/jangbu" $(OPTIONS)
 
 bench-page: ## Regenerate docs/benchmarks.md and its charts from docs/charts/raw.jsonl
 	@benches/side-by-side/page.py docs/charts/raw.jsonl docs/benchmarks.md
