@@ -3,6 +3,7 @@
 pub mod at_rest;
 pub mod batch;
 pub(crate) mod entry;
+pub(crate) mod faults;
 pub(crate) mod keys;
 pub(crate) mod record;
 pub mod records;

@@ -94,7 +94,7 @@ impl Engine {
             thread_ids: threads.iter().map(|thread| thread.thread().id()).collect(),
             threads: Mutex::new(threads),
         };
-        Ok(Self { handle: Arc::new(handle) })
+        Ok(Self { handle: Arc::new(handle) }.load_incidents())
     }
 
     /// Sets whether large batches are written once, to payload files, or inline like all others: to RocksDB's write-ahead log and
@@ -180,7 +180,7 @@ impl Engine {
         let opening = self.handle.opening.lock();
         let Some(partition) = self.handle.deletable(id)? else { return Ok(()) };
         let core = &self.handle.core;
-        if self.damaged().contains(&id) {
+        if self.damaged_beyond_faults().contains(&id) {
             // A rebuilt log has the same keys, so it must not share a bucket with the damaged blocks.
             let mut buckets: Vec<_> =
                 partition.segments.lock().iter().map(|at| at.bucket).collect();

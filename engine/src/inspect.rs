@@ -204,7 +204,7 @@ impl Store {
                     .map_err(crate::store::db::unreadable(id, segment.first))
                     .and_then(|(key, value)| self.decoded(segment.bucket, id, &key, &value));
                 let go_on = match &entry {
-                    Ok(entry) => each(Ok((entry, Header::parse(&entry.payload).ok()))),
+                    Ok(entry) => each(Ok((entry, Header::parse_stored(&entry.payload).ok()))),
                     Err(error) => each(Err(error.clone())),
                 };
                 if !go_on {

@@ -23,6 +23,7 @@ mod write;
 pub use encoding::entry::{
     Aborted, Entry, EntryKind, Epoch, LogId, LogState, NewEntry, PayloadPart,
 };
+pub use encoding::faults::{Fault, Faults};
 pub use encoding::table::{
     CleanRules, CleanStep, Cleanliness, KeyIndex, KeyPage, KeyRecord, Settled,
 };
@@ -30,7 +31,9 @@ pub use encoding::{at_rest, batch, records};
 pub use error::{Error, Result};
 pub use ids::{Index, Offset, PartitionId, Term};
 pub use log::PartitionLog;
+pub use log::donate::Donation;
 pub use log::logs::Engine;
+pub use log::restore::Restored;
 pub use log::size::LogSize;
 pub use maintenance::active_segment::ActiveSegment;
 pub use maintenance::scrub::Checksum;
@@ -42,5 +45,6 @@ pub use options::{Options, RetentionClass};
 pub use store::descriptors::open_files_limit;
 pub use store::hardware_crc::has_hardware_crc;
 pub use store::read_error::is_resource_shortage;
+pub use store::repairs::RepairStats;
 #[cfg(feature = "simulation")]
 pub use write::stepping::Stepper;

@@ -7,10 +7,16 @@
 //! Not here: reading the disk (`read.rs`), sizes and retention (`size.rs`), the state itself (`state.rs`), writing (`writer.rs`).
 
 pub(crate) mod aborted;
+pub(crate) mod cursor;
+pub(crate) mod donate;
+mod faults;
+mod give_up;
 pub(crate) mod handle;
+pub(crate) mod locate;
 pub(crate) mod logs;
 pub(crate) mod read;
 pub(crate) mod recovery;
+pub(crate) mod restore;
 pub(crate) mod size;
 pub(crate) mod table;
 
@@ -30,7 +36,7 @@ use crate::encoding::table::row::KeyRows;
 use crate::error::{Error, Result};
 use crate::ids::{Index, Offset, PartitionId};
 use crate::options::RetentionClass;
-use crate::state::command::{Done, Op};
+use crate::state::command::{Done, Op, RowChange};
 use crate::state::partition::Partition;
 use crate::state::sparse::SparseIndex;
 use crate::state::{Change, Prepared, State};
@@ -149,13 +155,15 @@ impl PartitionLog {
         }
         let last = last.filter(|last| *last >= first);
         let from = last.map_or(first, |last| Index(last.0.saturating_add(1)));
-        let mut rows = if table.keyed { self.rows_of_entries(from, next)? } else { Vec::new() };
+        let (mut rows, mut unread) =
+            if table.keyed { self.indexed_after(last, from..next)? } else { Default::default() };
         self.change(last, |state, head| {
             let mut change = match last {
                 Some(_) => state.truncate_after(self.id(), Some(head?)),
                 None => state.truncate_after(self.id(), None),
             }?;
-            if let Op::Truncate { entered, log_start, .. } = &mut change.op {
+            if let Op::Truncate { entered, log_start, deletes, .. } = &mut change.op {
+                deletes.append(&mut unread);
                 *entered = std::mem::take(&mut rows);
                 self.handle.core.starts.truncate(self.id(), state.truncated);
                 if let (Some(start), true) = (*log_start, table.keyed) {
@@ -366,7 +374,7 @@ impl PartitionLog {
             let bytes_max = left.left;
             let Some(start) = self.start(from, until, bytes_max)? else { return Ok(Vec::new()) };
             let mut budget = left.clone();
-            let walk = self.walk(start.generation, start.bytes);
+            let walk = self.walk(start.generation, start.bytes).over_gaps();
             let taken = walk.run(start.index, start.end, |head| {
                 if head.kind != EntryKind::Batch || head.next_offset() <= from {
                     Want::Skip
@@ -450,15 +458,19 @@ impl PartitionLog {
                 row.map_or(first, |row| row.index.max(first))
             };
             let mut found = false;
-            let taken = self.walk(generation, SCAN_BYTES).run(index, Index(u64::MAX), |head| {
-                if found || head.next_offset() > until {
-                    return Want::Stop;
-                }
-                found = head.kind == EntryKind::Batch
-                    && head.next_offset() > from
-                    && head.max_timestamp >= timestamp;
-                if found { Want::Take(PayloadPart::Full) } else { Want::Skip }
-            })?;
+            let taken = self.walk(generation, SCAN_BYTES).over_gaps().run(
+                index,
+                Index(u64::MAX),
+                |head| {
+                    if found || head.next_offset() > until {
+                        return Want::Stop;
+                    }
+                    found = head.kind == EntryKind::Batch
+                        && head.next_offset() > from
+                        && head.max_timestamp >= timestamp;
+                    if found { Want::Take(PayloadPart::Full) } else { Want::Skip }
+                },
+            )?;
             if let Some(mut taken) = taken {
                 return Ok(taken.pop());
             }
@@ -558,6 +570,21 @@ impl PartitionLog {
         if self.handle.core.is_closed() { Err(Error::Closed) } else { Ok(()) }
     }
 
+    /// The key index rows of `entries`, which follow `last`; or, if one of them is damaged, the changes that delete those rows.
+    fn indexed_after(
+        &self,
+        last: Option<Index>,
+        entries: std::ops::Range<Index>,
+    ) -> Result<(Vec<KeyRows>, Vec<RowChange>)> {
+        match self.rows_of_entries(entries.start, entries.end) {
+            Err(Error::Corrupt { .. }) => self.barrier()?,
+            rows => return Ok((rows?, Vec::new())),
+        }
+        let held = self.partition.live()?.held().offsets;
+        let start = self.head(last)?.1.map_or(held.start, |head| head.next_offset());
+        Ok((Vec::new(), self.delete_key_rows(&(start..held.end))?))
+    }
+
     /// The rows of the key index that the entries `from..next` added.
     fn rows_of_entries(&self, from: Index, next: Index) -> Result<Vec<KeyRows>> {
         let (mut rows, mut at) = (Vec::new(), from);
@@ -585,13 +612,7 @@ impl PartitionLog {
 
     /// A read that is likely to take `bytes`.
     pub(crate) fn walk(&self, generation: u64, bytes: usize) -> Walk<'_> {
-        Walk {
-            core: &self.handle.core,
-            partition: &self.partition,
-            generation,
-            bytes,
-            uses_caches: true,
-        }
+        Walk::new(&self.handle.core, &self.partition, generation, bytes)
     }
 
     fn row(&self, tag: Tag, bytes: &[u8]) -> (Vec<u8>, Vec<u8>) {
@@ -666,14 +687,29 @@ impl PartitionLog {
             }
             let end = Index(index.0.saturating_add(1));
             let mut found = None;
-            let taken = self.walk(generation, 0).run(index, end, |head| {
+            let taken = self.walk(generation, 0).over_gaps().run(index, end, |head| {
                 found = Some(*head);
                 Want::Skip
             })?;
             if taken.is_some() {
-                return Ok((generation, found));
+                return Ok((
+                    generation,
+                    found.map(|head| self.ending_at(index, head)).transpose()?,
+                ));
             }
         }
+    }
+
+    /// Shortens `head`, if it stands for a gap, to end with `index`. Inside a gap, offsets are known only where a term ends.
+    fn ending_at(&self, index: Index, head: Head) -> Result<Head> {
+        if head.index == index {
+            return Ok(head);
+        }
+        let state = self.partition.live()?;
+        let next = state.epochs.iter().find(|epoch| epoch.first_index.0 == index.0 + 1);
+        let known = next.zip(state.term_at(index));
+        let (next, term) = known.ok_or_else(|| self.partition.corrupt(index, "entry (missing)"))?;
+        Ok(Head::ending(LogId { term, index }, next.start_offset))
     }
 
     fn max_timestamp_from(&self, index: Index, until: Offset) -> Result<Option<i64>> {

@@ -33,6 +33,7 @@ use self::unindexed::Unindexed;
 use crate::clock;
 use crate::encoding::at_rest;
 use crate::encoding::entry::{EntryKind, Epoch, LogId, LogState, NewEntry};
+use crate::encoding::faults::{EndRow, Fault, Faults};
 use crate::encoding::keys::{self, Area, Tag};
 use crate::encoding::record::{self, Head, RECORD_HEADER_BYTES};
 use crate::encoding::rows::{
@@ -177,6 +178,10 @@ pub(crate) struct State {
     pub(crate) unexpired: Unexpired,
     /// The offset from which on the log is dirty, and the largest timestamp of the batch there, once somebody asked.
     pub(crate) oldest_dirty: Option<(Offset, i64)>,
+    pub(crate) faults: Faults,
+    pub(crate) has_unsaved_faults: bool,
+    /// Calls of `repair_locally` since the last fault was found.
+    pub(crate) local_repairs: u8,
 }
 
 /// What is on disk of a log.
@@ -195,6 +200,10 @@ pub(crate) struct Found {
     pub(crate) table: Option<TableRow>,
     /// What was truncated of a table; `None` when that is not known, as it was written in format 3.
     pub(crate) truncated: Option<Truncated>,
+    pub(crate) faults: Faults,
+    pub(crate) end: Option<EndRow>,
+    /// Whether `last` comes from `end`, because the entry could not be read.
+    pub(crate) is_last_unread: bool,
     pub(crate) savings: Savings,
 }
 
@@ -310,6 +319,7 @@ impl State {
             vote: found.vote,
             committed: found.committed,
             savings: found.savings,
+            faults: found.faults,
             sparse: Sparse { older: kept, ..Sparse::default() },
             ..Self::default()
         }
@@ -328,6 +338,29 @@ impl State {
     /// The index behind the last entry; `first` when there is none.
     pub(crate) fn next_index(&self) -> Index {
         self.next.unwrap_or(self.first)
+    }
+
+    pub(crate) fn end_row(&self) -> EndRow {
+        EndRow { next: self.next_index(), offset: self.end }
+    }
+
+    /// The indexes and offsets of all entries.
+    pub(crate) fn held(&self) -> Fault {
+        let start = self.purged.map_or(Offset(0), |row| row.next_offset);
+        Fault::new(self.first..self.next_index(), start..self.end)
+    }
+
+    /// The term of an entry that the log holds, by its epochs.
+    pub(crate) fn term_at(&self, index: Index) -> Option<Term> {
+        let begun = &self.epochs[..self.epochs.partition_point(|epoch| epoch.first_index <= index)];
+        begun.last().filter(|_| self.held().entries.contains(&index)).map(|epoch| epoch.term)
+    }
+
+    /// Forgets the faults of what the log no longer holds; true if there were any.
+    pub(crate) fn clip_faults(&mut self) -> bool {
+        let has_changed = self.faults.clip(&self.held(), self.log_start);
+        self.has_unsaved_faults |= has_changed;
+        has_changed
     }
 
     /// What the log comes to; `None` when the entries must be looked at first.
@@ -361,6 +394,7 @@ impl State {
     /// Moves the log start forward to `start`.
     pub(crate) fn set_log_start(&mut self, start: Offset) {
         self.log_start = start;
+        self.clip_faults();
         self.start_position = self.settled_position();
         if start == self.end
             && let Some(totals) = &mut self.totals
@@ -413,7 +447,15 @@ impl State {
         let append_time =
             untimed.map(|range| self.append_times.record(range, seq, clock::now_ms()));
         let committed = committed.flatten();
-        let op = Op::Append { records, epochs, sparse, committed, append_time, savings };
+        let op = Op::Append {
+            records,
+            epochs,
+            sparse,
+            committed,
+            append_time,
+            savings,
+            end: self.end_row(),
+        };
         Ok(Change { op, seq, cached, freed: 0 })
     }
 
@@ -565,7 +607,8 @@ impl State {
         self.generation += 1;
         self.append_times.rewind();
         self.unindexed.truncate(self.end);
-        let aborted = self.truncate_aborted(id, self.end);
+        self.clip_faults();
+        let deletes = Vec::from_iter(self.truncate_aborted(id, self.end));
         let sparse = self.cut_sparse();
         let settled = self.row_behind_settled();
         let seq = self.next_seq();
@@ -580,7 +623,8 @@ impl State {
             log_start,
             entered,
             truncated,
-            aborted,
+            deletes,
+            end: self.end,
         };
         Some(Change { op, seq, cached: 0, freed })
     }
@@ -641,6 +685,7 @@ impl State {
             self.start_position = Some(position);
         }
         self.generation += 1;
+        self.clip_faults();
         let begun = self.epochs.partition_point(|epoch| epoch.first_index <= next);
         let epochs = self.epochs.drain(..begun.saturating_sub(1)).map(|epoch| epoch.term).collect();
         let seq = self.next_seq();
@@ -678,6 +723,7 @@ impl State {
         self.totals = Some(Totals::after(Some(row)));
         self.sparse = Sparse::default();
         self.savings = Savings::default();
+        self.has_unsaved_faults |= !std::mem::take(&mut self.faults).is_empty();
         self.generation += 1;
         let seq = self.next_seq();
         Change { op: Op::Reset { row, log_start, epochs, table }, seq, cached: 0, freed }
@@ -729,6 +775,7 @@ impl State {
     /// Ends the log.
     pub(crate) fn delete(&mut self) -> Change {
         self.deleted = true;
+        self.faults = Faults::default();
         self.generation += 1;
         let freed = self.tail.truncate_after(None);
         let seq = self.next_seq();

@@ -1,9 +1,11 @@
 //! RocksDB and the files of the data directory. Knows nothing of the state of a log.
 
 pub(crate) mod bucket;
+pub(crate) mod carve;
 pub(crate) mod corrupt;
 pub(crate) mod db;
 pub(crate) mod descriptors;
+pub(crate) mod direct_io;
 pub(crate) mod format;
 pub(crate) mod hardware_crc;
 pub(crate) mod journal;
@@ -11,6 +13,9 @@ pub(crate) mod lost;
 pub(crate) mod payload;
 pub(crate) mod read_error;
 pub(crate) mod read_gate;
+pub(crate) mod repairs;
 pub(crate) mod room;
+pub(crate) mod sst;
 pub(crate) mod starts;
 pub(crate) mod watermark;
+pub(crate) mod write_batch;

@@ -1,6 +1,7 @@
 //! The write path that all logs share: one queue, group commit and syncs.
 
 pub(crate) mod core;
+mod damage;
 pub(crate) mod queue;
 pub(crate) mod relaxed;
 #[cfg(feature = "simulation")]

@@ -143,16 +143,21 @@ pub(crate) fn batch_bytes(stored: &[u8]) -> usize {
 
 /// As [`Header::parse`], for a batch in either form.
 pub(crate) fn parse(stored: &[u8]) -> Result<Header, Invalid> {
-    if is_compressed(stored) { Header::parse_prefix(stored) } else { Header::parse(stored) }
+    if is_compressed(stored) || batch::is_placeholder(stored) {
+        Header::parse_prefix(stored)
+    } else {
+        Header::parse(stored)
+    }
 }
 
-/// As [`batch::verify`], for a batch in either form. Does not decompress.
+/// As [`batch::verify`], for a batch in either form or a placeholder. Does not decompress.
 ///
 /// # Errors
 /// [`Invalid`].
 pub fn verify(stored: &[u8]) -> Result<Header, Invalid> {
     if !is_compressed(stored) {
-        return batch::verify(stored);
+        let header = parse(stored)?;
+        return header.verify_crc(stored).map(|()| header);
     }
     let (stated, actual) = (word(stored, CRC_AT).unwrap_or(0), checksum(stored));
     if stated != actual {

@@ -122,7 +122,11 @@ impl Header {
     /// # Errors
     /// [`Invalid`], when lengths or counts contradict each other.
     pub fn parse_prefix(bytes: &[u8]) -> Result<Self, Invalid> {
-        Self::parse_fields(bytes, usize::MAX)
+        let header = Self::fields(bytes, usize::MAX)?;
+        if !header.is_placeholder() {
+            header.check_count()?;
+        }
+        Ok(header)
     }
 
     /// Parses a stored batch, which cleaning may have left with fewer records than it takes offsets. `bytes` must be
@@ -210,6 +214,14 @@ impl Header {
     #[must_use]
     pub fn is_control(&self) -> bool {
         self.attributes & CONTROL != 0
+    }
+
+    /// Whether the batch stands for records that were [given up](crate::PartitionLog::give_up).
+    #[must_use]
+    pub fn is_placeholder(&self) -> bool {
+        (self.record_count, self.batch_bytes, self.attributes, self.producer_id)
+            == (0, HEADER_BYTES, 0, -1)
+            && self.last_offset_delta >= 0
     }
 
     /// Whether the batch belongs to a transaction and is not its marker.
@@ -320,6 +332,22 @@ pub(crate) fn with_records(batch: &[u8], count: i32, max_timestamp: i64, body: &
     let attributes = if count == 0 { with_codec(attributes, 0) } else { attributes };
     rewrite(&mut out, attributes, max_timestamp);
     out
+}
+
+/// A batch without records or a producer that takes `offsets`. Consumers pass it as they do a batch that compaction has emptied.
+pub(crate) fn placeholder(offsets: i32) -> [u8; HEADER_BYTES] {
+    let mut batch = [0; HEADER_BYTES];
+    batch[MAGIC_AT] = MAGIC.cast_unsigned();
+    batch[23..27].copy_from_slice(&(offsets - 1).to_be_bytes());
+    batch[43..57].fill(u8::MAX);
+    rewrite(&mut batch, 0, 0);
+    batch
+}
+
+/// Whether `batch` is exactly one [`placeholder`].
+pub(crate) fn is_placeholder(batch: &[u8]) -> bool {
+    batch.len() == HEADER_BYTES
+        && Header::parse_stored(batch).is_ok_and(|header| header.is_placeholder())
 }
 
 /// A valid batch of one record, `bytes` long, for measurements; what the record holds is nobody's business.

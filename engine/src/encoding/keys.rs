@@ -38,10 +38,14 @@ pub(crate) enum Tag {
     PayloadFile = b'f',
     /// The last write group.
     Group = b'g',
+    /// What a partition cannot read.
+    Faults = b'h',
     /// A partition's sparse offset index.
     Sparse = b'i',
     /// A partition's checkpoint.
     Checkpoint = b'k',
+    /// Where a partition's log ends.
+    End = b'l',
     /// What a bucket holds.
     Usage = b'm',
     /// A value of the node itself (family `default`).
@@ -87,6 +91,8 @@ impl Tag {
             Self::Group,
             Self::Savings,
             Self::Usage,
+            Self::Faults,
+            Self::End,
         ];
         tags.into_iter().find(|tag| *tag as u8 == byte)
     }

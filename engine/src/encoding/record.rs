@@ -14,7 +14,7 @@
 use bytes::{Bytes, BytesMut};
 
 use crate::encoding::batch::{self, HEADER_BYTES};
-use crate::encoding::entry::{Entry, EntryKind};
+use crate::encoding::entry::{Entry, EntryKind, LogId};
 use crate::encoding::{at_rest, keys};
 use crate::ids::{Index, Offset, PartitionId, Term};
 
@@ -86,9 +86,28 @@ impl Head {
         }
     }
 
+    /// Stands for an entry of which only the offset after it is known.
+    pub(crate) fn ending(LogId { term, index }: LogId, base_offset: Offset) -> Self {
+        let kind = EntryKind::Blank;
+        Self {
+            index,
+            term,
+            kind,
+            base_offset,
+            record_count: 0,
+            max_timestamp: -1,
+            payload_bytes: 0,
+        }
+    }
+
     /// The offset after the last one the entry takes.
     pub(crate) fn next_offset(&self) -> Offset {
         Offset(self.base_offset.0.saturating_add(i64::from(self.record_count)))
+    }
+
+    /// What the entry adds to the log's position.
+    pub(crate) fn batch_bytes(&self) -> u64 {
+        if self.kind == EntryKind::Batch { self.payload_bytes as u64 } else { 0 }
     }
 
     /// The entry with `payload`.
@@ -136,7 +155,7 @@ pub(crate) fn seal(id: PartitionId, head: &Head, leader_epoch: i32, value: &mut 
     header[CRC_AT..].copy_from_slice(&crc.to_be_bytes());
 }
 
-/// The sealed value of a batch that was read from a payload file.
+/// The sealed value of an entry, given its payload in the stored form.
 pub(crate) fn inline(id: PartitionId, head: &Head, stored: &[u8]) -> Bytes {
     let mut value = buffer(stored);
     seal(id, head, i32::try_from(head.term.0).unwrap_or(i32::MAX), &mut value);

@@ -33,6 +33,8 @@ pub(crate) struct UsageRow {
     pub(crate) is_swept: bool,
     /// Whether the bucket may hold records that `weight` does not cover: dead ones, or a frame's copy of other buckets' rows.
     pub(crate) has_residue: bool,
+    /// Whether one of its files is damaged, so that it must be emptied and dropped.
+    pub(crate) is_damaged: bool,
 }
 
 impl UsageRow {
@@ -66,13 +68,23 @@ impl UsageRow {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let flags = u64::from(self.is_swept) | u64::from(self.has_residue) << 1;
+        let flags = u64::from(self.is_swept)
+            | u64::from(self.has_residue) << 1
+            | u64::from(self.is_damaged) << 2;
         join([self.weight, self.stored_bytes, self.row_bytes, self.inline_bytes, flags])
     }
 
     pub(crate) fn decode(value: &[u8]) -> Option<Self> {
         let [weight, stored_bytes, row_bytes, inline_bytes, flags] = words(value)?;
         let (is_swept, has_residue) = (flags & 1 != 0, flags & 2 != 0);
-        Some(Self { weight, stored_bytes, row_bytes, inline_bytes, is_swept, has_residue })
+        Some(Self {
+            weight,
+            stored_bytes,
+            row_bytes,
+            inline_bytes,
+            is_swept,
+            has_residue,
+            is_damaged: flags & 4 != 0,
+        })
     }
 }

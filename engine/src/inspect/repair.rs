@@ -18,7 +18,6 @@ mod notes;
 mod outcome;
 mod runs;
 mod tables;
-mod write_batch;
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -41,6 +40,7 @@ use crate::store::descriptors::{self, Budget};
 use crate::store::format::{self, unusable};
 use crate::store::lost;
 use crate::store::payload::recovery::{self, Recorded};
+use crate::store::write_batch;
 
 /// What a repair did.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -16,8 +16,9 @@ use std::collections::{BTreeMap, HashMap};
 use rocksdb::{DBRawIterator, IteratorMode, ReadOptions};
 
 use super::Store;
-use crate::encoding::batch;
+use crate::encoding::at_rest;
 use crate::encoding::entry::{EntryKind, Epoch};
+use crate::encoding::faults::{EndRow, Faults};
 use crate::encoding::keys::{self, BucketId, DATA_KEY_BYTES, Tag};
 use crate::encoding::record::{self, Body, Head};
 use crate::encoding::rows::{self, PurgedRow, Segment, TableRow};
@@ -197,12 +198,15 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
             }
             // One that does not decode is measured again.
             Tag::Usage => return keys::bucket_id(key).map(drop),
+            // An older release leaves these behind when it deletes a log.
+            Tag::End => return EndRow::decode(value).map(drop),
+            Tag::Faults => return Faults::decode(value).map(drop),
             Tag::Group => return rows::decode_group(value).map(drop),
             _ => {}
         }
         let rows = self.rows.entry(keys::partition(key)?).or_default();
         match tag {
-            Tag::Bucket | Tag::PayloadFile | Tag::Group | Tag::Usage => {}
+            Tag::Bucket | Tag::PayloadFile | Tag::Group | Tag::Usage | Tag::End | Tag::Faults => {}
             Tag::Savings => drop(rows::decode_savings(value)?),
             Tag::AppendTime => match keys::position(key) {
                 Some(first) => drop(rows::decode_append_time(first, value)?),
@@ -361,7 +365,7 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
         let payload = self.store.payload(bucket, head.kind, &body);
         let problem = match &payload {
             Ok(batch) if head.kind == EntryKind::Batch => {
-                batch::verify(batch).err().map(|invalid| invalid.to_string())
+                at_rest::verify(batch).err().map(|invalid| invalid.to_string())
             }
             other => other.as_ref().err().filter(|_| !is_reported).cloned(),
         };

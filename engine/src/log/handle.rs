@@ -7,10 +7,12 @@ use std::thread::{self, JoinHandle, ThreadId};
 
 use parking_lot::Mutex;
 
+use crate::encoding::faults::EndRow;
 use crate::encoding::keys::{self, Tag};
 use crate::encoding::rows;
 use crate::error::{Error, Result};
 use crate::ids::{Offset, PartitionId};
+use crate::log::read::Walk;
 use crate::log::table::committed;
 use crate::log::{aborted, recovery};
 use crate::options::RetentionClass;
@@ -54,6 +56,7 @@ impl Handle {
         let mut found = recovery::find(&*self.core.read()?, id)
             .inspect_err(|error| self.core.corrupt_reads.note_if_new(error))?;
         let segments = std::mem::take(&mut found.segments);
+        let (end, is_last_unread) = (found.end, found.is_last_unread);
         let is_noted = found.truncated.is_some();
         let mut state = State::recovered(found);
         let (append_times, has_time_row) = AppendTimes::recover(&*self.core.read()?, id)
@@ -81,8 +84,38 @@ impl Handle {
         if !has_time_row {
             self.core.submit_row(&partition, append_times.unknown_row(id), None, |_, _| ())?;
         }
+        self.check_end(&partition, end, is_last_unread)?;
         self.remember(&partition);
+        if !partition.state.lock().faults.is_empty() {
+            self.core.wake_repair();
+        }
         Ok(Some(partition))
+    }
+
+    /// Brings the end row and the faults of a log that was just opened up to date.
+    fn check_end(
+        &self,
+        partition: &Arc<Partition>,
+        stored: Option<EndRow>,
+        is_last_unread: bool,
+    ) -> Result<()> {
+        let state = partition.state.lock();
+        let (end, last, generation) = (state.end_row(), state.last, state.generation);
+        drop(state);
+        self.core.change_faults(partition, State::clip_faults)?;
+        let Some(last) = last else { return Ok(()) };
+        if stored != Some(end) {
+            self.core.submit_row(
+                partition,
+                (keys::one(Tag::End, partition.id), end.encode()),
+                None,
+                |_, _| (),
+            )?;
+        }
+        if is_last_unread {
+            Walk::new(&self.core, partition, generation, 0).locate(last.index)?;
+        }
+        Ok(())
     }
 
     /// As [`Handle::existing`], but damage is no reason to keep a log: what is known of its place is deleted.

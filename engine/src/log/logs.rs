@@ -2,7 +2,6 @@
 //!
 //! Not here: opening and closing it (`engine.rs`).
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -39,12 +38,6 @@ impl Engine {
         let mut ids: Vec<_> = self.handle.logs.lock().keys().copied().collect();
         ids.sort_unstable();
         ids
-    }
-
-    /// The logs in which reads or the scrub have met damage since the start.
-    #[must_use]
-    pub fn damaged(&self) -> BTreeSet<PartitionId> {
-        self.handle.core.corrupt_reads.partitions()
     }
 
     /// A small value of the node itself (cluster id, node id), durable on return.

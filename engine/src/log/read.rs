@@ -7,18 +7,21 @@
 //!
 //! Not here: where a read best begins and ends (`sparse.rs`).
 
+use std::sync::Arc;
+
 use bytes::Bytes;
-use rocksdb::{DBRawIterator, ReadOptions};
 
 use crate::encoding::entry::{Entry, EntryKind, PayloadPart};
-use crate::encoding::keys::{self, BucketId};
+use crate::encoding::keys::BucketId;
 use crate::encoding::record::{self, Body, Head, Pointer};
 use crate::encoding::rows::Segment;
 use crate::encoding::{at_rest, batch};
 use crate::error::{Error, Result};
 use crate::ids::Index;
+use crate::log::cursor::Rows;
 use crate::state::partition::Partition;
-use crate::store::db::{Db, unreadable};
+use crate::store::db::Db;
+use crate::store::payload::Reader;
 use crate::store::read_gate::Place;
 use crate::write::core::Core;
 
@@ -41,7 +44,7 @@ pub(crate) const READ_AT_ONCE_MAX: usize = 512 << 10;
 /// One read of one log.
 pub(crate) struct Walk<'a> {
     pub(crate) core: &'a Core,
-    pub(crate) partition: &'a Partition,
+    pub(crate) partition: &'a Arc<Partition>,
     /// The generation in which `start` was found.
     pub(crate) generation: u64,
     /// What the read is likely to take: as much is read from a table at once behind the block that is asked for, up to
@@ -49,12 +52,14 @@ pub(crate) struct Walk<'a> {
     pub(crate) bytes: usize,
     /// Whether the tail cache serves entries that are written, and data blocks enter the block cache. Index blocks always do.
     pub(crate) uses_caches: bool,
+    /// Whether a run of lost rows is offered as one head (`locate.rs`). It then fails the read only if it is taken.
+    pub(crate) offers_gaps: bool,
 }
 
 /// Whether a read goes on behind what it has seen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Next {
-    More,
+    At(Index),
     Enough,
 }
 
@@ -66,7 +71,20 @@ struct Unread {
     pointers: Vec<Pointer>,
 }
 
-impl Walk<'_> {
+impl<'a> Walk<'a> {
+    pub(crate) fn new(
+        core: &'a Core,
+        partition: &'a Arc<Partition>,
+        generation: u64,
+        bytes: usize,
+    ) -> Self {
+        Self { core, partition, generation, bytes, uses_caches: true, offers_gaps: false }
+    }
+
+    pub(crate) fn over_gaps(self) -> Self {
+        Self { offers_gaps: true, ..self }
+    }
+
     /// Offers the entries `start..end` to `want` and returns those it takes; `None` when the log
     /// changed under the read, which then starts over.
     pub(crate) fn run(
@@ -129,21 +147,39 @@ impl Walk<'_> {
             }
             let disk_end = cached_from.unwrap_or(end).min(end);
             drop(state);
-            let next = self.disk(at, disk_end, &mut want, &mut taken);
+            let next = match self.disk(at, disk_end, &mut want, &mut taken) {
+                Err(error @ Error::Corrupt { index, .. }) => self.pass(index, error, &mut want),
+                next => next,
+            };
             if self.partition.live()?.generation != self.generation {
                 return Ok(None);
             }
             match next {
-                Ok(Next::More) => {}
+                Ok(Next::At(next)) => at = next,
                 Ok(Next::Enough) => return Ok(Some(taken)),
                 Err(error @ Error::Corrupt { .. }) => {
-                    self.core.corrupt_reads.note(&error);
+                    self.core.corrupt_reads.note_fault(&error);
                     // What lies before the damage is whole; the next read begins at it.
                     return if taken.is_empty() { Err(error) } else { Ok(Some(taken)) };
                 }
                 Err(error) => return Err(error),
             }
-            at = disk_end;
+        }
+    }
+
+    /// Records the damage at `index`, and returns `error` unless it is a gap that `want` does not need.
+    fn pass(
+        &self,
+        index: Index,
+        error: Error,
+        want: &mut impl FnMut(&Head) -> Want,
+    ) -> Result<Next> {
+        let is_offered = self.locate(index)? && self.offers_gaps;
+        let gap = if is_offered { self.gap_head(index)? } else { None };
+        match gap.map(|gap| (want(&gap), gap.index)) {
+            Some((Want::Skip, last)) => Ok(Next::At(Index(last.0 + 1))),
+            Some((Want::Stop, _)) => Ok(Next::Enough),
+            _ => Err(error),
         }
     }
 
@@ -173,7 +209,7 @@ impl Walk<'_> {
             at = to;
         }
         if at == end {
-            Ok(Next::More)
+            Ok(Next::At(end))
         } else {
             Err(self.partition.corrupt(at, "segment directory (incomplete)"))
         }
@@ -192,7 +228,7 @@ impl Walk<'_> {
             return Ok(());
         }
         let mut filled = 0;
-        let read = db.payloads.reader(bucket).and_then(|file| {
+        let read = self.payload_file(db, bucket).and_then(|file| {
             file.batches(&unread.pointers, |batch| {
                 place.read(batch.len());
                 taken[unread.places[filled]].payload = batch;
@@ -215,24 +251,18 @@ impl Walk<'_> {
         want: &mut impl FnMut(&Head) -> Want,
         (taken, unread): (&mut Vec<Entry>, &mut Unread),
     ) -> Result<Next> {
-        let id = self.partition.id;
-        let mut iterator = self.iterator(db, segment, &range)?;
-        for index in range.start.0..range.end.0 {
-            let index = Index(index);
-            let Some((key, value)) = iterator.item() else {
-                iterator.status().map_err(unreadable(id, index))?;
-                return Err(self.partition.corrupt(index, "entry (missing)"));
+        let mut rows = Rows::new(self, db, segment.bucket, range.clone());
+        for index in (range.start.0..range.end.0).map(Index) {
+            let Some(head) = rows.advance()?.filter(|head| head.index == index) else {
+                let what = format!("entry (missing from {})", segment.bucket.family());
+                return Err(self.partition.corrupt(index, what));
             };
-            if keys::data_index(id, key) != Some(index) {
-                return Err(self.partition.corrupt(index, "entry (missing)"));
-            }
-            let head = record::decode(id, index, value).map_err(|what| {
-                let what = format!("{what} in {}", segment.bucket.family());
-                self.partition.corrupt(index, what)
-            })?;
-            let wanted = want(&head);
+            let (value, wanted) = (rows.value(), want(&head));
             if let Want::Take(part) | Want::Last(part) = wanted {
                 let payload = match (record::body(value), part) {
+                    (Body::Inline(_), _) if rows.is_suspect() => {
+                        Bytes::copy_from_slice(kept(&head, part, &rows.payload(&head)?))
+                    }
                     (Body::Inline(stored), _) => Bytes::copy_from_slice(kept(&head, part, stored)),
                     (Body::External(pointer), PayloadPart::Header) => {
                         Bytes::copy_from_slice(&pointer.header)
@@ -249,42 +279,20 @@ impl Walk<'_> {
                 return Ok(Next::Enough);
             }
             place.read(value.len());
-            iterator.next();
         }
-        Ok(Next::More)
+        Ok(Next::At(range.end))
     }
 
-    pub(crate) fn iterator<'db>(
+    pub(super) fn payload_file<'db>(
         &self,
         db: &'db Db,
-        segment: &Segment,
-        range: &std::ops::Range<Index>,
-    ) -> Result<DBRawIterator<'db>> {
-        let id = self.partition.id;
-        let missing = || self.partition.corrupt(range.start, "bucket (missing)");
-        let family = db.bucket(segment.bucket).ok_or_else(missing)?;
-        let start = keys::data(id, range.start);
-        let mut options = ReadOptions::default();
-        options.set_iterate_lower_bound(start);
-        options.set_iterate_upper_bound(keys::data(id, range.end));
-        options.set_prefix_same_as_start(true);
-        options.set_verify_checksums(true);
-        // One read for all blocks of the run, which ends with the bound above.
-        options.set_readahead_size(self.bytes.min(READ_AT_ONCE_MAX));
-        options.set_auto_readahead_size(true);
-        options.set_background_purge_on_iterator_cleanup(true);
-        if !self.uses_caches {
-            // Without its indexes in the cache, every iterator over the bucket would read them all again. A seek past the
-            // last key loads them and no data block.
-            let mut indexes = ReadOptions::default();
-            indexes.set_total_order_seek(true);
-            indexes.set_background_purge_on_iterator_cleanup(true);
-            db.raw().raw_iterator_cf_opt(&family, indexes).seek([u8::MAX; keys::DATA_KEY_BYTES]);
-            options.fill_cache(false);
+        bucket: BucketId,
+    ) -> std::io::Result<Reader<'db>> {
+        if self.uses_caches {
+            db.payloads.reader(bucket)
+        } else {
+            db.payloads.uncached_reader(bucket)
         }
-        let mut iterator = db.raw().raw_iterator_cf_opt(&family, options);
-        iterator.seek(start);
-        Ok(iterator)
     }
 }
 

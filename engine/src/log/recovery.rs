@@ -9,7 +9,8 @@ use bytes::Bytes;
 use rocksdb::{Direction, IteratorMode, ReadOptions};
 
 use crate::encoding::at_rest;
-use crate::encoding::entry::EntryKind;
+use crate::encoding::entry::{EntryKind, Epoch, LogId};
+use crate::encoding::faults::{EndRow, Faults};
 use crate::encoding::keys::{self, Tag};
 use crate::encoding::record::{self, Body, Head};
 use crate::encoding::rows::{self, Segment, TableRow, Truncated};
@@ -56,13 +57,32 @@ pub(crate) fn find(db: &Db, id: PartitionId) -> Result<Found> {
     })?;
     let segments = segments(db, id)?;
     let first_kept = purged.map_or(Index(0), |row| Index(row.purged.index.0.saturating_add(1)));
-    let last = last_entry(db, id, &segments, first_kept)?;
+    let faults = db.row(&keys::one(Tag::Faults, id))?;
+    let faults = faults.and_then(|value| Faults::decode(&value)).unwrap_or_default();
+    let end = db.row(&keys::one(Tag::End, id))?.and_then(|value| EndRow::decode(&value));
+    let read = last_entry(db, id, &segments, first_kept);
+    let stated = end.filter(|end| match &read {
+        Ok(last) => {
+            last.is_none_or(|last| last.index < end.next)
+                && faults.entries.last().is_some_and(|fault| fault.entries.end == end.next)
+        }
+        Err(error) => matches!(error, Error::Corrupt { .. }),
+    });
+    let stated =
+        stated.and_then(|end| stated_last(db, id, end, (segments.last()?, epochs.last()?)));
+    let last = match stated {
+        Some(last) => (last.index >= first_kept).then_some(last),
+        None => read?,
+    };
     let first = segments.first().map(|segment| segment.first);
     let vote = opaque(db, id, Tag::Vote)?;
     let committed = opaque(db, id, Tag::Committed)?;
     let (table, truncated) = table(db, id)?;
     let savings = db.row(&keys::one(Tag::Savings, id))?;
     Ok(Found {
+        faults,
+        end,
+        is_last_unread: stated.is_some(),
         purged,
         log_start,
         epochs,
@@ -75,6 +95,24 @@ pub(crate) fn find(db: &Db, id: PartitionId) -> Result<Found> {
         truncated,
         savings: savings.and_then(|value| rows::decode_savings(&value)).unwrap_or_default(),
     })
+}
+
+/// The last entry according to the end row, unless anything lies beyond it: an older release appends without updating that row.
+fn stated_last(
+    db: &Db,
+    id: PartitionId,
+    end: EndRow,
+    (segment, epoch): (&Segment, &Epoch),
+) -> Option<Head> {
+    let last = LogId { term: epoch.term, index: Index(end.next.0.checked_sub(1)?) };
+    let indexed = SparseIndex::new(db, id).floor(Offset(i64::MAX)).ok()?;
+    let beyond = db
+        .carve(segment.bucket, id, end.next..Index(u64::MAX), |head| head.term >= last.term)
+        .ok()?;
+    let is_current = segment.first.max(epoch.first_index) < end.next
+        && indexed.is_none_or(|row| row.offset <= end.offset)
+        && beyond.rows.is_empty();
+    is_current.then(|| Head::ending(last, end.offset))
 }
 
 /// What the log is as a table, and what was truncated of it.

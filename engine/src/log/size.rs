@@ -163,16 +163,20 @@ impl PartitionLog {
             drop(state);
             let (index, position, max_timestamp) = self.row_before(generation, end)?;
             let mut totals = Totals { max_timestamp, position, since_row: 0 };
-            let walked = self.walk(generation, SCAN_BYTES).run(index, Index(u64::MAX), |head| {
-                totals.since_row += RECORD_HEADER_BYTES + head.payload_bytes;
-                if head.kind == EntryKind::Batch {
-                    totals.position += u64::try_from(head.payload_bytes).unwrap_or(0);
-                    if head.next_offset() > log_start {
-                        totals.max_timestamp = totals.max_timestamp.max(head.max_timestamp);
+            let walked = self.walk(generation, SCAN_BYTES).over_gaps().run(
+                index,
+                Index(u64::MAX),
+                |head| {
+                    totals.since_row += RECORD_HEADER_BYTES + head.payload_bytes;
+                    if head.kind == EntryKind::Batch {
+                        totals.position += u64::try_from(head.payload_bytes).unwrap_or(0);
+                        if head.next_offset() > log_start {
+                            totals.max_timestamp = totals.max_timestamp.max(head.max_timestamp);
+                        }
                     }
-                }
-                Want::Skip
-            })?;
+                    Want::Skip
+                },
+            )?;
             let mut state = self.partition.live()?;
             if walked.is_some() && state.generation == generation {
                 state.set_totals(totals);
@@ -186,15 +190,19 @@ impl PartitionLog {
             self.settle()?;
             let generation = self.partition.live()?.generation;
             let (index, mut position, _) = self.row_before(generation, offset)?;
-            let walked = self.walk(generation, SCAN_BYTES).run(index, Index(u64::MAX), |head| {
-                if head.next_offset() > offset {
-                    return Want::Stop;
-                }
-                if head.kind == EntryKind::Batch {
-                    position += u64::try_from(head.payload_bytes).unwrap_or(0);
-                }
-                Want::Skip
-            })?;
+            let walked = self.walk(generation, SCAN_BYTES).over_gaps().run(
+                index,
+                Index(u64::MAX),
+                |head| {
+                    if head.next_offset() > offset {
+                        return Want::Stop;
+                    }
+                    if head.kind == EntryKind::Batch {
+                        position += u64::try_from(head.payload_bytes).unwrap_or(0);
+                    }
+                    Want::Skip
+                },
+            )?;
             if walked.is_some() {
                 return Ok((generation, position));
             }
@@ -210,14 +218,15 @@ impl PartitionLog {
             let (generation, next) = (state.generation, state.next_index());
             drop(state);
             let (start, _, _) = self.row_before(generation, offset)?;
-            let mut found = next;
-            let walked = self.walk(generation, SCAN_BYTES).run(start, next, |head| {
-                if head.next_offset() > offset {
-                    found = head.index;
-                    return Want::Stop;
-                }
-                Want::Skip
-            })?;
+            let mut found = start.min(next);
+            let walked =
+                self.walk(generation, SCAN_BYTES).over_gaps().run(start, next, |head| {
+                    if head.next_offset() > offset {
+                        return Want::Stop;
+                    }
+                    found = Index(head.index.0 + 1);
+                    Want::Skip
+                })?;
             if walked.is_some() {
                 return Ok((generation, found));
             }

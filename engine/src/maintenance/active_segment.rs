@@ -151,7 +151,7 @@ impl PartitionLog {
         limits: Limits,
     ) -> Result<bool> {
         let (mut scanned, mut bytes) = (*segment, 0);
-        let walk = self.walk(generation, SCAN_BYTES);
+        let walk = self.walk(generation, SCAN_BYTES).over_gaps();
         let walked = walk.run(segment.next.index, Index(u64::MAX), |head| {
             if head.base_offset >= until || head.next_offset() > until {
                 return Want::Stop;

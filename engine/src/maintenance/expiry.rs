@@ -77,18 +77,22 @@ impl PartitionLog {
             }
             let (generation, first) = self.index_of(start)?;
             let (mut end, mut bytes, mut oldest) = (start, 0, None);
-            let walked = self.walk(generation, SCAN_BYTES).run(first, Index(u64::MAX), |head| {
-                bytes += head.payload_bytes;
-                if head.kind == EntryKind::Batch && !expired(head.max_timestamp) {
-                    let max_timestamp = head.max_timestamp;
-                    oldest = Some(Oldest { generation, offset: end, max_timestamp });
-                }
-                if oldest.is_some() || head.next_offset() > until || bytes > HEADERS_BYTES_MAX {
-                    return Want::Stop;
-                }
-                end = head.next_offset();
-                Want::Skip
-            })?;
+            let walked = self.walk(generation, SCAN_BYTES).over_gaps().run(
+                first,
+                Index(u64::MAX),
+                |head| {
+                    bytes += head.payload_bytes;
+                    if head.kind == EntryKind::Batch && !expired(head.max_timestamp) {
+                        let max_timestamp = head.max_timestamp;
+                        oldest = Some(Oldest { generation, offset: end, max_timestamp });
+                    }
+                    if oldest.is_some() || head.next_offset() > until || bytes > HEADERS_BYTES_MAX {
+                        return Want::Stop;
+                    }
+                    end = head.next_offset();
+                    Want::Skip
+                },
+            )?;
             if walked.is_some() {
                 self.partition.live()?.oldest = oldest;
                 return Ok((end > start).then_some(end));

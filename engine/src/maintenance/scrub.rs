@@ -9,7 +9,6 @@
 
 pub(crate) mod files;
 mod shared;
-pub(crate) mod sst;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -25,6 +24,7 @@ use crate::log::logs::Engine;
 use crate::log::read::{READ_AT_ONCE_MAX, Walk, Want};
 use crate::log::table::settled::Batches;
 use crate::log::{Budget, PartitionLog};
+pub(crate) use crate::store::sst;
 
 /// One checksum covers at most this many entries, ...
 const CHECKSUM_ENTRIES_MAX: u64 = 4096;
@@ -108,7 +108,7 @@ impl PartitionLog {
     /// does not hold `start`. Blocks.
     ///
     /// # Errors
-    /// [`crate::Error::Corrupt`], which marks the log as damaged; [`crate::Error::Storage`], [`crate::Error::Deleted`].
+    /// [`crate::Error::Corrupt`], which records a fault; [`crate::Error::Storage`], [`crate::Error::Deleted`].
     pub fn checksum(&self, start: Index, end: Index) -> Result<Option<Checksum>> {
         self.check_open()?;
         let end = end.min(Index(start.0.saturating_add(CHECKSUM_ENTRIES_MAX)));
@@ -129,7 +129,7 @@ impl PartitionLog {
         let mut sum = Checksum { end: start, crc: 0, bytes: 0 };
         for entry in &entries {
             if entry.kind == EntryKind::Batch {
-                let corrupt = |why| self.mark_damaged(entry.index, format!("batch ({why})"));
+                let corrupt = |why| self.corrupt_entry(entry.index, format!("batch ({why})"));
                 verify_batch(&entry.payload).map_err(corrupt)?;
             }
             sum.end = Index(entry.index.0 + 1);
@@ -174,6 +174,19 @@ impl PartitionLog {
             batches.next();
         }
         Ok((bytes as u64, None))
+    }
+
+    /// Records a fault at `index` if the stored entry fails its CRC, and otherwise marks the log.
+    fn corrupt_entry(&self, index: Index, what: String) -> crate::error::Error {
+        loop {
+            let generation = self.partition.state.lock().generation;
+            match self.walk(generation, 0).locate(index) {
+                Ok(true) => return self.partition.corrupt(index, what),
+                Ok(false) if self.partition.state.lock().generation != generation => {}
+                Ok(false) => return self.mark_damaged(index, what),
+                Err(error) => return error,
+            }
+        }
     }
 
     /// Lists the log in [`Engine::damaged`] until it is deleted or the engine is closed, and returns the error that

@@ -121,6 +121,7 @@ impl Engine {
         let plan = self.plan(&census, pressed, |weights| weights.live)?;
         let chosen = plan.actions(|id| !census.pinned.contains(&id)).into_iter().map(|(id, _)| id);
         let mut chosen: BTreeSet<_> = chosen.chain(state.emptying.iter().copied()).collect();
+        chosen.extend(self.handle.core.buckets.lock().damaged());
         chosen
             .retain(|id| census.weights.get(id).is_some_and(|weights| weights.live < weights.held));
         let mut found = Vec::new();

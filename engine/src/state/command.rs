@@ -1,13 +1,16 @@
 //! What the writer is asked to do: one command is one call of the public interface.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
 
 use crate::encoding::entry::Epoch;
+use crate::encoding::faults::{EndRow, Fault};
 use crate::encoding::keys::BucketId;
-use crate::encoding::rows::{AppendTimeRow, BucketState, PurgedRow, Segment, SparseRow, Truncated};
+use crate::encoding::record::Head;
+use crate::encoding::rows::{AppendTimeRow, BucketState, PurgedRow, SparseRow, Truncated};
 use crate::encoding::savings::Savings;
 use crate::encoding::table::row::KeyRows;
 use crate::encoding::usage::UsageRow;
@@ -88,11 +91,14 @@ pub(crate) enum Op {
         append_time: Option<AppendTimeRow>,
         /// Set if any of the batches is compressed at rest.
         savings: Option<Savings>,
+        end: EndRow,
     },
     /// Removal of the entries `from..=to_last`, the last ones; `log_start` when it moved back with them.
     Truncate {
         from: Index,
         to_last: Index,
+        /// The end offset that is left.
+        end: Offset,
         epochs: Vec<Term>,
         sparse: SparseCut,
         /// The row behind the settled part, if that is the log's end now.
@@ -102,8 +108,8 @@ pub(crate) enum Op {
         entered: Vec<KeyRows>,
         /// All that was truncated of a table, when that is more now.
         truncated: Option<Truncated>,
-        /// Deletes the aborted transactions whose markers go.
-        aborted: Option<RowChange>,
+        /// Deletes the aborted transactions whose markers go, and the key index rows of entries that cannot be read.
+        deletes: Vec<RowChange>,
     },
     /// Removal of the entries up to a position; of `all` there are. Rows of the sparse index stay below `settled`.
     Purge { row: PurgedRow, epochs: Vec<Term>, all: bool, settled: Offset },
@@ -117,6 +123,8 @@ pub(crate) enum Op {
     Bucket { id: BucketId, to: Option<BucketState> },
     /// What a sweep has found in a closed bucket.
     Usage { id: BucketId, usage: UsageRow },
+    /// The faults of the partition have changed.
+    Faults,
     /// Nothing: waits for what came before.
     Barrier,
     /// Rows of a table.
@@ -173,12 +181,47 @@ impl std::fmt::Debug for Command {
 /// Entries on their way from one bucket to another.
 #[derive(Debug)]
 pub(crate) struct Piece {
-    /// Where they lie.
-    pub(crate) source: BucketId,
-    /// The entries, without a gap; at least one.
+    /// Where they lie; `None` if they replace faulty entries, wherever those are.
+    pub(crate) source: Option<BucketId>,
+    /// The entries, without a gap.
     pub(crate) records: Vec<StoredRecord>,
-    /// What stays in the source behind them, if anything does.
-    pub(crate) rest: Option<Segment>,
+    end_offset: Offset,
+    pub(crate) end_position: u64,
+    /// All entries of the log when the piece was queued.
+    pub(crate) held: Range<Index>,
+    /// Other rows that change with it.
+    pub(crate) rows: Vec<RowChange>,
+}
+
+impl Piece {
+    /// An empty piece that starts at `position`.
+    pub(crate) fn new(source: Option<BucketId>, position: u64) -> Self {
+        let (records, end_offset, held, rows) = Default::default();
+        Self { source, records, end_offset, end_position: position, held, rows }
+    }
+
+    /// Adds the next entry, given its sealed value.
+    pub(crate) fn push(&mut self, head: &Head, value: Bytes) {
+        let (index, base_offset, position) = (head.index, head.base_offset, self.end_position);
+        self.records.push(StoredRecord {
+            index,
+            base_offset,
+            position,
+            value,
+            rows: KeyRows::default(),
+        });
+        (self.end_offset, self.end_position) = (head.next_offset(), position + head.batch_bytes());
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.records.iter().map(|record| record.value.len()).sum()
+    }
+
+    /// Its indexes and offsets, unless it is empty.
+    pub(crate) fn span(&self) -> Option<Fault> {
+        let (first, last) = (self.records.first()?, self.records.last()?);
+        Some(Fault::new(first.index..Index(last.index.0 + 1), first.base_offset..self.end_offset))
+    }
 }
 
 /// How to delete the sparse rows from an offset on.

@@ -219,6 +219,16 @@ impl Buckets {
         usage.encode()
     }
 
+    /// Notes that a bucket has a damaged file; false if that is known, or the bucket is gone.
+    pub(crate) fn mark_damaged(&mut self, id: BucketId) -> bool {
+        self.rows.get(&id).is_some_and(|row| row.state != BucketState::Dropping)
+            && !std::mem::replace(&mut self.usage.entry(id).or_default().is_damaged, true)
+    }
+
+    pub(crate) fn damaged(&self) -> Vec<BucketId> {
+        self.usage.iter().filter(|(_, usage)| usage.is_damaged).map(|(id, _)| *id).collect()
+    }
+
     /// The size below which a bucket is small.
     pub(crate) fn small_bytes(&self) -> u64 {
         (self.bytes_max / SMALL_PART).min(SMALL_BYTES_MAX)
@@ -283,6 +293,9 @@ impl Buckets {
         }
         row.state = to;
         batch.put_cf(&db.meta(), keys::bucket(id), rows::bucket(row));
+        if self.usage(id).is_damaged {
+            batch.put_cf(&db.meta(), keys::usage(id), self.usage(id).encode());
+        }
         let was_active = self.active.get(&id.class) == Some(&id);
         if was_active {
             self.active.remove(&id.class);

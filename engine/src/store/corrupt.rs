@@ -2,13 +2,15 @@
 //!
 //! Invariant: a consumer that asks for a damaged range again and again does not fill the log.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
 use crate::error::Error;
 use crate::ids::{Index, PartitionId};
+use crate::store::carve::Indexes;
+use crate::store::repairs::Repairs;
 
 /// Places that are remembered.
 const PLACES_MAX: usize = 1024;
@@ -17,19 +19,34 @@ const PLACES_MAX: usize = 1024;
 #[derive(Debug, Default)]
 pub(crate) struct CorruptReads {
     count: AtomicU64,
-    places: Mutex<HashSet<(PartitionId, Index)>>,
-    /// At most one element for each log, whatever the number of places.
+    /// The newest places, each with whether a fault describes it.
+    places: Mutex<VecDeque<(PartitionId, Index, bool)>>,
+    /// The logs with damage that no fault describes.
     partitions: Mutex<BTreeSet<PartitionId>>,
+    pub(crate) repairs: Mutex<Repairs>,
+    pub(crate) indexes: Indexes,
 }
 
 impl CorruptReads {
-    /// Counts `error` if it is damage, and logs it if its place is new.
+    /// Marks the log of `error` if that is damage, counts it, and logs it if its place is new.
     pub(crate) fn note(&self, error: &Error) {
+        let Error::Corrupt { partition, .. } = error else { return };
+        self.partitions.lock().insert(*partition);
+        self.count_read(error, false);
+    }
+
+    /// As [`CorruptReads::note`] for damaged entries, which are recorded as faults and do not mark their log.
+    pub(crate) fn note_fault(&self, error: &Error) {
+        self.count_read(error, true);
+    }
+
+    fn count_read(&self, error: &Error, is_fault: bool) {
         let Error::Corrupt { partition, index, what } = error else { return };
         self.count.fetch_add(1, Ordering::Relaxed);
-        let is_first = self.partitions.lock().insert(*partition);
-        let mut places = self.places.lock();
-        if (places.len() < PLACES_MAX && places.insert((*partition, *index))) || is_first {
+        let (mut places, place) = (self.places.lock(), (*partition, *index, is_fault));
+        if !places.contains(&place) {
+            places.truncate(PLACES_MAX - 1);
+            places.push_front(place);
             tracing::error!(
                 %partition, %index, what = %what,
                 "stored data is corrupt; reads of this range fail, other data is unaffected"
@@ -39,8 +56,9 @@ impl CorruptReads {
 
     /// As [`CorruptReads::note`] for an error that may have been noted where it arose.
     pub(crate) fn note_if_new(&self, error: &Error) {
-        let Error::Corrupt { partition, .. } = error else { return };
-        if !self.partitions.lock().contains(partition) {
+        let Error::Corrupt { partition, index, .. } = error else { return };
+        let is_fault = self.places.lock().contains(&(*partition, *index, true));
+        if !is_fault && !self.partitions.lock().contains(partition) {
             self.note(error);
         }
     }
@@ -52,7 +70,7 @@ impl CorruptReads {
 
     /// Forgets the damage of a log that is gone.
     pub(crate) fn forget(&self, partition: PartitionId) {
-        self.places.lock().retain(|(of, _)| *of != partition);
+        self.places.lock().retain(|(of, ..)| *of != partition);
         self.partitions.lock().remove(&partition);
     }
 

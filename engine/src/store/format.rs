@@ -18,7 +18,7 @@ const INLINE_FORMAT: u32 = 4;
 /// are still read.
 const EARLIER: [u32; 2] = [2, 3];
 
-const FILE: &str = "jangbu-format";
+pub(super) const FILE: &str = "jangbu-format";
 const FILE_NEW: &str = "jangbu-format.new";
 const PREFIX: &str = "jangbu storage format ";
 

@@ -30,6 +30,7 @@ use crate::encoding::keys::BucketId;
 use crate::encoding::record::Pointer;
 use crate::error::Error;
 use crate::ids::{Index, PartitionId};
+use crate::store::direct_io::open_uncached;
 use crate::store::read_error::is_file_damage;
 
 const DIRECTORY: &str = "payloads";
@@ -166,6 +167,11 @@ impl Payloads {
         Ok(Reader { file, buffers: &self.buffers })
     }
 
+    /// As [`Payloads::reader`], past the page cache even if direct I/O is off.
+    pub(crate) fn uncached_reader(&self, bucket: BucketId) -> io::Result<Reader<'_>> {
+        Ok(Reader { file: open_uncached(&self.path(bucket))?, buffers: &self.buffers })
+    }
+
     /// Frees the read buffers that are not in use.
     pub(crate) fn release_memory(&self) {
         self.buffers.release();
@@ -180,9 +186,10 @@ pub(crate) struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// Reads and verifies one batch, in its stored form.
+    /// Reads and verifies one batch, in its stored form. A read that fails is repeated once.
     pub(crate) fn batch(&self, pointer: &Pointer) -> io::Result<Bytes> {
-        verified(pointer, self.read(pointer.position, pointer.bytes)?)
+        let read = || verified(pointer, self.read(pointer.position, pointer.bytes)?);
+        read().or_else(|_| read())
     }
 
     /// Reads and verifies batches and passes them to `each`, in order, up to the first error. Neighbors share a request.
@@ -200,10 +207,9 @@ impl Reader<'_> {
             let together = self.read(first.position, bytes).ok();
             for pointer in run {
                 let range = offset(pointer.position)..offset(pointer.end());
-                each(match &together {
-                    Some(bytes) => verified(pointer, bytes.slice(range))?,
-                    None => self.batch(pointer)?,
-                });
+                let batch =
+                    together.as_ref().and_then(|bytes| verified(pointer, bytes.slice(range)).ok());
+                each(batch.map_or_else(|| self.batch(pointer), Ok)?);
             }
         }
         Ok(())
@@ -230,6 +236,7 @@ impl Reader<'_> {
 }
 
 fn read_at_least(file: &File, blocks: &mut [u8], at: u64, needed: usize) -> io::Result<()> {
+    fail::fail_point!("engine-payload-read", |_| Err(rustix::io::Errno::IO.into()));
     let mut filled = 0;
     while filled < needed {
         let read = match file.read_at(&mut blocks[filled..], at + filled as u64) {

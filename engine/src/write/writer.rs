@@ -16,7 +16,7 @@
 mod frames;
 mod relocate;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -25,10 +25,12 @@ use rocksdb::WriteBatch;
 
 use self::frames::{Placement, Route};
 use crate::encoding::entry::Epoch;
+use crate::encoding::faults::EndRow;
 use crate::encoding::keys::{self, BucketId, Tag};
 use crate::encoding::record;
 use crate::encoding::rows::{self, AppendTimeRow, PurgedRow, Segment, SparseRow, Truncated};
 use crate::encoding::table::row::KeyRows;
+use crate::encoding::usage::UsageRow;
 use crate::error::{Error, Result};
 use crate::ids::{Index, Offset, PartitionId, Term};
 use crate::metrics::histogram::nanos;
@@ -211,6 +213,8 @@ struct Writer<'db> {
     bucket: Option<(BucketId, Family<'db>)>,
     /// Where the batches of the current group go.
     placement: Placement,
+    /// The new ends of the logs that the current group changes.
+    ends: BTreeMap<PartitionId, EndRow>,
     /// Errors of flushes that have been seen.
     errors: u64,
 }
@@ -219,7 +223,18 @@ impl<'db> Writer<'db> {
     fn new(core: &'db Core, db: &'db Db) -> Self {
         let [meta, keys, compacted, node] = db.others();
         let (errors, placement) = (db.background_errors(), Placement::default());
-        Self { core, db, meta, keys, compacted, node, bucket: None, placement, errors }
+        Self {
+            core,
+            db,
+            meta,
+            keys,
+            compacted,
+            node,
+            bucket: None,
+            placement,
+            ends: BTreeMap::new(),
+            errors,
+        }
     }
 
     /// Writes commands, lets readers find what they add, and answers those that need not wait for the sync. Returns their route, and
@@ -291,6 +306,12 @@ impl<'db> Writer<'db> {
         let mut closed = Vec::new();
         for command in &*commands {
             self.add(command, &mut batch, &mut closed)?;
+            if let Some(partition) = &command.partition {
+                self.track(partition, &command.op, &mut batch);
+            }
+        }
+        for (id, end) in std::mem::take(&mut self.ends) {
+            batch.put_cf(&self.meta, keys::one(Tag::End, id), end.encode());
         }
         let (begun, counters) = (Instant::now(), &self.core.counters);
         counters.changes.fetch_add(u64::from(!batch.is_empty()), Ordering::Relaxed);
@@ -337,18 +358,17 @@ impl<'db> Writer<'db> {
         let partition = command.partition.as_ref();
         match (&command.op, partition) {
             (Op::Node { key, value }, _) => batch.put_cf(&self.node, key, value),
-            (Op::Barrier | Op::Relocate(_), _) => {}
+            (Op::Barrier | Op::Faults | Op::Relocate(_), _) => {}
             (Op::Bucket { id, to }, _) => {
                 closed.extend(self.core.buckets.lock().change(*id, *to, self.db, batch));
             }
             (Op::Usage { id, usage }, _) => {
-                let row = self.core.buckets.lock().change_usage(*id, |known| *known = *usage);
-                batch.put_cf(&self.meta, keys::usage(*id), row);
+                self.put_usage(*id, *usage, batch);
             }
             (Op::Row { key, value }, _) => self.put_row(key, value, batch),
             (Op::Rows(changes), _) => self.change_rows(changes, batch),
             (
-                Op::Append { records, epochs, sparse, committed, append_time, savings },
+                Op::Append { records, epochs, sparse, committed, append_time, savings, .. },
                 Some(partition),
             ) => {
                 let is_framed = self.placement.takes(command, partition);
@@ -373,12 +393,13 @@ impl<'db> Writer<'db> {
                     log_start,
                     entered,
                     truncated,
-                    aborted,
+                    deletes,
+                    ..
                 },
                 Some(partition),
             ) => {
                 self.truncate_keys(partition.id, entered, truncated.as_ref(), batch);
-                self.change_rows(aborted.as_slice(), batch);
+                self.change_rows(deletes, batch);
                 if let Some(start) = log_start {
                     let key = keys::one(Tag::LogStart, partition.id);
                     batch.put_cf(&self.meta, key, rows::offset(*start));
@@ -403,6 +424,28 @@ impl<'db> Writer<'db> {
             (_, None) => return Err(Error::Closed),
         }
         Ok(())
+    }
+
+    /// Keeps the rows of a log's end and faults in step with `op`.
+    fn track(&mut self, partition: &Partition, op: &Op, batch: &mut WriteBatch) {
+        match op {
+            Op::Append { end, .. } => {
+                self.ends.insert(partition.id, *end);
+                return;
+            }
+            Op::Truncate { from, end, .. } => {
+                self.ends.insert(partition.id, EndRow { next: *from, offset: *end });
+            }
+            Op::Delete => drop(self.ends.remove(&partition.id)),
+            _ => {}
+        }
+        self.save_faults(partition, batch);
+    }
+
+    fn put_usage(&self, id: BucketId, usage: UsageRow, batch: &mut WriteBatch) {
+        let set =
+            |known: &mut UsageRow| *known = UsageRow { is_damaged: known.is_damaged, ..usage };
+        batch.put_cf(&self.meta, keys::usage(id), self.core.buckets.lock().change_usage(id, set));
     }
 
     fn put_row(&self, key: &[u8], value: &[u8], batch: &mut WriteBatch) {
@@ -551,8 +594,19 @@ impl<'db> Writer<'db> {
             }
         }
         let mut segments = partition.segments.lock();
+        let count = segments.len();
         while let Some(segment) = segments.pop_if(|segment| segment.first >= from) {
             batch.delete_cf(&self.meta, keys::directory(partition.id, segment.first));
+        }
+        // The bucket that is last now may have old copies of repaired entries, which a start would take for the end of the log.
+        if let Some(last) = segments.last().filter(|_| segments.len() < count) {
+            let family = self.family(partition, last.bucket, from)?;
+            delete_range(
+                batch,
+                &family,
+                &keys::data(partition.id, from),
+                &keys::data_end(partition.id),
+            );
         }
         Ok(())
     }
@@ -660,6 +714,8 @@ impl<'db> Writer<'db> {
             Tag::LogStart,
             Tag::Table,
             Tag::Truncated,
+            Tag::End,
+            Tag::Faults,
         ] {
             batch.delete_cf(&self.meta, keys::one(tag, partition.id));
         }

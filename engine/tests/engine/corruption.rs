@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use jangbu_engine::{Engine, Error, Offset, Options, PartitionId, RetentionClass};
+use jangbu_engine::{Engine, Error, Offset, Options, PartitionId};
 
 use crate::fixture::{append, batch_entry, indexes, log, open, small};
 
@@ -71,19 +71,17 @@ fn damage_in_the_list_of_logs_is_reported_as_a_damaged_store() {
 }
 
 #[test]
-fn a_log_whose_tail_is_corrupt_does_not_open() {
+fn a_log_whose_tail_is_corrupt_opens_with_a_fault() {
     let dir = tempfile::tempdir().unwrap();
     let last = fill(dir.path()).into_iter().filter(|file| flip_in_batch(file, 299)).count();
     assert_eq!(last, 1, "tables hold the last batch");
     let engine = open(dir.path(), small());
-    let class = RetentionClass::from_retention_ms(-1);
-    let error = engine.log(PartitionId(1), class).unwrap_err();
-    assert!(matches!(error, Error::Corrupt { partition: PartitionId(1), .. }), "{error}");
+    assert_eq!(log(&engine, 1).faults().entries[0].offsets, Offset(299)..Offset(300));
     append(&log(&engine, 2), vec![batch_entry(0, 1, 1, 10)]);
 }
 
 #[test]
-fn a_last_batch_that_fails_its_own_checksum_does_not_open_though_its_table_is_whole() {
+fn a_last_batch_that_fails_its_own_checksum_is_a_fault_though_its_table_is_whole() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path(), small());
     let mut rotten = batch_entry(1, 1, 1, 1000);
@@ -93,9 +91,7 @@ fn a_last_batch_that_fails_its_own_checksum_does_not_open_though_its_table_is_wh
     append(&log(&engine, 1), vec![batch_entry(0, 1, 1, 10), rotten]);
     engine.close().unwrap();
     let engine = open(dir.path(), small());
-    let class = RetentionClass::from_retention_ms(-1);
-    let error = engine.log(PartitionId(1), class).unwrap_err();
-    assert!(error.to_string().contains("last batch"), "{error}");
+    assert_eq!(log(&engine, 1).faults().entries[0].offsets, Offset(1)..Offset(2));
 }
 
 #[test]

@@ -12,6 +12,7 @@ mod at_rest;
 mod corruption;
 mod crash;
 mod damage;
+mod faults;
 mod files;
 mod inspect;
 mod logs;

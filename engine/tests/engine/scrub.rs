@@ -23,7 +23,7 @@ fn open(dir: &Path, options: Options) -> Engine {
 }
 
 /// Verifies every file; the damage found and the bytes read.
-fn scrub(engine: &Engine) -> (Vec<FileDamage>, u64) {
+pub(crate) fn scrub(engine: &Engine) -> (Vec<FileDamage>, u64) {
     let (mut found, mut bytes) = (Vec::new(), 0);
     for mut file in engine.sst_files().unwrap() {
         let mut next = Some(0);
@@ -98,7 +98,7 @@ fn an_intact_store_is_read_completely_and_has_no_findings() {
 }
 
 #[test]
-fn a_cached_block_is_verified_on_disk_and_marks_its_log_until_that_is_rebuilt() {
+fn a_cached_block_is_verified_on_disk_and_relocated_from_the_cache() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path(), options());
     let damaged = log(&engine, 2);
@@ -109,11 +109,10 @@ fn a_cached_block_is_verified_on_disk_and_marks_its_log_until_that_is_rebuilt() 
     damaged.read(Offset(7), Offset(8), 1).unwrap();
     flip(&locate(dir.path(), &[7; 100]));
     assert!(damaged.read(Offset(7), Offset(8), 1).is_ok(), "the cache hides the damage");
-    assert_eq!(scrub(&engine).0[0].logs, [PartitionId(2)]);
-    assert_eq!(engine.damaged(), [PartitionId(2)].into());
-    engine.delete(PartitionId(2)).unwrap();
-    fill(&log(&engine, 2), 0..10);
-    engine.flush().unwrap();
+    assert_eq!(scrub(&engine).0[0].logs, []);
+    engine.relocate(u64::MAX, false).unwrap();
+    assert_eq!(engine.drop_dead_buckets().unwrap(), 1);
+    assert_eq!(damaged.read(Offset(0), Offset(10), usize::MAX).unwrap().len(), 10);
     assert!(scrub(&engine).0.is_empty());
     assert!(engine.damaged().is_empty());
 }
@@ -126,9 +125,11 @@ fn every_byte_after_the_data_blocks_is_verified() {
     engine.flush().unwrap();
     let (path, start) = locate(dir.path(), &[7; 100]);
     let size = path.metadata().unwrap().len();
-    for at in (start + 39_990..size - 53).step_by(23).chain(size - 53..size) {
+    let intact_bytes = scrub(&engine).1;
+    for at in (start + 40_020..size - 53).step_by(23).chain(size - 53..size) {
         flip(&(path.clone(), at));
-        assert_eq!(scrub(&engine).0.len(), 1, "byte {at} of {size}");
+        // A bucket is reported only once, but a file with a bad layout is never counted as verified.
+        assert_eq!(scrub(&engine).1, intact_bytes - size, "byte {at} of {size}");
         flip(&(path.clone(), at));
     }
 }

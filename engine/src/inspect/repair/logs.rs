@@ -58,7 +58,15 @@ pub(super) fn rebuild(db: &Db, buckets: &[BucketId], damage: &Damage) -> Result<
     ids.dedup();
     let mut batch = WriteBatch::default();
     batch.delete_range_cf(&db.keys(), Vec::new(), keys::all_areas(PartitionId(u32::MAX)).1);
-    for tag in [Tag::Committed, Tag::Directory, Tag::Epoch, Tag::Sparse, Tag::Savings] {
+    for tag in [
+        Tag::Committed,
+        Tag::Directory,
+        Tag::Epoch,
+        Tag::Sparse,
+        Tag::Savings,
+        Tag::End,
+        Tag::Faults,
+    ] {
         batch.delete_range_cf(&db.meta(), [tag as u8], [tag as u8 + 1]);
     }
     notes::put_repaired(db, &mut batch);

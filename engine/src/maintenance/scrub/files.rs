@@ -15,10 +15,13 @@ use super::sst::{self, Block, Extent, Layout, Reader};
 use crate::encoding::keys::{BucketId, DATA_KEY_BYTES};
 use crate::error::Result;
 use crate::ids::{Index, PartitionId};
-use crate::log::logs::Engine;
+use crate::log::logs::{Engine, live};
 use crate::log::read::READ_AT_ONCE_MAX;
 use crate::store::db::failed;
 use crate::store::read_error::is_file_damage;
+
+/// Bytes of entries that are verified when damage is found in a bucket. Relocation verifies the rest.
+const EXAMINED_BYTES_MAX: usize = 64 << 20;
 
 /// An SST file to verify. Holds no descriptor, and the file's index once it has been read.
 #[derive(Debug)]
@@ -35,7 +38,7 @@ pub struct FileStep {
     pub bytes: u64,
     /// The position at which to continue; `None` at the end of the file.
     pub next: Option<u64>,
-    /// What was found, unless only deleted data in a bucket is affected.
+    /// What was found, unless it is in a bucket and affects only deleted data or is already known.
     pub damage: Option<FileDamage>,
 }
 
@@ -190,14 +193,8 @@ impl Engine {
         let mut logs = Vec::new();
         let mut is_permanent = false;
         if let Some(bucket) = file.bucket() {
-            self.close_buckets(|id| id == bucket)?;
-            for Bad { keys, .. } in bad {
-                logs.extend(self.mark_in_bucket(bucket, keys, &reason)?);
-            }
-            if logs.is_empty() {
-                tracing::debug!(reason, "a damaged block holds only deleted data");
-                return Ok(None);
-            }
+            let Some(faulty) = self.examine_bucket(bucket, bad, &reason)? else { return Ok(None) };
+            logs = faulty;
         } else {
             self.rewrite_from_cache(family)?;
             is_permanent = self.is_live(file)?;
@@ -214,23 +211,37 @@ impl Engine {
         Ok(Some(FileDamage { reason, logs, is_permanent }))
     }
 
-    fn mark_in_bucket(
+    /// Condemns a bucket, and returns the logs that have faults in its damaged blocks; `None` if there is nothing new to report.
+    fn examine_bucket(
         &self,
         bucket: BucketId,
-        keys: &RangeInclusive<Vec<u8>>,
+        bad: &[Bad],
         reason: &str,
-    ) -> Result<Vec<PartitionId>> {
-        let (low, high) = (position(keys.start()), position(keys.end()));
-        let mut marked = Vec::new();
+    ) -> Result<Option<Vec<PartitionId>>> {
+        let is_new = self.handle.core.condemn_bucket(bucket, &reason);
+        let (mut faulty, mut is_reported, mut bytes_left) = (Vec::new(), false, EXAMINED_BYTES_MAX);
         for log in self.open_logs()? {
-            let id = log.id();
-            let from = if id == low.0 { low.1 } else { Index(0) };
-            let Some(used) = log.entries_in_bucket(bucket.seq, from) else { continue };
-            if id >= low.0 && (id, used.start) <= high {
-                log.mark_damaged(used.start, format!("block ({reason})"));
-                marked.push(id);
+            let (id, known) = (log.id(), log.faults());
+            let blocks =
+                bad.iter().map(|bad| (position(bad.keys.start()), position(bad.keys.end())));
+            for (low, high) in blocks.filter(|(low, high)| (low.0..=high.0).contains(&id)) {
+                let mut from = if id == low.0 { low.1 } else { Index(0) };
+                let end = Index(if id == high.0 { high.1.0.saturating_add(1) } else { u64::MAX });
+                while let Some(run) =
+                    log.entries_in_bucket(bucket.seq, from).filter(|run| run.start < end)
+                {
+                    let (run, generation) =
+                        (run.start..run.end.min(end), log.partition.state.lock().generation);
+                    let verified = live(log.walk(generation, 0).verify(run.clone(), bytes_left))?;
+                    bytes_left = bytes_left.saturating_sub(verified.unwrap_or(0));
+                    let faults = log.faults();
+                    is_reported |=
+                        is_new || faults.entries.iter().any(|fault| !known.covers(fault));
+                    faulty.extend(faults.overlaps(&run).then_some(id));
+                    from = run.end;
+                }
             }
         }
-        Ok(marked)
+        Ok(is_reported.then_some(faulty))
     }
 }

@@ -6,26 +6,21 @@
 //! Invariants:
 //! - What was truncated is not brought back: the writer takes a piece only while its segment is as it was
 //!   when the piece was read, and the log's generation is the same.
-//! - Bytes that fail their checksum are not copied; their bucket stays.
+//! - Bytes that fail their checksum are not copied; they become a fault, and their bucket stays until that is repaired.
 //!
 //! Not here: which buckets (`plan.rs`), the writer's part (`writer/relocate.rs`).
 
 use std::time::Duration;
 
-use bytes::Bytes;
-
 use super::step::{Outcome, Step};
 use super::sweep::Run;
-use crate::encoding::at_rest;
-use crate::encoding::entry::EntryKind;
-use crate::encoding::keys::{self, BucketId};
-use crate::encoding::record::{self, Body};
-use crate::encoding::rows::Segment;
+use crate::encoding::keys::BucketId;
+use crate::encoding::record;
 use crate::error::{Error, Result};
-use crate::ids::Index;
 use crate::log::PartitionLog;
+use crate::log::locate::{Met, proceed};
 use crate::state::Change;
-use crate::state::command::{Op, Piece, StoredRecord};
+use crate::state::command::{Op, Piece};
 use crate::store::payload::holes::Precision;
 
 /// Bytes copied in one batch.
@@ -37,18 +32,31 @@ const PIECE_COST_MIN: u64 = 16 << 10;
 const SPARE_POLL: Duration = Duration::from_millis(2);
 
 impl Step<'_> {
-    /// Relocates all entries of a closed bucket, durable on return.
+    /// Relocates all readable entries of a closed bucket, durable on return.
     pub(super) fn empty(&mut self, id: BucketId) -> Result<Outcome> {
         let Some(bucket) = self.plan.buckets.get(&id) else { return Ok(Outcome::Done) };
         if bucket.copy_bytes() > (self.room)() {
-            return Ok(Outcome::Blocked);
+            return self.leave(id);
         }
         self.state.emptying.insert(id);
         let (mut logs, copied_before) = (self.census.logs.clone(), self.copied_bytes);
+        let mut has_faults = false;
         loop {
             // A piece changes its log's segments, so a round takes one from each log.
             let mut runs = self.runs(&logs, id)?;
+            runs.retain_mut(|run| {
+                let fault = run.log.partition.state.lock().faults.at(run.range.start).cloned();
+                has_faults |= fault.is_some();
+                run.range.start = fault.map_or(run.range.start, |fault| fault.entries.end);
+                !run.range.is_empty()
+            });
             runs.dedup_by_key(|run| run.log.id());
+            if runs.is_empty() && has_faults {
+                if self.copied_bytes > copied_before {
+                    self.recount()?;
+                }
+                return self.leave(id);
+            }
             if runs.is_empty() {
                 self.state.emptying.remove(&id);
                 self.plan.buckets.remove(&id);
@@ -65,6 +73,17 @@ impl Step<'_> {
                 outcome => return Ok(outcome),
             }
         }
+    }
+
+    /// Leaves a bucket that cannot be emptied now. A damaged one may stay for long, so the dead parts of its payload file are freed.
+    fn leave(&mut self, id: BucketId) -> Result<Outcome> {
+        let bucket = self.plan.buckets.get(&id);
+        if bucket.is_some_and(|at| {
+            at.usage.is_damaged && at.payload_bytes > 0 && at.weight != at.usage.weight
+        }) {
+            self.sweep(id, Precision::Blocks)?;
+        }
+        Ok(Outcome::Blocked)
     }
 
     /// Copies the first piece of each run. Small pieces share a sync.
@@ -109,81 +128,44 @@ impl Step<'_> {
 impl PartitionLog {
     /// Queues the first piece of `run` for the writer and returns its size; `None` if it does not fit in `room`.
     fn relocate_piece(&self, run: &Run, room: u64) -> Result<Option<u64>> {
-        let Run { generation, segment, range, .. } = run;
-        let purged_position = self.partition.live()?.purged_position();
-        let position =
-            if range.start == segment.first { segment.position } else { purged_position };
         // Inline entries are written twice.
         let room = usize::try_from(room / 2).unwrap_or(usize::MAX);
-        let piece =
-            self.read_piece(segment, range.clone(), position, (room / 2).clamp(1, PIECE_BYTES))?;
-        let bytes: usize = piece.records.iter().map(|record| record.value.len()).sum();
+        let Some(mut piece) = self.read_piece(run, (room / 2).clamp(1, PIECE_BYTES))? else {
+            return Ok(Some(0));
+        };
+        let bytes = piece.bytes();
         if bytes > room {
             return Ok(None);
         }
         self.handle.core.submit(&self.partition, bytes, None, |state| {
-            if state.generation != *generation {
+            if state.generation != run.generation {
                 return Ok(None);
             }
+            piece.held = state.first..state.next_index();
             let seq = state.next_seq();
             Ok(Some(Change { op: Op::Relocate(piece), seq, cached: 0, freed: 0 }))
         })?;
         Ok(Some(bytes as u64))
     }
 
-    fn read_piece(
-        &self,
-        segment: &Segment,
-        range: std::ops::Range<Index>,
-        mut position: u64,
-        bytes_max: usize,
-    ) -> Result<Piece> {
-        let id = self.id();
-        let db = self.handle.core.read()?;
-        let generation = self.partition.live()?.generation;
-        let _tables = db.reserve_tables(segment.bucket)?;
-        let mut iterator = self.walk(generation, PIECE_BYTES).iterator(&db, segment, &range)?;
-        let (mut records, mut bytes, mut rest) = (Vec::new(), 0, None);
-        for index in range.start.0..range.end.0 {
-            let index = Index(index);
-            let missing =
-                || Error::Corrupt { partition: id, index, what: "entry (missing)".into() };
-            iterator.status().map_err(db.unreadable(id, index))?;
-            // Not marked as damage: the log may have been truncated.
-            let (key, value) = iterator.item().ok_or_else(missing)?;
-            if keys::data_index(id, key) != Some(index) {
-                return Err(missing());
-            }
-            let corrupt = |what: &'static str| self.mark_damaged(index, what.to_owned());
-            let head = record::decode(id, index, value).map_err(corrupt)?;
-            if bytes >= bytes_max {
-                let (first, first_offset) = (index, head.base_offset);
-                rest = Some(Segment { first, bucket: segment.bucket, first_offset, position });
-                break;
-            }
-            let at = position;
-            let value = match record::body(value) {
-                Body::Inline(payload) => {
-                    if head.kind == EntryKind::Batch {
-                        at_rest::verify(payload).map_err(|_| corrupt("batch"))?;
-                    }
-                    Bytes::copy_from_slice(value)
-                }
-                Body::External(pointer) => {
-                    let read = db.payloads.reader(segment.bucket).and_then(|f| f.batch(&pointer));
-                    let unreadable = |e| db.payloads.unreadable((id, index), segment.bucket, &e);
-                    record::inline(id, &head, &read.map_err(|error| db.noted(unreadable(error)))?)
-                }
-            };
-            if head.kind == EntryKind::Batch {
-                position += head.payload_bytes as u64;
-            }
+    /// The first entries of `run`, up to any damage. `None` if it starts with damage, which is then a fault.
+    fn read_piece(&self, run: &Run, bytes_max: usize) -> Result<Option<Piece>> {
+        let (walk, mut piece, mut bytes) = (self.walk(run.generation, PIECE_BYTES), None, 0);
+        walk.scan(run.range.clone(), |met, position| {
+            let Met::Row(head, rows) = met else { return Ok(proceed(false)) };
+            let Some(payload) = rows.intact_payload(&head)? else { return Ok(proceed(false)) };
+            let value = record::inline(self.id(), &head, &payload);
             bytes += value.len();
-            let base_offset = head.base_offset;
-            let rows = crate::encoding::table::row::KeyRows::default();
-            records.push(StoredRecord { index, base_offset, position: at, value, rows });
-            iterator.next();
+            piece
+                .get_or_insert_with(|| Piece::new(Some(run.segment.bucket), position))
+                .push(&head, value);
+            Ok(proceed(bytes < bytes_max))
+        })?;
+        if piece.is_none() && !walk.locate(run.range.start)? {
+            return Err(self
+                .partition
+                .corrupt(run.range.start, "entry (intermittently unreadable)"));
         }
-        Ok(Piece { source: segment.bucket, records, rest })
+        Ok(piece)
     }
 }

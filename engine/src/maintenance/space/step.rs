@@ -59,8 +59,11 @@ impl<'a> Step<'a> {
         let plan = engine.plan(&census, pressed, |weights| weights.held)?;
         state.emptying.retain(|id| plan.buckets.contains_key(id));
         // Small buckets are merged as a group, which stops being too large as soon as the first is gone.
-        let fragmented = plan.buckets.iter().filter(|(_, bucket)| bucket.is_fragmented && !pressed);
-        state.emptying.extend(fragmented.map(|(id, _)| *id));
+        let due = plan
+            .buckets
+            .iter()
+            .filter(|(_, bucket)| (bucket.is_fragmented || bucket.usage.is_damaged) && !pressed);
+        state.emptying.extend(due.map(|(id, _)| *id));
         state.postponed.retain(|_, until| clock::monotonic() < *until);
         Ok(Self {
             engine,

@@ -9,16 +9,17 @@ use std::io;
 use std::ops::Range;
 
 use super::step::{Outcome, Step};
-use crate::encoding::keys::{self, BucketId};
+use crate::encoding::keys::BucketId;
 use crate::encoding::record::{self, Body};
 use crate::encoding::rows::Segment;
 use crate::encoding::usage::UsageRow;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::ids::Index;
 use crate::log::PartitionLog;
+use crate::log::cursor::Rows;
+use crate::log::logs::live;
 use crate::log::read::{READ_AT_ONCE_MAX, Walk};
 use crate::state::command::Op;
-use crate::store::db::unreadable;
 use crate::store::payload::holes::Precision;
 
 /// Bytes of rows that one iterator reads.
@@ -78,9 +79,10 @@ impl Step<'_> {
         let mut found = Found::default();
         for mut run in self.runs(&self.census.logs, id)? {
             while !run.range.is_empty() {
-                match read_chunk(&mut run, &mut found) {
-                    Err(Error::Corrupt { .. }) if run.is_stale() => return Ok(Outcome::Unfinished),
-                    read => read?,
+                if !read_chunk(&mut run, &mut found)? {
+                    // The lost row may point to a batch that can still be salvaged.
+                    live(run.log.walk(run.generation, 0).locate(run.range.start))?;
+                    return Ok(if run.is_stale() { Outcome::Unfinished } else { Outcome::Blocked });
                 }
                 self.pace()?;
             }
@@ -92,7 +94,7 @@ impl Step<'_> {
         let db = core.read()?;
         let pace = || self.pace().map_err(io::Error::other);
         let punched = db.payloads.keep_only(id, found.batches, precision, pace);
-        fail::fail_point!("engine-sweep-after-holes", |_| Err(Error::Closed));
+        fail::fail_point!("engine-sweep-after-holes", |_| Err(crate::error::Error::Closed));
         if let Err(error) = &punched {
             tracing::debug!(bucket = id.family(), %error, "cannot punch holes; relocating instead");
         }
@@ -118,28 +120,25 @@ impl Step<'_> {
     }
 }
 
-/// Adds the first rows of `run` to `found`, and removes them from its range.
-fn read_chunk(run: &mut Run, found: &mut Found) -> Result<()> {
+/// Adds the first rows of `run` to `found`, and removes them from its range. False if it stops at a lost row.
+fn read_chunk(run: &mut Run, found: &mut Found) -> Result<bool> {
     let Run { log, generation, segment, range } = run;
     let db = log.handle.core.read()?;
     let _tables = db.reserve_tables(segment.bucket)?;
     let walk = Walk { uses_caches: false, ..log.walk(*generation, READ_AT_ONCE_MAX) };
-    let mut rows = walk.iterator(&db, segment, range)?;
+    let mut rows = Rows::new(&walk, &db, segment.bucket, range.clone());
     let limit = found.usage.row_bytes + CHUNK_BYTES;
     while range.start < range.end && found.usage.row_bytes < limit {
-        let index = range.start;
-        let corrupt = |what| log.partition.corrupt(index, what);
-        let row = rows.item().filter(|(key, _)| *key == keys::data(log.id(), index));
-        rows.status().map_err(unreadable(log.id(), index))?;
-        let (_, value) = row.ok_or_else(|| corrupt("entry (missing)"))?;
-        record::decode(log.id(), index, value).map_err(corrupt)?;
+        if rows.advance()?.is_none_or(|head| head.index != range.start) {
+            return Ok(false);
+        }
+        let value = rows.value();
         if let Body::External(pointer) = record::body(value) {
             found.batches.push(pointer.position..pointer.end());
         }
         found.usage.add_row(value);
         found.rows += 1;
         range.start.0 += 1;
-        rows.next();
     }
-    Ok(())
+    Ok(true)
 }

@@ -1,7 +1,5 @@
 //! Opens RocksDB: for a node, for a repair, or read-only.
 
-use std::fs::File;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use rocksdb::{DB, DBRecoveryMode, ErrorKind, WriteBufferManager};
@@ -14,6 +12,7 @@ use crate::encoding::rows;
 use crate::error::{Error, Result};
 use crate::options::Options;
 use crate::store::descriptors::{self, Budget};
+use crate::store::direct_io;
 use crate::store::format;
 use crate::store::payload::{self, Payloads};
 use crate::store::read_error::is_damage;
@@ -53,7 +52,7 @@ impl Db {
         budget: Budget,
     ) -> Result<(Self, Vec<BucketId>)> {
         let store = format::store(dir);
-        let direct_io = options.direct_io && supports_direct_io(dir);
+        let direct_io = options.direct_io && direct_io::is_supported(dir)?;
         let kinds = Kinds::new(options).map_err(failed("building RocksDB options"))?;
         let mut database_options = database_options(direct_io, options, budget)
             .map_err(failed("building RocksDB options"))?;
@@ -220,14 +219,4 @@ pub(super) fn refused(dir: &Path, source: rocksdb::Error) -> Error {
         return Error::Damaged { dir, reason: text };
     }
     Error::Storage { operation: "opening the data directory", source }
-}
-
-/// Whether files in `dir` can be opened past the page cache. Some file systems in memory cannot.
-fn supports_direct_io(dir: &Path) -> bool {
-    let path = dir.join("direct-io-probe");
-    let flags = rustix::fs::OFlags::DIRECT.bits().cast_signed();
-    let opened =
-        File::options().write(true).create(true).truncate(true).custom_flags(flags).open(&path);
-    let _ = std::fs::remove_file(&path);
-    opened.is_ok()
 }

@@ -124,7 +124,8 @@ impl Recorded {
             (self.group.number + 1..).map_while(|number| frames.remove(&number)).collect();
         // A frame is written after the previous one is synced, so only the last can be torn.
         if let Some((bucket, last)) = chain.last() {
-            let is_complete = payloads.reader(*bucket).and_then(|file| last.is_complete(&file));
+            let is_complete =
+                payloads.uncached_reader(*bucket).and_then(|file| last.is_complete(&file));
             if !is_complete.or_else(|error| tolerate(*bucket, error).map(|()| false))? {
                 chain.pop();
             }
@@ -144,7 +145,9 @@ impl Recorded {
             return Ok(());
         }
         File::open(payloads.path(bucket))?.sync_all()?;
-        let (file, mut at) = (payloads.reader(bucket)?, end.next_multiple_of(BLOCK_BYTES as u64));
+        // After a failed sync, Linux keeps the pages as clean although the disk lacks them, and a later sync succeeds.
+        let (file, mut at) =
+            (payloads.uncached_reader(bucket)?, end.next_multiple_of(BLOCK_BYTES as u64));
         while let Some(frame) = Found::read(&file, at, size)? {
             at = frame.end();
             let GroupRow { opening, number } = frame.group();

@@ -1,4 +1,4 @@
-//! The writer's part of a relocation: entries and directory row move in one batch.
+//! The writer's part of a relocation or a repair: entries, directory rows and faults change in one batch.
 //!
 //! Invariant: readers see the new place only once RocksDB has the entries there, and a read that began before
 //! starts over.
@@ -7,14 +7,15 @@ use rocksdb::WriteBatch;
 
 use super::Writer;
 use super::frames::Route;
-use crate::encoding::keys::{self, BucketId};
+use crate::encoding::faults::{Fault, Faults};
+use crate::encoding::keys::{self, BucketId, Tag};
 use crate::encoding::rows::{self, Segment};
 use crate::error::Result;
 use crate::state::command::Piece;
 use crate::state::partition::Partition;
 
 impl Writer<'_> {
-    /// Moves a piece, unless its segment has changed since it was read. Not part of any other batch: the
+    /// Writes a piece, unless it has left its source since it was read. Not part of any other batch: the
     /// segments are changed behind it.
     pub(super) fn relocate(
         &mut self,
@@ -22,66 +23,91 @@ impl Writer<'_> {
         piece: &Piece,
         is_framed: bool,
     ) -> Result<Route> {
-        let mut segments = partition.segments.lock().clone();
-        let Some(at) = still_there(&segments, piece) else { return Ok(Route::Wal) };
+        let Some(span) = piece.span() else { return Ok(Route::Wal) };
+        let parts = partition.parts(span.entries.start, span.entries.end);
+        let has_moved = |source| parts.iter().any(|(segment, ..)| segment.bucket != source);
+        if parts.is_empty() || piece.source.is_some_and(has_moved) {
+            return Ok(Route::Wal);
+        }
         let mut batch = WriteBatch::default();
-        let bytes: usize = piece.records.iter().map(|record| record.value.len()).sum();
-        let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
         let class = partition.class().relocated();
-        let target = self.core.buckets.lock().target(class, bytes, self.db, &mut batch);
+        let target =
+            self.core.buckets.lock().target(class, piece.bytes() as u64, self.db, &mut batch);
         let (bucket, closed) = target?;
-        let first = piece.records[0].index;
-        let family = self.family(partition, bucket, first)?;
+        let family = self.family(partition, bucket, span.entries.start)?;
         for record in &piece.records {
             self.put_entry((partition, record), (bucket, &family), is_framed, &mut batch)?;
         }
-        self.switch(partition, &mut segments, at, bucket, piece, &mut batch);
+        let segments = self.switch(partition, (piece, &span), bucket, &mut batch);
+        self.change_rows(&piece.rows, &mut batch);
+        let mut faults = partition.state.lock().faults.clone();
+        if faults.remove(&span) {
+            self.put_faults(partition, &faults, &mut batch);
+        }
         fail::fail_point!("engine-relocate-before", |_| Err(crate::error::Error::Closed));
         let route = self.commit(batch, || ())?;
         fail::fail_point!("engine-relocate-after", |_| Err(crate::error::Error::Closed));
         self.bucket = None;
         *partition.segments.lock() = segments;
-        partition.state.lock().generation += 1;
+        let mut state = partition.state.lock();
+        state.generation += 1;
+        state.faults.remove(&span);
+        drop(state);
         closed.map_or(Ok(()), |id| self.db.flush_bucket(id))?;
         Ok(route)
     }
 
-    /// Lets the piece's part of `segments[at]` begin in `bucket`.
+    /// Points the directory to `bucket` for the piece, which can split a segment in three. Returns the new segments.
     fn switch(
         &self,
         partition: &Partition,
-        segments: &mut Vec<Segment>,
-        at: usize,
+        (piece, span): (&Piece, &Fault),
         bucket: BucketId,
-        piece: &Piece,
         batch: &mut WriteBatch,
-    ) {
-        let record = &piece.records[0];
-        let moved = Segment {
-            first: record.index,
-            bucket,
-            first_offset: record.base_offset,
-            position: record.position,
+    ) -> Vec<Segment> {
+        let (mut segments, Fault { entries, offsets }) = (partition.segments.lock().clone(), span);
+        let start = match entries.start > piece.held.start {
+            true => segments.partition_point(|segment| segment.first < entries.start),
+            false => 0,
         };
-        batch.delete_cf(&self.meta, keys::directory(partition.id, segments[at].first));
-        let continues = at.checked_sub(1).is_some_and(|before| segments[before].bucket == bucket);
-        let new = (!continues).then_some(moved).into_iter().chain(piece.rest);
-        for segment in new.clone() {
-            let key = keys::directory(partition.id, segment.first);
-            batch.put_cf(&self.meta, key, rows::segment(&segment));
+        let end = segments.partition_point(|segment| segment.first <= entries.end);
+        let position = piece.records[0].position;
+        let moved = Segment { first: entries.start, bucket, first_offset: offsets.start, position };
+        let continues = segments[..start].last().is_some_and(|before| before.bucket == bucket);
+        let rest = segments[..end]
+            .last()
+            .filter(|old| entries.end < piece.held.end && old.bucket != bucket);
+        let rest = rest.map(|old| {
+            let position = old.position.max(piece.end_position);
+            Segment { first: entries.end, first_offset: offsets.end, position, ..*old }
+        });
+        let new = (!continues).then_some(moved).into_iter().chain(rest);
+        for old in segments.splice(start..end, new.clone()) {
+            batch.delete_cf(&self.meta, keys::directory(partition.id, old.first));
         }
-        segments.splice(at..=at, new);
+        for segment in new {
+            batch.put_cf(
+                &self.meta,
+                keys::directory(partition.id, segment.first),
+                rows::segment(&segment),
+            );
+        }
+        segments
     }
-}
 
-/// The segment that holds the whole piece.
-fn still_there(segments: &[Segment], piece: &Piece) -> Option<usize> {
-    let (first, last) = (piece.records.first()?.index, piece.records.last()?.index);
-    let at = segments.partition_point(|segment| segment.first <= first).checked_sub(1)?;
-    let next = segments.get(at + 1).map(|next| next.first);
-    let ends = match piece.rest {
-        Some(rest) => next.is_none_or(|next| rest.first < next),
-        None => next.is_none_or(|next| next.0 == last.0 + 1),
-    };
-    (segments[at].bucket == piece.source && ends).then_some(at)
+    /// Stores the log's faults if they have changed.
+    pub(super) fn save_faults(&self, partition: &Partition, batch: &mut WriteBatch) {
+        let mut state = partition.state.lock();
+        if std::mem::take(&mut state.has_unsaved_faults) {
+            self.put_faults(partition, &state.faults, batch);
+        }
+    }
+
+    fn put_faults(&self, partition: &Partition, faults: &Faults, batch: &mut WriteBatch) {
+        let key = keys::one(Tag::Faults, partition.id);
+        match faults.is_empty() {
+            true => batch.delete_cf(&self.meta, key),
+            false => batch.put_cf(&self.meta, key, faults.encode()),
+        }
+    }
 }

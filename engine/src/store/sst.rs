@@ -12,12 +12,11 @@
 
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use rustix::fs::{Advice, OFlags};
-
 use crate::store::db::log_file::varint;
+use crate::store::direct_io::open_uncached;
 
 const FOOTER_BYTES: u64 = 53;
 const TRAILER_BYTES: u64 = 5;
@@ -60,17 +59,7 @@ pub(crate) struct Reader {
 
 impl Reader {
     pub(crate) fn open(path: &Path, size: u64) -> io::Result<Self> {
-        let direct = OFlags::DIRECT.bits().cast_signed();
-        let file = match File::options().read(true).custom_flags(direct).open(path) {
-            Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
-                let file = File::open(path)?;
-                // Without direct I/O, evicting the file is the only way to reach the disk.
-                let _ = rustix::fs::fadvise(&file, 0, None, Advice::DontNeed);
-                file
-            }
-            opened => opened?,
-        };
-        Ok(Self { file, size, buffer: Vec::new() })
+        Ok(Self { file: open_uncached(path)?, size, buffer: Vec::new() })
     }
 
     pub(crate) fn read(&mut self, Extent { start, end }: Extent) -> io::Result<&[u8]> {

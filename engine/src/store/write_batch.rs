@@ -17,21 +17,21 @@ const PUT_IN_FAMILY: u8 = 5;
 const DELETE_RANGE_IN_FAMILY: u8 = 14;
 const DELETE_RANGE: u8 = 15;
 
-pub(super) struct Put<'a> {
-    pub(super) family: u64,
-    pub(super) key: &'a [u8],
-    pub(super) value: &'a [u8],
+pub(crate) struct Put<'a> {
+    pub(crate) family: u64,
+    pub(crate) key: &'a [u8],
+    pub(crate) value: &'a [u8],
 }
 
 /// The sequence numbers of a batch in the WAL.
-pub(super) fn sequences(batch: &[u8]) -> Option<Range<u64>> {
+pub(crate) fn sequences(batch: &[u8]) -> Option<Range<u64>> {
     let (first, rest) = batch.split_first_chunk()?;
     let (first, count) = (u64::from_le_bytes(*first), u32::from_le_bytes(*rest.first_chunk()?));
     Some(first..first.checked_add(count.into())?)
 }
 
 /// The puts outside `default`, up to the first operation that does not decode.
-pub(super) fn puts(batch: &[u8]) -> impl Iterator<Item = Put<'_>> {
+pub(crate) fn puts(batch: &[u8]) -> impl Iterator<Item = Put<'_>> {
     let mut rest = batch.get(HEADER_BYTES..).unwrap_or_default();
     std::iter::from_fn(move || {
         loop {
@@ -53,13 +53,13 @@ pub(super) fn puts(batch: &[u8]) -> impl Iterator<Item = Put<'_>> {
 }
 
 /// Decodes a row if it is a log entry, which its checksum proves.
-pub(super) fn entry(key: &[u8], value: &[u8]) -> Option<(PartitionId, Head)> {
+pub(crate) fn entry(key: &[u8], value: &[u8]) -> Option<(PartitionId, Head)> {
     let id = PartitionId(u32::from_be_bytes(*key.first_chunk()?));
     Some((id, record::decode(id, keys::data_index(id, key)?, value).ok()?))
 }
 
 /// The same for a compacted batch.
-pub(super) fn compacted(key: &[u8], value: &[u8]) -> Option<(keys::Area, Head)> {
+pub(crate) fn compacted(key: &[u8], value: &[u8]) -> Option<(keys::Area, Head)> {
     let (area, last) = (keys::Area::of(key)?, keys::settled_offset(key)?);
     Some((area, record::decode(area.id, crate::ids::Index(last.0.cast_unsigned()), value).ok()?))
 }
