@@ -48,6 +48,7 @@ use crate::controller::{self, Controller, Topic, TopicPartition};
 use crate::replication::consensus::{ReplicaId, Throttle};
 use crate::replication::partition::{Partition, epoch_of};
 use crate::replication::peer::{Peers, Role};
+use crate::replication::repair::Repairs;
 use crate::resources::admission::Admission;
 use crate::resources::answers::AnswerRoom;
 use crate::resources::disk::Disk;
@@ -129,6 +130,11 @@ impl Broker {
     /// This node's id.
     pub(crate) fn id(&self) -> i32 {
         self.node
+    }
+
+    /// How the repair of this node's faults stands.
+    pub(crate) fn repairs(&self) -> &Repairs {
+        &self.replicas.network().repairs
     }
 
     /// Ends with the node, or when clients are sent away before.
@@ -316,6 +322,7 @@ impl Broker {
             Some(partition) => match self.replicas.get(partition.group) {
                 Some(running) => Lookup::Here(running),
                 None if self.replicas.is_fenced(partition.group) => Lookup::Fenced,
+                None if self.repairs().is_held_by_loss(partition.group) => Lookup::Fenced,
                 None => Lookup::Elsewhere,
             },
         }

@@ -423,6 +423,14 @@ impl Controller {
         self.group.trim().await
     }
 
+    /// The same for all applied entries up to and including `upto`.
+    ///
+    /// # Errors
+    /// [`consensus::Error::Stopped`].
+    pub(crate) async fn purge_log(&self, upto: Index) -> Result<(), consensus::Error> {
+        self.group.purge(upto, true).await
+    }
+
     /// Stops the group.
     pub(crate) async fn shutdown(&self) {
         self.stopping.store(true, Ordering::Release);

@@ -174,6 +174,7 @@ impl Node {
 
     async fn serve(opened: &Opened, ports: Ports, storage: StorageConfig) -> Result<Self, Error> {
         let kafka = listen_while_starting(opened, ports.kafka);
+        opened.tasks.spawn(opened.cluster.repair(&ports.disk).run(opened.draining.clone()));
         let controller = fence::guard(opened, opened.take_part()).await?;
         let metrics = Arc::new(Metrics::new(APIS.iter().map(|api| api.key)));
         let replicas = Replicas::new(

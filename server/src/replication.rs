@@ -9,4 +9,5 @@ pub(crate) mod mutation;
 pub(crate) mod partition;
 pub(crate) mod peer;
 pub(crate) mod producers;
+pub(crate) mod repair;
 pub(crate) mod retention;

@@ -22,7 +22,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use self::decide::{Action, Decision, NO_QUORUM};
+use self::decide::{Action, Decision, NO_QUORUM, UNFIT};
 use self::history::History;
 pub(crate) use self::transfers::{Preference, hand_over, prefer};
 use crate::broker::Broker;
@@ -30,6 +30,7 @@ use crate::controller::{Controller, METADATA};
 use crate::replication::consensus::{Network, Observation, Phase, Router, TICK};
 use crate::replication::partition::Partition;
 use crate::replication::peer::{Peers, Role};
+use crate::replication::repair::Repairs;
 
 /// How often all groups are decided, for the inputs that mark none: assignments, damage and elapsed time.
 const SWEEP: Duration = Duration::from_secs(5);
@@ -48,6 +49,7 @@ pub(crate) struct Supervisor {
     controller: Arc<Controller>,
     peers: Peers,
     router: Arc<Router>,
+    repairs: Arc<Repairs>,
     broker: OnceLock<Weak<Broker>>,
     started: Instant,
     state: Mutex<State>,
@@ -63,6 +65,7 @@ impl Supervisor {
             controller,
             peers,
             router: Arc::clone(network.router()),
+            repairs: Arc::clone(&network.repairs),
             broker: OnceLock::new(),
             started: Instant::now(),
             state: Mutex::default(),
@@ -186,6 +189,11 @@ impl Supervisor {
         let is_at_rest =
             decision.action == Action::Stay && !decision.heartbeat && raft.applied >= raft.last;
         (is_metadata || !is_at_rest).then_some(due)
+    }
+
+    /// Whether the replica on another node says that it should not serve clients.
+    pub(crate) fn is_unfit(&self, node: i32, group: PartitionId) -> bool {
+        self.peers.claim(node, group.0).is_some_and(|claim| claim.handicap & UNFIT != 0)
     }
 
     /// Whether the local replica considers a pre-vote. A candidate may be alone in missing the leader.

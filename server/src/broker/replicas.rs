@@ -257,6 +257,9 @@ impl Replicas {
     async fn start_or_fence(&self, wanted: Wanted) -> Result<(), String> {
         let (id, replica) = (wanted.partition.group, wanted.replica);
         if let Err(error) = self.start(wanted).await {
+            if self.network().repairs.is_held(id) {
+                return Ok(());
+            }
             if jangbu_engine::is_resource_shortage(&error) {
                 tracing::warn!(%error, partition = %id, "cannot start the partition yet; retrying");
                 return Ok(());
@@ -314,6 +317,7 @@ impl Replicas {
 
     async fn delete(&self, id: PartitionId) -> Result<(), String> {
         self.classify(id, false, false);
+        self.network().repairs.release(id);
         self.fenced.write().remove(&id);
         let stopped = self.running.write().remove(&id);
         if let Some(partition) = stopped {

@@ -6,4 +6,5 @@ pub(crate) mod compaction;
 pub(crate) mod health;
 pub(crate) mod housekeeping;
 pub(crate) mod idle;
+pub(crate) mod repair;
 pub(crate) mod scrub;

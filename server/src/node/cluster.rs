@@ -14,6 +14,7 @@ mod identity;
 mod join;
 mod lead;
 mod rebuild;
+mod repair;
 #[cfg(feature = "simulation")]
 pub mod scale;
 mod survey;
@@ -53,6 +54,8 @@ use crate::replication::peer::{Envelope, Identity, Incoming, Peers, Request, Res
 const REQUESTS_MAX: usize = 1024;
 /// Requests for keys that are carried out for clients of other nodes at the same time. Each may hold a mebibyte.
 const LOOKUPS_MAX: usize = 64;
+/// Reads for other nodes' repairs at the same time. Each may hold a mebibyte.
+const DONATIONS_MAX: usize = 8;
 /// Those that are admitted, running or waiting for their turn. Each other node sends at most 32 at a time.
 const LOOKUPS_ADMITTED_MAX: usize = 1024;
 /// Transaction verifications that are carried out for other nodes at the same time.
@@ -95,6 +98,7 @@ pub(crate) struct Cluster {
     requests: Arc<Semaphore>,
     lookups: Arc<Semaphore>,
     lookup_turns: Semaphore,
+    donations: Semaphore,
     /// Separate from `requests`, so that clients of the registry cannot crowd out the cluster's own.
     schemas: Arc<Semaphore>,
     /// Separate from `requests` too. A verification may wait for markers, so those do not count here.
@@ -148,6 +152,7 @@ impl Cluster {
             requests: Arc::new(Semaphore::new(REQUESTS_MAX)),
             lookups: Arc::new(Semaphore::new(LOOKUPS_ADMITTED_MAX)),
             lookup_turns: Semaphore::new(LOOKUPS_MAX),
+            donations: Semaphore::new(DONATIONS_MAX),
             schemas: Arc::new(Semaphore::new(REQUESTS_MAX)),
             verifications: Arc::new(Semaphore::new(VERIFICATIONS_MAX)),
             relays: Arc::new(Semaphore::new(RELAYS_MAX)),
@@ -392,6 +397,7 @@ impl Service for Answers {
             Request::WriteMarkers(request) => cluster.spawn(incoming, async move |cluster| {
                 Ok(Response::ErrorCodes(serve_markers(&*cluster.broker()?, request).await))
             }),
+            Request::ReadEntries(request) => cluster.read_entries(incoming, request),
             Request::Detour(detour) => cluster.detour(incoming, detour),
             Request::Relay(request) => cluster.relay(incoming, request),
             Request::CancelRelay(request) => cluster.cancel_relay(incoming, request.id),

@@ -38,6 +38,8 @@ pub(crate) const RELAY: u32 = 7;
 pub(crate) const REQUEST_IDS: u32 = 8;
 /// The first version with detours for every forwarded request.
 pub(crate) const DETOURS: u32 = 8;
+/// The first version that sends copies of entries for a repair.
+pub(crate) const REPAIR: u32 = 8;
 /// The first version whose health reports say which leaders a node names to clients.
 pub(crate) const ROUTING_REPORTS: u32 = 8;
 

@@ -21,6 +21,7 @@ mod config;
 mod control;
 mod disks;
 mod divergence;
+mod faults;
 mod flags;
 pub(crate) mod force;
 mod group;
@@ -58,6 +59,7 @@ use jangbu_engine::{EntryKind, Index, Offset, Term};
 
 pub(crate) use begin::begin;
 pub(crate) use control::{Observation, Phase, TICK};
+pub(crate) use faults::committed;
 pub(crate) use group::{Group, Proposal};
 pub(crate) use log::Log;
 pub(crate) use network::Network;

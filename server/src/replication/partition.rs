@@ -11,6 +11,7 @@
 
 mod ahead;
 mod cleaning;
+mod damage;
 mod guards;
 mod keys;
 mod machine;

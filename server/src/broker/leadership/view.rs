@@ -87,9 +87,10 @@ impl Supervisor {
         let image = self.controller.image();
         let placed = image.placement(id);
         let order: Vec<_> = placed.iter().flat_map(|p| p.members()).map(|(node, _)| node).collect();
-        let damaged: Vec<_> = image.damaged(id).map(|(replica, _)| replica.broker()).collect();
+        let mut damaged: Vec<_> = image.damaged(id).map(|(replica, _)| replica.broker()).collect();
         let preferred = placed.filter(|placed| !placed.is_moving()).and(order.first());
         drop(image);
+        damaged.extend(self.repairs.is_elsewhere(id).then_some(own));
         nodes.extend(order.iter().chain([&own]));
         nodes.sort_by_key(|node| (order.iter().take_while(|other| *other != node).count(), *node));
         nodes.dedup();

@@ -133,6 +133,13 @@ impl Scrub {
         });
     }
 
+    /// Forgets the findings about replicas that are no longer damaged.
+    pub(in crate::broker) fn forget_repaired(&self, is_damaged: impl Fn(PartitionId) -> bool) {
+        let stays =
+            |subject: &Subject| !matches!(*subject, Subject::Replica(id, _) if !is_damaged(id));
+        self.state.lock().findings.retain(|subject, _| stays(subject));
+    }
+
     /// Counts a pass, and forgets the findings that it did not repeat.
     pub(in crate::broker) fn finish_pass(&self) {
         let State { totals, findings } = &mut *self.state.lock();

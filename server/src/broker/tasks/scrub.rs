@@ -4,7 +4,7 @@
 //! the other replicas, bucket by bucket; compacted batches are verified. No phase involves a Raft instance, so idle
 //! partitions stay quiesced.
 //!
-//! Not here: the checks (the engine's `scrub.rs`), reporting and rebuilding (`health/damage.rs`, `node/cluster/rebuild.rs`).
+//! Not here: the checks (the engine's `scrub.rs`), the repair (`repair.rs`).
 
 mod compare;
 mod findings;
@@ -57,7 +57,7 @@ async fn repeat(broker: &Broker, pass: &mut Pass<'_>) {
     let started = Instant::now();
     let Progress { position, cost_bytes, has_findings, last_pass_ms } = pass.progress;
     let age_ms = last_pass_ms.and_then(|ms| u64::try_from(now_ms().saturating_sub(ms)).ok());
-    // The marks on damaged logs are kept in memory only, so a restart must renew them soon.
+    // The marks on logs that differ are kept in memory only, so a restart must renew them soon.
     let age = age_ms.filter(|_| !has_findings).map_or(Duration::MAX, Duration::from_millis);
     let delay = if broker.replicas.count() == 0 { EMPTY_DELAY } else { START_DELAY };
     pace::wait(broker, started, |settings: Settings| match position {

@@ -78,7 +78,7 @@ async fn catch_up<M: StateMachine>(shard: &Shard<M>) -> bool {
         if from >= high_watermark {
             return true;
         }
-        match read(shard, from, bounds).await {
+        match shard.partition.across_repairs(|| read(shard, from, bounds)).await {
             Ok(Read { entries, next, cleaned }) => {
                 let mut state = shard.state.lock();
                 // What this node has just written itself is in the table already.
@@ -96,7 +96,7 @@ async fn catch_up<M: StateMachine>(shard: &Shard<M>) -> bool {
             Err(partition::Error::Log(EngineError::OffsetOutOfRange { .. })) => {
                 tokio::task::yield_now().await;
             }
-            Err(partition::Error::Stopped) => return false,
+            Err(partition::Error::Stopped | partition::Error::NotLeader) => return false,
             Err(error) => {
                 let (topic, partition) = (M::TOPIC.name, shard.partition.id());
                 tracing::warn!(%error, topic, %partition, "cannot read the coordinator log; retrying");

@@ -12,6 +12,7 @@ use std::io;
 
 use jangbu_engine::{Index, LogId as EngineLogId, Offset, PayloadPart};
 
+use super::faults::{fault_at, id_at};
 use super::log::Log;
 use super::log_store::to_io;
 use super::types::{LogId, StoredMembership, log_id};
@@ -27,24 +28,43 @@ pub(crate) struct Boundary {
 impl Boundary {
     /// The boundary at the entry `index`, which the log holds. May read the disk.
     pub(super) fn at(log: &impl Log, index: Index) -> io::Result<Self> {
-        let next = Index(index.0.saturating_add(1));
-        let entries = log.entries(index, next, 1, PayloadPart::Header).map_err(to_io)?;
-        let entry = entries.first().ok_or_else(|| {
+        Self::find(log, index)?.ok_or_else(|| {
             io::Error::other(format!("cannot purge log {}: entry {index} not found", log.id()))
-        })?;
-        let id = log_id(EngineLogId { term: entry.term, index: entry.index });
-        Ok(Self { id, next_offset: entry.next_offset() })
+        })
+    }
+
+    /// The same for an entry that the log may not hold.
+    pub(super) fn find(log: &impl Log, index: Index) -> io::Result<Option<Self>> {
+        let found = offset_at(log, index, true)?.zip(id_at(log, index));
+        Ok(found.map(|(next_offset, id)| Self { id: log_id(id), next_offset }))
     }
 
     /// The boundary at the entry that was purged last. May read the disk.
     pub(super) fn at_purged(log: &impl Log, purged: EngineLogId) -> io::Result<Self> {
         let first = Index(purged.index.0.saturating_add(1));
-        let second = Index(first.0.saturating_add(1));
-        let entries = log.entries(first, second, 1, PayloadPart::Header).map_err(to_io)?;
-        let next_offset =
-            entries.first().map_or_else(|| log.state().end_offset, |entry| entry.base_offset);
+        let next_offset = offset_at(log, first, false)?.unwrap_or_else(|| log.state().end_offset);
         Ok(Self { id: log_id(purged), next_offset })
     }
+}
+
+/// The offset at the start of an entry, or `after` it. A fault knows those at its own ends.
+fn offset_at(log: &impl Log, index: Index, after: bool) -> io::Result<Option<Offset>> {
+    let next = Index(index.0.saturating_add(1));
+    let read = || log.entries(index, next, 1, PayloadPart::Header);
+    let entries = match read() {
+        Ok(entries) => entries,
+        Err(_) => match fault_at(log, index) {
+            Some(fault) if after && fault.entries.end == next => {
+                return Ok(Some(fault.offsets.end));
+            }
+            Some(fault) if !after && fault.entries.start == index => {
+                return Ok(Some(fault.offsets.start));
+            }
+            // It may just have been repaired.
+            _ => read().map_err(to_io)?,
+        },
+    };
+    Ok(entries.first().map(|entry| if after { entry.next_offset() } else { entry.base_offset }))
 }
 
 /// The configurations that were applied since the boundary, with the one in force there, oldest first.

@@ -72,6 +72,8 @@ pub(crate) trait Control: Send + Sync {
 
     /// Sends the term and the commit index to the followers, if it leads.
     fn send_heartbeat(self: Arc<Self>);
+    /// Truncates the faulty entries that the repair has found to be uncommitted. A leader steps down.
+    fn discard_uncommitted(self: Arc<Self>);
 }
 
 impl<M: StateMachine> Control for Replica<M> {
@@ -125,6 +127,12 @@ impl<M: StateMachine> Control for Replica<M> {
     fn stand(self: Arc<Self>) {
         let Ok(permit) = Arc::clone(&self.waiting).try_acquire_owned() else { return };
         tokio::spawn(async move { (self.elect().await, permit) });
+    }
+
+    fn discard_uncommitted(self: Arc<Self>) {
+        if let Some(switch) = self.switch.get().and_then(std::sync::Weak::upgrade) {
+            tokio::spawn(switch.discard_uncommitted());
+        }
     }
 
     fn send_heartbeat(self: Arc<Self>) {

@@ -33,6 +33,7 @@ use tokio::sync::{Semaphore, oneshot};
 
 pub(super) use self::switch::Switch;
 use super::alone::Alone;
+use super::config::METADATA;
 use super::flags::Flags;
 use super::instance::{Instance, to_the_end};
 use super::lease::has_sole_voter;
@@ -46,6 +47,7 @@ use super::transfer::Transfers;
 use super::turns::Turns;
 use super::types::{Payload, Types};
 use super::{Applied, Error, Leadership, ReplicaId, StateMachine};
+use crate::replication::repair::Repairs;
 use crate::resources::disk::Disk;
 
 /// So many batches go by a Raft instance until a group of one does without it.
@@ -100,7 +102,8 @@ impl<M: StateMachine> Group<M> {
     /// [`Group::initialize`] or for its leader.
     ///
     /// # Errors
-    /// When the stored state does not decode or contradicts itself; the text says how.
+    /// When the stored state does not decode or contradicts itself; the text says how. Also while a partition is held for a
+    /// repair (`faults.rs`). The metadata group waits instead, since the node can do nothing without it.
     pub(crate) async fn start(
         replica: ReplicaId,
         log: M::Log,
@@ -111,7 +114,14 @@ impl<M: StateMachine> Group<M> {
         let (group, first_vote) = (applier.log().id().0, stored_vote(applier.log()));
         let turns = Arc::<Turns>::default();
         let flags = Arc::<Flags>::default();
-        let raft = switch::instance(replica, &applier, (&turns, &flags), network, false).await?;
+        let raft = loop {
+            match switch::instance(replica, &applier, (&turns, &flags), network, false).await {
+                Err(_) if group == METADATA.0 && network.repairs.is_held(METADATA) => {
+                    network.repairs.progress().await
+                }
+                started => break started?,
+            }
+        };
         let replica = Arc::new(Replica {
             id: replica,
             applier,
@@ -130,6 +140,7 @@ impl<M: StateMachine> Group<M> {
             changing: tokio::sync::Mutex::default(),
             network: network.clone(),
             turns,
+            is_closing: Default::default(),
         });
         replica.switch.get_or_init(|| Arc::downgrade(&switch));
         network.router().insert(group, replica.id, Arc::clone(&replica));
@@ -269,6 +280,11 @@ impl<M: StateMachine> Group<M> {
         self.switch.turns.begin_anew();
     }
 
+    /// How the repair of the node's faults stands.
+    pub(crate) fn repairs(&self) -> &Repairs {
+        &self.switch.network.repairs
+    }
+
     /// The node's space budget, if it has one.
     pub(crate) fn disk(&self) -> Option<&Disk> {
         self.switch.network.router().disk()
@@ -310,7 +326,7 @@ impl<M: StateMachine> Group<M> {
         };
         let metrics = raft.metrics();
         let ended = &metrics.borrow_watched().running_state;
-        matches!(ended, Err(Fatal::StorageError(_) | Fatal::Panicked))
+        matches!(ended, Err(Fatal::StorageError(_) | Fatal::Panicked)) && !raft.is_stopping()
     }
 
     /// Waits until some replica leads and, if it is this one, may answer. False after `timeout`.

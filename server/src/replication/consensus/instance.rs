@@ -10,6 +10,7 @@
 use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures_util::{Stream, StreamExt};
@@ -21,6 +22,7 @@ use openraft::type_config::alias::WatchReceiverOf;
 use tokio::runtime::Handle;
 
 use super::StateMachine;
+use super::faults::Patience;
 use super::router::Answers;
 use super::state_machine::Applier;
 use super::types::Types;
@@ -30,17 +32,22 @@ pub(super) type Core<M> = Raft<Types, Applier<M>>;
 
 /// A Raft instance. Clones share it.
 #[derive(Debug)]
-pub(super) struct Instance<M: StateMachine>(Core<M>);
+pub(super) struct Instance<M: StateMachine>(Core<M>, Arc<Patience>);
 
 impl<M: StateMachine> Clone for Instance<M> {
     fn clone(&self) -> Self {
-        Self(self.0.clone())
+        Self(self.0.clone(), Arc::clone(&self.1))
     }
 }
 
 impl<M: StateMachine> Instance<M> {
-    pub(super) fn new(core: Core<M>) -> Self {
-        Self(core)
+    pub(super) fn new(core: Core<M>, patience: Arc<Patience>) -> Self {
+        Self(core, patience)
+    }
+
+    /// Whether it was shut down. That fails the storage calls that wait for a repair.
+    pub(super) fn is_stopping(&self) -> bool {
+        self.1.stopping.is_cancelled()
     }
 
     /// A call, which is made when it is waited for and then goes on to its end, whoever waits.
@@ -62,6 +69,7 @@ impl<M: StateMachine> Instance<M> {
 
     /// Stops the core and waits until it has ended; whether it had not panicked.
     pub(super) async fn shutdown(&self) -> bool {
+        self.1.stopping.cancel();
         self.call(|core| async move { core.shutdown().await.is_ok() }).await
     }
 

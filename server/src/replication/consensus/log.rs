@@ -7,7 +7,7 @@ use std::fmt::Debug;
 
 use bytes::Bytes;
 use jangbu_engine::{
-    Aborted, CleanRules, CleanStep, Entry, Epoch, Index, LogId, LogState, NewEntry, Offset,
+    Aborted, CleanRules, CleanStep, Entry, Epoch, Faults, Index, LogId, LogState, NewEntry, Offset,
     PartitionId, PartitionLog, PayloadPart, Result, Settled,
 };
 
@@ -25,6 +25,10 @@ pub(crate) trait Log: Clone + Debug + Send + Sync + 'static {
     fn state(&self) -> LogState;
     /// See [`PartitionLog::epochs`].
     fn epochs(&self) -> Vec<Epoch>;
+    /// See [`PartitionLog::faults`].
+    fn faults(&self) -> Faults {
+        Faults::default()
+    }
     /// See [`PartitionLog::entries`].
     fn entries(
         &self,
@@ -117,6 +121,10 @@ impl Log for PartitionLog {
 
     fn epochs(&self) -> Vec<Epoch> {
         self.epochs()
+    }
+
+    fn faults(&self) -> Faults {
+        self.faults()
     }
 
     fn entries(

@@ -9,7 +9,7 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds, RangeInclusive};
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::Ordering;
 
 use futures_util::{Stream, stream};
 use jangbu_engine::{
@@ -20,7 +20,9 @@ use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use openraft::{EntryPayload, OptionalSend};
 use tokio::sync::oneshot;
 
+use super::boundary::Boundary;
 use super::codec;
+use super::faults::{Patience, corrupt_index, stand_in};
 use super::log::{Done, Log, holds};
 use super::turns::Turns;
 use super::types::{Entry, LogId, Payload, Types, Vote, log_id};
@@ -29,10 +31,6 @@ use crate::platform::spawn_blocking;
 
 /// Payload bytes handed to one follower at a time.
 const REPLICATION_BYTES_MAX: usize = 1 << 20;
-/// Between two attempts to read a corrupt entry for a follower.
-const DAMAGE_RETRY: Duration = Duration::from_millis(500);
-/// A new leader sends up to so many of its last entries again, even to a follower that has them (openraft's `calc_mid`).
-const PROBED_ENTRIES: u64 = 16;
 /// Payload bytes read at a time for applying.
 pub(super) const APPLY_BYTES_MAX: usize = 4 << 20;
 
@@ -42,11 +40,34 @@ pub(crate) struct LogStore<L> {
     log: L,
     turns: Arc<Turns>,
     gate: Arc<WriteGate>,
+    patience: Arc<Patience>,
 }
 
 impl<L: Log> LogStore<L> {
     pub(super) fn new(log: L, turns: Arc<Turns>, gate: Arc<WriteGate>) -> Self {
-        Self { log, turns, gate }
+        Self { log, turns, gate, patience: Arc::default() }
+    }
+
+    pub(super) fn with_patience(self, patience: Arc<Patience>) -> Self {
+        Self { patience, ..self }
+    }
+
+    /// What applying needs of the entries in `[start, end)`, once they are repaired.
+    async fn read_repaired(&self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
+        let mut read = self.read(start, end, PayloadPart::Header).await;
+        while let Err(error) = read {
+            let faulty = corrupt_index(&error).map_or(start, |index| index.0);
+            self.patience.wait(self.log.id(), error).await?;
+            read = self.read(faulty, faulty + 1, PayloadPart::Header).await;
+            if read.is_ok() {
+                read = self.read(start, end, PayloadPart::Header).await;
+            }
+            if self.patience.stopping.is_cancelled() {
+                // The next instance may be applying them already.
+                return Err(io::Error::other("the replica has stopped"));
+            }
+        }
+        read
     }
 
     /// All entries in `[start, end)`; from memory when they are there, else on a thread for blocking
@@ -91,7 +112,7 @@ impl<L: Log> LogStore<L> {
             return Ok(Some(upto));
         }
         let (log, index) = (self.log.clone(), upto.index);
-        let read = move || log.entries(index, Index(index.0 + 1), 1, PayloadPart::Header);
+        let read = move || Boundary::find(&log, index);
         let found = if self.log.is_index_cached(index) {
             read()
         } else {
@@ -99,20 +120,8 @@ impl<L: Log> LogStore<L> {
         };
         let start = self.log.state().log_start_offset;
         let start = settled.map_or(start, |settled| settled.next_offset.max(start));
-        let is_above = |entry: &EngineEntry| entry.next_offset() > start;
-        let is_needed = found.map_err(to_io)?.first().is_some_and(is_above);
+        let is_needed = found?.is_some_and(|boundary| boundary.next_offset > start);
         Ok(if is_needed { settled.map(|settled| settled.upto) } else { Some(upto) })
-    }
-
-    /// Whether `error` is damage in a committed entry, and this leader can commit and hand over without sending that entry.
-    fn is_dispensable(&self, error: &io::Error) -> bool {
-        let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
-        let Some(EngineError::Corrupt { index, .. }) = cause else { return false };
-        let committed = self.log.committed().and_then(|bytes| codec::decode_log_id(&bytes).ok());
-        let Some(committed) = committed.map(|id| codec::engine_log_id(&id)) else { return false };
-        let has_committed = self.log.state().last.is_some_and(|last| last.term == committed.term);
-        let resent = if has_committed { 0 } else { PROBED_ENTRIES };
-        index.0.saturating_add(resent) <= committed.index.0
     }
 
     /// The half-open range of stored indexes that `range` covers.
@@ -208,7 +217,17 @@ impl<L: Log> RaftLogReader<Types> for LogStore<L> {
         range: RB,
     ) -> Result<Vec<Entry>, io::Error> {
         let (start, end) = self.clamp(&range);
-        self.read(start, end, PayloadPart::Header).await
+        match self.read(start, end, PayloadPart::Header).await {
+            Err(error) if corrupt_index(&error).is_some() => {
+                // Of the applied entries it reads only the log's first, for its id.
+                if Some(Index(start)) <= self.patience.applied {
+                    return Ok(Vec::from_iter(stand_in(&self.log, Index(start))));
+                }
+                self.patience.met_damage.store(true, Ordering::Release);
+                Err(error)
+            }
+            read => read,
+        }
     }
 
     /// Only applying reads this stream, and applying needs no more than a batch's header, or a whole marker.
@@ -220,7 +239,7 @@ impl<L: Log> RaftLogReader<Types> for LogStore<L> {
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
         let (start, end) = self.clamp(&range);
-        let entries = self.read(start, end, PayloadPart::Header).await;
+        let entries = self.read_repaired(start, end).await;
         let items = match entries {
             Ok(entries) => entries.into_iter().map(Ok).collect(),
             Err(error) => vec![Err(error)],
@@ -232,19 +251,21 @@ impl<L: Log> RaftLogReader<Types> for LogStore<L> {
         self.log.vote().map(|bytes| codec::decode_vote(&bytes)).transpose()
     }
 
-    /// An error would stop the replica, and the group may need its vote. So a follower waits at a corrupt entry until another
-    /// leader sends it; openraft turns no entries into a heartbeat.
+    /// An error would stop the replica, and the group may need its vote. So a corrupt entry gets a stand-in.
     async fn limited_get_log_entries(
         &mut self,
         start: u64,
-        end: u64,
+        mut end: u64,
     ) -> Result<Vec<Entry>, io::Error> {
-        match self.read_some(start, end, REPLICATION_BYTES_MAX, PayloadPart::Full).await {
-            Err(error) if self.is_dispensable(&error) => {
-                tokio::time::sleep(DAMAGE_RETRY).await;
-                Ok(Vec::new())
+        loop {
+            match self.read_some(start, end, REPLICATION_BYTES_MAX, PayloadPart::Full).await {
+                Err(error) => match corrupt_index(&error) {
+                    Some(index) if (start + 1..end).contains(&index.0) => end = index.0,
+                    Some(_) => return Ok(Vec::from_iter(stand_in(&self.log, Index(start)))),
+                    None => return Err(error),
+                },
+                read => return read,
             }
-            read => read,
         }
     }
 
@@ -305,13 +326,19 @@ impl<L: Log> RaftLogStorage<Types> for LogStore<L> {
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {
-        self.log.truncate_after(last.map(|id| Index(id.index))).map_err(to_io)
+        while let Err(error) = self.log.truncate_after(last.map(|id| Index(id.index))) {
+            self.patience.wait(self.log.id(), to_io(error)).await?;
+        }
+        Ok(())
     }
 
     async fn purge(&mut self, id: LogId) -> Result<(), io::Error> {
-        match self.purgeable(codec::engine_log_id(&id)).await? {
-            Some(upto) => self.log.purge(upto).map_err(to_io),
-            None => Ok(()),
+        let upto = self.purgeable(codec::engine_log_id(&id)).await;
+        match upto.and_then(|upto| upto.map_or(Ok(()), |upto| self.log.purge(upto).map_err(to_io)))
+        {
+            // The entries go with the next purge.
+            Err(error) if corrupt_index(&error).is_some() => Ok(()),
+            purged => purged,
         }
     }
 }

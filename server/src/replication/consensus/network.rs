@@ -34,6 +34,7 @@ use super::ReplicaId;
 use super::beats::Beats;
 use super::config::METADATA;
 use super::disks::Disks;
+use super::faults::is_stand_in;
 use super::flags::Flags;
 use super::router::Router;
 use super::space::{PAUSE_STEP, Refusals};
@@ -44,6 +45,7 @@ use super::types::{Entry, LogId, Types, Vote};
 use super::wire::{self, To};
 use super::write_gate::WriteGate;
 use crate::replication::peer::{self, Lane, Peers, Request, Response};
+use crate::replication::repair::Repairs;
 
 /// Appends to one replica that are not answered yet. What comes up meanwhile goes into one request.
 const APPENDS_MAX: usize = 32;
@@ -69,6 +71,7 @@ pub(crate) struct Network {
     settled_bytes: Arc<AtomicU64>,
     pub(super) write_gate: Arc<WriteGate>,
     pub(crate) disks: Arc<Disks>,
+    pub(crate) repairs: Arc<Repairs>,
 }
 
 impl Network {
@@ -80,8 +83,19 @@ impl Network {
     /// Sends through `transport`.
     pub(super) fn over(transport: Transport) -> Self {
         let beats = Arc::new(Beats::new(transport.clone()));
-        let (router, throttle, streams, settled_bytes, write_gate, disks) = Default::default();
-        Self { transport, router, beats, throttle, streams, settled_bytes, write_gate, disks }
+        let (router, throttle, streams, settled_bytes, write_gate, disks, repairs) =
+            Default::default();
+        Self {
+            transport,
+            router,
+            beats,
+            throttle,
+            streams,
+            settled_bytes,
+            write_gate,
+            disks,
+            repairs,
+        }
     }
 
     /// What runs on this node; requests of other nodes go to [`Router::serve`].
@@ -231,11 +245,40 @@ impl Way {
     ) -> Result<StreamAppendResult<Types>, Refused> {
         let (to, network, bytes) = (self.to, self.network.clone(), payload_bytes(&request));
         let timeout = APPEND_TIMEOUT + APPEND_SYNCS * network.disks.of(to.replica.broker());
+        if has_stand_in(&request) {
+            return Box::pin(self.pass_fault(request, timeout)).await;
+        }
         let answer = self.append(request, timeout).await;
         if matches!(answer, Err(RPCError::Unreachable(_))) {
             network.throttle.give_back(to.group, to.replica, bytes);
         }
         answer
+    }
+
+    /// Takes the place of an append whose entry the leader cannot read. It succeeds if the follower has that entry, which is
+    /// usual: a new leader resends old entries to find out where the logs match.
+    async fn pass_fault(
+        self,
+        request: AppendEntriesRequest<Types>,
+        timeout: Duration,
+    ) -> Result<StreamAppendResult<Types>, Refused> {
+        let AppendEntriesRequest { vote, prev_log_id, leader_commit, entries } = request;
+        let probe = |prev_log_id| {
+            let empty =
+                AppendEntriesRequest { vote, prev_log_id, leader_commit, entries: Vec::new() };
+            self.clone().append(empty, timeout)
+        };
+        match probe(entries.last().map(|entry| entry.log_id)).await? {
+            Err(StreamAppendError::Conflict(_)) => {}
+            held => return Ok(held),
+        }
+        // The follower may lack earlier entries too, and those can be sent.
+        if let Err(conflict) = probe(prev_log_id).await? {
+            return Ok(Err(conflict));
+        }
+        self.network.repairs.progress().await;
+        let error = std::io::Error::other("the follower needs an entry that is corrupt here");
+        Err(RPCError::Unreachable(Unreachable::new(&error)))
     }
 
     /// One append, or with `beats` one heartbeat.
@@ -270,6 +313,10 @@ impl Way {
             answer.map_err(|error| self.refused(&error, RPCTypes::AppendEntries, timeout))?;
         read(answer, |appended| wire::appended(appended, previous, last))
     }
+}
+
+fn has_stand_in(request: &AppendEntriesRequest<Types>) -> bool {
+    request.entries.first().is_some_and(is_stand_in)
 }
 
 /// The bytes of the records in a request.
@@ -328,6 +375,13 @@ impl RaftNetworkV2<Types> for Way {
             let paused: BoxStream<'s, _> = Box::pin(futures_util::stream::once(way.pause()));
             return Box::pin(async move { Ok(paused) });
         }
+        // Nothing is read beyond a corrupt entry until the follower is known to have it.
+        let input = futures_util::stream::unfold(Some(input), |input| async move {
+            let mut input = input?;
+            let request = input.next().await?;
+            let rest = (!has_stand_in(&request)).then_some(input);
+            Some((request, rest))
+        });
         // After a refusal, one request finds out whether there is room.
         let answers = input
             .take(if retry_at.is_some() { 1 } else { usize::MAX })

@@ -66,7 +66,7 @@ pub(super) struct Replica<M: StateMachine> {
     pub(super) disks: Arc<Disks>,
     /// Restarts its Raft instance for a rollback.
     pub(super) switch: OnceLock<Weak<Switch<M>>>,
-    /// It has stopped because its log differs from the leader's and could not be rolled back.
+    /// It has stopped because its log differs from the leader's and could not be rolled back, or because it failed to restart.
     pub(super) diverged: AtomicBool,
 }
 

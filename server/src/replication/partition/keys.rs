@@ -115,7 +115,10 @@ impl Partition {
     /// Where to look for records below `wanted`, once every transaction that was committed before the call is indexed.
     async fn below(&self, wanted: Offset) -> Result<Below, Error> {
         let stable = self.last_stable();
-        while !self.index_below(stable, Priority::Cleaner, INDEX_STEP_BYTES).await? {}
+        while !self
+            .across_repairs(|| self.index_below(stable, Priority::Cleaner, INDEX_STEP_BYTES))
+            .await?
+        {}
         Ok(Below::of(wanted, self.indexed()))
     }
 
@@ -133,12 +136,12 @@ impl Partition {
         let below = self.below(below).await?;
         let mut found = if count_max == 1 {
             let get = move |log: PartitionLog| below.read(&log, |below| log.get(&key, below));
-            self.on_the_spot(get).await?.into_iter().collect()
+            self.across_repairs(|| self.on_the_spot(get.clone())).await?.into_iter().collect()
         } else {
             let read = move |log: PartitionLog| {
                 below.read(&log, |below| log.history(&key, below, count_max, bytes_max))
             };
-            self.on_disk(read).await?
+            self.across_repairs(|| self.on_disk(read.clone())).await?
         };
         found.retain(|record: &KeyRecord| record.offset >= log_start);
         Ok(found)
@@ -196,7 +199,7 @@ impl Partition {
                     log.keys_with_prefix(&prefix, after.as_deref(), below, count_max, bytes_max)
                 })
             };
-            let piece = self.on_disk(read).await?;
+            let piece = self.across_repairs(|| self.on_disk(read.clone())).await?;
             page.next = piece.next;
             for record in piece.records {
                 if (tombstones || record.value.is_some()) && record.offset >= log_start {

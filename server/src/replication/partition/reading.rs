@@ -149,7 +149,8 @@ impl Partition {
         from: Offset,
     ) -> Result<Option<Entry>, Error> {
         let until = self.bounds().high_watermark;
-        self.on_disk(move |log| log.find_timestamp(timestamp, from, until)).await
+        self.across_repairs(|| self.on_disk(move |log| log.find_timestamp(timestamp, from, until)))
+            .await
     }
 
     /// The committed batch with the largest timestamp.
@@ -158,7 +159,7 @@ impl Partition {
     /// [`Error::Log`].
     pub(crate) async fn find_max_timestamp(&self) -> Result<Option<Entry>, Error> {
         let until = self.bounds().high_watermark;
-        self.on_disk(move |log| log.find_max_timestamp(until)).await
+        self.across_repairs(|| self.on_disk(move |log| log.find_max_timestamp(until))).await
     }
 
     pub(super) async fn on_disk<T: Send + 'static>(

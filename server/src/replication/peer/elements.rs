@@ -13,8 +13,8 @@ pub(super) const ELEMENTS_MAX: usize = 1 << 16;
 /// heartbeats, entries in those, partitions of a verification, and markers, the last two also in a detour.
 pub(super) const OF_REQUEST: &[&[u32]] =
     &[&[3, 6], &[4, 1], &[4, 1, 6], &[70, 4], &[71, 1], &[72, 3, 4], &[72, 4, 1]];
-/// Those of a `Response`: results of heartbeats and addresses of peers.
-pub(super) const OF_RESPONSE: &[&[u32]] = &[&[5, 1], &[10, 4], &[30, 1]];
+/// Those of a `Response`: results of heartbeats, addresses of peers and copies for a repair.
+pub(super) const OF_RESPONSE: &[&[u32]] = &[&[5, 1], &[10, 4], &[30, 1], &[61, 1]];
 
 /// Those of a `jangbu.get.GetResponse`: records and their headers.
 const OF_KEYS: &[&[u32]] = &[&[4], &[4, 5]];

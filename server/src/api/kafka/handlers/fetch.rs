@@ -55,6 +55,8 @@ const FULL_PART: usize = 16;
 const LARGE_PART: usize = 4;
 /// Clients of older versions do not know KAFKA_STORAGE_ERROR, and would not try again.
 const VERSION_STORAGE_ERROR: i16 = 6;
+/// A fetch that has nothing to return because of a repair waits this long even if its `max_wait_ms` is shorter.
+const REPAIR_WAIT: Duration = Duration::from_millis(500);
 
 /// Decodes, reads, waits if need be, and answers.
 ///
@@ -210,6 +212,8 @@ struct Read {
     /// For `records`.
     room: Reserved,
     failed: bool,
+    /// A partition has returned nothing because its records are being repaired.
+    is_repairing: bool,
     /// It is not what there was when the request came.
     waited: bool,
     /// Something did not fit any more: whatever else is read would be read in vain.
@@ -228,14 +232,16 @@ async fn read_or_wait(
     pressed: impl Future<Output = ()>,
 ) -> Read {
     let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
-    let deadline = Instant::now() + wait;
+    let begun = Instant::now();
+    let is_blocked = |read: &Read| read.is_repairing && read.bytes == 0;
     // Whole batches fill half of what there is room for at least, unless one is larger than that.
     let enough = usize::try_from(request.min_bytes).unwrap_or(0);
     let done = |read: &Read| {
-        read.failed || read.worth >= enough.min(read.bytes_max.div_ceil(2)) || wanted.is_empty()
+        let has_enough = read.worth >= enough.min(read.bytes_max.div_ceil(2));
+        read.failed || (has_enough && !is_blocked(read)) || wanted.is_empty()
     };
     let read = read_all(broker, request, wanted, sources).await;
-    if done(&read) || wait.is_zero() {
+    if done(&read) || (wait.is_zero() && !is_blocked(&read)) {
         return read;
     }
     drop(read);
@@ -254,9 +260,12 @@ async fn read_or_wait(
         if done(&read) {
             return Read { waited: true, ..read };
         }
+        let deadline = begun + if is_blocked(&read) { wait.max(REPAIR_WAIT) } else { wait };
+        let is_repairing = read.is_repairing;
         drop(read);
         let timed_out = tokio::select! {
             () = notify.notified() => false,
+            () = broker.repairs().progress(), if is_repairing => false,
             () = tokio::time::sleep_until(deadline) => true,
             () = broker.draining.cancelled() => true,
             () = &mut pressed => true,
@@ -344,11 +353,12 @@ struct Found {
     batches: Vec<Bytes>,
     /// Where they end.
     end: Option<Offset>,
+    is_repairing: bool,
 }
 
 impl From<PartitionData> for Found {
     fn from(data: PartitionData) -> Self {
-        Self { data, batches: Vec::new(), end: None }
+        Self { data, batches: Vec::new(), end: None, is_repairing: false }
     }
 }
 
@@ -360,7 +370,8 @@ impl Read {
 
     /// Adds what was found of one partition, as far as it fits into the `left` bytes.
     fn take(&mut self, request: &FetchRequest, fetch: &PartitionFetch, found: Found, left: usize) {
-        let Found { mut data, batches, end } = found;
+        let Found { mut data, batches, end, is_repairing } = found;
+        self.is_repairing |= is_repairing;
         self.failed |= data.error_code != 0
             || data.diverging_epoch.epoch >= 0
             || data.preferred_read_replica.0 >= 0;

@@ -1,9 +1,9 @@
-//! Tells the metadata group which replicas here are damaged, so that others lead and they are rebuilt.
+//! Tells the metadata group which replicas here cannot run, so that clients see them as offline.
 //!
-//! Damage is what a read or the scrub has met, a partition that could not be started, and a group that has ended because of what is
-//! stored of it. The only replica of a partition is never told of: what is whole of it goes on answering.
+//! Those are partitions that could not be started, and groups that have ended because of what is stored of them. A replica
+//! with a fault is not reported: it keeps running, and a controller of an earlier release would delete it.
 //!
-//! Not here: who leads then (`broker/leadership.rs`), what is rebuilt when (`controller/healing.rs`).
+//! Not here: the repair of faults (`broker/tasks/repair.rs`), the renewal of replicas (`broker/replicas.rs`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,11 +25,15 @@ pub(super) async fn run(broker: &Arc<Broker>) {
     for look in 1_u64.. {
         tokio::time::sleep(LOOK).await;
         broker.scrub.forget_replaced(|id| broker.engine.replica(id));
+        if broker.scrub.has_findings() {
+            let damaged = broker.engine.damaged();
+            broker.scrub.forget_repaired(|id| damaged.contains(&id));
+        }
         for some in unknown(broker, look.is_multiple_of(ENDED_EVERY)).chunks(BATCH) {
-            for (id, replica, stopped) in some {
+            for (id, replica, _) in some {
                 tracing::warn!(
-                    partition = %id, %stopped, epoch = replica.epoch(),
-                    "the local replica is corrupt; it is out of sync until it is rebuilt from another replica"
+                    partition = %id, epoch = replica.epoch(),
+                    "the local replica cannot run; it is out of sync until it is renewed"
                 );
             }
             let telling = broker.controller.report_damaged(some);
@@ -47,20 +51,18 @@ pub(super) async fn run(broker: &Arc<Broker>) {
 /// What is damaged here and the metadata do not say.
 fn unknown(broker: &Broker, look_for_ended: bool) -> Vec<Damaged> {
     let fenced = broker.replicas.fenced().into_iter().map(|(id, replica)| (id, replica, true));
-    let read = broker.replicas.damaged();
-    let met = read.iter().map(|partition| (partition.id(), partition.replica(), false));
     let running = if look_for_ended { broker.replicas.all() } else { Vec::new() };
     let broken = running.iter().filter(|partition| partition.is_broken());
     let ended = broken.map(|partition| (partition.id(), partition.replica(), true));
-    let found: Vec<_> = fenced.chain(met).chain(ended).collect();
+    let found: Vec<_> = fenced.chain(ended).collect();
     if found.is_empty() {
         return found;
     }
     let image = broker.controller.image();
-    let is_news = |(id, replica, stopped): &Damaged| {
+    let is_news = |(id, replica, _): &Damaged| {
         let placed = image.placement(*id).filter(|placed| placed.members().count() > 1);
         placed.is_some_and(|placed| placed.members().any(|(_, of)| of == *replica))
-            && !(image.is_stopped(*id, *replica) || !stopped && image.is_damaged(*id, *replica))
+            && !image.is_stopped(*id, *replica)
     };
     found.into_iter().filter(is_news).collect()
 }

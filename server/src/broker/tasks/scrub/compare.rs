@@ -16,6 +16,7 @@ use super::pass::timed;
 use super::replica::Replica;
 use crate::broker::Broker;
 use crate::broker::state::scrub::Subject;
+use crate::controller::METADATA;
 use crate::protocol::proto::peer::{Checksum, Checksummed, Sum};
 use crate::protocol::version;
 use crate::replication::consensus::ReplicaId;
@@ -57,7 +58,7 @@ pub(super) async fn compare(
 ) -> Compared {
     let (group, members) = (replica.log.id(), replica.members(broker));
     let mut compared = Compared { next: Index(own.end), pause: Duration::ZERO };
-    let is_damaged = broker.engine.damaged().contains(&group);
+    let is_damaged = broker.engine.damaged_beyond_faults().contains(&group);
     if replica.leader(broker) != Some(broker.id()) || members.joint || is_damaged {
         return compared;
     }
@@ -139,6 +140,9 @@ fn verdict(sums: &[(ReplicaId, Sum)], voters: &[ReplicaId]) -> Verdict {
 fn mark(broker: &Broker, replica: &Replica, start: Index) {
     let what = "entries (they differ from the majority of the replicas)".to_owned();
     replica.failed(broker, &replica.log.mark_damaged(start, what));
+    if replica.log.id() != METADATA {
+        broker.replicas.request_rebuild(replica.log.id());
+    }
 }
 
 /// Verifies the range that a leader asks for and returns its checksum.
@@ -153,7 +157,7 @@ pub(crate) async fn serve(broker: Arc<Broker>, request: Checksum) -> Result<Chec
     let read = timed(move || {
         let replica = Replica::find(&shared, group)?;
         let is_ready = replica.id.0 == request.replica && replica.committed_end >= end;
-        is_ready.then(|| (replica.log.checksum(start, end), replica))
+        is_ready.then(|| (replica.checksum(start, end), replica))
     });
     let Some((Some((checksum, replica)), took)) = read.await else {
         return Err("the replica does not run here or has not applied the range".to_owned());
@@ -161,7 +165,7 @@ pub(crate) async fn serve(broker: Arc<Broker>, request: Checksum) -> Result<Chec
     let checksum = checksum.inspect_err(|error| replica.failed(&broker, error));
     let checksum = checksum.map_err(|error| error.to_string())?;
     let pause = pace::charge(&broker, checksum.map_or(0, |checksum| checksum.bytes), took);
-    if broker.engine.damaged().contains(&group) {
+    if broker.engine.damaged_beyond_faults().contains(&group) {
         return Err("the replica is corrupt".to_owned());
     }
     let sum = checksum.map(|checksum| Sum { end: checksum.end.0, crc: checksum.crc });

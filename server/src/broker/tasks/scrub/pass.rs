@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::compare::{compare, is_left_to_leader};
 use super::pace::{self, Settings};
 use super::progress::{Position, Progress};
-use super::replica::Replica;
+use super::replica::{Replica, corrupt_index};
 use crate::broker::state::scrub::Subject;
 use crate::broker::{Broker, now_ms};
 use crate::controller::METADATA;
@@ -188,11 +188,18 @@ impl<'a> Pass<'a> {
     }
 
     async fn entries(&mut self, replica: &Replica, bucket: u64, mut from: Index) {
+        let mut failed_at = None;
         while let Some(run) = replica.log.entries_in_bucket(bucket, from) {
             let (log, start, end) =
                 (replica.log.clone(), run.start, run.end.min(replica.committed_end));
             if start >= end || is_left_to_leader(self.broker, replica) {
                 return;
+            }
+            let (readable, end) = replica.readable(start, end);
+            if readable > start {
+                replica.report(self.broker, &format!("entries {start} to {}", readable.0 - 1));
+                from = readable;
+                continue;
             }
             let Some((checksum, took)) = timed(move || log.checksum(start, end)).await else {
                 return;
@@ -209,7 +216,15 @@ impl<'a> Pass<'a> {
                     from = Index(start.0 + 1);
                     (0, Duration::ZERO)
                 }
-                Err(error) => return replica.failed(self.broker, &error),
+                Err(error) => {
+                    replica.failed(self.broker, &error);
+                    let Some(index) = corrupt_index(&error) else { return };
+                    // The range is read again, without the fault unless it is repaired by then.
+                    if failed_at.replace(index) == Some(index) {
+                        from = Index(index.max(start).0 + 1);
+                    }
+                    (0, Duration::ZERO)
+                }
             };
             let next = Position::Entries { bucket, group: replica.log.id().0, index: from.0 };
             self.stepped(next, (bytes, took), pause).await;
@@ -254,6 +269,6 @@ fn report_file(broker: &Broker, number: u64, damage: &FileDamage) {
         }
     } else if logs.is_empty() {
         broker.scrub.count(|totals| totals.errors += 1);
-        tracing::error!("scrub: {reason}; the file was rewritten from the block cache");
+        tracing::error!("scrub: {reason}; the file is repaired from local data");
     }
 }

@@ -1,6 +1,6 @@
 //! A local replica as the scrub sees it, of a partition or of the metadata log.
 
-use jangbu_engine::{Error, Index, PartitionId, PartitionLog};
+use jangbu_engine::{Checksum, Error, Index, PartitionId, PartitionLog};
 
 use crate::broker::Broker;
 use crate::broker::state::scrub::Subject;
@@ -40,6 +40,32 @@ impl Replica {
         }
     }
 
+    /// The first run of entries in `start..end` without a known fault. It is empty if there is none.
+    pub(super) fn readable(&self, mut start: Index, end: Index) -> (Index, Index) {
+        for fault in self.log.faults().entries {
+            if fault.entries.start > start {
+                return (start, end.min(fault.entries.start));
+            }
+            start = start.max(fault.entries.end);
+        }
+        (start, end)
+    }
+
+    /// The checksum for a leader. If there is damage, the entries after it are verified too, because the leader moves on. Blocks.
+    pub(super) fn checksum(&self, start: Index, end: Index) -> Result<Option<Checksum>, Error> {
+        let checksum = self.log.checksum(start, end);
+        let (mut from, mut last) = (start, checksum.as_ref().err().and_then(corrupt_index));
+        while let Some(index) = last {
+            from = self.readable(Index(index.max(from).0 + 1), end).0;
+            last = (from < end)
+                .then(|| self.log.checksum(from, end).err())
+                .flatten()
+                .as_ref()
+                .and_then(corrupt_index);
+        }
+        checksum
+    }
+
     /// The name that an operator knows it by.
     pub(super) fn name(&self, broker: &Broker) -> String {
         let group = self.log.id();
@@ -50,12 +76,12 @@ impl Replica {
         }
     }
 
-    /// Records that the engine has marked this replica as damaged.
+    /// Records that the engine has found damage in this replica.
     pub(super) fn report(&self, broker: &Broker, reason: &str) {
         let is_alone = self.members(broker).voters.iter().all(|voter| *voter == self.id);
         let remedy = match is_alone {
-            true => "there is no other replica to rebuild it from",
-            false => "it is rebuilt when the other replicas are intact and in sync",
+            true => "there is no other replica to repair it from",
+            false => "it is repaired from the other replicas",
         };
         let text = format!("{} is corrupt ({reason}); {remedy}", self.name(broker));
         let subject = Subject::Replica(self.log.id(), self.id.epoch());
@@ -72,4 +98,8 @@ impl Replica {
             _ => tracing::warn!(%error, partition = %self.log.id(), "scrub: skipped a replica"),
         }
     }
+}
+
+pub(super) fn corrupt_index(error: &Error) -> Option<Index> {
+    if let Error::Corrupt { index, .. } = error { Some(*index) } else { None }
 }

@@ -6,13 +6,14 @@
 //!   behind that nobody knows, and another one be started on its log.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use jangbu_engine::{Index, Term};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{Raft, RaftState, ServerState};
 
+use super::super::faults::{self, Patience};
 use super::super::flags::Flags;
 use super::super::instance::Instance;
 use super::super::log::Log;
@@ -31,6 +32,8 @@ use crate::platform::spawn_blocking;
 
 /// How long a group may take to lead again when it wakes; it waits for no disk.
 pub(super) const WAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often a start is repeated because the fault that it met is already gone.
+const START_TRIES_MAX: u32 = 8;
 
 /// Starts and stops the instances of one replica.
 #[derive(Debug)]
@@ -40,6 +43,8 @@ pub(in crate::replication::consensus) struct Switch<M: StateMachine> {
     pub(super) changing: tokio::sync::Mutex<()>,
     pub(super) network: Network,
     pub(super) turns: Arc<Turns>,
+    /// Set when the replica is to stop for good.
+    pub(super) is_closing: AtomicBool,
 }
 
 impl<M: StateMachine> Switch<M> {
@@ -54,7 +59,14 @@ impl<M: StateMachine> Switch<M> {
 
     async fn instance(&self, same_leader: bool) -> Result<Instance<M>, String> {
         let Replica { id, applier, flags, .. } = &*self.replica;
-        instance(*id, applier, (&self.turns, flags), &self.network, same_leader).await
+        let repairs = &self.network.repairs;
+        let waits = || repairs.is_held(self.log().id()) && !self.is_closing.load(Ordering::Acquire);
+        loop {
+            match instance(*id, applier, (&self.turns, flags), &self.network, same_leader).await {
+                Err(_) if waits() => repairs.progress().await,
+                started => return started,
+            }
+        }
     }
 
     /// The running instance; a group that sleeps is woken.
@@ -95,6 +107,18 @@ impl<M: StateMachine> Switch<M> {
         self.restart().await
     }
 
+    /// Restarts the replica without the faulty entries that can never be committed, if it has any.
+    pub(in crate::replication::consensus) async fn discard_uncommitted(self: Arc<Self>) {
+        let Ok(_changing) = self.changing.try_lock() else { return };
+        if faults::discardable(&self.replica.applier, &self.network.repairs).is_some()
+            && let Some(before) = self.replica.running()
+        {
+            before.shutdown().await;
+            // A failure is logged, and leaves the replica broken.
+            let _ = self.restart().await;
+        }
+    }
+
     /// Starts another instance after the last one was shut down.
     async fn restart(&self) -> Result<(), Error> {
         let failed = |reason: &str| self.failed("failed to restart a Raft group", reason);
@@ -103,7 +127,11 @@ impl<M: StateMachine> Switch<M> {
             let synced = durably(|done| self.log().save_vote(vote, done)).await;
             synced.map_err(|error| failed(&error.to_string()))?;
         }
-        let raft = self.instance(false).await.map_err(|e| failed(&e))?;
+        let raft = self.instance(false).await.map_err(|reason| {
+            self.replica.diverged.store(true, Ordering::Release);
+            *self.replica.seat.write() = Seat::Stopped;
+            failed(&reason)
+        })?;
         *self.replica.seat.write() = Seat::Awake(raft);
         self.network.router().dirty.mark([self.log().id().0]);
         Ok(())
@@ -175,6 +203,7 @@ impl<M: StateMachine> Switch<M> {
 
     /// Stops the replica after storing a checkpoint, so that a restart has nothing to apply again.
     pub(super) async fn shutdown(self: Arc<Self>) {
+        self.is_closing.store(true, Ordering::Release);
         let _changing = self.changing.lock().await;
         self.network.router().remove(self.log().id().0, &self.replica);
         let running = self.replica.running();
@@ -191,7 +220,7 @@ impl<M: StateMachine> Switch<M> {
     }
 }
 
-/// A Raft instance on the applier's log and state.
+/// A Raft instance on the applier's log and state. If it needs a faulty entry, this fails and the replica is held.
 pub(super) async fn instance<M: StateMachine>(
     replica: ReplicaId,
     applier: &Applier<M>,
@@ -199,16 +228,39 @@ pub(super) async fn instance<M: StateMachine>(
     network: &Network,
     same_leader: bool,
 ) -> Result<Instance<M>, String> {
-    let log = applier.log().clone();
+    let (log, repairs) = (applier.log(), &network.repairs);
+    if faults::stays_held(applier, repairs) {
+        return Err("it waits for the repair of corrupt entries".to_owned());
+    }
+    if let Err(error) = faults::discard(applier, repairs).await {
+        tracing::debug!(%error, log = %log.id(), "failed to truncate corrupt entries; will retry");
+    }
     let config = config::config(log.id(), same_leader);
     let config = Arc::new(config.validate().map_err(|e| e.to_string())?);
-    let source = Settled::new(log.clone(), applier.transfers().clone());
-    let ways = network.of(log.id().0, replica, Arc::new(source), Arc::clone(flags));
-    let store = LogStore::new(log, Arc::clone(turns), Arc::clone(&network.write_gate));
-    let raft = untouched(Raft::new(replica.0, config, ways, store, applier.clone())).await;
-    let raft = Instance::new(raft.map_err(|e| e.to_string())?);
-    control::watch(applier.log().id().0, &raft, network.router());
-    Ok(raft)
+    let mut tries = 0;
+    let started = loop {
+        let source = Settled::new(log.clone(), applier.transfers().clone());
+        let ways = network.of(log.id().0, replica, Arc::new(source), Arc::clone(flags));
+        let applied = applier.applied_index();
+        let patience =
+            Arc::new(Patience { repairs: Arc::clone(repairs), applied, ..Patience::default() });
+        let store = LogStore::new(log.clone(), Arc::clone(turns), Arc::clone(&network.write_gate));
+        let store = store.with_patience(Arc::clone(&patience));
+        let raft = Raft::new(replica.0, Arc::clone(&config), ways, store, applier.clone());
+        match untouched(raft).await.map_err(|error| error.to_string()) {
+            Err(error)
+                if patience.met_damage.load(Ordering::Acquire) && tries < START_TRIES_MAX =>
+            {
+                if faults::hold(replica, applier, repairs) {
+                    return Err(error);
+                }
+                tries += 1;
+            }
+            started => break started.map(|raft| Instance::new(raft, patience)),
+        }
+    };
+    repairs.release(log.id());
+    started.inspect(|raft| control::watch(log.id().0, raft, network.router()))
 }
 
 /// Waits until `raft` leads.

@@ -86,8 +86,12 @@ impl Chunks {
     ) -> Result<Option<Chunk>, Error> {
         let from = Offset(left.start);
         let (batches, mut aborted) = match self.isolation {
-            Isolation::ReadCommitted => replica.read_committed(from, bytes_max).await?,
-            Isolation::ReadUncommitted => (replica.read(from, bytes_max).await?, Vec::new()),
+            Isolation::ReadCommitted => {
+                replica.across_repairs(|| replica.read_committed(from, bytes_max)).await?
+            }
+            Isolation::ReadUncommitted => {
+                (replica.across_repairs(|| replica.read(from, bytes_max)).await?, Vec::new())
+            }
         };
         aborted.sort_unstable_by_key(|txn| (txn.producer_id, txn.first));
         let end = batches.last().map_or(left.start, |last| last.next_offset().0.min(left.end));

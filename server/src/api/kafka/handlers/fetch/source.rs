@@ -66,6 +66,11 @@ impl Source {
             Self::Here(partition, role, isolation) => {
                 match read(partition, *role, *isolation, fetch, plan).await {
                     Ok(found) => found,
+                    Err(error)
+                        if partition.is_repairing(&error, Some(Offset(fetch.fetch_offset))) =>
+                    {
+                        awaiting_repair(partition, *role, fetch)
+                    }
                     Err(error) => failed_here(fetch, partition, &error).into(),
                 }
             }
@@ -102,7 +107,9 @@ fn nearer(
     let image = broker.controller.image();
     let behind = image.behind(partition.id());
     let is_whole = |replica: &ReplicaId| {
-        !behind.contains(replica) && !image.is_damaged(partition.id(), *replica)
+        !behind.contains(replica)
+            && !image.is_damaged(partition.id(), *replica)
+            && !broker.supervisor.is_unfit(replica.broker(), partition.id())
     };
     let is_near = |id: i32| image.brokers.get(&id).is_some_and(|b| !b.dead && b.rack == rack);
     let near = replication.iter().filter_map(|(replica, matching)| {
@@ -128,13 +135,7 @@ async fn read(
         Role::Follower => partition.check_follower(fetch.current_leader_epoch)?,
     }
     let (bounds, stable) = offsets(partition);
-    let data = PartitionData::default()
-        .with_partition_index(fetch.partition)
-        .with_high_watermark(bounds.high_watermark.0)
-        .with_last_stable_offset(stable.0)
-        .with_log_start_offset(bounds.log_start.0)
-        .with_aborted_transactions(None)
-        .with_records(Some(Bytes::new()));
+    let data = without_records(fetch, (bounds, stable));
     if let Role::Guide(broker) = role {
         return Ok(data.with_preferred_read_replica(broker.into()).into());
     }
@@ -168,7 +169,30 @@ async fn read(
         (partition.read(from, bytes_max).await?, data)
     };
     let end = entries.last().map(Entry::next_offset);
-    Ok(Found { data, batches: entries.into_iter().map(|entry| entry.payload).collect(), end })
+    Ok(Found {
+        data,
+        batches: entries.into_iter().map(|entry| entry.payload).collect(),
+        end,
+        is_repairing: false,
+    })
+}
+
+fn without_records(fetch: &PartitionFetch, (bounds, stable): (Bounds, Offset)) -> PartitionData {
+    PartitionData::default()
+        .with_partition_index(fetch.partition)
+        .with_high_watermark(bounds.high_watermark.0)
+        .with_last_stable_offset(stable.0)
+        .with_log_start_offset(bounds.log_start.0)
+        .with_aborted_transactions(None)
+        .with_records(Some(Bytes::new()))
+}
+
+/// No records and no error. A follower that cannot repair them sends the client back to the leader.
+fn awaiting_repair(partition: &Partition, role: Role, fetch: &PartitionFetch) -> Found {
+    if role == Role::Follower && partition.is_better_elsewhere() {
+        return failed(fetch, ResponseError::NotLeaderOrFollower).into();
+    }
+    Found { is_repairing: true, ..without_records(fetch, offsets(partition)).into() }
 }
 
 /// The bounds and a last stable offset within them. It is read second, so that it never trails the high watermark unless a

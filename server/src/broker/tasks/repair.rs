@@ -1,0 +1,168 @@
+//! Repairs faulty log entries from the other replicas, for partitions and the metadata log alike.
+//!
+//! ```text
+//! fault → read again → ask each replica → write the copies → judge what is left → retry, ever more slowly
+//! ```
+//!
+//! The task starts before the metadata group, which may be waiting for it. It has no timer while there is no fault.
+//!
+//! Not here: who waits for it (`replication/repair.rs`), compacted batches and derived data (`shared_files.rs`).
+
+mod attempt;
+mod donor;
+mod remedy;
+mod verdict;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use jangbu_engine::{Engine, Fault, PartitionId, PartitionLog};
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+
+pub(crate) use self::donor::serve;
+use crate::broker::Broker;
+use crate::controller::{Controller, METADATA};
+use crate::platform::spawn_blocking;
+use crate::replication::consensus::Network;
+use crate::replication::peer::{PeerState, Peers};
+use crate::resources::disk::Disk;
+
+/// Logs that are repaired at the same time. Each holds one response in memory.
+const PARALLEL_MAX: usize = 4;
+/// The pause between two attempts is half the time without progress, within these bounds.
+const RETRY_MIN: Duration = Duration::from_millis(250);
+const RETRY_MAX: Duration = Duration::from_secs(30);
+
+/// The parts of a node that appear while it starts.
+pub(crate) trait Host: Send + Sync {
+    /// All known nodes.
+    fn node_ids(&self) -> Vec<i32>;
+    fn running_controller(&self) -> Option<Arc<Controller>>;
+    fn running_broker(&self) -> Option<Arc<Broker>>;
+}
+
+/// What the task works with.
+pub(crate) struct Context {
+    pub(crate) engine: Engine,
+    pub(crate) peers: Peers,
+    pub(crate) network: Network,
+    pub(crate) disk: Arc<Disk>,
+    pub(crate) host: Arc<dyn Host>,
+}
+
+/// The last attempt on a log. The next one is due at once if its faults or its donors change.
+struct Schedule {
+    faults: Vec<Fault>,
+    donors: Vec<(i32, Option<PeerState>)>,
+    unchanged_since: Instant,
+    due: Instant,
+    is_running: bool,
+}
+
+impl Context {
+    /// Runs until the node drains.
+    pub(crate) async fn run(self, draining: CancellationToken) {
+        let repairs = Arc::clone(&self.network.repairs);
+        self.engine.on_fault(Arc::new(move || repairs.notify()));
+        draining.run_until_cancelled(self.schedule()).await;
+    }
+
+    async fn schedule(&self) {
+        let repairs = &self.network.repairs;
+        let (mut changes, mut running) = (repairs.changes(), FuturesUnordered::new());
+        let mut logs = BTreeMap::<PartitionId, Schedule>::new();
+        loop {
+            changes.mark_unchanged();
+            let has_faults = self.refresh(&mut logs);
+            let now = Instant::now();
+            let mut due: Vec<_> =
+                logs.iter_mut().filter(|(_, log)| !log.is_running && log.due <= now).collect();
+            due.sort_by_key(|(id, log)| (**id != METADATA, log.due));
+            for (&id, log) in due.into_iter().take(PARALLEL_MAX - running.len()) {
+                let stalled = now - log.unchanged_since;
+                (log.is_running, log.due) = (true, now + (stalled / 2).clamp(RETRY_MIN, RETRY_MAX));
+                let donors = log.donors.iter().map(|(node, _)| *node).collect();
+                running.push(self.repair(id, donors, stalled));
+            }
+            tokio::select! {
+                biased;
+                Some(id) = running.next() => {
+                    logs.entry(id).and_modify(|log| log.is_running = false);
+                }
+                _ = changes.changed() => {}
+                () = sleep(RETRY_MIN), if has_faults => {}
+            }
+        }
+    }
+
+    /// Brings the schedule up to date. Returns whether there is any fault.
+    fn refresh(&self, logs: &mut BTreeMap<PartitionId, Schedule>) -> bool {
+        let (all, now) = (BTreeMap::from_iter(self.engine.faults()), Instant::now());
+        self.network.repairs.retain(&all);
+        let (has_faults, retries) = (!all.is_empty(), self.network.repairs.take_retries());
+        let states = self.peers.states().borrow().clone();
+        let mut idle: BTreeMap<_, _> = logs.extract_if(.., |_, log| !log.is_running).collect();
+        for (id, faults) in all.into_iter().filter(|(_, faults)| !faults.entries.is_empty()) {
+            let Some(donors) = self.donors(id) else { continue };
+            let donors: Vec<_> = donors.iter().map(|id| (*id, states.get(id).copied())).collect();
+            let faults = faults.entries;
+            let same = idle.remove(&id).filter(|log| log.faults == faults && log.donors == donors);
+            let new =
+                Schedule { faults, donors, unchanged_since: now, due: now, is_running: false };
+            let log = logs.entry(id).or_insert(same.unwrap_or(new));
+            if retries.contains(&id) {
+                log.due = now;
+            }
+        }
+        has_faults
+    }
+
+    /// The other nodes with a replica of the log; `None` while they are unknown.
+    fn donors(&self, id: PartitionId) -> Option<Vec<i32>> {
+        let controller = self.host.running_controller();
+        let mut nodes = match id {
+            METADATA if controller.is_none() && !self.network.repairs.is_held(id) => return None,
+            METADATA => self.host.node_ids(),
+            _ => controller?.image().placement(id)?.members().map(|(node, _)| node).collect(),
+        };
+        let own = self.peers.identity().node;
+        nodes.retain(|node| *node != own);
+        Some(nodes)
+    }
+
+    async fn repair(&self, id: PartitionId, donors: Vec<i32>, stalled: Duration) -> PartitionId {
+        let engine = self.engine.clone();
+        let repairing = async {
+            if let Some(log) = blocking(move || log_of(&engine, id)).await? {
+                let left = attempt::run(self, &log, &donors).await?;
+                remedy::apply(self, &log, &left, stalled).await;
+            }
+            jangbu_engine::Result::Ok(())
+        };
+        if let Err(error) = repairing.await {
+            tracing::warn!(%error, log = %id, "failed to repair corrupt entries; will retry");
+        }
+        id
+    }
+}
+
+/// The local log, whichever replica it belongs to. May block.
+///
+/// # Errors
+/// If it does not open.
+pub(crate) fn log_of(
+    engine: &Engine,
+    id: PartitionId,
+) -> jangbu_engine::Result<Option<PartitionLog>> {
+    engine.replica(id).map_or(Ok(None), |replica| engine.existing_log(id, replica))
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> jangbu_engine::Result<T> + Send + 'static,
+) -> jangbu_engine::Result<T> {
+    spawn_blocking(work).await.unwrap_or(Err(jangbu_engine::Error::Closed))
+}
