@@ -427,7 +427,10 @@ impl Controller {
     ///
     /// # Errors
     /// [`consensus::Error::Stopped`].
-    pub(crate) async fn purge_log(&self, upto: Index) -> Result<(), consensus::Error> {
+    pub(crate) async fn purge_log(
+        &self,
+        upto: jangbu_engine::Index,
+    ) -> Result<(), consensus::Error> {
         self.group.purge(upto, true).await
     }
 

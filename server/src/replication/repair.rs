@@ -57,6 +57,7 @@ pub(crate) struct Outcome {
 #[derive(Debug, Clone)]
 pub(crate) struct Hold {
     pub(crate) faults: Vec<Fault>,
+    pub(crate) applied: Option<Index>,
     /// The brokers of the voters that it has applied; empty if it is not one of them.
     pub(crate) voters: Vec<i32>,
 }

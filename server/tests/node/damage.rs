@@ -1,5 +1,5 @@
-//! Bytes that changed on disk hurt the range they lie in, and nobody else; where there are other replicas, the damaged
-//! one is rebuilt from them.
+//! Bytes that changed on disk hurt the range they lie in, and nobody else; where there are other replicas, that range is
+//! repaired from them.
 //!
 //! Incompressible batches are stored as they came, so a byte of a known value can be found in an SST file or a payload file and flipped.
 
@@ -7,17 +7,18 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::Duration;
 
+use jangbu_engine::{EntryKind, Index, NewEntry};
+use jangbu_server::Node;
 use kafka_protocol::messages::BrokerId;
 use kafka_protocol::messages::create_topics_request::CreatableReplicaAssignment;
 use tempfile::tempdir;
 
 use super::configs::{BROKER, set};
-use super::forming::{Plan, stop_all, tells};
+use super::forming::{Plan, started, stop_all, tells};
 use super::harness::{Client, NO_SEQUENCE, batch, http_get, noise, records, start};
-use super::metrics::samples;
 use super::replication::{create, described, leader, produce, topic, until};
 use super::restart::ready;
-use super::scrub::configure;
+use super::scrub::{configure, damage_entries, epoch, offline};
 
 const NOT_LEADER_OR_FOLLOWER: i16 = 6;
 const KAFKA_STORAGE_ERROR: i16 = 56;
@@ -72,6 +73,35 @@ async fn fetch(client: &mut Client, topic: &str, offset: i64) -> (i16, Vec<i64>)
     (code, offsets.into_iter().map(|(offset, _)| offset).collect())
 }
 
+/// The value at `offset` or the error code, once `node` leads and has either.
+async fn outcome(node: &Node, topic: &str, offset: i64) -> Result<String, i16> {
+    outcome_of_any(std::slice::from_ref(node), topic, offset).await
+}
+
+async fn outcome_of_any(nodes: &[Node], topic: &str, offset: i64) -> Result<String, i16> {
+    until("records or an error", async || {
+        for node in nodes {
+            let response =
+                Client::connect(node).await.fetch(topic, offset, 1, Duration::ZERO).await;
+            match response.responses[0].partitions[0].error_code {
+                NOT_LEADER_OR_FOLLOWER => {}
+                0 => return records(&response).into_iter().next().map(|(_, value)| Ok(value)),
+                code => return Some(Err(code)),
+            }
+        }
+        None
+    })
+    .await
+}
+
+async fn assert_served(nodes: &[Node], topic: &str, offsets: impl Iterator<Item = i64>) {
+    for offset in offsets {
+        let is_right =
+            outcome_of_any(nodes, topic, offset).await.map(|got| got == value(topic, offset));
+        assert_eq!(is_right, Ok(true), "{topic} at {offset}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_batch_is_never_served_and_hurts_no_other_range() {
     let dir = tempdir().unwrap();
@@ -83,9 +113,9 @@ async fn a_damaged_batch_is_never_served_and_hurts_no_other_range() {
     let (code, before) = fetch(&mut client, "bad", 0).await;
     assert_eq!(code, 0);
     assert!(!before.is_empty() && before.iter().all(|offset| *offset < 8), "{before:?}");
-    assert_eq!(fetch(&mut client, "bad", 8).await, (KAFKA_STORAGE_ERROR, vec![]));
-    let (code, after) = fetch(&mut client, "bad", 14).await;
-    assert_eq!((code, after.first()), (0, Some(&14)));
+    assert_eq!(outcome(&node, "bad", 8).await, Err(KAFKA_STORAGE_ERROR));
+    let (code, after) = fetch(&mut client, "bad", 9).await;
+    assert_eq!((code, after.first()), (0, Some(&9)));
     assert_eq!(client.produce("bad", 0, batch(&["new"], NO_SEQUENCE)).await.base_offset, BATCHES);
     for offset in 0..BATCHES {
         let (code, offsets) = fetch(&mut client, "good", offset).await;
@@ -98,20 +128,17 @@ async fn a_damaged_batch_is_never_served_and_hurts_no_other_range() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_partition_whose_end_is_damaged_is_fenced_and_the_node_starts() {
+async fn a_partition_whose_end_is_damaged_takes_writes_and_can_be_deleted() {
     let dir = tempdir().unwrap();
     fill(dir.path()).await;
     damage(dir.path(), &value("bad", BATCHES - 1));
     let node = start(dir.path()).await;
     ready(&node).await;
     let mut client = Client::connect(&node).await;
-    let refused = client.produce("bad", 0, batch(&["new"], NO_SEQUENCE)).await;
-    assert_eq!(refused.error_code, KAFKA_STORAGE_ERROR);
-    assert_eq!(fetch(&mut client, "bad", 0).await, (KAFKA_STORAGE_ERROR, vec![]));
-    assert_eq!(client.produce("good", 0, batch(&["new"], NO_SEQUENCE)).await.base_offset, BATCHES);
-    assert_eq!(fetch(&mut client, "good", 0).await.0, 0);
-    let (_, metrics) = http_get(&node, "/metrics").await;
-    assert!(metrics.contains("jangbu_partitions_fenced 1\n"), "{metrics}");
+    assert_eq!(client.produce("bad", 0, batch(&["new"], NO_SEQUENCE)).await.base_offset, BATCHES);
+    assert_eq!(outcome(&node, "bad", 0).await, Ok(value("bad", 0)));
+    assert_eq!(outcome(&node, "bad", BATCHES - 1).await, Err(KAFKA_STORAGE_ERROR));
+    assert_eq!(outcome(&node, "bad", BATCHES).await, Ok("new".to_owned()));
 
     client.delete_topic("bad").await;
     client.create_topic("bad", 1).await;
@@ -151,75 +178,129 @@ pub(crate) async fn fill_on_three(plan: &Plan, topics: [&'static str; 2], payloa
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn damaged_replicas_are_rebuilt_from_whole_ones_on_the_node_they_are_on() {
+async fn every_batch_with_an_intact_copy_is_served_and_no_replica_is_replaced() {
     let plan = Plan::new();
-    fill_on_three(&plan, ["range", "end"], false).await;
-    // Early in the log, or a new leader would meet it while it probes its followers.
-    damage(plan.dir(1), &value("range", 3));
-    damage(plan.dir(1), &value("end", BATCHES - 1));
-    let nodes = plan.start_all([1, 2, 3]).await;
-    tells(&nodes[1], &[1, 2, 3]).await;
-    let offline = async |name| described(&nodes[1], name).await[0].offline_replicas.len();
-    let isr = async |name| described(&nodes[1], name).await[0].isr_nodes.len();
-    let heals = async || {
-        let mut heals = 0.0;
-        for node in &nodes {
-            heals += samples(node).await["jangbu_partition_heals_total"];
-        }
-        heals
-    };
-    // One cannot start at all. Of the other one nobody knows before it is read on that node.
-    until("the first is rebuilt", async || (heals().await >= 1.0).then_some(())).await;
-    until("the first is in sync", async || (isr("end").await == 3).then_some(())).await;
-    leader(&nodes[1], "range", 0, &[1]).await;
-    let mut client = Client::connect(&nodes[0]).await;
-    until("the damage is met", async || {
-        (fetch(&mut client, "range", 3).await.0 == KAFKA_STORAGE_ERROR).then_some(())
-    })
-    .await;
-    leader(&nodes[1], "range", 0, &[2, 3]).await;
-    until("the second is rebuilt", async || (heals().await >= 2.0).then_some(())).await;
-    for name in ["range", "end"] {
-        until("all are in sync and none is offline", async || {
-            (isr(name).await == 3 && offline(name).await == 0).then_some(())
-        })
-        .await;
-        // It leads again some time after it has caught up, and has all there is.
-        leader(&nodes[1], name, 0, &[1]).await;
-        for offset in 0..BATCHES {
-            let (code, offsets) = until("an answer of the leader", async || {
-                let answer = fetch(&mut client, name, offset).await;
-                (answer.0 != NOT_LEADER_OR_FOLLOWER).then_some(answer)
-            })
-            .await;
-            assert_eq!((code, offsets.first()), (0, Some(&offset)), "{name}");
+    fill_on_three(&plan, ["spread", "lost"], false).await;
+    // One batch for each proper subset of the replicas, the first and the last among them.
+    for (subset, offset) in (1..7).zip([0, 3, BATCHES - 1, 10, 11, 12]) {
+        for node in (1..=3).filter(|node| subset >> (node - 1) & 1 == 1) {
+            damage(plan.dir(node), &value("spread", offset));
         }
     }
-    let (_, metrics) = http_get(&nodes[0], "/metrics").await;
-    assert!(metrics.contains("jangbu_partitions_fenced 0\n"), "{metrics}");
+    // Near the end, which a new leader resends to its followers.
+    let lost = BATCHES - 2;
+    for node in 1..=3 {
+        damage(plan.dir(node), &value("lost", lost));
+    }
+
+    let nodes = plan.start_all([1, 2, 3]).await;
+    assert_served(&nodes, "spread", 0..BATCHES).await;
+    assert_eq!(outcome_of_any(&nodes, "lost", lost).await, Err(KAFKA_STORAGE_ERROR));
+    assert_eq!(produce(&nodes, "lost", &value("lost", BATCHES)).await, BATCHES);
+    assert_served(&nodes, "lost", (0..=BATCHES).filter(|offset| *offset != lost)).await;
+    assert!(described(&nodes[0], "lost").await[0].offline_replicas.is_empty());
+    stop_all(nodes).await;
+    assert_eq!([1, 2, 3].map(|node| [1, 2].map(|id| epoch(plan.dir(node), id))), [[0; 2]; 3]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fetch_waits_without_an_error_for_the_broker_with_the_last_copy() {
+    let plan = Plan::new();
+    fill_on_three(&plan, ["waits", "other"], true).await;
+    for node in [1, 2] {
+        damage(plan.dir(node), &value("waits", 3));
+    }
+    let mut nodes = Vec::new();
+    for starting in [1, 2].map(|node| plan.start(node)) {
+        nodes.push(started(starting).await);
+    }
+    assert_eq!(produce(&nodes, "waits", &value("waits", BATCHES)).await, BATCHES);
+    for node in &nodes {
+        let (code, offsets) = fetch(&mut Client::connect(node).await, "waits", 3).await;
+        assert!(matches!(code, 0 | NOT_LEADER_OR_FOLLOWER) && offsets.is_empty(), "{code}");
+    }
+    assert_served(&nodes, "waits", 4..=BATCHES).await;
+
+    nodes.push(started(plan.start(3)).await);
+    leader(&nodes[0], "waits", 0, &[1, 2]).await;
+    assert_served(&nodes[..2], "waits", 0..4).await;
     stop_all(nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_meets_its_own_damage_during_a_rebuild_hands_over_and_keeps_its_vote() {
+async fn damage_that_every_node_must_replay_at_startup_is_repaired() {
     let plan = Plan::new();
-    fill_on_three(&plan, ["twice", "other"], true).await;
-    // Early in the log, where an election reads nothing.
-    damage(plan.dir(1), &value("twice", 3));
-    damage(plan.dir(2), &value("twice", 1));
     let nodes = plan.start_all([1, 2, 3]).await;
-    leader(&nodes[2], "twice", 0, &[1]).await;
-    let mut client = Client::connect(&nodes[0]).await;
-    until("the damage is met", async || {
-        (fetch(&mut client, "twice", 3).await.0 == KAFKA_STORAGE_ERROR).then_some(())
-    })
-    .await;
-    // Node 2 is next in line, and finds its damage only when it sends the log to node 1.
-    until("node 1 leads with all batches", async || {
-        (fetch(&mut client, "twice", 3).await.1.first() == Some(&3)).then_some(())
-    })
-    .await;
-    assert_eq!(fetch(&mut client, "twice", 1).await.1.first(), Some(&1));
-    assert_eq!(produce(&nodes, "twice", "after").await, BATCHES);
+    assert_eq!(create(&nodes[0], topic("replayed", 1, 3)).await, (0, 3));
+    set(&mut Client::connect(&nodes[0]).await, BROKER, "", PAYLOAD_FILES, "false").await;
+    let names = [1, 2, 3].map(|node| noise(node, 200).replace(|c: char| !c.is_alphanumeric(), "-"));
+    for (name, offset) in names.iter().zip(0..) {
+        assert_eq!(create(&nodes[0], topic(name.clone().leak(), 1, 1)).await, (0, 1));
+        assert_eq!(produce(&nodes, "replayed", &value("replayed", offset)).await, offset);
+    }
     stop_all(nodes).await;
+    let nodes = plan.start_all([1, 2, 3]).await;
+    assert_served(&nodes, "replayed", 0..3).await;
+    stop_all(nodes).await;
+    for ((node, name), offset) in (1..).zip(&names).zip(0..) {
+        for id in [0, 1] {
+            offline(plan.dir(node), id, |_, log| {
+                log.save_checkpoint(Vec::new().into(), None).unwrap()
+            });
+        }
+        assert!(damage_entries(plan.dir(node), name));
+        damage(plan.dir(node), &value("replayed", offset));
+    }
+
+    let nodes = plan.start_all([1, 2, 3]).await;
+    assert_served(&nodes, "replayed", 0..3).await;
+    for (node, name) in nodes.iter().zip(names) {
+        assert_eq!(described(node, name.leak()).await.len(), 1);
+    }
+    stop_all(nodes).await;
+    assert_eq!([1, 2, 3].map(|node| [0, 1].map(|id| epoch(plan.dir(node), id))), [[0; 2]; 3]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_corrupt_entry_that_no_other_replica_has_is_truncated() {
+    let plan = Plan::new();
+    let nodes = plan.start_all([1, 2, 3]).await;
+    tells(&nodes[0], &[1, 2, 3]).await;
+    // With two replicas, the other one cannot lead and overwrite it.
+    let topics = [("inline", 1, false), ("pointed", 2, true)];
+    for (name, ..) in topics {
+        let assignment =
+            CreatableReplicaAssignment::default().with_broker_ids([1, 2].map(BrokerId).into());
+        assert_eq!(
+            create(&nodes[0], topic(name, -1, -1).with_assignments(vec![assignment])).await,
+            (0, 2)
+        );
+        assert_eq!(produce(&nodes, name, &value(name, 0)).await, 0);
+    }
+    stop_all(nodes).await;
+    let mut damaged = Vec::new();
+    for (name, id, payload_files) in topics {
+        let end = |node| (offline(plan.dir(node), id, |_, log| log.state().last.unwrap()), node);
+        let (last, node) = end(1).max(end(2));
+        offline(plan.dir(node), id, |engine, log| {
+            engine.set_payload_files(payload_files);
+            let (index, payload) =
+                (Index(last.index.0 + 1), batch(&[&value(name, 99)], NO_SEQUENCE));
+            let entry = NewEntry { index, term: last.term, kind: EntryKind::Batch, payload };
+            log.append(vec![entry], Box::new(|_| ())).unwrap();
+        });
+        offline(plan.dir(node), id, |engine, _| engine.flush().unwrap());
+        damaged.push((name, id, node));
+    }
+    for (name, _, node) in &damaged {
+        damage(plan.dir(*node), &value(name, 99));
+    }
+
+    let nodes = plan.start_all([1, 2, 3]).await;
+    for (name, ..) in topics {
+        assert_eq!(produce(&nodes, name, &value(name, 1)).await, 1);
+        assert_served(&nodes, name, 0..2).await;
+    }
+    stop_all(nodes).await;
+    assert!(damaged.into_iter().all(|(_, id, node)| epoch(plan.dir(node), id) == 0));
 }

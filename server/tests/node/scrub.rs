@@ -1,4 +1,4 @@
-//! The scrub finds damage that no client reads, and the cluster rebuilds it, also in the metadata log.
+//! The scrub finds damage that no client reads, and the cluster repairs it, also in the metadata log.
 //!
 //! The scrub is sped up through its broker configs, as `docs/cluster.md` describes.
 
@@ -57,7 +57,7 @@ async fn until_clean(nodes: &[Node]) {
 }
 
 /// Works on a log of a stopped node.
-fn offline<T>(dir: &Path, id: u32, work: impl FnOnce(&Engine, &PartitionLog) -> T) -> T {
+pub(crate) fn offline<T>(dir: &Path, id: u32, work: impl FnOnce(&Engine, &PartitionLog) -> T) -> T {
     let engine = Engine::open(dir, Options::default(), Arc::new(|_| ())).unwrap();
     let log = engine.log(PartitionId(id), RetentionClass::from_retention_ms(-1)).unwrap();
     let result = work(&engine, &log);
@@ -79,12 +79,12 @@ fn diverge(log: &PartitionLog) {
     log.append(rest, Box::new(|_| ())).unwrap();
 }
 
-fn epoch(dir: &Path, id: u32) -> u32 {
+pub(crate) fn epoch(dir: &Path, id: u32) -> u32 {
     offline(dir, id, |engine, _| engine.replica(PartitionId(id)).unwrap())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unread_damage_on_a_follower_and_replicas_that_diverge_are_rebuilt() {
+async fn unread_damage_on_a_follower_is_repaired_and_a_replica_that_diverges_is_rebuilt() {
     let plan = Plan::new();
     fill_on_three(&plan, ["flipped", "diverged"], true).await;
     offline(plan.dir(2), 2, |_, log| diverge(log));
@@ -93,7 +93,7 @@ async fn unread_damage_on_a_follower_and_replicas_that_diverge_are_rebuilt() {
     damage(plan.dir(3), &value("flipped", 2));
     configure(&nodes[0], "interval.ms", "200").await;
     let heals = async || total(&nodes, "jangbu_partition_heals_total").await;
-    until("both rebuilds", async || (heals().await >= 2.0).then_some(())).await;
+    until("the rebuild", async || (heals().await >= 1.0).then_some(())).await;
     for name in ["flipped", "diverged"] {
         until("all are in sync", async || {
             (described(&nodes[0], name).await[0].isr_nodes.len() == 3).then_some(())
@@ -105,7 +105,11 @@ async fn unread_damage_on_a_follower_and_replicas_that_diverge_are_rebuilt() {
     assert!(total(&nodes, "jangbu_scrub_mismatches_total").await >= 1.0);
     stop_all(nodes).await;
     let rebuilt = [1, 2, 3].map(|node| [1, 2].map(|id| epoch(plan.dir(node), id) > 0));
-    assert_eq!(rebuilt, [[false, false], [false, true], [true, false]]);
+    assert_eq!(rebuilt, [[false, false], [false, true], [false, false]]);
+    let all =
+        |log: &PartitionLog| log.entries(Index(0), Index(u64::MAX), usize::MAX, PayloadPart::Full);
+    let repaired = offline(plan.dir(3), 1, |_, log| all(log)).unwrap();
+    assert_eq!(repaired.last().unwrap().next_offset().0, 20);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -146,7 +150,7 @@ async fn a_pass_resumes_after_a_restart_and_a_single_replica_is_only_reported() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_metadata_log_is_rebuilt_at_startup_and_at_run_time_and_votes_again() {
+async fn metadata_replicas_with_a_damaged_checkpoint_or_entry_vote_again() {
     let plan = Plan::new();
     let name: &'static str = "marker-".repeat(20).leak();
     let nodes = plan.start_all([1, 2, 3]).await;
@@ -164,7 +168,7 @@ async fn a_damaged_metadata_log_is_rebuilt_at_startup_and_at_run_time_and_votes_
     until("the damage", async || (metric(&nodes[1], "errors_total").await > 0.0).then_some(()))
         .await;
     until_clean(&nodes).await;
-    // The two rebuilt replicas are the majority now.
+    // The rebuilt and the repaired replica are the majority now.
     nodes.pop().unwrap().shutdown().await;
     until("a new topic", async || {
         create(&nodes[1], topic("later", 1, 1)).await;
@@ -174,11 +178,11 @@ async fn a_damaged_metadata_log_is_rebuilt_at_startup_and_at_run_time_and_votes_
     assert_eq!(described(&nodes[1], name).await.len(), 1);
     nodes.push(started(plan.start(3)).await);
     stop_all(nodes).await;
-    assert_eq!([1, 2, 3].map(|node| epoch(plan.dir(node), METADATA)), [1, 1, 0]);
+    assert_eq!([1, 2, 3].map(|node| epoch(plan.dir(node), METADATA)), [1, 0, 0]);
 }
 
 /// Flips a bit of `marker` in the files of buckets; whether there was one.
-fn damage_entries(dir: &Path, marker: &str) -> bool {
+pub(crate) fn damage_entries(dir: &Path, marker: &str) -> bool {
     let mut is_found = false;
     for entry in std::fs::read_dir(dir.join("store")).unwrap() {
         let path = entry.unwrap().path();

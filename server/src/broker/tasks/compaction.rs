@@ -157,7 +157,8 @@ fn is_passing(error: &Error) -> bool {
 }
 
 fn failed(broker: &Broker, name: &str, id: PartitionId, error: &Error) {
-    if is_passing(error) {
+    let is_repairing = broker.replicas.get(id).is_some_and(|one| one.is_repairing(error, None));
+    if is_passing(error) || is_repairing {
         return tracing::debug!(partition = name, %error, "compaction interrupted; will retry");
     }
     let retry = broker.compaction.failed(id, name, error.to_string());

@@ -135,6 +135,6 @@ pub(super) fn hold<M: StateMachine>(
     let voters: Vec<_> = applier.membership().voter_ids().map(ReplicaId).collect();
     let voters =
         voters.iter().filter(|_| voters.contains(&replica)).map(|id| id.broker()).collect();
-    repairs.set_hold(id, Hold { faults, voters });
+    repairs.set_hold(id, Hold { faults, applied: applier.applied_index(), voters });
     true
 }

@@ -17,6 +17,8 @@ use crate::replication::peer::{Lane, Request, Response};
 use crate::resources::disk::Priority;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
+/// The space that a repair from local data asks for. Its size is unknown beforehand.
+const LOCAL_BYTES: u64 = 1 << 20;
 
 /// Repairs what it can. Returns the faults that are left, except those found meanwhile, with a verdict for each of their terms.
 pub(super) async fn run(
@@ -24,16 +26,16 @@ pub(super) async fn run(
     log: &PartitionLog,
     donors: &[i32],
 ) -> Result<Vec<(Fault, Vec<Verdict>)>> {
-    let (asked, local) = (log.faults().entries, log.clone());
-    if let Ok(_grant) = cx.disk.admit(Priority::Coordinator, 1) {
-        blocking(move || local.repair_locally()).await?;
-    }
+    let asked = log.faults().entries;
+    repair_locally(cx, log).await?;
     let mut donors = donors.to_vec();
     donors.sort_by_key(|node| !cx.peers.is_direct(*node));
     let mut attempt = Attempt { cx, log, answers: BTreeMap::new() };
     for node in &donors {
         attempt.fetch_all(*node).await?;
     }
+    // The second call also searches the payload files, which costs more than asking.
+    repair_locally(cx, log).await?;
     let left = log.faults().entries;
     if left.is_empty() {
         tracing::info!(log = %log.id(), "repaired all corrupt entries");
@@ -51,6 +53,12 @@ pub(super) async fn run(
         (fault, verdicts)
     };
     Ok(left.into_iter().filter(was_asked).map(judged).collect())
+}
+
+async fn repair_locally(cx: &Context, log: &PartitionLog) -> Result<()> {
+    let Ok(_grant) = cx.disk.admit(Priority::Coordinator, LOCAL_BYTES) else { return Ok(()) };
+    let log = log.clone();
+    blocking(move || log.repair_locally()).await.map(drop)
 }
 
 fn by_term(log: &PartitionLog, fault: &Fault) -> Vec<(Term, Range<u64>)> {

@@ -39,13 +39,6 @@ pub(crate) async fn serve(
                 read.voters = voters;
             }
         }
-        if read.entries.is_empty() {
-            let end = read.next.min(request.start.saturating_add(ENTRIES_MAX));
-            let (start, term) = (Index(request.start), Term(request.term));
-            let kept = engine.quarantined_entries(id, start, Index(end), term, BYTES_MAX);
-            read.next = kept.last().map_or(read.next, |last| last.index.0 + 1);
-            read.entries = kept.into_iter().map(encode).collect();
-        }
         Ok(read)
     });
     let read = reading.await.map_err(|error| error.to_string())?;

@@ -27,6 +27,7 @@ pub(super) async fn apply(
         METADATA => controller.as_ref().and_then(|controller| controller.applied_index()),
         _ => partition.as_ref().and_then(|partition| partition.applied_index()),
     };
+    let applied = applied.or_else(|| repairs.hold(id)?.applied);
     let is_alone = cx.host.node_ids().len() < 2;
     let mut plan = Plan { is_overdue: stalled >= GRACE, is_alone, applied, ..Plan::default() };
     left.iter().for_each(|(fault, verdicts)| plan.add(log, fault, verdicts));
@@ -37,10 +38,10 @@ pub(super) async fn apply(
     if discards && let Some(replica) = cx.network.router().control(id.0) {
         replica.discard_uncommitted();
     }
-    if plan.needs_rebuild
-        && let Some(broker) = broker
-    {
-        broker.replicas.request_rebuild(id);
+    if let Some(index) = plan.rebuild {
+        drop(
+            log.mark_damaged(index, "entries (the other replicas have compacted them)".to_owned()),
+        );
     }
     let purged = match (plan.purge, partition, controller.filter(|_| id == METADATA)) {
         (Some(upto), Some(partition), _) => partition.forget(upto, true).await,
@@ -56,13 +57,13 @@ pub(super) async fn apply(
 struct Plan {
     is_overdue: bool,
     is_alone: bool,
-    /// `None` unless the replica runs.
+    /// `None` unless the replica runs or is held.
     applied: Option<Index>,
     outcome: Outcome,
     /// The last faulty entry that nothing needs any more.
     purge: Option<Index>,
-    /// Other replicas have the records only in compacted form.
-    needs_rebuild: bool,
+    /// An entry that other replicas have only in compacted form, so that this one must be rebuilt.
+    rebuild: Option<Index>,
 }
 
 impl Plan {
@@ -94,7 +95,9 @@ impl Plan {
                     // Otherwise retention has deleted the records, and is about to do so here.
                     let is_compacted = *log_start <= fault.offsets.start;
                     self.outcome.is_elsewhere |= is_compacted;
-                    self.needs_rebuild |= is_applied && is_compacted && self.is_overdue;
+                    if is_applied && is_compacted && self.is_overdue {
+                        self.rebuild = Some(last);
+                    }
                     self.outcome.is_abandoned |= !is_applied && self.is_overdue;
                 }
                 Verdict::TooOld(_) => {

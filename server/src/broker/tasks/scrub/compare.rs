@@ -16,7 +16,6 @@ use super::pass::timed;
 use super::replica::Replica;
 use crate::broker::Broker;
 use crate::broker::state::scrub::Subject;
-use crate::controller::METADATA;
 use crate::protocol::proto::peer::{Checksum, Checksummed, Sum};
 use crate::protocol::version;
 use crate::replication::consensus::ReplicaId;
@@ -140,9 +139,6 @@ fn verdict(sums: &[(ReplicaId, Sum)], voters: &[ReplicaId]) -> Verdict {
 fn mark(broker: &Broker, replica: &Replica, start: Index) {
     let what = "entries (they differ from the majority of the replicas)".to_owned();
     replica.failed(broker, &replica.log.mark_damaged(start, what));
-    if replica.log.id() != METADATA {
-        broker.replicas.request_rebuild(replica.log.id());
-    }
 }
 
 /// Verifies the range that a leader asks for and returns its checksum.
