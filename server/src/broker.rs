@@ -17,6 +17,7 @@ pub(crate) mod replicas;
 mod sizer;
 mod space;
 mod state;
+mod stranded;
 pub(crate) mod survey;
 pub(crate) mod tasks;
 pub(crate) mod telemetry;
@@ -252,7 +253,10 @@ impl Broker {
             |replica: &ReplicaId| leader.is_some_and(|(leader, _)| leader == replica.broker());
         let failed =
             |replica: &ReplicaId| image.is_damaged(placed.group, *replica) && !leads(replica);
-        let lags = |replica: &ReplicaId| behind.contains(replica) && !leads(replica);
+        let lags = |replica: &ReplicaId| {
+            behind.contains(replica) && !leads(replica)
+                || placed.is_renewing(replica.broker()) && !placed.is_restarting()
+        };
         let replicas = placed.replicas().into_iter();
         let (broken, sound): (Vec<_>, Vec<_>) = replicas.partition(failed);
         let in_sync = sound.into_iter().filter(|one| lives(&one.broker()) && !lags(one));
@@ -277,6 +281,7 @@ impl Broker {
                 || states.get(&id).is_none_or(|state| state.alive)
                     && image.lives(id)
                     && !behind.contains(replica)
+                    && !placed.is_renewing(id)
                     && !image.is_damaged(placed.group, *replica)
                     && !self.in_sync.contains(placed.group, *replica)
         };

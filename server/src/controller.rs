@@ -18,6 +18,7 @@ mod placement;
 mod quorum;
 mod racks;
 pub(crate) mod recovery;
+mod renewal;
 mod replace;
 mod reports;
 pub(crate) mod restoration;
@@ -43,6 +44,7 @@ pub(crate) use endpoint::Endpoint;
 pub(crate) use healing::{Heal, Plan as HealingPlan, Planner as HealingPlanner};
 pub(crate) use image::{Broker, Data, Holder, Image, SharedImage, Topic, TopicPartition};
 pub(crate) use placement::{Candidate, candidates, place};
+pub(crate) use renewal::lost_majority;
 pub(crate) use reports::{Behind, Damaged};
 pub(crate) use subscriptions::{SUBSCRIPTIONS_MAX, SUBSCRIPTIONS_VERSION, Subscriptions};
 pub(crate) use top_up::plan as top_up_plan;
@@ -135,6 +137,7 @@ pub(crate) struct Controller {
     /// The latest position in an outcome, which is ahead of the image while this node is cut off from the controller.
     position: AtomicU64,
     stopping: AtomicBool,
+    rejoining: renewal::Rejoining,
 }
 
 impl Controller {
@@ -161,6 +164,7 @@ impl Controller {
             producer_ids: Mutex::new(0..0),
             position: AtomicU64::new(0),
             stopping: AtomicBool::new(false),
+            rejoining: Mutex::default(),
         })
     }
 

@@ -78,12 +78,19 @@ async fn readyz(State(shared): State<Shared>) -> (StatusCode, String) {
     if stops || shared.draining.is_cancelled() {
         return unavailable("draining\n".to_owned());
     }
+    if let Some(advice) =
+        shared.status.broker().and_then(|broker| broker.controller.lost_majority())
+    {
+        return unavailable(format!("{advice}\n"));
+    }
+    let advice = shared.status.broker().and_then(|broker| broker.recovery_advice());
+    let advice = advice.map(|advice| advice + "\n").unwrap_or_default();
     match shared.status.waiting() {
-        Some(what) => unavailable(format!("waiting for {what}\n")),
+        Some(what) => unavailable(format!("waiting for {what}\n{advice}")),
         None => {
             // It serves all the same.
             let warnings = shared.status.broker().map(|broker| broker.compaction.warnings());
-            (StatusCode::OK, format!("ready\n{}", warnings.unwrap_or_default()))
+            (StatusCode::OK, format!("ready\n{advice}{}", warnings.unwrap_or_default()))
         }
     }
 }

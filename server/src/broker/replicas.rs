@@ -3,12 +3,14 @@
 //! Invariants:
 //! - A partition runs here while the image says that this broker may be a member of its group, as that replica.
 //! - A log is deleted only after the metadata group has confirmed, through a majority, that no topic
-//!   places it here, or when the image places a later replica here: then the earlier one has left the group.
+//!   places it here, or when the image places a later replica here: then the earlier one has left the group. A renewed
+//!   replica keeps the log (`replicas/renewal.rs`).
 //! - A group gets its first members only while nobody has ever led it, and none of its replicas has moved.
 //!
 //! Not here: elections, and moving replicas (`health.rs`).
 
 pub(crate) mod delta;
+mod renewal;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
@@ -23,7 +25,7 @@ use tokio::task::JoinSet;
 
 use self::delta::{Delta, Tracker, Wanted};
 use crate::config::kafka::PAYLOAD_FILES;
-use crate::controller::{Controller, TopicPartition};
+use crate::controller::{Controller, TopicPartition, replica_id};
 use crate::platform::spawn_blocking;
 use crate::protocol::version;
 use crate::replication::consensus::{self, Network, ReplicaId, repaired};
@@ -54,6 +56,7 @@ pub(crate) struct Replicas {
     /// The partitions whose topic has a key index.
     keyed: RwLock<BTreeSet<PartitionId>>,
     tracker: tokio::sync::Mutex<Tracker>,
+    renewals: parking_lot::Mutex<renewal::Renewals>,
     shared: Shared,
     version: watch::Sender<u64>,
 }
@@ -86,6 +89,7 @@ impl Replicas {
             sole: RwLock::default(),
             keyed: RwLock::default(),
             tracker: tokio::sync::Mutex::default(),
+            renewals: parking_lot::Mutex::default(),
             shared: Shared { disk, metrics, network, terms: Arc::default() },
             version: watch::Sender::new(0),
         })
@@ -172,8 +176,17 @@ impl Replicas {
         let mut tracker = self.tracker.lock().await;
         let Delta { mut wanted, leftovers, mut deferred } =
             tracker.delta(&self.controller, &self.engine).await;
-        for id in leftovers.unplaced.iter().chain(&leftovers.replaced) {
+        if self.controller.is_replaced() {
+            return Err(format!(
+                "another data directory has replaced that of node {}",
+                self.broker
+            ));
+        }
+        for id in &leftovers.unplaced {
             self.delete(*id).await?;
+        }
+        for wanted in leftovers.replaced.iter().filter_map(|id| wanted.get(id)) {
+            self.replace(wanted).await?;
         }
         for id in &leftovers.unknown {
             tracing::debug!(partition = %id, "the local metadata is older than the replica; deferring its start");
@@ -236,6 +249,7 @@ impl Replicas {
             self.classify(*id, wanted.partition.brokers == [self.broker], wanted.keyed);
             let Some(partition) = self.get(*id) else { continue };
             partition.set_durability(wanted.durability);
+            partition.set_placed(wanted.partition.members().map(|(_, replica)| replica));
             if let Err(error) = partition.set_keyed(wanted.keyed).await {
                 tracing::debug!(%error, partition = %id, "failed to enable or disable the key index");
                 failed.push(*id);
@@ -285,6 +299,9 @@ impl Replicas {
         self.resume_repaired(&log, &wanted).await.map_err(|e| failed(e.to_string()))?;
         // Before anything can be appended: each record is entered with its batch.
         let log = keyed(log, wanted.keyed).await.map_err(|e| failed(e.to_string()))?;
+        if wanted.partition.is_restarting() {
+            self.restart_alone(&log, wanted.replica).await.map_err(|e| failed(e.to_string()))?;
+        }
         if let Some(members) = self.first_members(&wanted.partition) {
             let last = self.controller.image().last_term;
             let begun = consensus::begin(&log, wanted.replica, &members, last).await;
@@ -293,6 +310,7 @@ impl Replicas {
         let partition = Partition::start(wanted.replica, log, &self.shared).await;
         let partition = partition.map_err(failed)?;
         partition.set_durability(wanted.durability);
+        partition.set_placed(wanted.partition.members().map(|(_, replica)| replica));
         self.running.write().insert(id, Arc::new(partition));
         Ok(())
     }
@@ -303,19 +321,20 @@ impl Replicas {
             return Ok(());
         }
         let (engine, log, replica) = (self.engine.clone(), log.clone(), wanted.replica);
-        let (voters, last_term) = (wanted.partition.replicas(), self.controller.image().last_term);
+        let (voters, last_term) =
+            (renewal::former_voters(&wanted.partition), self.controller.image().last_term);
         let resume =
             move || repaired::resume_partition((&engine, &log), replica, &voters, last_term);
         spawn_blocking(resume).await?
     }
 
-    /// The members that a partition's group begins with, unless it may have some already.
+    /// The members that a partition's group begins with, unless it may have some already. A renewed replica is never one.
     fn first_members(&self, placed: &TopicPartition) -> Option<Vec<ReplicaId>> {
         let led = self.controller.image().leader(placed.group).is_some();
-        (placed.is_new() && !led).then(|| placed.replicas())
+        (placed.is_new() && !led).then(|| placed.brokers.iter().copied().map(replica_id).collect())
     }
 
-    async fn delete(&self, id: PartitionId) -> Result<(), String> {
+    async fn stop(&self, id: PartitionId) {
         self.classify(id, false, false);
         self.network().repairs.release(id);
         self.fenced.write().remove(&id);
@@ -323,6 +342,11 @@ impl Replicas {
         if let Some(partition) = stopped {
             partition.shutdown().await;
         }
+    }
+
+    async fn delete(&self, id: PartitionId) -> Result<(), String> {
+        self.stop(id).await;
+        self.renewals.lock().forget(id);
         let engine = self.engine.clone();
         let deleting = spawn_blocking(move || delete_log(&engine, id));
         let deleted = deleting.await.map_err(|e| e.to_string())?;

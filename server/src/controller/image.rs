@@ -139,6 +139,10 @@ pub(crate) struct Data {
     pub(super) last_broker: i32,
     /// Brokers that have left for good.
     pub(crate) removed: BTreeSet<i32>,
+    /// Those of them that a recovery has left behind. They may rejoin with an empty data directory.
+    pub(crate) vacant: BTreeSet<i32>,
+    /// How often each broker has rejoined with an empty or salvaged data directory.
+    pub(super) generations: BTreeMap<i32, u32>,
     /// The latest term in which a partition may have been led whose topic is deleted: one later than was reported. New
     /// partitions begin behind it: clients take an earlier epoch than they know for old news, and a topic that is made
     /// again has the name of the one before.
@@ -301,6 +305,11 @@ impl Data {
     /// The placement of a partition.
     pub(crate) fn placement(&self, group: PartitionId) -> Option<&TopicPartition> {
         self.partition(group).and_then(|(topic, number)| topic.partitions.get(number))
+    }
+
+    /// How often a broker has rejoined with an empty or salvaged data directory.
+    pub(crate) fn generation(&self, broker: i32) -> u32 {
+        self.generations.get(&broker).copied().unwrap_or(0)
     }
 
     /// Whether a broker is known and not dead.

@@ -11,6 +11,7 @@ mod checkpoint;
 mod deltas;
 mod moves;
 pub(super) mod quotas;
+mod renewals;
 #[cfg(test)]
 mod tests;
 
@@ -123,6 +124,9 @@ fn apply(data: &mut Data, command: Command) -> proto::Outcome {
             moves::report_damaged(data, &c);
             Ok(())
         }
+        Command::RenewBroker(c) => renewals::renew_broker(data, c),
+        Command::RenewReplica(c) => renewals::renew_replica(data, &c),
+        Command::FinishRenewal(c) => renewals::finish(data, &c),
         Command::Reassign(c) => moves::reassign(data, c),
         Command::FinishReassignment(c) => moves::finish(data, &c),
         Command::RegisterBroker(c) => {

@@ -55,6 +55,9 @@ impl Controller {
         lost: &BTreeSet<i32>,
     ) -> Result<(), consensus::Error> {
         let members = self.group.members();
+        if let Some(voters) = self.voters_with_successors(&members) {
+            return self.change_voters(&members.voters, &voters).await;
+        }
         let alive = seen.iter().filter(|(_, state)| state.alive).map(|(id, _)| *id);
         let alive = alive.chain([self.broker]).collect();
         let last = self.group.last_index().unwrap_or_default();

@@ -28,8 +28,7 @@ pub(crate) struct TopicPartition {
     pub(crate) target: Vec<i32>,
     /// The epoch of each of `target`.
     pub(crate) target_epochs: Vec<u32>,
-    /// Where it moves on to from the target, so that a broker gets a new replica in the place of the one it has; empty when
-    /// the target is where it stays.
+    /// Where it moves on to from the target. Only controllers of release 0.2.0 and earlier set it, to rebuild a replica.
     pub(crate) then: Vec<i32>,
     /// Replicas of targets given up, which may be members of the group until the target is reached.
     pub(crate) leaving: Vec<(i32, u32)>,
@@ -37,6 +36,8 @@ pub(crate) struct TopicPartition {
     pub(crate) reassignment: u32,
     /// The replication factor to return to after a recovery (`restoration.rs`); 0 if there is none.
     pub(crate) restore_to: usize,
+    /// The brokers whose replica has replaced an earlier one and does not vote yet (`renewal.rs`).
+    pub(crate) renewing: Vec<i32>,
 }
 
 /// The replica of a broker with an epoch.
@@ -81,11 +82,44 @@ impl TopicPartition {
         self.members().find(|(of, _)| *of == broker).map(|(_, replica)| replica)
     }
 
-    /// Whether the replicas are those that the partition was created with.
+    /// Whether the brokers are those that the partition was created with.
     pub(crate) fn is_new(&self) -> bool {
         // A first reassignment changes them only when it completes.
         self.reassignment == u32::from(self.is_moving())
-            && self.epochs.iter().all(|epoch| *epoch == 0)
+    }
+
+    /// Whether a broker's replica is being renewed.
+    pub(crate) fn is_renewing(&self, broker: i32) -> bool {
+        self.renewing.contains(&broker)
+    }
+
+    /// Whether the only replica is being renewed, so that the group restarts from whatever its log still has.
+    pub(crate) fn is_restarting(&self) -> bool {
+        self.brokers.len() == 1 && !self.is_moving() && !self.renewing.is_empty()
+    }
+
+    /// Whether most replicas are being renewed. If they were lost together, only a recovery gives the group a leader.
+    pub(crate) fn lacks_majority(&self) -> bool {
+        let lacks =
+            |ids: &[i32]| 2 * ids.iter().filter(|id| self.is_renewing(**id)).count() > ids.len();
+        !self.is_restarting() && (lacks(&self.brokers) || lacks(&self.target))
+    }
+
+    /// Gives a broker's replica a new epoch.
+    pub(super) fn renew(&mut self, broker: i32) {
+        if self.replica_of(broker).is_none() {
+            return;
+        }
+        let current = self.brokers.iter().zip(&mut self.epochs);
+        let next = self.target.iter().zip(&mut self.target_epochs);
+        let leaving = self.leaving.iter_mut().map(|(id, epoch)| (&*id, epoch));
+        for (_, epoch) in current.chain(next).chain(leaving).filter(|(id, _)| **id == broker) {
+            *epoch = self.next_epoch;
+        }
+        self.next_epoch = self.next_epoch.saturating_add(1);
+        if !self.is_renewing(broker) {
+            self.renewing.push(broker);
+        }
     }
 
     /// Whether the replicas are moving.
@@ -142,6 +176,7 @@ impl TopicPartition {
         self.brokers = std::mem::take(&mut self.target);
         self.epochs = std::mem::take(&mut self.target_epochs);
         self.leaving.clear();
+        self.renewing.retain(|broker| self.brokers.contains(broker));
         let then = std::mem::take(&mut self.then);
         if !then.is_empty() && then != self.brokers {
             self.move_on(then.clone(), then);
@@ -165,6 +200,7 @@ impl TopicPartition {
             reassignment: self.reassignment,
             then: self.then.clone(),
             restore_to: u32::try_from(self.restore_to).unwrap_or(u32::MAX),
+            renewing: self.renewing.clone(),
             behind: Vec::new(),
             damaged: Vec::new(),
             stopped: Vec::new(),
@@ -189,6 +225,7 @@ impl TopicPartition {
             leaving: partition.leaving.into_iter().zip(leaving).collect(),
             reassignment: partition.reassignment,
             restore_to: partition.restore_to as usize,
+            renewing: partition.renewing,
         }
     }
 }

@@ -25,6 +25,7 @@ use super::image::{Broker, Data, Holder, SharedImage};
 use super::machine::MetadataMachine;
 use crate::config::voter_count;
 use crate::protocol::proto::recovery::{Metadata, Survey};
+use crate::protocol::version;
 use crate::replication::consensus::StateMachine;
 use placement::Logs;
 
@@ -84,7 +85,7 @@ pub(crate) fn plan(surveys: &[Survey]) -> Result<Plan, String> {
         voters: survivors.iter().copied().take(voter_count(survivors.len())).collect(),
         metadata_source,
         metadata_complete: meets_every_majority(&newest.voters, |id| {
-            readable().any(|(node, _)| node == id)
+            surveys.iter().any(|s| s.node == id && s.metadata.is_some() && !s.salvaged)
         }),
         partitions: Vec::new(),
         orphans: 0,
@@ -148,6 +149,7 @@ fn remove_lost_brokers(data: &mut Data, surveys: &[Survey], plan: &mut Plan) {
     for id in &plan.lost {
         data.brokers.remove(id);
         data.removed.insert(*id);
+        data.vacant.extend((data.metadata_version >= version::RENEWAL).then_some(*id));
         data.set_broker_configs(Some(*id), BTreeMap::new());
     }
     for survey in surveys {

@@ -1,9 +1,9 @@
-//! Replaces a broker's damaged replica of the metadata group by an empty one with a higher epoch.
+//! Replaces a broker's replica of the metadata group by one with a higher epoch.
 //!
 //! To Raft the new replica is another node, so it inherits no vote and no acknowledgement.
 //!
 //! Invariants:
-//! - The old log is deleted only after the membership change that removes its replica is committed.
+//! - The new replica is a learner until it has caught up, unless its broker runs release 0.2.0.
 //! - The image never goes back while the new replica catches up.
 //!
 //! Not here: noticing the damage and asking the controller (`node/cluster/rebuild.rs`).
@@ -17,6 +17,9 @@ use jangbu_engine::{Index, PartitionLog};
 use super::machine::MetadataMachine;
 use super::{Controller, Holder, SharedImage};
 use crate::replication::consensus::{Group, Members, Network, ReplicaId};
+
+/// Entries that a new replica may lack when it takes over the vote.
+const LAG_MAX: u64 = 64;
 
 /// A voter that has responded within this time is expected to acknowledge a membership change.
 const RECENT: Duration = Duration::from_secs(2);
@@ -98,12 +101,39 @@ impl Controller {
         self.group.newest().next.set(next).map_err(|_| "it was replaced twice".to_owned())
     }
 
-    /// Makes `new` the only member on its broker, a voter if its predecessor was. Returns an index at which that is
-    /// committed. Safe to repeat.
+    /// Whether this broker's replica is a member, and no predecessor votes in the applied membership.
+    pub(crate) fn is_renewed(&self) -> bool {
+        let (own, Members { voters, learners, .. }) =
+            (self.replica(), self.group.applied_members());
+        (voters.contains(&own) || learners.contains(&own))
+            && voters.iter().all(|voter| *voter == own || voter.broker() != self.broker)
+    }
+
+    /// The voters once each new replica that has caught up has taken over its predecessor's vote; `None` if there is none.
+    pub(super) fn voters_with_successors(&self, members: &Members) -> Option<Vec<ReplicaId>> {
+        let (replication, last) = (self.group.replication(), self.group.last_index()?);
+        let is_level = |id: &ReplicaId| {
+            replication.get(id).copied().flatten().is_some_and(|at| at.0 + LAG_MAX >= last.0)
+        };
+        let successor = |voter: &ReplicaId| {
+            let later =
+                members.learners.iter().filter(|id| id.broker() == voter.broker() && *id > voter);
+            later.max().copied().filter(is_level).unwrap_or(*voter)
+        };
+        let voters: Vec<_> = members.voters.iter().map(successor).collect();
+        (!members.joint && voters != members.voters).then_some(voters)
+    }
+
+    /// Adds `new` to the group, and returns an index at which that is committed. Unless it is added `as_learner`, it replaces its
+    /// predecessor at once. Safe to repeat.
     ///
     /// # Errors
     /// Why it cannot be done now.
-    pub(crate) async fn replace_member(&self, new: ReplicaId) -> Result<Index, String> {
+    pub(crate) async fn replace_member(
+        &self,
+        new: ReplicaId,
+        as_learner: bool,
+    ) -> Result<Index, String> {
         if !self.leads() {
             return Err("it is not the controller".to_owned());
         }
@@ -119,6 +149,9 @@ impl Controller {
         let voters = self.voters_with(new, is_other)?;
         let changed = async {
             self.group.add_learner(new).await?;
+            if as_learner {
+                return self.group.settle().await;
+            }
             if let Some(voters) = voters {
                 tracing::warn!(broker = new.broker(), "replacing a corrupt metadata replica");
                 self.group.change_members(&voters).await?;
@@ -129,7 +162,8 @@ impl Controller {
             self.group.settle().await
         };
         changed.await.map_err(|error| error.to_string())?;
-        let index = self.applied_index().filter(|_| others().is_empty() && self.leads());
+        let index =
+            self.applied_index().filter(|_| (as_learner || others().is_empty()) && self.leads());
         index.ok_or_else(|| "the metadata quorum changed meanwhile".to_owned())
     }
 

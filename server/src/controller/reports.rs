@@ -67,22 +67,7 @@ impl Controller {
         seen: Vec<i32>,
         target: Vec<i32>,
     ) -> Result<(), Error> {
-        self.reassign_on(group, seen, target, Vec::new()).await
-    }
-
-    /// The same, and from there to `then`, if that is not empty: brokers that are in both and not in the target get new
-    /// replicas.
-    ///
-    /// # Errors
-    /// Those of [`Controller::reassign`].
-    pub(crate) async fn reassign_on(
-        &self,
-        group: PartitionId,
-        seen: Vec<i32>,
-        target: Vec<i32>,
-        then: Vec<i32>,
-    ) -> Result<(), Error> {
-        let command = proto::Reassign { group: group.0, seen, target, then };
+        let command = proto::Reassign { group: group.0, seen, target, then: Vec::new() };
         self.submit(Command::Reassign(command)).await.map(|_| ())
     }
 

@@ -34,7 +34,7 @@ pub(crate) fn plan(data: &Data, spared: &BTreeSet<i32>) -> Vec<Heal> {
         slots.resize(placed.restore_to.min(data.brokers.len()), -1);
         let mut target = replace(&mut candidates, &slots, |id| id < 0)?;
         target.retain(|id| *id >= 0);
-        Some(Heal { group: placed.group, seen: placed.brokers.clone(), target, then: Vec::new() })
+        Some(Heal { group: placed.group, seen: placed.brokers.clone(), target })
     };
     waiting.into_iter().filter_map(grow).take(RESTORING_MAX.saturating_sub(under_way)).collect()
 }

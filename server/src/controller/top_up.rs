@@ -44,7 +44,6 @@ pub(crate) fn plan(
         group: partition.group,
         seen: partition.brokers.clone(),
         target: extend(&mut candidates, &partition.brokers, factor),
-        then: Vec::new(),
     };
     short.into_iter().map(reassignment).collect()
 }

@@ -36,14 +36,25 @@ impl Controller {
     /// # Errors
     /// [`Error::Consensus`].
     pub(crate) async fn raise_version(&self) -> Result<(), Error> {
-        let peers = self.peers.states().borrow().clone();
+        self.raise_version_with(None).await
+    }
+
+    /// The same, given the version of a broker that is not connected.
+    pub(super) async fn raise_version_with(&self, known: Option<(i32, u32)>) -> Result<(), Error> {
+        if self.image().metadata_version >= version::CURRENT {
+            return Ok(());
+        }
+        let mut peers = BTreeMap::clone(&self.peers.states().borrow());
+        peers.extend(
+            known.map(|(id, version)| {
+                (id, PeerState { alive: true, version, ..PeerState::default() })
+            }),
+        );
         let (current, mut members) = {
             let image = self.image();
             (image.metadata_version, image.brokers.keys().copied().collect::<Vec<_>>())
         };
-        if current >= version::CURRENT {
-            return Ok(());
-        }
+
         members.extend(self.voters());
         members.retain(|member| *member != self.broker);
         let Some(version) = supported(&members, &peers).filter(|version| *version > current) else {

@@ -2,11 +2,12 @@
 //!
 //! Invariants:
 //! - A node says that it belongs to a cluster only once that is stored durably.
-//! - A node with an empty data directory never votes in a cluster that exists: its votes may be what it has lost.
+//! - A node with an empty data directory never votes as its former replicas, and neither does a salvaged one.
 //!
 //! Not here: the wire (`peer.rs`), Raft's messages (`consensus`), commands (`controller`).
 
 mod addresses;
+mod admit;
 mod discovery;
 mod form;
 mod heal;
@@ -14,6 +15,7 @@ mod identity;
 mod join;
 mod lead;
 mod rebuild;
+mod rejoin;
 mod repair;
 #[cfg(feature = "simulation")]
 pub mod scale;
@@ -38,6 +40,7 @@ use crate::api::status::Status;
 use crate::broker::Broker;
 use crate::broker::leadership::{self, Supervisor};
 use crate::broker::lookup;
+use crate::broker::tasks::health::verify_log;
 use crate::broker::tasks::scrub;
 use crate::config::{Config, Role};
 use crate::controller::Controller;
@@ -132,6 +135,7 @@ impl Cluster {
             version_min: version::OLDEST,
         };
         let peers = Peers::with_auth(identity, status.security().peers.clone());
+        peers.set_generation(directory.generation()?);
         peers.advertise(own.peer.clone());
         let nodes = role.nodes();
         let network = Network::new(peers.clone());
@@ -166,6 +170,9 @@ impl Cluster {
     /// [`Error::Engine`].
     pub(crate) async fn settle(self: &Arc<Self>) -> Result<Standing, Error> {
         let node = self.own.node;
+        if self.directory.must_rejoin()? {
+            return self.rejoin().await;
+        }
         match &self.role {
             Role::Joiner(address) => self.join(vec![address.clone()]).await,
             Role::Member(nodes) => match self.role.voters() {
@@ -380,6 +387,9 @@ impl Service for Answers {
                     cluster.answer_replace(from, replace).await.map(Response::ReplicaReplaced)
                 });
             }
+            Request::VerifyLog(verify) => cluster.spawn(incoming, async move |cluster| {
+                verify_log(&*cluster.broker()?, verify).await
+            }),
             Request::Health(_) => cluster.spawn(incoming, async move |cluster| {
                 Ok(Response::Health(cluster.health_report().await))
             }),
@@ -418,6 +428,10 @@ impl Service for Answers {
     fn known_directory(&self, node: i32) -> Option<[u8; 16]> {
         let image = self.0.controller.get()?.image();
         image.brokers.get(&node).map(|broker| broker.directory).filter(|id| *id != [0; 16])
+    }
+
+    fn known_generation(&self, node: i32) -> u32 {
+        self.0.controller.get().map_or(0, |controller| controller.image().generation(node))
     }
 
     fn steps_back(&self) -> bool {

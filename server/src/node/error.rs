@@ -66,9 +66,8 @@ pub enum Error {
     },
     /// The cluster knows this node's id with another data directory.
     #[error(
-        "node {node} is registered with a different data directory; a node that lost its disk \
-         has lost its Raft votes and cannot reuse its ID: start it with an empty data \
-         directory and --join HOST:PORT, without --node and --cluster"
+        "node {node} is registered with a different data directory; this one is stale and was \
+         replaced; stop using it, or empty it to rejoin while no other node has this ID"
     )]
     OtherDirectory {
         /// The node's id.

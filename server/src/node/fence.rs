@@ -1,4 +1,5 @@
-//! Keeps a node from serving after the cluster was recovered without it, or while its own recovery is incomplete.
+//! Keeps a node from serving after the cluster was recovered without it, while its own recovery is incomplete, or if another
+//! data directory or process has its id.
 //!
 //! Invariants:
 //! - A node contacts every peer it knows before it serves clients, so a reachable survivor stops even an old majority.
@@ -18,7 +19,7 @@ use super::cluster::Directory;
 use super::error::Error;
 use super::opened::Opened;
 use crate::platform::spawn_blocking;
-use crate::replication::peer::{self, Peers, Request, lineage};
+use crate::replication::peer::{self, Peers, Request, Response, lineage};
 
 /// Node value: the surveys of a recovery that has begun; empty once it is complete.
 pub(super) const PENDING: &str = "recovery.pending";
@@ -65,6 +66,18 @@ pub(super) async fn guard<T>(
 ) -> Result<T, Error> {
     let (cluster, peers) = (&opened.cluster, &opened.cluster.peers);
     let mut addresses = cluster.directory.nodes()?.unwrap_or_default();
+    // A copy of a data directory differs from the original only in its address.
+    if let Some(last) =
+        addresses.get(&cluster.own().node).filter(|last| **last != cluster.own().peer)
+        && let Err(peer::Error::Refused { reason, .. }) =
+            peers.ask(last, Request::Ping(Default::default()), STARTUP_TIMEOUT).await
+        && reason.starts_with(peer::DUPLICATE_ID)
+    {
+        let node = cluster.own().node;
+        return Err(Error::Start(format!(
+            "node {node} is already running at {last}; stop one of the two"
+        )));
+    }
     if !addresses.is_empty() {
         addresses.extend(cluster.nodes());
     }
@@ -81,8 +94,9 @@ pub(super) async fn running(
 ) -> BTreeMap<i32, String> {
     addresses.remove(&peers.identity().node);
     let pings = addresses.into_iter().map(async |(id, address)| {
-        let response = peers.ask(&address, Request::Ping(Default::default()), timeout).await;
+        let response = peers.ask(&address, Request::Form(Default::default()), timeout).await;
         match response {
+            Ok(Response::Formed(formed)) if formed.cluster_id.is_empty() => None,
             Ok(_) => Some((id, address)),
             Err(peer::Error::Refused { reason, .. }) if reason == peer::AUTHENTICATION_REQUIRED => {
                 Some((id, address))
@@ -95,6 +109,9 @@ pub(super) async fn running(
 
 /// The error for a node that has been superseded since it started.
 pub(super) fn error(peers: &Peers) -> Option<Error> {
+    if peers.replaced().is_cancelled() {
+        return Some(Error::OtherDirectory { node: peers.identity().node });
+    }
     let superseded = peers.successor().borrow().is_some();
     superseded.then(|| Error::Start(SUPERSEDED.to_owned()))
 }
@@ -111,6 +128,10 @@ pub(super) async fn watch(
     let id = tokio::select! {
         biased;
         Some(id) = seen => id,
+        () = peers.replaced().cancelled() => {
+            tracing::error!("{}; exiting", Error::OtherDirectory { node: peers.identity().node });
+            return failed.cancel();
+        }
         () = draining.cancelled() => return,
     };
     tracing::error!("{SUPERSEDED}; exiting");

@@ -181,6 +181,7 @@ impl Opened {
             self.retried(controller.raise_version().await)?;
             self.register(&controller, &address).await?;
         }
+        self.cluster.renew(&controller).await?;
         let security = self.status.security();
         while let Err(error) = security::store_bootstrap_user(&controller, security).await {
             self.retried(Err(error))?;
@@ -254,7 +255,9 @@ impl Opened {
                     Err(_) => {}
                 }
             }
-            let missing = self.cluster.missing();
+            let missing = controller
+                .lost_majority()
+                .map_or_else(|| self.cluster.missing(), |advice| format!("an operator: {advice}"));
             self.status.wait_for(match missing.as_str() {
                 "" => "the metadata quorum to elect a leader".to_owned(),
                 _ => missing,

@@ -56,18 +56,24 @@ impl From<std::io::Error> for Error {
 }
 
 /// Opens the store for a survey. After a power failure it must be started once, or acknowledged entries would be missing from it.
+/// The logs of a salvaged store are made consistent, as a start would do.
 fn open_store(dir: &Path) -> Result<Store, Error> {
     let store = Store::open(dir)?;
-    if !store.awaits_replay()? {
+    let is_salvaged = store.forgotten()?.is_some();
+    if !store.awaits_replay()? && !is_salvaged {
         return Ok(store);
     }
     drop(store);
-    apply::open(dir)?.close()?;
+    let engine = apply::open(dir)?;
+    if is_salvaged {
+        apply::resume_salvaged(&engine);
+    }
+    engine.close()?;
     Ok(Store::open(dir)?)
 }
 
 /// Writes the survey of the stopped node in `dir` to `file`, and returns the node's id. Modifies `dir` only to
-/// complete its recovery from a power failure.
+/// complete its recovery from a power failure or a salvage.
 ///
 /// # Errors
 /// If the node is running, is not part of a cluster or is being recovered, or the file cannot be written.
@@ -125,11 +131,16 @@ impl Recovery {
             }
             survey::check_current(&surveys.surveys, &own)?;
             let is_intact = |survey: &Survey| {
-                survey.cluster_id == latest && !survey.superseded && survey.metadata.is_some()
+                survey.cluster_id == latest
+                    && !survey.superseded
+                    && !survey.salvaged
+                    && survey.metadata.is_some()
             };
             if plan.lost.is_empty()
                 && surveys.surveys.iter().all(is_intact)
-                && plan.partitions.iter().all(|partition| partition.unreadable.is_empty())
+                && plan.partitions.iter().all(|partition| {
+                    partition.unreadable.is_empty() && !partition.before.lacks_majority()
+                })
             {
                 return Ok(None);
             }

@@ -36,6 +36,9 @@ pub(crate) const SECURITY: u32 = 6;
 pub(crate) const RELAY: u32 = 7;
 /// The first version that applies a retried metadata command once.
 pub(crate) const REQUEST_IDS: u32 = 8;
+
+/// The first version that renews replicas, and lets a broker rejoin with an empty or salvaged data directory.
+pub(crate) const RENEWAL: u32 = 8;
 /// The first version with detours for every forwarded request.
 pub(crate) const DETOURS: u32 = 8;
 /// The first version that sends copies of entries for a repair.

@@ -34,6 +34,7 @@ mod network;
 mod purge;
 pub(crate) mod repaired;
 mod replica;
+mod retired;
 mod router;
 mod runtime;
 #[cfg(test)]

@@ -21,6 +21,7 @@ mod detour;
 mod dial;
 mod elements;
 mod frame;
+mod generation;
 mod handshake;
 pub(crate) mod lineage;
 mod link;
@@ -50,6 +51,7 @@ pub(crate) use self::answers::Reply;
 pub(crate) use self::detour::{Envelope, ForwardError};
 pub(crate) use self::elements::bounded_keys;
 pub(crate) use self::frame::{BATCH_BYTES_MAX, PAYLOAD_BYTES_MAX};
+pub(crate) use self::handshake::{DUPLICATE_ID, OTHER_DIRECTORY};
 pub(crate) use self::listener::serve;
 pub(crate) use self::routes::is_address;
 pub(crate) use self::status::{Claim, Dirty, Role};
@@ -186,6 +188,11 @@ pub(crate) trait Service: Send + Sync + 'static {
     fn serve(&self, incoming: Incoming);
     /// The directory that a node id is known to have, if any; a connection with another one is refused.
     fn known_directory(&self, node: i32) -> Option<[u8; 16]>;
+
+    /// The generation of that directory. A node with a higher one has rejoined since, and is accepted.
+    fn known_generation(&self, _node: i32) -> u32 {
+        0
+    }
     /// Whether others should lead what this node could lead, as the others are told with every answer to a ping.
     fn steps_back(&self) -> bool;
     /// How long this node's WAL syncs currently take; sent with every ping response.

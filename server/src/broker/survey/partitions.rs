@@ -124,7 +124,9 @@ impl<'a> Reports<'a> {
             // Clients and min.insync.replicas go by the ISR in the metadata, so that counts too unless it is stale.
             let excluded = (self.is_current || !led.has_progress)
                 && leader != Some(node)
-                && (!image.lives(node) || image.behind(group).contains(&replica));
+                && (!image.lives(node)
+                    || placed.is_renewing(node)
+                    || image.behind(group).contains(&replica));
             let unknown = !led.has_progress && !placed.brokers.contains(&node);
             let key = replica_key(group, node);
             let stalled = partition.stalled && leader != Some(node);

@@ -12,10 +12,12 @@ mod moves;
 mod reports;
 mod silence;
 mod slow_disk;
+mod stopped;
 
 use std::sync::Arc;
 
 pub(crate) use silence::{may_be_deposed, may_regain_majority};
+pub(crate) use stopped::verify_log;
 
 use crate::broker::Broker;
 
@@ -28,6 +30,7 @@ pub(crate) async fn run(broker: Arc<Broker>) {
             damage::run(&broker),
             log_starts::run(&broker),
             moves::run(&broker),
+            stopped::run(&broker),
             slow_disk::run(&broker),
             silence::run(&broker),
         )

@@ -48,9 +48,7 @@ fn targets(plan: &Plan) -> Vec<(u32, Vec<i32>)> {
 
 fn begin(data: &mut Data, plan: &Plan) {
     for heal in &plan.begin {
-        data.change_placement(heal.group, |placed| {
-            placed.move_on(heal.target.clone(), heal.then.clone())
-        });
+        data.change_placement(heal.group, |placed| placed.move_to(heal.target.clone()));
     }
 }
 
@@ -120,74 +118,6 @@ fn a_repair_that_was_not_committed_is_planned_again_and_a_new_need_is_found() {
     data.layout += 1;
     let next = planner.plan(&data, &lost(&[3]), &NOBODY, start + Duration::from_secs(1));
     assert_eq!(targets(&next), [(2, vec![1, 2, 4])]);
-}
-
-fn damage(data: &mut Data, group: u32, broker: u32, stopped: bool) {
-    data.set_damaged(PartitionId(group), ReplicaId::new(broker, 0), stopped);
-}
-
-#[test]
-fn a_damaged_replica_is_rebuilt_on_its_broker_by_leaving_and_coming_back() {
-    let mut data = cluster(3, &[], &[vec![1, 2, 3], vec![3, 1, 2], vec![2, 3, 1]]);
-    damage(&mut data, 1, 1, true);
-    damage(&mut data, 3, 1, false);
-    let first = plan(&data, &NOBODY, &NOBODY, 1);
-    let ways = |plan: &Plan| {
-        let way = |heal: &Heal| (heal.group.0, heal.target.clone(), heal.then.clone());
-        plan.begin.iter().map(way).collect::<Vec<_>>()
-    };
-    assert_eq!(ways(&first), [(1, vec![2, 3], vec![1, 2, 3])]);
-    assert_eq!(first.later, 1);
-    begin(&mut data, &first);
-    for _ in 0..2 {
-        assert_eq!(
-            plan(&data, &NOBODY, &NOBODY, 1).begin,
-            [],
-            "one at a time, also on its way back"
-        );
-        data.change_placement(PartitionId(1), TopicPartition::arrive);
-        data.forget_departed(PartitionId(1));
-    }
-    let next = plan(&data, &NOBODY, &NOBODY, 8);
-    assert_eq!(ways(&next), [(3, vec![2, 3], vec![2, 3, 1])], "the first one is whole again");
-}
-
-#[test]
-fn a_damaged_replica_stays_where_too_little_would_be_left() {
-    let two_of = |dead: &[i32], stopped, brokers| {
-        let mut data = cluster(brokers, dead, &[vec![1, 2]]);
-        damage(&mut data, 1, 1, stopped);
-        plan(&data, &NOBODY, &NOBODY, 8)
-    };
-    assert_eq!(two_of(&[2], false, 3).begin, []);
-    assert_eq!(two_of(&[], true, 3).begin, [], "it cannot vote for its own leaving");
-    assert_eq!(targets(&two_of(&[], false, 3)), [(1, vec![3, 2])]);
-    assert_eq!(targets(&two_of(&[], false, 2)), [(1, vec![2])], "and back");
-    let three_of = |dead: &[i32], behind: &[u32]| {
-        let mut data = cluster(3, dead, &[vec![1, 2, 3]]);
-        damage(&mut data, 1, 1, false);
-        damage(&mut data, 1, 2, false);
-        let behind: Vec<_> = behind.iter().map(|id| ReplicaId::new(*id, 0)).collect();
-        data.set_behind(PartitionId(1), Term(1), &behind);
-        targets(&plan(&data, &NOBODY, &NOBODY, 8))
-    };
-    assert_eq!(three_of(&[], &[]), [(1, vec![2, 3])], "one after the other");
-    assert_eq!(three_of(&[3], &[]), [], "the only whole one is dead");
-    assert_eq!(three_of(&[], &[3]), [], "the only whole one is behind");
-    assert_eq!(three_of(&[2], &[]), [], "two would be left, one of them dead");
-    let mut alone = cluster(2, &[], &[vec![1]]);
-    damage(&mut alone, 1, 1, false);
-    assert_eq!(plan(&alone, &NOBODY, &NOBODY, 8).begin, []);
-}
-
-#[test]
-fn a_broker_that_takes_no_replicas_has_its_damaged_ones_rebuilt_elsewhere() {
-    let mut data = cluster(4, &[], &[vec![1, 2, 3]]);
-    damage(&mut data, 1, 1, true);
-    data.brokers.get_mut(&1).unwrap().draining = true;
-    assert_eq!(targets(&plan(&data, &NOBODY, &NOBODY, 8)), [(1, vec![4, 2, 3])]);
-    let stuck = plan(&data, &NOBODY, &lost(&[4]), 8);
-    assert_eq!((stuck.begin.len(), stuck.without_room), (0, 1));
 }
 
 #[test]

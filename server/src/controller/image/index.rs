@@ -17,6 +17,8 @@ struct Load {
     hosted: BTreeSet<PartitionId>,
     /// Those of them that are being reassigned.
     moving: BTreeSet<PartitionId>,
+    /// Those of them with a replica that is being renewed, on any broker.
+    renewing: BTreeSet<PartitionId>,
     /// Its replicas and preferred leaderships once every reassignment has reached its target.
     replicas: usize,
     leaders: usize,
@@ -51,6 +53,7 @@ impl Index {
                 set(&mut load.hosted, group, is_added);
             }
             set(&mut load.moving, group, is_added && placed.is_moving());
+            set(&mut load.renewing, group, is_added && !placed.renewing.is_empty());
         }
         let step = if is_added { 1 } else { -1 };
         let counted = if placed.is_moving() { &placed.target } else { &placed.brokers };
@@ -119,6 +122,16 @@ impl Data {
     /// Those of [`Data::hosted`] that are being reassigned.
     pub(crate) fn moving_on(&self, broker: i32) -> impl Iterator<Item = &TopicPartition> {
         self.placements_of(self.index.brokers.get(&broker).map(|load| &load.moving))
+    }
+
+    /// Those of [`Data::hosted`] with a replica that is being renewed, on any broker.
+    pub(crate) fn renewing_on(&self, broker: i32) -> impl Iterator<Item = &TopicPartition> {
+        self.placements_of(self.index.brokers.get(&broker).map(|load| &load.renewing))
+    }
+
+    /// How many of a broker's own replicas are being renewed.
+    pub(crate) fn renewals_of(&self, broker: i32) -> usize {
+        self.renewing_on(broker).filter(|placed| placed.is_renewing(broker)).count()
     }
 
     /// The partitions that are being reassigned.

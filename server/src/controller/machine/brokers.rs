@@ -1,6 +1,6 @@
 //! Brokers come, are told dead and alive, and leave.
 //!
-//! Invariant: a broker id stands for one data directory for ever, and is not given out again when its broker leaves.
+//! Invariant: a broker id stands for one data directory at a time, and is not given out again when its broker leaves.
 
 use crate::config::kafka::says_draining;
 use crate::controller::image::{Broker, Data};

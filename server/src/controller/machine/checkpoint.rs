@@ -56,6 +56,8 @@ pub(super) fn encode(data: &Data) -> Vec<u8> {
         last_broker: data.last_broker,
         removed: data.removed.iter().copied().collect(),
         last_term: data.last_term.0,
+        vacant: data.vacant.iter().copied().collect(),
+        generations: data.generations.clone(),
         quotas: quotas::all(&data.quotas),
         subscriptions: subscriptions::encode(&data.subscriptions),
         acls: acls::encode(&data.acls),
@@ -79,6 +81,8 @@ pub(super) fn decode(bytes: &[u8], holder: &Holder) -> Result<Data, String> {
     data.next_producer_id = stored.next_producer_id;
     data.last_broker = stored.last_broker;
     data.removed.extend(stored.removed);
+    data.vacant.extend(stored.vacant);
+    data.generations = stored.generations;
     data.last_term = Term(stored.last_term);
     for broker in stored.brokers {
         let broker = Broker::from_proto(broker)

@@ -49,7 +49,7 @@ pub(super) fn reassign(data: &mut Data, command: proto::Reassign) -> Result<(), 
     if placed.is_moving() && placed.target == target && placed.then == then {
         return Ok(());
     }
-    if placed.brokers != command.seen {
+    if placed.brokers != command.seen || placed.is_restarting() {
         return Err(Error::Stale);
     }
     if target.iter().chain(&then).any(|broker| !data.brokers.contains_key(broker)) {
@@ -74,6 +74,10 @@ pub(super) fn finish(data: &mut Data, command: &proto::FinishReassignment) -> Re
     let placed = data.placement(group).ok_or(Error::UnknownTopic)?;
     if placed.reassignment != command.reassignment {
         return Err(Error::NotReassigning);
+    }
+    // The leader saw the predecessor of such a replica, whose log may be gone.
+    if placed.target.iter().any(|broker| placed.is_renewing(*broker)) {
+        return Err(Error::Stale);
     }
     // Else it has been finished before.
     if placed.is_moving() {

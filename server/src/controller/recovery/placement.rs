@@ -48,9 +48,9 @@ pub(crate) struct PartitionPlan {
     pub(crate) loss: Loss,
 }
 
-/// The logs of the survivors.
+/// The logs of the survivors, and the survivors whose store was salvaged.
 #[derive(Debug)]
-pub(super) struct Logs<'a>(BTreeMap<PartitionId, Vec<(i32, &'a Log)>>);
+pub(super) struct Logs<'a>(BTreeMap<PartitionId, Vec<(i32, &'a Log)>>, Vec<i32>);
 
 impl<'a> Logs<'a> {
     pub(super) fn of(surveys: &'a [Survey]) -> Self {
@@ -60,7 +60,7 @@ impl<'a> Logs<'a> {
                 logs.entry(PartitionId(log.group)).or_default().push((survey.node, log));
             }
         }
-        Self(logs)
+        Self(logs, surveys.iter().filter(|s| s.salvaged).map(|s| s.node).collect())
     }
 
     pub(super) fn groups(&self) -> impl Iterator<Item = PartitionId> {
@@ -70,11 +70,11 @@ impl<'a> Logs<'a> {
 
 /// Places every partition on the brokers of `data`, which are the survivors.
 pub(super) fn place_all(data: &mut Data, logs: &Logs<'_>, term: Term) -> Vec<PartitionPlan> {
-    let mut plans = Vec::new();
+    let (mut plans, salvaged) = (Vec::new(), &logs.1);
     for topic in data.topics() {
         for (number, placed) in topic.partitions.iter().enumerate() {
             let logs = logs.0.get(&placed.group).map_or(&[][..], Vec::as_slice);
-            plans.push(place(data, (topic, number), placed, logs));
+            plans.push(place(data, (topic, number), placed, logs, salvaged));
         }
     }
     for plan in &plans {
@@ -96,6 +96,7 @@ fn place(
     (topic, number): (&Topic, usize),
     before: &TopicPartition,
     logs: &[(i32, &Log)],
+    salvaged: &[i32],
 ) -> PartitionPlan {
     let is_damaged = |id| before.replica_of(id).is_some_and(|r| data.is_damaged(before.group, r));
     let mut usable: Vec<_> =
@@ -128,8 +129,13 @@ fn place(
         voters.push(source);
     }
     let epoch = logs.iter().map(|(_, log)| log.replica).fold(before.next_epoch, u32::max);
-    let survives =
-        |id| data.brokers.contains_key(&id) && !unreadable.contains(&id) && !is_damaged(id);
+    let survives = |id| {
+        data.brokers.contains_key(&id)
+            && !unreadable.contains(&id)
+            && !is_damaged(id)
+            && !salvaged.contains(&id)
+            && !before.is_renewing(id)
+    };
     PartitionPlan {
         topic: topic.name.clone(),
         number,
@@ -168,6 +174,7 @@ fn moved(
     after.reassignment = before.reassignment.saturating_add(1);
     after.then.clear();
     after.leaving.clear();
+    after.renewing.clear();
     after
 }
 

@@ -12,7 +12,7 @@
 //!
 //! Whoever stops in between goes on where it was: the first voter keeps the id it has drawn, and the others take no
 //! other id after the first. One of them whose disk was lost before all had stored the id keeps the cluster from being
-//! formed, and says so; it never makes a second one.
+//! formed, and says so; it never makes a second one. A node that finds the cluster formed rejoins it (`rejoin.rs`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -37,6 +37,8 @@ struct Round {
     missing: BTreeMap<i32, String>,
     /// What is wrong with those that do.
     problems: Vec<String>,
+    /// A node belongs to a cluster that this one is not forming.
+    has_cluster: bool,
 }
 
 impl Round {
@@ -62,8 +64,19 @@ impl Cluster {
         let node = self.own.node;
         let cluster_id = self.directory.forming()?;
         let others = || voters.iter().copied().filter(|id| *id != node);
+        let observers = || nodes.keys().copied().filter(|id| !voters.contains(id));
         loop {
-            let mut round = self.ask_all(others(), nodes, "", &cluster_id).await;
+            let (mut round, observed) = tokio::join!(
+                self.ask_all(others(), nodes, "", &cluster_id),
+                self.ask_all(observers(), nodes, "", &cluster_id)
+            );
+            if round.has_cluster || observed.has_cluster {
+                return self.rejoin().await;
+            }
+            // A sole voter cannot tell a first start from a lost disk without the other node.
+            if voters.len() == 1 {
+                round = observed;
+            }
             if round.is_fine() {
                 round = self.ask_all(others(), nodes, &cluster_id, &cluster_id).await;
             }
@@ -88,8 +101,14 @@ impl Cluster {
         let voters = self.role.voters();
         let asking = async {
             loop {
-                let others = voters.iter().copied().filter(|id| *id != self.own.node);
-                let round = self.ask_all(others, nodes, "", "").await;
+                let others = nodes.keys().copied().filter(|id| *id != self.own.node);
+                let mut round = self.ask_all(others, nodes, "", "").await;
+                round.missing.retain(|id, _| voters.contains(id));
+                if round.has_cluster {
+                    // The first voter may still be forming it.
+                    tokio::time::sleep(PAUSE).await;
+                    return self.rejoin().await;
+                }
                 self.status.wait_for(match round.is_fine() {
                     true => "the first node in --cluster to form the cluster".to_owned(),
                     false => round.text(),
@@ -98,11 +117,12 @@ impl Cluster {
             }
         };
         tokio::select! {
-            () = asking => unreachable!("it asks for ever"),
+            biased;
             standing = formed.wait_for(Option::is_some) => {
                 let standing = standing.ok().and_then(|standing| standing.clone());
                 standing.ok_or_else(|| Error::Start("the node is stopping".to_owned()))
             }
+            rejoined = asking => rejoined,
         }
     }
 
@@ -129,12 +149,14 @@ impl Cluster {
         for (id, address, answer) in asking.join_all().await {
             match answer {
                 Ok(Response::Formed(answer)) => {
+                    round.has_cluster |= !answer.cluster_id.is_empty() && answer.cluster_id != own;
                     let objection = objection(&listed, given, own, &answer);
                     round
                         .problems
                         .extend(objection.map(|why| format!("node {id} ({address}){why}")));
                 }
                 Err(peer::Error::Refused { reason, .. }) => {
+                    round.has_cluster |= reason.contains(peer::OTHER_DIRECTORY);
                     round.problems.push(format!(
                         "node {id} ({address}), which rejected the request: {reason}"
                     ));
@@ -163,8 +185,11 @@ impl Cluster {
         let _forming = self.forming.lock();
         let nodes: Vec<i32> = self.role.nodes().into_keys().collect();
         let stored = self.directory.cluster_id()?;
+        if stored.is_none() && self.directory.must_rejoin()? {
+            return Err(Error::Start("its store was salvaged, and it waits to rejoin".to_owned()));
+        }
         if stored.is_some() || !self.may_be_formed(from, form) {
-            return Ok(Formed { nodes, cluster_id: stored.unwrap_or_default() });
+            return Ok(Formed { nodes, cluster_id: stored.unwrap_or_default(), renews: true });
         }
         let standing = Standing {
             node: self.own.node,
@@ -175,7 +200,7 @@ impl Cluster {
         self.directory.settle(&standing)?;
         tracing::info!(cluster_id = form.cluster_id, "formed a cluster of {} nodes", nodes.len());
         self.formed.send_replace(Some(standing));
-        Ok(Formed { nodes, cluster_id: form.cluster_id.clone() })
+        Ok(Formed { nodes, cluster_id: form.cluster_id.clone(), renews: true })
     }
 
     /// Whether `from` is the node that forms the cluster, with the same list, and this one is another of its voters.
@@ -196,12 +221,7 @@ fn objection(listed: &[i32], given: &str, own: &str, answer: &Formed) -> Option<
         return Some(": it was started without --cluster".to_owned());
     }
     if !answer.cluster_id.is_empty() && answer.cluster_id != own {
-        return Some(format!(
-            ": it already belongs to cluster {}, but this node's data directory is empty; a \
-             node that lost its data cannot reuse its ID: start it with --join HOST:PORT, \
-             without --node and --cluster",
-            answer.cluster_id
-        ));
+        return Some(format!(": it already belongs to cluster {}", answer.cluster_id));
     }
     if answer.nodes != listed {
         return Some(format!(
@@ -219,7 +239,7 @@ mod tests {
     use crate::node::cluster::{Directory, Own};
 
     fn answer(nodes: &[i32], cluster_id: &str) -> Formed {
-        Formed { nodes: nodes.to_vec(), cluster_id: cluster_id.to_owned() }
+        Formed { nodes: nodes.to_vec(), cluster_id: cluster_id.to_owned(), renews: true }
     }
 
     #[test]
@@ -229,7 +249,7 @@ mod tests {
         assert_eq!(asked(&answer(&listed, "")), None);
         assert_eq!(asked(&answer(&listed, "new")), None, "it had stored it when this node stopped");
         assert!(asked(&answer(&[1, 2, 4], "")).unwrap().contains("[1, 2, 4] instead of [1, 2, 3]"));
-        assert!(asked(&answer(&listed, "old")).unwrap().contains("--join"));
+        assert!(asked(&answer(&listed, "old")).unwrap().contains("cluster old"));
         assert!(asked(&answer(&[], "")).unwrap().contains("without --cluster"));
     }
 
@@ -245,7 +265,7 @@ mod tests {
     fn people_are_told_who_is_missing_and_what_is_wrong() {
         let missing = [(2, "b:2".to_owned()), (3, "c:3".to_owned())].into();
         let problems = vec!["node 4 (d:4): it was".to_owned()];
-        let round = Round { missing, problems };
+        let round = Round { missing, problems, has_cluster: false };
         assert_eq!(round.text(), "nodes 2 (b:2), 3 (c:3); node 4 (d:4): it was");
         assert!(!round.is_fine());
         assert!(Round::default().is_fine());

@@ -123,7 +123,7 @@ impl Healing {
         if plan.without_room > 0 && plan.without_room != self.said.2 {
             tracing::warn!(
                 partitions = plan.without_room,
-                "cannot re-replicate lost or corrupt replicas because no live broker is \
+                "cannot re-replicate lost replicas because no live broker is \
                  available; start the dead brokers {lost:?} or add a node"
             );
         }
@@ -139,12 +139,12 @@ impl Healing {
 
 /// Whether the reassignment was committed.
 async fn start(controller: &Controller, heal: &Heal) -> bool {
-    let Heal { group, seen, target, then } = heal.clone();
-    let started = controller.reassign_on(group, seen, target, then).await;
+    let Heal { group, seen, target } = heal.clone();
+    let started = controller.reassign(group, seen, target).await;
     match &started {
         Ok(()) => tracing::info!(
-            partition = %group, to = ?heal.target, then = ?heal.then,
-            "re-replicating lost or corrupt replicas"
+            partition = %group, to = ?heal.target,
+            "re-replicating lost replicas"
         ),
         Err(error) => {
             tracing::debug!(%error, partition = %group, "failed to start re-replication; will retry");

@@ -4,6 +4,7 @@
 //!
 //! ```text
 //! directory.id     16 random bytes, drawn at the first start
+//! directory.generation  how often the node has rejoined; absent for never
 //! node.id          the node, for ever
 //! cluster.nodes    1@host:port,...: the other nodes as known last; absent in a cluster of one
 //! cluster.voters   1,2,3: on the node that initializes the metadata group, its voters
@@ -24,6 +25,7 @@ use crate::node::error::Error;
 use crate::replication::peer::NO_NODE;
 
 const DIRECTORY: &str = "directory.id";
+const GENERATION: &str = "directory.generation";
 const NODE: &str = "node.id";
 const NODES: &str = "cluster.nodes";
 const VOTERS: &str = "cluster.voters";
@@ -83,6 +85,21 @@ impl Directory {
 
     fn set(&self, key: &'static str, value: &str) -> Result<(), Error> {
         Ok(self.engine.set_node_value(key, value.as_bytes())?)
+    }
+
+    /// See `replication/peer/generation.rs`.
+    pub(crate) fn generation(&self) -> Result<u32, Error> {
+        self.text(GENERATION)?
+            .map_or(Ok(0), |text| text.parse().map_err(|_| undecodable(GENERATION)))
+    }
+
+    pub(super) fn set_generation(&self, generation: u32) -> Result<(), Error> {
+        self.set(GENERATION, &generation.to_string())
+    }
+
+    /// Whether a salvage may have lost votes or entries, so that no replica may start as before.
+    pub(super) fn must_rejoin(&self) -> Result<bool, Error> {
+        Ok(self.engine.forgotten()?.is_some())
     }
 
     /// The node that the directory belongs to.
@@ -170,6 +187,12 @@ impl Directory {
             && stored != given
         {
             return Err(Error::OtherNode { stored: stored.to_string(), given });
+        }
+        let has_peers = nodes.as_ref().map_or(*role != Role::Alone, |nodes| nodes.len() > 1);
+        let listens = *role != Role::Alone || config.peer_listen.is_some();
+        let is_standalone = nodes.is_none() && self.cluster_id()?.is_some();
+        if has_peers && listens && !is_standalone && self.must_rejoin()? {
+            return Ok(None);
         }
         match (nodes, self.cluster_id()?) {
             (Some(nodes), Some(cluster_id)) => {

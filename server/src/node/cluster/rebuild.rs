@@ -1,11 +1,10 @@
-//! Rebuilds this node's metadata log from the other nodes when it is damaged, at startup or later.
+//! Keeps this node's metadata replica a member of its group, and renews it with an empty log if it cannot run.
 //!
 //! ```text
-//! store the next replica epoch → the controller commits the new replica in place of the old → delete the log → catch up
+//! store the next epoch → the controller commits the new learner → delete the log → catch up → take over the vote
 //! ```
 //!
-//! Every step can be repeated after a crash. Until the controller has confirmed, the old replica keeps its log and its vote,
-//! and runs if it can.
+//! Every step can be repeated after a crash. The log stays until a majority of the other voters has confirmed.
 //!
 //! Not here: the membership change (`controller/replace.rs`).
 
@@ -27,9 +26,9 @@ use crate::replication::peer::{Lane, Request, Response};
 
 /// The node value with the epoch that the metadata replica has or is about to get.
 pub(crate) const EPOCH: &str = "metadata.replica";
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// A rebuilt replica names itself to the controller at every so many looks.
-const ANNOUNCE_EVERY: u64 = 5;
+const ANNOUNCE_EVERY: u64 = 20;
 const TIMEOUT: Duration = Duration::from_secs(30);
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Rebuilds in one process. Each leaves a stopped replica in memory, and so many mean that the disk is failing.
@@ -105,7 +104,7 @@ impl Rebuilder {
             self.cluster.status.wait_for(format!(
                 "a majority of the other metadata voters, to rebuild the corrupt metadata log ({error})"
             ));
-            tokio::time::sleep(LOOK_EVERY / 4).await;
+            tokio::time::sleep(LOOK_EVERY).await;
         }
         self.blocking(|engine| engine.delete(METADATA)).await?;
         self.blocking(|engine| engine.forget_rebuilt(METADATA)).await?;
@@ -133,7 +132,8 @@ impl Rebuilder {
         for look in 0_u64.. {
             tokio::time::sleep(LOOK_EVERY).await;
             let epoch = controller.replica().epoch();
-            let is_damaged = controller.is_broken() || self.engine().damaged().contains(&METADATA);
+            let is_damaged =
+                controller.is_broken() || self.engine().damaged_beyond_faults().contains(&METADATA);
             if is_damaged && wanted <= epoch {
                 tracing::error!(
                     "the metadata log is corrupt; it is rebuilt once a majority of the other voters is up"
@@ -143,7 +143,10 @@ impl Rebuilder {
             }
             if wanted > epoch {
                 rebuilds += u32::from(self.rebuild(controller, wanted).await?);
-            } else if epoch > 0 && look.is_multiple_of(ANNOUNCE_EVERY) && !controller.leads() {
+            } else if epoch > 0
+                && (look.is_multiple_of(ANNOUNCE_EVERY) || !controller.is_renewed())
+                && !controller.leads()
+            {
                 // A broker that was voted out while it was down is added again with epoch 0.
                 self.ask(epoch, controller.leader()).await;
             }
@@ -184,7 +187,7 @@ impl Rebuilder {
         let mut nodes: Vec<i32> = able.map(|(id, _)| *id).collect();
         nodes.sort_by_key(|id| Some(*id) != leader);
         for node in nodes {
-            let request = Request::ReplaceReplica(ReplaceReplica { epoch });
+            let request = Request::ReplaceReplica(ReplaceReplica { epoch, as_learner: true });
             match peers.call(node, Lane::Control, request, Vec::new(), TIMEOUT).await {
                 Ok(Response::ReplicaReplaced(replaced)) => return Some(Index(replaced.index)),
                 Ok(_) => {}
@@ -214,7 +217,8 @@ impl Cluster {
         let is_known = from != controller.broker() && self.nodes().contains_key(&from);
         let broker =
             u32::try_from(from).ok().filter(|_| is_known).ok_or("the sender is not a broker")?;
-        let replacing = controller.replace_member(ReplicaId::new(broker, request.epoch));
+        let replacing =
+            controller.replace_member(ReplicaId::new(broker, request.epoch), request.as_learner);
         let index =
             tokio::time::timeout(TIMEOUT, replacing).await.map_err(|error| error.to_string())??;
         Ok(ReplicaReplaced { index: index.0 })

@@ -5,7 +5,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use jangbu_engine::{Engine, RetentionClass};
+use jangbu_engine::{Engine, RetentionClass, Term};
 use prost::Message;
 
 use super::Error;
@@ -16,7 +16,7 @@ use crate::controller::{METADATA, replica_id};
 use crate::node::cluster::{Directory, METADATA_EPOCH};
 use crate::node::{fence, parts};
 use crate::protocol::proto::recovery::Surveys;
-use crate::replication::consensus::force;
+use crate::replication::consensus::{ReplicaId, force, repaired};
 
 /// A plan, and the survivor that it is applied to.
 #[derive(Debug)]
@@ -49,6 +49,7 @@ impl Change<'_> {
         if !peers.is_empty() {
             directory.set_nodes(&peers)?;
         }
+        engine.clear_forgotten()?;
         Ok(engine.set_node_value(fence::PENDING, &[])?)
     }
 
@@ -82,6 +83,23 @@ impl Change<'_> {
         force::raise_term(&log, replica_id(self.node), *term)?;
         let (voters, members) = (replicas(voters), replicas(survivors));
         Ok(force::install(&log, (*term, *index), (&voters, &members), metadata.clone())?)
+    }
+}
+
+/// Makes the votes and checkpoints of salvaged logs agree with their entries. The survey leaves out a log for which that fails.
+pub(super) fn resume_salvaged(engine: &Engine) {
+    // The recovery replaces the members, so these stand for any. No broker has such an id.
+    let voters = [ReplicaId::new(u32::MAX, 0), ReplicaId::new(u32::MAX, 1)];
+    for id in engine.partitions() {
+        let log =
+            engine.log(id, RetentionClass::from_retention_ms(-1)).map_err(std::io::Error::other);
+        let resumed = log.and_then(|log| match id {
+            METADATA => repaired::resume_metadata(engine, &log, voters[0]),
+            _ => repaired::resume_partition((engine, &log), voters[0], &voters, Term(0)),
+        });
+        if let Err(error) = resumed {
+            tracing::warn!("cannot use the salvaged log of partition {id}: {error}");
+        }
     }
 }
 

@@ -18,6 +18,7 @@ use super::log::Log;
 use super::replica::{Replica, stored_vote};
 use super::router::Router;
 use super::{ReplicaId, StateMachine};
+use crate::replication::peer::NO_NODE;
 
 /// How often a group is observed while its log changes.
 pub(crate) const TICK: Duration = Duration::from_millis(500);
@@ -45,7 +46,7 @@ pub(crate) enum Phase {
 pub(crate) struct Observation {
     pub(crate) term: u64,
     pub(crate) phase: Phase,
-    /// The voters; two sets during a membership change.
+    /// The voters; two sets during a membership change. A retired voter is on no node, unless it has a proxy on this one.
     pub(crate) configs: Vec<Vec<i32>>,
     /// Voters and learners. On the leader, with the entries that each is known to lack.
     pub(crate) members: BTreeMap<i32, Option<u64>>,
@@ -87,7 +88,11 @@ impl<M: StateMachine> Control for Replica<M> {
         let phase = match vote.map(|vote| (vote, vote.leader_id().voted_for)) {
             Some((vote, _)) if vote != metrics.vote => Phase::Syncing,
             _ if metrics.state == ServerState::Leader => Phase::Leading,
-            Some((vote, id)) if vote.is_committed() && id != self.id.0 => {
+            Some((vote, id))
+                if vote.is_committed()
+                    && node(&id) != self.id.broker()
+                    && !self.flags.retired.contains(ReplicaId(id)) =>
+            {
                 Phase::Following(node(&id))
             }
             Some((vote, id)) if !vote.is_committed() && Some(vote) != self.first_vote => {
@@ -106,11 +111,16 @@ impl<M: StateMachine> Control for Replica<M> {
         };
         let (effective, committed) =
             (&metrics.membership_config, &metrics.committed_membership_config);
-        let configs = effective.membership().get_joint_config().iter();
+        let (configs, retired) = (effective.membership().get_joint_config(), &self.flags.retired);
+        let voter = |id: &u64| match ReplicaId(*id) {
+            id if !retired.contains(id) => id.broker(),
+            id if retired.proxy_in(configs, id).is_some() => self.id.broker(),
+            _ => NO_NODE,
+        };
         Some(Observation {
             term: vote.map_or(0, |vote| vote.leader_id().term),
             phase,
-            configs: configs.map(|voters| voters.iter().map(node).collect()).collect(),
+            configs: configs.iter().map(|voters| voters.iter().map(voter).collect()).collect(),
             members: effective.nodes().map(|(id, ())| (node(id), lag(id))).collect(),
             may_stand: effective.voter_ids().chain(committed.voter_ids()).any(|id| id == self.id.0),
             last,

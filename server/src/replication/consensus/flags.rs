@@ -6,6 +6,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::log::Log;
+use super::retired::Retired;
 use super::types::Vote;
 
 /// Shared by a replica and its connections.
@@ -15,6 +16,7 @@ pub(super) struct Flags {
     lacks_quorum: AtomicBool,
     heard: Mutex<Option<(Vote, Instant)>>,
     durability: Mutex<Durability>,
+    pub(super) retired: Retired,
 }
 
 /// A config change reaches brokers at different times. A follower that still took the topic for relaxed would confirm an

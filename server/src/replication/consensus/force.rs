@@ -20,6 +20,9 @@ use super::codec::{self, Checkpoint};
 use super::log_store::{to_engine, to_io};
 use super::types::{Entry, LogId, Membership, StoredMembership, Vote, log_id};
 
+/// Terms that a lost replica may have led in without reporting them to the controller.
+const UNREPORTED_TERMS: u64 = 1000;
+
 /// The term of a stored vote.
 ///
 /// # Errors
@@ -105,6 +108,18 @@ pub(crate) fn set_voters(log: &PartitionLog, voters: &[ReplicaId], term: Term) -
     };
     let entry = Entry { log_id, payload: EntryPayload::Membership(membership(voters, voters)?) };
     log.append(vec![to_engine(entry)], Box::new(|_| {})).map_err(to_io)
+}
+
+/// Makes the renewed only replica of a partition its voter, in a term far above the last that was `reported` or stored.
+///
+/// # Errors
+/// As [`set_voters`].
+pub(crate) fn restart(log: &PartitionLog, replica: ReplicaId, reported: Term) -> io::Result<()> {
+    let voted = log.vote().and_then(|vote| vote_term(&vote).ok());
+    let stored = voted.max(log.state().last.map(|last| last.term)).unwrap_or_default();
+    let term = Term(reported.max(stored).0.saturating_add(UNREPORTED_TERMS));
+    raise_term(log, replica, term)?;
+    set_voters(log, &[replica], term)
 }
 
 /// Starts an empty log from a snapshot of `machine`. Every survivor installs the same one.

@@ -194,6 +194,18 @@ impl<M: StateMachine> Group<M> {
         self.replica.flags.set_relaxed(self.log(), relaxed);
     }
 
+    /// Sets the replicas that the metadata places. Their predecessors are retired.
+    pub(crate) fn set_placed(&self, placed: impl Iterator<Item = ReplicaId>) {
+        if self.replica.flags.retired.set_placed(placed) {
+            self.switch.network.router().dirty.mark([self.log().id().0]);
+        }
+    }
+
+    /// Whether a later replica has replaced this one.
+    pub(crate) fn is_retired(&self, replica: ReplicaId) -> bool {
+        self.replica.flags.retired.contains(replica)
+    }
+
     /// Whether the group sleeps.
     pub(crate) fn is_asleep(&self) -> bool {
         self.replica.is_asleep()

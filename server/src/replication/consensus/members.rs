@@ -180,6 +180,11 @@ impl<M: StateMachine> Group<M> {
         }
     }
 
+    /// Who belongs to the group, by the entries that are applied here.
+    pub(crate) fn applied_members(&self) -> Members {
+        members(&self.replica.applier.membership())
+    }
+
     /// The voters of the current configuration; of both sides if it is joint.
     #[cfg(feature = "simulation")]
     pub(crate) fn voter_sets(&self) -> Vec<Vec<ReplicaId>> {

@@ -9,6 +9,7 @@
 //!
 //! Not here: what comes before a snapshot (`network/settled.rs`), what the messages are (`wire.rs`), the other end (`router.rs`), connections (`peer`).
 
+mod proxy;
 mod settled;
 
 use std::future::Future;
@@ -224,8 +225,12 @@ impl Way {
     /// Waits for the connection, so that nothing is read for a follower that is down. It gives up now and then, because
     /// openraft does not purge the log meanwhile.
     async fn connected(&self) -> Result<(), Refused> {
-        if self.detour().is_some() {
+        if self.detour().is_some() || self.proxy().is_some() {
             return Ok(());
+        }
+        if self.flags.retired.contains(self.to.replica) {
+            let error = std::io::Error::other("the replica is retired");
+            return Err(RPCError::Unreachable(Unreachable::new(&error)));
         }
         let node = self.to.replica.broker();
         let open = tokio::time::timeout(CONNECT_WAIT, self.network.transport.until_open(node));
@@ -281,8 +286,34 @@ impl Way {
         Err(RPCError::Unreachable(Unreachable::new(&error)))
     }
 
+    async fn ask_for_vote(
+        &self,
+        request: &VoteRequest<Types>,
+        is_pre_vote: bool,
+        timeout: Duration,
+    ) -> Result<VoteResponse<Types>, Refused> {
+        let kind = if is_pre_vote { Request::PreVote } else { Request::Vote };
+        match self
+            .control(RPCTypes::Vote, kind(wire::to_vote_request(self.to, request)), timeout)
+            .await?
+        {
+            Response::Voted(voted) => read(Some(voted), wire::voted),
+            _ => read(None, wire::voted),
+        }
+    }
+
     /// One append, or with `beats` one heartbeat.
     async fn append(
+        self,
+        request: AppendEntriesRequest<Types>,
+        timeout: Duration,
+    ) -> Result<StreamAppendResult<Types>, Refused> {
+        let Some(proxy) = self.proxy() else { return self.send_append(request, timeout).await };
+        let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
+        Box::pin(proxy.confirm(request.vote, last)).await.map(|()| Ok(last))
+    }
+
+    async fn send_append(
         self,
         request: AppendEntriesRequest<Types>,
         timeout: Duration,
@@ -402,10 +433,9 @@ impl RaftNetworkV2<Types> for Way {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, Refused> {
-        let request = Request::Vote(wire::to_vote_request(self.to, &request));
-        match self.control(RPCTypes::Vote, request, option.soft_ttl()).await? {
-            Response::Voted(voted) => read(Some(voted), wire::voted),
-            _ => read(None, wire::voted),
+        match self.proxy() {
+            Some(proxy) => proxy.vote(&request, false, option.soft_ttl()).await,
+            None => self.ask_for_vote(&request, false, option.soft_ttl()).await,
         }
     }
 
@@ -415,10 +445,9 @@ impl RaftNetworkV2<Types> for Way {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, Refused> {
-        let request = Request::PreVote(wire::to_vote_request(self.to, &request));
-        match self.control(RPCTypes::Vote, request, option.soft_ttl()).await? {
-            Response::Voted(voted) => read(Some(voted), wire::voted),
-            _ => read(None, wire::voted),
+        match self.proxy() {
+            Some(proxy) => proxy.vote(&request, true, option.soft_ttl()).await,
+            None => self.ask_for_vote(&request, true, option.soft_ttl()).await,
         }
     }
 
@@ -430,6 +459,12 @@ impl RaftNetworkV2<Types> for Way {
         option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         let sending = async {
+            if let Some(proxy) = self.proxy() {
+                return proxy
+                    .confirm(vote, snapshot.meta.last_log_id)
+                    .await
+                    .map(|()| SnapshotResponse::new(vote));
+            }
             self.connected().await?;
             self.send(vote, snapshot, option.soft_ttl()).await
         };

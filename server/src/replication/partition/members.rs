@@ -83,6 +83,24 @@ impl<L: Log> Partition<L> {
         Ok(self.group.remove_learners().await?)
     }
 
+    /// Lets a learner leave the group.
+    ///
+    /// # Errors
+    /// [`Error::NotLeader`], [`Error::Stopped`], [`Error::Members`].
+    pub(crate) async fn remove_learner(&self, replica: ReplicaId) -> Result<(), Error> {
+        Ok(self.group.remove_learner(replica).await?)
+    }
+
+    /// Sets the replicas that the metadata places. Their predecessors are retired.
+    pub(crate) fn set_placed(&self, placed: impl Iterator<Item = ReplicaId>) {
+        self.group.set_placed(placed);
+    }
+
+    /// Whether a later replica has replaced this one.
+    pub(crate) fn is_retired(&self, replica: ReplicaId) -> bool {
+        self.group.is_retired(replica)
+    }
+
     /// Who has a replica.
     pub(crate) fn members(&self) -> Members {
         self.group.members()

@@ -25,6 +25,7 @@ pub(super) struct Core {
     /// Why connections fell back to plaintext.
     pub(super) fallbacks: super::causes::Causes,
     pub(super) successor: super::lineage::Successor,
+    pub(super) generation: super::generation::Generation,
     /// How many nodes of this cluster were connected to this one when it last accepted a connection.
     pub(super) callers: std::sync::atomic::AtomicUsize,
     identity: RwLock<Identity>,
@@ -51,9 +52,12 @@ impl Core {
         run(&self.identity.read())
     }
 
-    pub(super) fn known_directory(&self, node: i32) -> Option<[u8; 16]> {
+    /// The directory that `node` must have if it presents this generation.
+    pub(super) fn known_directory(&self, node: i32, generation: u32) -> Option<[u8; 16]> {
         let service = self.service.lock().as_ref().and_then(Weak::upgrade);
-        service?.known_directory(node)
+        service
+            .filter(|service| service.known_generation(node) >= generation)?
+            .known_directory(node)
     }
 
     /// From now on this service is asked for the directories of nodes.
@@ -125,6 +129,7 @@ impl Book {
             settings,
             fallbacks: super::causes::Causes::default(),
             successor: Default::default(),
+            generation: Default::default(),
             callers: Default::default(),
             identity: RwLock::new(identity),
             advertised: OnceLock::new(),

@@ -154,8 +154,11 @@ impl Attempt<'_> {
         let (input, mut output) = stream.into_split();
         let mut input = Reader::new(input, frame::HANDSHAKE_BYTES_MAX);
         let address = self.core.advertised.get().cloned().unwrap_or_default();
-        let hello =
-            Hello { address, ..handshake::hello(&self.core.identity(), self.to, self.lane) };
+        let hello = Hello {
+            address,
+            generation: self.core.generation.get(),
+            ..handshake::hello(&self.core.identity(), self.to, self.lane)
+        };
         let exchange = async {
             let sent = handshake::send(&mut output, &hello).await;
             // In TLS 1.3, the rejection of this node's certificate arrives only now, and may have made the write fail.
@@ -176,7 +179,11 @@ impl Attempt<'_> {
     fn judge(&self, (input, output, welcome, round_trip): Greeted) -> Result<Connection, Failure> {
         let identity = self.core.identity();
         self.core.successor.observe(&welcome.cluster_id, &identity.cluster_id);
-        let known = welcome.node.and_then(|node| self.core.known_directory(node));
+        if welcome.replaced && welcome.cluster_id == identity.cluster_id {
+            self.core.generation.replaced.cancel();
+        }
+        let known =
+            welcome.node.and_then(|node| self.core.known_directory(node, welcome.generation));
         let other = handshake::judge_welcome(&welcome, &identity, self.to, known);
         let other = other.map_err(Failure::Refused)?;
         Ok(Connection {

@@ -25,6 +25,12 @@ pub(super) const RELAY: u32 = 4;
 /// Why a handshake has no second frame.
 pub(super) const CLOSED: &str = "the connection was closed during the handshake";
 
+/// Begins the refusal of a process that has this node's id.
+pub(crate) const DUPLICATE_ID: &str = "two nodes have the ID";
+
+/// Part of the refusal of an unknown data directory, in every release.
+pub(crate) const OTHER_DIRECTORY: &str = "is registered with a different data directory";
+
 /// The other end of a connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Other {
@@ -83,6 +89,7 @@ pub(super) fn hello(identity: &Identity, to: i32, lane: u32) -> Hello {
         directory: Bytes::copy_from_slice(&identity.directory),
         incarnation: identity.incarnation,
         lane,
+        generation: 0,
     }
 }
 
@@ -95,6 +102,7 @@ pub(super) fn welcome(identity: &Identity, refused: String) -> Welcome {
         node: encode(identity.node),
         directory: Bytes::copy_from_slice(&identity.directory),
         incarnation: identity.incarnation,
+        ..Welcome::default()
     }
 }
 
@@ -120,8 +128,13 @@ pub(super) fn judge(
     if let Some(to) = hello.to.filter(|to| *to != identity.node) {
         return Err(meant(to, identity.node));
     }
-    if hello.node == Some(identity.node) && hello.directory != identity.directory[..] {
-        return Err(format!("two nodes have the ID {node}; assign a different ID to one of them"));
+    let is_self =
+        hello.directory == identity.directory[..] && hello.incarnation == identity.incarnation;
+    if hello.node == Some(identity.node)
+        && !is_self
+        && terms(&hello.cluster_id, &identity.cluster_id) != Terms::Nothing
+    {
+        return Err(format!("{DUPLICATE_ID} {node}; assign a different ID to one of them"));
     }
     let other = other(node, &hello.cluster_id, &hello.directory, hello.incarnation, version)?;
     check(&other, identity, known)?;
@@ -209,10 +222,7 @@ fn check(other: &Other, identity: &Identity, known: Option<[u8; 16]>) -> Result<
         ));
     }
     if known.is_some_and(|known| known != other.directory) {
-        return Err(format!(
-            "node {node} is registered with a different data directory; a node that lost its \
-             disk must join with a new ID"
-        ));
+        return Err(format!("node {node} {OTHER_DIRECTORY}"));
     }
     Ok(())
 }

@@ -26,7 +26,7 @@ use super::frame::{self, Reader};
 use super::handshake::{self, Other, Terms};
 use super::{Incoming, Peers, Request, Response, Service, writer};
 use crate::platform::net::{TcpListener, TcpStream};
-use crate::protocol::proto::peer::{Hello, Located, Pong};
+use crate::protocol::proto::peer::{Hello, Located, Pong, Welcome};
 use crate::resources::descriptors::Descriptors;
 use crate::resources::slots::Slots;
 use crate::security::stream::{ReadHalf, Stream, WriteHalf};
@@ -203,7 +203,9 @@ impl Host {
         let hello: Hello = handshake::receive(input).await?;
         let identity = self.core.identity();
         self.core.successor.observe(&hello.cluster_id, &identity.cluster_id);
-        let known = hello.node.and_then(|node| self.core.known_directory(node));
+        // A node without a cluster can only ask to join, and the controller decides on its directory.
+        let member = hello.node.filter(|_| !hello.cluster_id.is_empty());
+        let known = member.and_then(|node| self.core.known_directory(node, hello.generation));
         let judged = handshake::judge(&hello, &identity, known);
         if let Ok(other) = &judged
             && handshake::terms(&identity.cluster_id, &other.cluster_id) == Terms::Everything
@@ -219,7 +221,12 @@ impl Host {
             _ => None,
         };
         let refused = judged.as_ref().err().cloned().unwrap_or_default();
-        handshake::send(output, &handshake::welcome(&identity, refused)).await?;
+        let welcome = Welcome {
+            generation: self.core.generation.get(),
+            replaced: known.is_some_and(|known| hello.directory != known[..]),
+            ..handshake::welcome(&identity, refused)
+        };
+        handshake::send(output, &welcome).await?;
         Ok((judged?, place))
     }
 

@@ -17,10 +17,11 @@ use crate::controller::{Data, TopicPartition};
 use crate::replication::consensus::{Bounds, Held, ReplicaId};
 use crate::replication::partition::Partition;
 
-/// The replicas that a move adds to a partition and that do not vote yet.
+/// The replicas that a move or a renewal adds to a partition and that do not vote yet.
 pub(super) fn added_to(partition: &Partition, placed: &TopicPartition) -> Vec<ReplicaId> {
     let voters = partition.members().voters;
-    placed.target_replicas().into_iter().filter(|replica| !voters.contains(replica)).collect()
+    let wanted = if placed.is_moving() { placed.target_replicas() } else { placed.replicas() };
+    wanted.into_iter().filter(|replica| !voters.contains(replica)).collect()
 }
 
 /// What holds for the moves that are under way.
@@ -66,5 +67,6 @@ fn holds(image: &Data, placed: &TopicPartition, (from, to): (i32, i32)) -> Held 
 /// The leaders that send new replicas to a broker.
 fn senders(image: &Data, to: i32) -> BTreeSet<i32> {
     let added = image.moving_on(to).filter(|p| p.target.contains(&to) && !p.brokers.contains(&to));
+    let added = added.chain(image.renewing_on(to).filter(|placed| placed.is_renewing(to)));
     added.filter_map(|placed| image.leader(placed.group)).map(|(leader, _)| leader).collect()
 }

@@ -198,7 +198,9 @@ fn others(broker: &Broker, partition: &Partition) -> (Vec<Other>, Vec<ReplicaId>
     let replication = partition.replication();
     let voters = partition.members().voters;
     let image = broker.controller.image();
-    let others = voters.into_iter().filter(|voter| *voter != partition.replica());
+    let others = voters
+        .into_iter()
+        .filter(|voter| *voter != partition.replica() && !partition.is_retired(*voter));
     let others = others.map(|voter| {
         let matching = replication.get(&voter).copied().flatten();
         (voter, matching, !image.lives(voter.broker()))

@@ -9,9 +9,10 @@
 //! A move that is turned back has the old replicas as its target. The metadata keeps whatever may be a member, so that
 //! nobody deletes what is still needed, until the group is seen to have exactly the target's members.
 //!
-//! Not here: holding back what is sent to learners (`catch_up.rs`).
+//! Not here: holding back what is sent to learners (`catch_up.rs`), renewals (`moves/renewal.rs`).
 
 mod headway;
+mod renewal;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -25,8 +26,11 @@ use tokio::time::Instant;
 use super::catch_up;
 use crate::broker::Broker;
 use crate::controller::TopicPartition;
+use crate::protocol::proto::peer::VerifyLog;
+use crate::protocol::version;
 use crate::replication::consensus::ReplicaId;
 use crate::replication::partition::Partition;
+use crate::replication::peer::{Lane, Request};
 use headway::Headway;
 
 /// How often is looked while something moves. A replica has caught up when it has what was there at the last look.
@@ -109,12 +113,14 @@ impl Moves {
     fn look(&mut self, broker: &Arc<Broker>) -> bool {
         let moving: Vec<TopicPartition> = {
             let image = broker.controller.image();
-            image.moving_on(broker.id()).cloned().collect()
+            let renewing = image.renewing_on(broker.id()).filter(|placed| !placed.is_moving());
+            image.moving_on(broker.id()).chain(renewing).cloned().collect()
         };
         broker.catch_up.set(catch_up::bounds(broker, &moving));
         let (mut ends, now) = (HashMap::new(), Instant::now());
         let (mut led, mut room) = (HashSet::new(), Room::default());
-        for placed in &moving {
+        self.renew(broker, &moving);
+        for placed in moving.iter().filter(|placed| placed.is_moving()) {
             let Some(partition) = broker.replicas.get(placed.group) else { continue };
             if !partition.leads() {
                 continue;
@@ -167,7 +173,10 @@ fn warn(broker: &Broker, partition: &Partition, placed: &TopicPartition) {
             "brokers {dead:?} are not responding; start them, or cancel the reassignment with \
              kafka-reassign-partitions --cancel"
         ),
-        0 => "the membership change is waiting for a majority of replicas to respond".to_owned(),
+
+        0 => "the membership change is waiting for a majority of replicas to respond, or for \
+              the repair of a remaining replica"
+            .to_owned(),
         lacks => format!(
             "the new replicas are {lacks} entries behind and replication is not outpacing \
              writes; raise leader.replication.throttled.rate on broker {} (currently {} \
@@ -218,6 +227,9 @@ async fn go_on(
     before: Option<Index>,
 ) -> Result<bool, String> {
     let target = placed.target_replicas();
+    if target.iter().any(|replica| partition.is_retired(*replica)) {
+        return Ok(false);
+    }
     let members = partition.members();
     for replica in &target {
         if !members.voters.contains(replica) && !members.learners.contains(replica) {
@@ -228,6 +240,9 @@ async fn go_on(
     let matching = |replica: &ReplicaId| replication.get(replica).copied().flatten();
     if !have_caught_up(&target, &members.voters, partition.replica(), before, matching) {
         return Ok(false);
+    }
+    if placed.brokers.iter().any(|id| !placed.target.contains(id)) {
+        check_remaining(broker, placed).await?;
     }
     if !target.contains(&partition.replica()) {
         // Rather one that leads gladly than one that stops or is short of disk.
@@ -257,8 +272,24 @@ async fn go_on(
     if set(&members.voters) != set(&target) || !members.learners.is_empty() {
         return Err(format!("the Raft group has unexpected members: {members:?}"));
     }
+    renewal::finish(broker, placed, &target).await?;
     in_time(broker.controller.finish_reassignment(placed.group, placed.reassignment)).await?;
     Ok(true)
+}
+
+/// Fails while a remaining replica has unrepaired damage, because a leaving one may have the only intact copy.
+async fn check_remaining(broker: &Broker, placed: &TopicPartition) -> Result<(), String> {
+    let (peers, request) = (&broker.peers, VerifyLog { group: placed.group.0, known_only: true });
+    for node in placed.target.iter().copied() {
+        if node == broker.id() {
+            super::verify_log(broker, request).await?;
+        } else if peers.is_direct(node) && peers.version(node) >= version::RENEWAL {
+            let call =
+                peers.call(node, Lane::Control, Request::VerifyLog(request), Vec::new(), TIMEOUT);
+            call.await.map_err(|error| error.to_string())?;
+        }
+    }
+    Ok(())
 }
 
 /// Hands the leadership to the target first, so that nobody has to notice that the leader has left: whoever leads then

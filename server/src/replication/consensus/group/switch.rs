@@ -183,6 +183,7 @@ impl<M: StateMachine> Switch<M> {
             return false;
         }
         *self.replica.seat.write() = Seat::Asleep(leadership);
+        self.replica.flags.retired.watch(None);
         if !raft.shutdown().await {
             // The instance has ended by an error of its own, which waking would only hide.
             *self.replica.seat.write() = Seat::Stopped;
@@ -260,7 +261,10 @@ pub(super) async fn instance<M: StateMachine>(
         }
     };
     repairs.release(log.id());
-    started.inspect(|raft| control::watch(log.id().0, raft, network.router()))
+    started.inspect(|raft| {
+        flags.retired.watch(Some(raft.server_metrics()));
+        control::watch(log.id().0, raft, network.router());
+    })
 }
 
 /// Waits until `raft` leads.

@@ -99,7 +99,7 @@ async fn a_node_that_came_back_with_an_empty_disk_is_not_used() {
     let Err(Error::Unreachable { node: 2, reason }) = one.call(2, Lane::Append, 1).await else {
         panic!("it was used");
     };
-    assert!(reason.contains("must join with a new ID"), "{reason}");
+    assert!(reason.contains("a different data directory"), "{reason}");
 }
 
 #[tokio::test]

@@ -116,6 +116,7 @@ fn nearer(
         let lag = end.0.saturating_sub(matching.as_ref()?.0);
         let may = lag <= LAG_MAX
             && voters.contains(replica)
+            && !partition.is_retired(*replica)
             && is_whole(replica)
             && is_near(replica.broker());
         may.then_some((lag, replica.broker()))

@@ -1,0 +1,174 @@
+//! The controller's response to a node that asks to join: a new id, or its former one with renewed replicas.
+//!
+//! Invariants:
+//! - An id passes to another process only while its broker is marked dead.
+//! - A salvaged directory rejoins only if it is the registered one.
+//!
+//! Not here: the request (`join.rs`), the renewal (`controller/renewal.rs`).
+
+use std::sync::Arc;
+
+use super::Cluster;
+use super::join::ASSIGN;
+use crate::config::parse_host_port;
+use crate::controller::{Broker, Controller, Data};
+use crate::node::error::Error;
+use crate::protocol::proto::peer::{Join, Joined};
+use crate::replication::peer::NO_NODE;
+
+/// Longest address of a node that joins.
+const ADDRESS_BYTES_MAX: usize = 300;
+
+impl Cluster {
+    /// Answers a node that wants to join: with its place if this node leads the metadata group, else with who may.
+    pub(super) async fn answer_join(self: Arc<Self>, join: Join) -> Result<Joined, String> {
+        let cluster_id = self.peers.identity().cluster_id;
+        let not_leader = Joined {
+            not_leader: true,
+            unsettled: cluster_id.is_empty(),
+            node: self.own.node,
+            peers: self.nodes(),
+            ..Joined::default()
+        };
+        let Some(controller) = self.controller.get().filter(|_| !cluster_id.is_empty()) else {
+            return Ok(not_leader);
+        };
+        if !join.cluster_id.is_empty() && join.cluster_id != cluster_id {
+            let conflict = format!(
+                "the data directory belongs to cluster {:?}, but the other nodes belong to \
+                 {cluster_id:?}; start this node with an empty data directory",
+                join.cluster_id
+            );
+            return Ok(Joined { conflict, ..not_leader });
+        }
+        let mut broker = broker(join.clone())?;
+        if let Some(incarnation) = join.incarnation {
+            broker.id = former_id(&controller.image(), &broker);
+            controller.note_rejoining(broker.id, incarnation);
+        }
+        if let Some(advice) = controller.lost_majority() {
+            return Err(advice);
+        }
+        if !controller.leads() || controller.image().cluster_id.is_empty() {
+            return Ok(not_leader);
+        }
+        let mut generation = 0;
+        if has_been_member(controller, &broker, &join) {
+            generation = controller.image().generation(broker.id).saturating_add(1);
+            if let Some(conflict) = self.conflict(controller, &broker, &join)? {
+                return Ok(Joined { conflict, ..not_leader });
+            }
+            controller
+                .renew_broker(&broker, generation)
+                .await
+                .map_err(|error| error.to_string())?;
+            tracing::warn!(
+                node = broker.id,
+                salvaged = join.salvaged,
+                "node has lost data and is rejoining"
+            );
+        } else {
+            broker.id =
+                controller.register_broker(&broker).await.map_err(|error| error.to_string())?;
+            tracing::info!(node = broker.id, peer = broker.peer, "node is joining the cluster");
+        }
+        let mut peers = self.nodes();
+        peers.insert(broker.id, broker.peer);
+        Ok(Joined { node: broker.id, cluster_id, peers, generation, ..Joined::default() })
+    }
+
+    /// Why the node must not have this id. An error is a reason to wait.
+    fn conflict(
+        &self,
+        controller: &Controller,
+        broker: &Broker,
+        join: &Join,
+    ) -> Result<Option<String>, String> {
+        let node = broker.id;
+        let incarnation =
+            join.incarnation.ok_or("upgrade this node to rejoin under its former ID")?;
+        let known = controller.image().brokers.get(&node).cloned();
+        let is_other = |known: &Broker| ![broker.directory, [0; 16]].contains(&known.directory);
+        if !join.cluster_id.is_empty() && known.as_ref().is_some_and(is_other) {
+            return Ok(Some(Error::OtherDirectory { node }.to_string()));
+        }
+        let peer = self.peers.states().borrow().get(&node).copied().filter(|peer| peer.alive);
+        if node == controller.broker() || peer.is_some_and(|peer| peer.incarnation != incarnation) {
+            return Ok(Some(format!("two nodes have the ID {node}, and the other one is running")));
+        }
+        if peer.is_none() && known.is_some_and(|known| !known.dead) {
+            return Err(format!("the previous process of node {node} is not marked dead yet"));
+        }
+        Ok(None)
+    }
+}
+
+/// The id that the node asks for, or else that of the broker with its directory or its peer address.
+fn former_id(image: &Data, asking: &Broker) -> i32 {
+    if asking.id != NO_NODE {
+        return asking.id;
+    }
+    let newest_first = || image.brokers.values().rev();
+    let known = newest_first().find(|known| known.directory == asking.directory);
+    known
+        .or_else(|| newest_first().find(|known| known.peer == asking.peer))
+        .map_or(NO_NODE, |known| known.id)
+}
+
+/// Whether replicas may have run under this id.
+fn has_been_member(controller: &Controller, broker: &Broker, join: &Join) -> bool {
+    let (is_voter, image) = (controller.is_voter(broker.id), controller.image());
+    let known = image.brokers.get(&broker.id);
+    is_voter
+        || image.generation(broker.id) > 0
+        || image.vacant.contains(&broker.id)
+        || known.is_some_and(|known| join.salvaged || known.directory != broker.directory)
+}
+
+/// The broker that asks; what it says is checked.
+fn broker(join: Join) -> Result<Broker, String> {
+    let wrong = |what: &str| format!("join request rejected: invalid {what}");
+    let too_long = |text: &String| text.len() > ADDRESS_BYTES_MAX;
+    if [&join.listen, &join.peer_listen, &join.rack].into_iter().any(too_long) {
+        return Err(wrong("addresses"));
+    }
+    let (host, port) = parse_host_port(&join.listen).ok_or_else(|| wrong("client address"))?;
+    parse_host_port(&join.peer_listen).ok_or_else(|| wrong("peer address"))?;
+    let directory = join.directory.as_ref().try_into().map_err(|_| wrong("directory ID"))?;
+    if join.node < 0 || directory == [0; 16] {
+        return Err(wrong("id"));
+    }
+    let id = if join.node == ASSIGN && !join.has_id { NO_NODE } else { join.node };
+    let (peer, rack) = (join.peer_listen, join.rack);
+    Ok(Broker { id, host, port, rack, peer, directory, ..Broker::default() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_a_node_says_when_it_joins_is_checked() {
+        let join = Join {
+            listen: "h:9092".into(),
+            peer_listen: "h:9093".into(),
+            rack: "r".into(),
+            directory: vec![7; 16].into(),
+            node: 0,
+            ..Join::default()
+        };
+        let joined = broker(join.clone()).unwrap();
+        assert_eq!((joined.host.as_str(), joined.port, joined.directory), ("h", 9092, [7; 16]));
+        assert_eq!(joined.id, NO_NODE);
+        for wrong in [
+            Join { listen: "h".into(), ..join.clone() },
+            Join { peer_listen: String::new(), ..join.clone() },
+            Join { directory: vec![7; 15].into(), ..join.clone() },
+            Join { directory: vec![0; 16].into(), ..join.clone() },
+            Join { node: -1, ..join.clone() },
+            Join { rack: "r".repeat(1000), ..join.clone() },
+        ] {
+            assert!(broker(wrong.clone()).is_err(), "{wrong:?}");
+        }
+    }
+}
