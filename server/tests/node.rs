@@ -88,6 +88,7 @@ mod quotas;
 #[path = "node/racks.rs"]
 mod racks;
 #[path = "node/replication.rs"]
+mod rejoin;
 mod replication;
 #[path = "node/replication_factor.rs"]
 mod replication_factor;

@@ -30,8 +30,8 @@ pub(super) const SUCCESSOR: &str = "cluster.successor";
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 const SUPERSEDED: &str = "the cluster was recovered from a lost majority without this node, so \
-    its data is obsolete; start it with an empty data directory and --join HOST:PORT, without \
-    --node and --cluster (if the recovery lists it as a survivor, run `jangbu cluster recover` \
+    its data is obsolete; start it with an empty data directory, and with --join HOST:PORT if its \
+    ID is refused (if the recovery lists it as a survivor, run `jangbu cluster recover` \
     on it instead)";
 
 /// Checks what the data directory says about recoveries.

@@ -59,7 +59,7 @@ impl From<std::io::Error> for Error {
 /// The logs of a salvaged store are made consistent, as a start would do.
 fn open_store(dir: &Path) -> Result<Store, Error> {
     let store = Store::open(dir)?;
-    let is_salvaged = store.forgotten()?.is_some();
+    let is_salvaged = store.node_value("salvage.forgotten")?.is_some_and(|mark| !mark.is_empty());
     if !store.awaits_replay()? && !is_salvaged {
         return Ok(store);
     }

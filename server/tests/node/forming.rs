@@ -43,6 +43,11 @@ impl Plan {
         self.dirs[node - 1].path()
     }
 
+    /// Gives a node an empty data directory, and returns the old one.
+    pub(crate) fn replace_disk(&mut self, node: usize) -> TempDir {
+        std::mem::replace(&mut self.dirs[node - 1], tempdir().unwrap())
+    }
+
     pub(crate) fn config(&self, node: usize) -> Config {
         Config {
             node: i32::try_from(node).ok(),
@@ -63,7 +68,7 @@ impl Plan {
     }
 
     /// Waits until a node that is starting says this about what it waits for.
-    async fn waits_for(&self, node: usize, what: &str) {
+    pub(crate) async fn waits_for(&self, node: usize, what: &str) {
         let mut said = String::new();
         let asking = async {
             while !said.contains(what) {
@@ -207,20 +212,6 @@ async fn a_fourth_node_joins_gets_an_id_and_keeps_it() {
     fourth.shutdown().await;
     let alone = Node::start(config(dir.path())).await.unwrap_err().to_string();
     assert!(alone.contains("belongs to node 4 of a cluster"), "{alone}");
-    stop_all(nodes).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_lost_its_data_is_not_let_in_under_its_id() {
-    let mut plan = Plan::new();
-    let mut nodes = plan.start_all([1, 2, 3]).await;
-    tells(&nodes[0], &[1, 2, 3]).await;
-    nodes.pop().unwrap().shutdown().await;
-    plan.dirs[2] = tempdir().unwrap();
-    let wiped = plan.start(3);
-    plan.waits_for(3, "a different data directory").await;
-    assert!(!wiped.is_finished());
-    wiped.abort();
     stop_all(nodes).await;
 }
 

@@ -10,6 +10,7 @@ use super::certificates::Authority;
 use super::forming::{Plan, Start, started, stop_all, tells};
 use super::harness::{config, http_get_at, start_cluster_with};
 use super::ports::free_addresses;
+use super::rejoin::in_sync;
 use super::replication::{create, produce, topic, until};
 
 fn with_secret(secret: &str) -> SecurityConfig {
@@ -37,7 +38,7 @@ fn joining(plan: &Plan, dir: &Path) -> Config {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_with_certificates_replicates_and_survives_the_loss_of_a_node() {
-    let (plan, files, ca) = (Plan::new(), tempdir().unwrap(), Authority::new("nodes"));
+    let (mut plan, files, ca) = (Plan::new(), tempdir().unwrap(), Authority::new("nodes"));
     let (cert, key) = ca.issue("node").write(files.path(), "node");
     let mut security = SecurityConfig::default();
     (security.peer_cert, security.peer_key) = (Some(cert), Some(key));
@@ -47,6 +48,9 @@ async fn a_cluster_with_certificates_replicates_and_survives_the_loss_of_a_node(
     let first = produce(&nodes, "t", &"x".repeat(500_000)).await;
     nodes.remove(0).shutdown().await;
     assert!(produce(&nodes, "t", "after").await > first);
+    plan.replace_disk(1);
+    nodes.push(started(start(plan.config(1), security)).await);
+    in_sync(&nodes[2], "t", &[1, 2, 3]).await;
     stop_all(nodes).await;
 }
 

@@ -101,7 +101,7 @@ pub(crate) async fn produce(nodes: &[Node], topic: &str, value: &str) -> i64 {
 }
 
 /// The values of partition 0, read from whoever leads.
-async fn values(nodes: &[Node], topic: &str) -> Vec<String> {
+pub(crate) async fn values(nodes: &[Node], topic: &str) -> Vec<String> {
     let ids: Vec<i32> = nodes.iter().map(Node::id).collect();
     until("records", async || {
         let leader = leader(&nodes[0], topic, 0, &ids).await;

@@ -49,7 +49,7 @@ impl Replicas {
 
     /// The running replicas whose damage no repair of entries can fix.
     pub(crate) fn beyond_repair(&self) -> Vec<(PartitionId, ReplicaId)> {
-        let mut ids = self.engine.damaged_beyond_faults();
+        let mut ids = self.engine.damaged();
         ids.extend(&self.renewals.lock().requested);
         self.among(&ids).iter().map(|partition| (partition.id(), partition.replica())).collect()
     }
