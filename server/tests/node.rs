@@ -87,8 +87,9 @@ mod produce;
 mod quotas;
 #[path = "node/racks.rs"]
 mod racks;
-#[path = "node/replication.rs"]
+#[path = "node/rejoin.rs"]
 mod rejoin;
+#[path = "node/replication.rs"]
 mod replication;
 #[path = "node/replication_factor.rs"]
 mod replication_factor;
