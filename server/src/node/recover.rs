@@ -56,7 +56,7 @@ impl From<std::io::Error> for Error {
 }
 
 /// Opens the store for a survey. After a power failure it must be started once, or acknowledged entries would be missing from it.
-/// The logs of a salvaged store are made consistent, as a start would do.
+/// The metadata log of a salvaged store is made consistent, as a start would do.
 fn open_store(dir: &Path) -> Result<Store, Error> {
     let store = Store::open(dir)?;
     let is_salvaged = store.node_value("salvage.forgotten")?.is_some_and(|mark| !mark.is_empty());
@@ -66,7 +66,7 @@ fn open_store(dir: &Path) -> Result<Store, Error> {
     drop(store);
     let engine = apply::open(dir)?;
     if is_salvaged {
-        apply::resume_salvaged(&engine);
+        apply::resume_metadata(&engine);
     }
     engine.close()?;
     Ok(Store::open(dir)?)

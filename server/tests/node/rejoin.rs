@@ -15,17 +15,21 @@ use super::forming::{PATIENCE, Plan, start, start_together, started, stop_all, t
 use super::harness::{Client, config, noise};
 use super::metrics::samples;
 use super::ports::free_addresses;
-use super::replication::{create, described, leader, moving, produce, reassign, topic, until, values};
+use super::replication::{
+    create, described, leader, moving, produce, reassign, topic, until, values,
+};
 
 const RECOVER: &str = "jangbu cluster recover";
 
 /// Waits until exactly these replicas of partition 0 are in sync.
 pub(crate) async fn in_sync(node: &Node, name: &str, brokers: &[i32]) {
     until(&format!("the ISR of {name} is {brokers:?}"), async || {
-        let mut isr: Vec<_> = described(node, name).await.first()?.isr_nodes.iter().map(|id| id.0).collect();
+        let mut isr: Vec<_> =
+            described(node, name).await.first()?.isr_nodes.iter().map(|id| id.0).collect();
         isr.sort_unstable();
         (isr == brokers).then_some(())
-    }).await;
+    })
+    .await;
 }
 
 /// Creates a topic on these brokers, with its name as its first record.
@@ -33,7 +37,10 @@ async fn place(nodes: &[Node], name: &str, brokers: &[i32]) {
     nodes[0].security_ready().await;
     let ids = brokers.iter().copied().map(BrokerId).collect();
     let assignment = CreatableReplicaAssignment::default().with_broker_ids(ids);
-    assert_eq!(create(&nodes[0], topic(name, -1, -1).with_assignments(vec![assignment])).await.0, 0);
+    assert_eq!(
+        create(&nodes[0], topic(name, -1, -1).with_assignments(vec![assignment])).await.0,
+        0
+    );
     produce(nodes, name, name).await;
 }
 
@@ -51,7 +58,8 @@ async fn lose_disk(plan: &mut Plan, nodes: &mut Vec<Node>, id: usize) {
 }
 
 async fn throttle(node: &Node, rate: &str) {
-    set(&mut Client::connect(node).await, BROKER, "", "leader.replication.throttled.rate", rate).await;
+    set(&mut Client::connect(node).await, BROKER, "", "leader.replication.throttled.rate", rate)
+        .await;
 }
 
 fn edit(dir: &Path, change: impl FnOnce(&Engine)) {
@@ -74,20 +82,28 @@ async fn refusal(config: Config) -> String {
 fn recover(plan: &Plan, survivors: &[usize]) {
     let dir = tempdir().unwrap();
     let files: Vec<_> = survivors.iter().map(|id| dir.path().join(id.to_string())).collect();
-    for (id, file) in survivors.iter().zip(&files) { export(plan.dir(*id), file).unwrap(); }
-    for id in survivors { Recovery::plan(plan.dir(*id), &files).unwrap().unwrap().apply().unwrap(); }
+    for (id, file) in survivors.iter().zip(&files) {
+        export(plan.dir(*id), file).unwrap();
+    }
+    for id in survivors {
+        Recovery::plan(plan.dir(*id), &files).unwrap().unwrap().apply().unwrap();
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_disk_is_lost_in_turn_and_only_a_sole_replica_loses_records() {
     let (mut plan, mut nodes) = three().await;
     let topics: [(_, &[i32]); 3] = [("three", &[1, 2, 3]), ("two", &[1, 2]), ("one", &[1])];
-    for (name, brokers) in topics { place(&nodes, name, brokers).await; }
+    for (name, brokers) in topics {
+        place(&nodes, name, brokers).await;
+    }
     leader(&nodes[1], "one", 0, &[1]).await;
     let epoch = described(&nodes[0], "one").await[0].leader_epoch;
     for id in [1, 2, 3, 1] {
         lose_disk(&mut plan, &mut nodes, id).await;
-        for (name, brokers) in topics { in_sync(&nodes[id - 1], name, brokers).await; }
+        for (name, brokers) in topics {
+            in_sync(&nodes[id - 1], name, brokers).await;
+        }
     }
     assert_eq!(values(&nodes, "three").await[0], "three");
     assert_eq!(values(&nodes, "two").await[0], "two");
@@ -101,7 +117,9 @@ async fn a_second_disk_is_lost_during_the_refill_and_a_reassignment() {
     let (mut plan, mut nodes) = three().await;
     place(&nodes, "t", &[1, 2, 3]).await;
     place(&nodes, "moved", &[1, 2]).await;
-    for name in ["t", "moved"].repeat(4) { produce(&nodes, name, &noise(0, 900_000)).await; }
+    for name in ["t", "moved"].repeat(4) {
+        produce(&nodes, name, &noise(0, 900_000)).await;
+    }
     throttle(&nodes[0], "1").await;
     lose_disk(&mut plan, &mut nodes, 3).await;
     until("the refill has begun", async || (sent(&nodes).await > 0.0).then_some(())).await;
@@ -122,7 +140,9 @@ async fn a_second_disk_is_lost_during_the_refill_and_a_reassignment() {
 
 async fn sent(nodes: &[Node]) -> f64 {
     let mut bytes = 0.0;
-    for node in nodes { bytes += samples(node).await["jangbu_catch_up_bytes_total"]; }
+    for node in nodes {
+        bytes += samples(node).await["jangbu_catch_up_bytes_total"];
+    }
     bytes
 }
 
@@ -131,8 +151,12 @@ async fn a_salvaged_node_keeps_its_logs() {
     let (plan, mut nodes) = three().await;
     place(&nodes, "one", &[3]).await;
     place(&nodes, "t", &[2, 3]).await;
-    for _ in 0..4 { produce(&nodes, "t", &noise(0, 900_000)).await; }
-    for _ in 0..40 { produce(&nodes, "t", "small").await; }
+    for _ in 0..4 {
+        produce(&nodes, "t", &noise(0, 900_000)).await;
+    }
+    for _ in 0..40 {
+        produce(&nodes, "t", "small").await;
+    }
     nodes.remove(2).shutdown().await;
     mark_salvaged(plan.dir(3));
     edit(plan.dir(3), |engine| engine.delete(PartitionId(0)).unwrap());
@@ -154,7 +178,10 @@ async fn a_replica_that_cannot_start_is_refilled_from_the_only_other_one() {
         log.save_checkpoint(vec![0xff; 9].into(), None).unwrap();
     });
     nodes.push(started(plan.start(3)).await);
-    until("it is renewed", async || (samples(&nodes[1]).await["jangbu_partition_heals_total"] > 0.0).then_some(())).await;
+    until("it is renewed", async || {
+        (samples(&nodes[1]).await["jangbu_partition_heals_total"] > 0.0).then_some(())
+    })
+    .await;
     assert_eq!(reassign(&nodes[0], "t", Some(&[3])).await, 0);
     leader(&nodes[0], "t", 0, &[3]).await;
     assert_eq!(values(&nodes, "t").await[0], "t");
@@ -169,7 +196,8 @@ async fn an_old_disk_and_a_second_process_are_refused() {
     let old = plan.replace_disk(3);
     let third = started(plan.start(3)).await;
     let (empty, [peer, http]) = (tempdir().unwrap(), free_addresses());
-    let twin = Config { data: empty.path().to_owned(), peer_listen: Some(peer), http, ..plan.config(3) };
+    let twin =
+        Config { data: empty.path().to_owned(), peer_listen: Some(peer), http, ..plan.config(3) };
     assert!(refusal(twin).await.contains("two nodes have the ID 3"));
     in_sync(&third, "t", &[1, 2, 3]).await;
     third.shutdown().await;
@@ -184,7 +212,11 @@ async fn an_old_disk_and_a_second_process_are_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_joined_gets_its_id_back_by_its_address() {
     let ([first, second], dirs) = (free_addresses(), [(); 3].map(|()| tempdir().unwrap()));
-    let listens = |at: usize, address| Config { peer_listen: Some(address), memory: Some(64 << 20), ..config(dirs[at].path()) };
+    let listens = |at: usize, address| Config {
+        peer_listen: Some(address),
+        memory: Some(64 << 20),
+        ..config(dirs[at].path())
+    };
     let joins = |at| Config { join: Some(first.to_string()), ..listens(at, second) };
     let mut nodes = start_together([listens(0, first), joins(1)]).await;
     place(&nodes, "t", &[2, 1]).await;
@@ -208,7 +240,10 @@ async fn the_empty_voter_of_two_nodes_forms_no_second_cluster_and_rejoins_after_
     plan.replace_disk(1);
     let empty = start(of_two(&plan, 1));
     plan.waits_for(1, "waiting for node 2").await;
-    let advised = async { plan.waits_for(1, RECOVER).await; plan.waits_for(2, RECOVER).await; };
+    let advised = async {
+        plan.waits_for(1, RECOVER).await;
+        plan.waits_for(2, RECOVER).await;
+    };
     assert!(Node::start_until(of_two(&plan, 2), advised).await.unwrap().is_none());
     let recovery = Recovery::plan(plan.dir(2), &[]).unwrap().unwrap();
     recovery.check_stopped().await.unwrap();
@@ -228,7 +263,11 @@ async fn a_lost_majority_names_the_recovery_which_uses_salvaged_logs() {
     mark_salvaged(plan.dir(2));
     plan.replace_disk(3);
     let empty = plan.start(3);
-    let advised = async { for id in [1, 2, 3] { plan.waits_for(id, RECOVER).await; } };
+    let advised = async {
+        for id in [1, 2, 3] {
+            plan.waits_for(id, RECOVER).await;
+        }
+    };
     assert!(Node::start_until(plan.config(2), advised).await.unwrap().is_none());
     stop_all(nodes).await;
     recover(&plan, &[1, 2]);
@@ -242,7 +281,9 @@ async fn a_lost_majority_names_the_recovery_which_uses_salvaged_logs() {
 async fn a_partition_that_has_lost_its_majority_waits_for_a_recovery() {
     let (mut plan, mut nodes) = three().await;
     place(&nodes, "t", &[2, 3]).await;
-    for _ in 0..4 { produce(&nodes, "t", &noise(0, 900_000)).await; }
+    for _ in 0..4 {
+        produce(&nodes, "t", &noise(0, 900_000)).await;
+    }
     throttle(&nodes[1], "1").await;
     lose_disk(&mut plan, &mut nodes, 3).await;
     nodes.remove(1).shutdown().await;

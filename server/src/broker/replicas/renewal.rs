@@ -4,7 +4,7 @@
 //!
 //! Not here: deciding to renew a stopped replica (`health/stopped.rs`).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 
 use jangbu_engine::{Offset, PartitionId, PartitionLog};
@@ -21,14 +21,12 @@ pub(super) struct Renewals {
     /// The last epoch that uses the log.
     discarded: BTreeMap<PartitionId, u32>,
     restarted: BTreeMap<PartitionId, Offset>,
-    requested: BTreeSet<PartitionId>,
 }
 
 impl Renewals {
     pub(super) fn forget(&mut self, id: PartitionId) {
         self.discarded.remove(&id);
         self.restarted.remove(&id);
-        self.requested.remove(&id);
     }
 }
 
@@ -42,21 +40,20 @@ pub(super) fn former_voters(placed: &TopicPartition) -> Vec<ReplicaId> {
 }
 
 impl Replicas {
-    /// Has a running replica replaced by the leader's copy, once that is verified.
-    pub(crate) fn request_rebuild(&self, id: PartitionId) {
-        self.renewals.lock().requested.insert(id);
-    }
-
     /// The running replicas whose damage no repair of entries can fix.
     pub(crate) fn beyond_repair(&self) -> Vec<(PartitionId, ReplicaId)> {
-        let mut ids = self.engine.damaged();
-        ids.extend(&self.renewals.lock().requested);
+        let ids = self.engine.damaged_beyond_faults();
         self.among(&ids).iter().map(|partition| (partition.id(), partition.replica())).collect()
     }
 
-    /// Lets the successor of `replica` start with an empty log.
-    pub(crate) fn discard_after(&self, id: PartitionId, replica: ReplicaId) {
-        self.renewals.lock().discarded.insert(id, replica.epoch());
+    /// Sets whether the successor of `replica` starts with an empty log.
+    pub(crate) fn discard_after(&self, id: PartitionId, replica: ReplicaId, discard: bool) {
+        let discarded = &mut self.renewals.lock().discarded;
+        if discard {
+            discarded.insert(id, replica.epoch());
+        } else {
+            discarded.remove(&id);
+        }
     }
 
     /// The partitions whose only replica may have lost records since the process started, and the offsets at which they continued.

@@ -103,7 +103,12 @@ fn place(
         logs.iter().filter_map(|(id, log)| Some((*id, log.last?, log.end_offset))).collect();
     usable.sort_by_key(|(id, last, _)| {
         let preference = before.heading().iter().position(|broker| broker == id);
-        (Reverse((last.term, last.index)), is_damaged(*id), preference.unwrap_or(usize::MAX), *id)
+        (
+            Reverse((last.term, last.index)),
+            is_damaged(*id) || salvaged.contains(id),
+            preference.unwrap_or(usize::MAX),
+            *id,
+        )
     });
     let holders: Vec<i32> = usable.iter().map(|(id, ..)| *id).collect();
     let is_placed =

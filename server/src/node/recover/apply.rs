@@ -5,7 +5,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use jangbu_engine::{Engine, RetentionClass, Term};
+use jangbu_engine::{Engine, RetentionClass};
 use prost::Message;
 
 use super::Error;
@@ -16,7 +16,7 @@ use crate::controller::{METADATA, replica_id};
 use crate::node::cluster::{Directory, METADATA_EPOCH};
 use crate::node::{fence, parts};
 use crate::protocol::proto::recovery::Surveys;
-use crate::replication::consensus::{ReplicaId, force, repaired};
+use crate::replication::consensus::{force, repaired};
 
 /// A plan, and the survivor that it is applied to.
 #[derive(Debug)]
@@ -59,6 +59,18 @@ impl Change<'_> {
         let Some(replica) = plan.after.replica_of(self.node) else { return Ok(()) };
         if plan.holders.contains(&self.node) {
             engine.renumber(group, replica.epoch())?;
+            // After a salvage, the source keeps every record, as a sole replica does. The others keep what is provably a Raft log.
+            let voters: Vec<_> = [plan.source, self.node]
+                .into_iter()
+                .filter_map(|id| plan.after.replica_of(id))
+                .collect();
+            let voters = if plan.source == self.node { &voters[..1] } else { &voters };
+            repaired::resume_partition(
+                (engine, &engine.log(group, plan.class)?),
+                replica,
+                voters,
+                term,
+            )?;
         } else if plan.source == self.node {
             engine.delete(group)?;
         } else {
@@ -77,6 +89,7 @@ impl Change<'_> {
         let replicas = |ids: &[i32]| ids.iter().copied().map(replica_id).collect::<Vec<_>>();
         engine.set_node_value(METADATA_EPOCH, &0_u32.to_be_bytes())?;
         engine.delete(METADATA)?;
+        engine.forget_rebuilt(METADATA)?;
         // The new replica has epoch 0. A higher stored one would start a rebuild (`cluster/rebuild.rs`).
         engine.set_node_value("metadata.replica", &0_u32.to_be_bytes())?;
         let log = engine.log(METADATA, RetentionClass::from_retention_ms(-1))?;
@@ -86,20 +99,15 @@ impl Change<'_> {
     }
 }
 
-/// Makes the votes and checkpoints of salvaged logs agree with their entries. The survey leaves out a log for which that fails.
-pub(super) fn resume_salvaged(engine: &Engine) {
-    // The recovery replaces the members, so these stand for any. No broker has such an id.
-    let voters = [ReplicaId::new(u32::MAX, 0), ReplicaId::new(u32::MAX, 1)];
-    for id in engine.partitions() {
-        let log =
-            engine.log(id, RetentionClass::from_retention_ms(-1)).map_err(std::io::Error::other);
-        let resumed = log.and_then(|log| match id {
-            METADATA => repaired::resume_metadata(engine, &log, voters[0]),
-            _ => repaired::resume_partition((engine, &log), voters[0], &voters, Term(0)),
-        });
-        if let Err(error) = resumed {
-            tracing::warn!("cannot use the salvaged log of partition {id}: {error}");
-        }
+/// Makes the checkpoint of a salvaged metadata log agree with its entries. If that fails, the survey has no metadata.
+pub(super) fn resume_metadata(engine: &Engine) {
+    let log =
+        engine.log(METADATA, RetentionClass::from_retention_ms(-1)).map_err(std::io::Error::other);
+    // The replica only appears in a vote, which the recovery or a renewal voids.
+    if let Err(error) =
+        log.and_then(|log| repaired::resume_metadata(engine, &log, replica_id(i32::MAX)))
+    {
+        tracing::warn!("cannot use the salvaged metadata log: {error}");
     }
 }
 

@@ -38,7 +38,7 @@ pub(super) fn take(store: &Store) -> Result<Survey, Error> {
     };
     for (id, replica) in store.replicas()? {
         let mut log = Log { group: id.0, replica, ..Log::default() };
-        match read(store, id, &mut log) {
+        match read(store, id, &mut log, survey.salvaged) {
             Ok(term) => survey.term_max = survey.term_max.max(term.0),
             Err(_) if id == METADATA => {}
             Err(error) => {
@@ -54,10 +54,12 @@ pub(super) fn take(store: &Store) -> Result<Survey, Error> {
 }
 
 /// Fills in the end of a log, and returns its highest term.
-fn read(store: &Store, id: PartitionId, log: &mut Log) -> Result<Term, Error> {
+fn read(store: &Store, id: PartitionId, log: &mut Log, is_salvaged: bool) -> Result<Term, Error> {
     let (state, vote) = store.log_state(id)?;
     let voted = vote.as_deref().map(force::vote_term).transpose()?.unwrap_or_default();
-    let Some((last, end_offset)) = force::end(state, store.checkpoint(id)?.as_deref())? else {
+    // The checkpoint of a salvaged log may be ahead of its entries.
+    let checkpoint = store.checkpoint(id)?.filter(|_| !is_salvaged);
+    let Some((last, end_offset)) = force::end(state, checkpoint.as_deref())? else {
         return Ok(voted);
     };
     log.last = Some(LogId { term: last.term.0, index: last.index.0 });

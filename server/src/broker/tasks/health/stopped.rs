@@ -51,9 +51,10 @@ pub(super) async fn run(broker: &Broker) {
                 .placement(id)
                 .is_some_and(|placed| placed.is_renewing(broker.id()));
             let is_hopeless = !is_stopped || is_renewing || tried.contains(&id);
-            if is_hopeless && leader_is_intact(broker, id).await {
+            let discard = is_hopeless && leader_is_intact(broker, id).await;
+            broker.replicas.discard_after(id, replica, discard);
+            if discard {
                 tracing::warn!(partition = %id, "replacing the corrupt replica by the leader's verified copy");
-                broker.replicas.discard_after(id, replica);
             } else if is_renewing || !is_stopped {
                 continue;
             }
@@ -70,12 +71,13 @@ pub(super) async fn run(broker: &Broker) {
 fn unusable(broker: &Broker) -> BTreeMap<PartitionId, (ReplicaId, bool)> {
     let running = broker.replicas.beyond_repair().into_iter().map(|(id, own)| (id, (own, false)));
     let image = broker.controller.image();
-    let stopped = image.with_damaged_replicas().filter_map(|placed| {
+    let reported = image.with_damaged_replicas().filter_map(|placed| {
         let own = placed.replica_of(broker.id())?;
-        image.is_stopped(placed.group, own).then_some((placed.group, (own, true)))
+        let is_stopped = image.is_stopped(placed.group, own);
+        image.is_damaged(placed.group, own).then_some((placed.group, (own, is_stopped)))
     });
 
-    running.chain(stopped).filter(|(id, (own, _))| image.is_dispensable(*id, *own)).collect()
+    running.chain(reported).filter(|(id, (own, _))| image.is_dispensable(*id, *own)).collect()
 }
 
 async fn leader_is_intact(broker: &Broker, id: PartitionId) -> bool {
