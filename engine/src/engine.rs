@@ -24,9 +24,9 @@ use crate::options::{Options, RetentionClass};
 use crate::store::bucket::{Buckets, spares};
 use crate::store::db::{Db, stats};
 use crate::store::descriptors::{self, Budget};
-use crate::store::format;
 use crate::store::journal::Journal;
 use crate::store::read_error::is_damage;
+use crate::store::{format, identity};
 use crate::write::core::Core;
 use crate::write::{relaxed, writer};
 
@@ -81,6 +81,7 @@ impl Engine {
             .into_iter()
             .map(|(id, class, replica)| (id, Known { class, replica, partition: None }))
             .collect();
+        identity::mirror(&db);
         let db = Arc::new(db);
         let core = Arc::new(Core::new(Arc::clone(&db), buckets, journal, &options));
         let threads = start_threads(&core, &db, on_failure).map_err(|error| {

@@ -76,9 +76,8 @@ pub enum Error {
         reason: String,
     },
     /// RocksDB cannot open the store, because a file that it needs for that is damaged; [`crate::inspect::repair`] sets it aside.
-    #[error("the store in {dir} is corrupt and cannot be opened: {reason}; in a cluster, give the \
-         node a new data directory so that its replicas are rebuilt; without other replicas, back \
-         up {dir} and run `jangbu inspect repair {dir}`", dir = dir.display())]
+    #[error("the store in {dir} is corrupt and cannot be opened: {reason}; back \
+        up {dir} and run `jangbu inspect repair {dir}`", dir = dir.display())]
     Damaged {
         /// The data directory.
         dir: PathBuf,

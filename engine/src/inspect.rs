@@ -7,7 +7,9 @@
 //! Not here: checking everything (`inspect/verify.rs`), repairing (`inspect/repair.rs`), how it is shown (`tools/src/inspect.rs`).
 
 mod logs;
+mod quarantine;
 mod repair;
+mod salvage;
 mod verify;
 
 use std::fs::{File, OpenOptions};
@@ -32,6 +34,7 @@ use crate::store::payload::{self, Payloads};
 use crate::store::watermark::{self, Stated};
 
 pub use repair::{Forgotten, Loss, Rebuilt, Repair, Salvage, repair};
+pub use salvage::{awaits_salvage, identity_value};
 pub use verify::{Problem, Report};
 
 /// A stopped store, open for looking.

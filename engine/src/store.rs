@@ -8,6 +8,7 @@ pub(crate) mod descriptors;
 pub(crate) mod direct_io;
 pub(crate) mod format;
 pub(crate) mod hardware_crc;
+pub(crate) mod identity;
 pub(crate) mod journal;
 pub(crate) mod lost;
 pub(crate) mod payload;

@@ -12,6 +12,7 @@ use crate::log::handle::Handle;
 use crate::log::{self, PartitionLog};
 use crate::state::command::{Command, Op};
 use crate::store::db::failed;
+use crate::store::identity;
 
 /// The engine of one node. Clones share it.
 #[derive(Debug, Clone)]
@@ -48,7 +49,11 @@ impl Engine {
         let core = &self.handle.core;
         let op = Op::Node { key: keys::node(key), value: rows::opaque(value) };
         core.room.take(value.len())?;
-        self.through_writer(op, value.len())
+        self.through_writer(op, value.len())?;
+        if identity::includes(key) {
+            identity::mirror(&*core.read()?);
+        }
+        Ok(())
     }
 
     /// What [`Engine::set_node_value`] stored.

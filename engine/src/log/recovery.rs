@@ -52,9 +52,7 @@ pub(crate) fn find(db: &Db, id: PartitionId) -> Result<Found> {
             .ok_or_else(|| corrupt(id, Index(0), "log start offset row"))?,
         None => Offset(0),
     };
-    let epochs = rows_of(db, id, Tag::Epoch, "leader epoch row", |term, value| {
-        rows::decode_epoch(Term(term), value)
-    })?;
+    let epochs = epochs(db, id)?;
     let segments = segments(db, id)?;
     let first_kept = purged.map_or(Index(0), |row| Index(row.purged.index.0.saturating_add(1)));
     let faults = db.row(&keys::one(Tag::Faults, id))?;
@@ -131,6 +129,9 @@ fn table(db: &Db, id: PartitionId) -> Result<(Option<TableRow>, Option<Truncated
         rows::decode_table(&table).ok_or_else(|| corrupt(id, Index(0), "compaction state row"))?;
     Ok((Some(table), truncated))
 }
+
+/// The leader epoch rows of a log.
+pub(crate) fn epochs(db: &Db, id: PartitionId) -> Result<Vec<Epoch>> {rows_of(db, id, Tag::Epoch, "leader epoch row", |term, value| { rows::decode_epoch(Term(term), value) })}
 
 /// The directory rows of a log.
 pub(crate) fn segments(db: &Db, id: PartitionId) -> Result<Vec<Segment>> {

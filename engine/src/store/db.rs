@@ -13,9 +13,11 @@ mod merge;
 pub(crate) mod open;
 mod options;
 pub(crate) mod preflight;
+pub(crate) mod stamp;
 pub(crate) mod stats;
 mod tables;
 mod trash;
+pub(crate) mod wal;
 pub(crate) mod wal_files;
 mod wal_gaps;
 

@@ -8,6 +8,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use crate::error::{Error, Result};
+use crate::store::read_error::is_file_damage;
 
 /// The format of a new store, and the newest that this version reads.
 pub(crate) const FORMAT: u32 = 5;
@@ -50,8 +51,21 @@ pub(crate) fn files(dir: &Path, extension: &str) -> Result<Vec<PathBuf>> {
 /// Creates or removes an empty file in `dir`; durable on return.
 pub(crate) fn set_marker(dir: &Path, name: &str, exists: bool) -> Result<()> {
     let file = dir.join(name);
+    if !exists && !file.exists() {
+        return Ok(());
+    }
     let changed = if exists { fs::write(&file, b"") } else { fs::remove_file(&file) };
     changed.and_then(|()| File::open(dir)?.sync_all()).map_err(unusable(dir, &file))
+}
+
+/// Replaces a file atomically; durable on return.
+pub(crate) fn replace(path: &Path, contents: &[u8]) -> io::Result<()> {
+    let new = path.with_extension("new");
+    let mut file = File::create(&new)?;
+    file.write_all(contents)?;
+    file.sync_all()?;
+    fs::rename(new, path)?;
+    File::open(path.with_file_name("."))?.sync_all()
 }
 
 /// The engine's error for a failed operation on `path` in the data directory `dir`.
@@ -101,6 +115,23 @@ pub(crate) fn check_existing(dir: &Path) -> Result<()> {
             Err(Error::Directory { dir: dir.to_owned(), reason })
         }
     }
+}
+
+/// Writes the format file of a store again if it is missing, unreadable or states no released format; returns whether it did.
+/// A higher number is never taken for damage.
+pub(crate) fn restore(dir: &Path) -> Result<bool> {
+    let is_intact = match fs::read_to_string(dir.join(FILE)) {
+        Ok(text) => {
+            let number = text.strip_prefix(PREFIX).and_then(|rest| rest.lines().next());
+            let is_newer = number.and_then(|number| number.parse().ok()) > Some(FORMAT);
+            is_newer || stated(&text).parse().is_ok_and(|format: u32| format >= EARLIER[0])
+        }
+        Err(error) => !is_file_damage(&error),
+    };
+    if is_intact || !store(dir).exists() {
+        return Ok(false);
+    }
+    write(dir, FORMAT).map(|()| true).map_err(unusable(dir, &dir.join(FILE)))
 }
 
 /// The number that a format file states.

@@ -19,6 +19,8 @@ use crate::store::read_error::{WRITE_RETRY_MAX, retry};
 pub(crate) struct Journal {
     /// The last group written; `None` while the store has format 4.
     pub(crate) group: Option<GroupRow>,
+    /// The number of the last group with a frame; 0 if there was none.
+    pub(crate) framed: u64,
     /// Allocated for the first frame.
     pub(crate) buffer: Option<Buffer>,
     /// Until then, batches of relaxed logs stay inline, because the sync of a frame was slow.

@@ -8,7 +8,7 @@
 //! Invariants:
 //! - The file never states more than what a sync had made durable before it was written.
 //! - The slot written last is never overwritten next, so a torn write leaves the one before.
-//! - It lags by a second or 64 MiB of appends at most; after a clean stop it is exact.
+//! - After a power failure it lags by a second or 64 MiB of appends at most. Otherwise it is exact.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -19,9 +19,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use parking_lot::Mutex;
-
 use crate::clock;
+use crate::store::read_error::is_file_damage;
 
 const FILE: &str = "jangbu-watermark";
 const FILE_NEW: &str = "jangbu-watermark.new";
@@ -29,6 +28,8 @@ const MAGIC: [u8; 4] = *b"jbwm";
 const VERSION: u32 = 1;
 /// Each slot in a block of its own, so that one write cannot tear both.
 const SLOT_AT: [u64; 2] = [0, 4096];
+/// Written after every sync and never synced itself, so it outlives the process but perhaps not the kernel.
+const LATEST_AT: u64 = 8192;
 const SLOT_BYTES: usize = 72;
 const CRC_AT: usize = 68;
 const STORE_BYTES: usize = 36;
@@ -101,6 +102,7 @@ pub(crate) fn read(dir: &Path) -> io::Result<Stated> {
     let bytes = match fs::read(dir.join(FILE)) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Stated::Nothing),
+        Err(error) if is_file_damage(&error) => return Ok(Stated::Unreadable),
         Err(error) => return Err(error),
     };
     Ok(newest(&bytes).map_or(Stated::Unreadable, Stated::Mark))
@@ -108,10 +110,13 @@ pub(crate) fn read(dir: &Path) -> io::Result<Stated> {
 
 /// The newest mark in the bytes of a file.
 pub(crate) fn newest(bytes: &[u8]) -> Option<Mark> {
-    SLOT_AT
-        .iter()
-        .filter_map(|at| Mark::decode(bytes.get(usize::try_from(*at).ok()?..)?))
-        .max_by_key(|mark| mark.generation)
+    let slot = |at: u64| Mark::decode(bytes.get(usize::try_from(at).ok()?..)?);
+    let synced = SLOT_AT.into_iter().filter_map(slot).max_by_key(|mark| mark.generation)?;
+    // One of an earlier generation may be from before an accepted loss.
+    let latest = slot(LATEST_AT).filter(|latest| {
+        latest.generation >= synced.generation && latest.sequence > synced.sequence
+    });
+    Some(Mark { generation: synced.generation, ..latest.unwrap_or(synced) })
 }
 
 /// Why a store is not what the mark says was there.
@@ -144,13 +149,10 @@ struct Shared {
     synced: AtomicU64,
     unmarked_bytes: AtomicU64,
     closing: AtomicBool,
-    slots: Mutex<Slots>,
-}
-
-#[derive(Debug)]
-struct Slots {
     file: File,
-    last: Mark,
+    store: [u8; STORE_BYTES],
+    /// Of the slot that was written last, or is being written.
+    generation: AtomicU64,
 }
 
 impl Watermark {
@@ -166,11 +168,14 @@ impl Watermark {
             synced: AtomicU64::new(synced),
             unmarked_bytes: AtomicU64::new(0),
             closing: AtomicBool::new(false),
-            slots: Mutex::new(Slots { file, last }),
+            file,
+            store,
+            generation: AtomicU64::new(generation),
         });
         let kept = Arc::clone(&shared);
-        let thread =
-            thread::Builder::new().name("engine-watermark".to_owned()).spawn(move || kept.run())?;
+        let thread = thread::Builder::new()
+            .name("engine-watermark".to_owned())
+            .spawn(move || kept.run(last))?;
         Ok(Self { shared, thread: Some(thread) })
     }
 
@@ -181,10 +186,18 @@ impl Watermark {
 
     /// Notes that everything up to `sequence` is on stable storage.
     pub(crate) fn synced(&self, sequence: u64) {
-        self.shared.synced.fetch_max(sequence, Ordering::AcqRel);
+        if self.shared.synced.fetch_max(sequence, Ordering::SeqCst) < sequence {
+            // The thread reports a file that cannot be written.
+            let _ = self.shared.file.write_all_at(&self.shared.current().encode(), LATEST_AT);
+        }
         if self.shared.unmarked_bytes.load(Ordering::Relaxed) >= BYTES_MAX {
             self.wake();
         }
+    }
+
+    /// The store, and how far it is synced.
+    pub(crate) fn position(&self) -> (&[u8], u64) {
+        (&self.shared.store, self.shared.synced.load(Ordering::Acquire))
     }
 
     fn wake(&self) {
@@ -205,11 +218,17 @@ impl Drop for Watermark {
 }
 
 impl Shared {
-    fn run(&self) {
+    fn current(&self) -> Mark {
+        let generation = self.generation.load(Ordering::SeqCst);
+        let sequence = self.synced.load(Ordering::SeqCst);
+        Mark { generation, sequence, at_ms: clock::unsigned_ms(), store: self.store }
+    }
+
+    fn run(&self, mut last: Mark) {
         loop {
             thread::park_timeout(AGE_MAX);
             let closing = self.closing.load(Ordering::Acquire);
-            if let Err(error) = self.mark() {
+            if let Err(error) = self.mark(&mut last) {
                 // It only detects; the log's own syncs tell whether the disk still works.
                 tracing::error!(%error, "failed to write the watermark file (durable sequence number)");
             }
@@ -219,17 +238,15 @@ impl Shared {
         }
     }
 
-    fn mark(&self) -> io::Result<()> {
-        let sequence = self.synced.load(Ordering::Acquire);
-        let mut slots = self.slots.lock();
-        if sequence == slots.last.sequence {
+    fn mark(&self, last: &mut Mark) -> io::Result<()> {
+        if self.synced.load(Ordering::SeqCst) == last.sequence {
             return Ok(());
         }
         self.unmarked_bytes.store(0, Ordering::Relaxed);
-        let generation = slots.last.generation + 1;
-        let mark = Mark { generation, sequence, at_ms: clock::unsigned_ms(), ..slots.last };
-        write_slot(&slots.file, &mark)?;
-        slots.last = mark;
+        self.generation.store(last.generation + 1, Ordering::SeqCst);
+        let mark = self.current();
+        write_slot(&self.file, &mark)?;
+        *last = mark;
         Ok(())
     }
 }
@@ -245,7 +262,7 @@ fn write_slot(file: &File, mark: &Mark) -> io::Result<()> {
 fn create(dir: &Path, mark: &Mark) -> io::Result<File> {
     let path = dir.join(FILE_NEW);
     let mut file = OpenOptions::new().write(true).create(true).truncate(true).open(&path)?;
-    let mut bytes = vec![0; usize::try_from(SLOT_AT[1]).unwrap_or_default() + SLOT_BYTES];
+    let mut bytes = vec![0; usize::try_from(LATEST_AT).unwrap_or_default() + SLOT_BYTES];
     bytes[..SLOT_BYTES].copy_from_slice(&mark.encode());
     file.write_all(&bytes)?;
     file.sync_all()?;
@@ -257,6 +274,7 @@ fn create(dir: &Path, mark: &Mark) -> io::Result<File> {
 
 fn reopen(dir: &Path, mark: &Mark) -> io::Result<File> {
     let file = OpenOptions::new().write(true).open(path(dir))?;
+    file.write_all_at(&[0; SLOT_BYTES], LATEST_AT)?;
     write_slot(&file, mark)?;
     Ok(file)
 }

@@ -23,7 +23,7 @@ const TABLE: u32 = 3;
 const LOGS: [u32; 3] = [PLAIN, TRIMMED, TABLE];
 const LABEL_BYTES: usize = 12;
 
-type Files = BTreeMap<PathBuf, Vec<u8>>;
+pub(crate) type Files = BTreeMap<PathBuf, Vec<u8>>;
 
 fn options(accept_loss: bool) -> Options {
     Options { accept_loss, bucket_bytes_max: 256 << 10, ..small() }
@@ -33,12 +33,16 @@ fn start(dir: &Path, accept_loss: bool) -> Result<Engine, Error> {
     Engine::open(dir, options(accept_loss), Arc::new(|_: &Error| ()))
 }
 
-fn rng(seed: u8) -> TestRng {
+pub(crate) fn seeds() -> std::ops::Range<u8> {
+    0..std::env::var("JANGBU_DAMAGE_SEEDS").map_or(1, |seeds| seeds.parse().unwrap())
+}
+
+pub(crate) fn rng(seed: u8) -> TestRng {
     TestRng::from_seed(RngAlgorithm::ChaCha, &[seed; 32])
 }
 
 /// All files but RocksDB's info logs and lock, by relative path.
-fn files(dir: &Path) -> Files {
+pub(crate) fn files(dir: &Path) -> Files {
     let folders = ["", "payloads", "store", "store/lost"].map(|name| fs::read_dir(dir.join(name)));
     let paths = folders.into_iter().flatten().flatten().map(|file| file.unwrap().path());
     let read =
@@ -46,7 +50,7 @@ fn files(dir: &Path) -> Files {
     paths.filter_map(read).filter(|(path, _)| !path.to_string_lossy().contains("/LO")).collect()
 }
 
-fn directory(files: &Files) -> tempfile::TempDir {
+pub(crate) fn directory(files: &Files) -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
     for (path, bytes) in files {
         fs::create_dir_all(dir.path().join(path.parent().unwrap())).unwrap();
@@ -66,7 +70,7 @@ fn labels(files: &Files) -> BTreeSet<String> {
     files.values().flat_map(of_file).collect()
 }
 
-fn write(engine: &Engine, id: u32, term: u64, bytes: usize) {
+pub(crate) fn write(engine: &Engine, id: u32, term: u64, bytes: usize) {
     let log = log(engine, id);
     let index = log.state().last.map_or(0, |last| last.index.0 + 1);
     let value = format!("<log-{id}-{index:04}>{}", ".".repeat(bytes)).into_bytes();
@@ -74,13 +78,13 @@ fn write(engine: &Engine, id: u32, term: u64, bytes: usize) {
     append(&log, vec![entry(index, term, batch(&[record], 1, Compression::None))]);
 }
 
-fn served(engine: &Engine, id: u32) -> Vec<Read> {
+pub(crate) fn served(engine: &Engine, id: u32) -> Vec<Read> {
     let log = log(engine, id);
     records_of(&read_all(&log, log.state().log_start_offset.0, 1 << 20))
 }
 
 /// Purges, compacts and relocates, which leaves stale copies.
-fn maintain(engine: &Engine, term: u64) {
+pub(crate) fn maintain(engine: &Engine, term: u64) {
     let (trimmed, table) = (log(engine, TRIMMED), log(engine, TABLE));
     let index = Index(trimmed.state().last.unwrap().index.0 - 1);
     trimmed.purge(LogId { term: Term(term), index }).unwrap();
@@ -139,7 +143,7 @@ enum Harm {
 }
 
 /// Whether `part` is in a file's path, or begins the name of an SST file's column family.
-fn is_of(part: &str, (path, bytes): (&PathBuf, &Vec<u8>)) -> bool {
+pub(crate) fn is_of(part: &str, (path, bytes): (&PathBuf, &Vec<u8>)) -> bool {
     let path = path.to_string_lossy();
     let properties = String::from_utf8_lossy(&bytes[bytes.len().saturating_sub(2500)..]);
     match part.strip_prefix("family ") {
@@ -204,7 +208,7 @@ fn assert_serves(dir: &Path, history: &History, case: &str) {
 }
 
 fn for_each_damage(parts: &[&str], check: impl Fn(&History, &Files, Harm, &str)) {
-    for seed in 0..std::env::var("JANGBU_DAMAGE_SEEDS").map_or(1, |seeds| seeds.parse().unwrap()) {
+    for seed in seeds() {
         let mut rng = rng(seed);
         let history = history(&mut rng);
         for part in parts {

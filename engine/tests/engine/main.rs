@@ -21,6 +21,7 @@ mod opening;
 mod payloads;
 mod reclamation;
 mod retention;
+mod salvage;
 mod scrub;
 mod space;
 mod table;

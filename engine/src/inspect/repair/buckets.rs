@@ -33,13 +33,18 @@ pub(super) fn gather(db: &Db, families: &[BucketId]) -> Result<Vec<BucketId>> {
     Ok(buckets)
 }
 
-/// Leaves rows for exactly those of `buckets` that have entries, and returns them.
+/// Leaves rows for exactly those of `buckets` that have entries or should have, and returns them.
 pub(super) fn write_rows(db: &Db, buckets: &[BucketId], damage: &Damage) -> Result<Vec<BucketId>> {
-    let used: Vec<_> = buckets.iter().copied().filter(|id| db.has_entries(*id)).collect();
+    let mut used = Vec::new();
+    for id in buckets {
+        if db.has_entries(*id) || (damage.has_exact_meta() && row(db, *id)?.is_some()) {
+            used.push(*id);
+        }
+    }
     let (meta, mut batch) = (db.meta(), WriteBatch::default());
     for id in buckets.iter().filter(|id| db.payloads.size(**id).is_some()) {
         // It may hold batches that no entry points to any more.
-        if !used.contains(id) || damage.buckets.contains(id) {
+        if !used.contains(id) || damage.lacks_table(*id) {
             lost::keep(db.payloads.data_dir(), &db.payloads.path(*id))?;
         }
     }
@@ -56,8 +61,10 @@ pub(super) fn write_rows(db: &Db, buckets: &[BucketId], damage: &Damage) -> Resu
         let row = BucketRow { state: BucketState::Closed, created_ms, bytes: db.bucket_bytes(*id) };
         batch.put_cf(&meta, keys::bucket(*id), rows::bucket(&row));
     }
-    // Usage counters, which are measured again.
-    batch.delete_range_cf(&meta, [Tag::Usage as u8], [Tag::Usage as u8 + 1]);
+    if !damage.has_exact_meta() {
+        // Usage counters, which are measured again.
+        batch.delete_range_cf(&meta, [Tag::Usage as u8], [Tag::Usage as u8 + 1]);
+    }
     db.write(batch)?;
     Ok(used)
 }

@@ -3,22 +3,26 @@
 //! Rows that survive may be outdated, so the log start, the purge position and the compacted offset count as lower bounds.
 //! Key indexes are dropped; their owner turns them on again, and they are backfilled.
 //!
-//! Invariant: readable entries are left out only if they are known to be purged. Offsets in other gaps read as corrupt.
+//! Invariant: readable entries are left out only if they are known to be purged. Other gaps become faults, and whatever
+//! had to be guessed is noted.
 //!
 //! Not here: votes and checkpoints, which only the engine's owner can write (`notes.rs`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use rocksdb::WriteBatch;
 
-use super::runs::{self, Condition, Run};
-use super::{Damage, notes, write_batch};
+use super::holes::{self, Outline};
+use super::runs::{self, Condition, Run, Scan};
+use super::{Damage, Forgotten, Rebuilt, compacted, notes};
 use crate::encoding::entry::{EntryKind, Epoch, LogId};
-use crate::encoding::keys::{self, Area, BucketId, Tag};
+use crate::encoding::faults::EndRow;
+use crate::encoding::keys::{self, Area, Tag};
 use crate::encoding::record::{Head, RECORD_HEADER_BYTES};
 use crate::encoding::rows::{self, PurgedRow, SPARSE_BYTES, Segment, SparseRow, TableRow};
 use crate::error::Result;
 use crate::ids::{Index, Offset, PartitionId, Term};
+use crate::log::recovery;
 use crate::options::RetentionClass;
 use crate::store::db::{Db, failed};
 use crate::store::{format, lost};
@@ -26,73 +30,63 @@ use crate::store::{format, lost};
 /// Rows in one write batch.
 const ROWS_MAX: usize = 4096;
 
-/// What the compacted batches of each log add up to, by area number.
-type Areas = BTreeMap<PartitionId, BTreeMap<u32, TableRow>>;
+/// The rows that are derived anew, except the epochs: those are evidence until their log is finished.
+const DERIVED: [Tag; 5] = [Tag::Committed, Tag::Directory, Tag::End, Tag::Sparse, Tag::Savings];
 
-pub(super) fn rebuild(db: &Db, buckets: &[BucketId], damage: &Damage) -> Result<()> {
+/// `scan` covers all buckets.
+pub(super) fn rebuild(db: &Db, scan: &Scan, which: &Forgotten, damage: &Damage) -> Result<()> {
     let dir = db.payloads.data_dir();
-    let mut is_whole = !damage.is_unknown && damage.buckets.is_empty();
-    let mut logs = BTreeMap::new();
-    for bucket in buckets {
-        if !runs::scan(db, *bucket, &mut logs)? {
-            is_whole = false;
-            let mut tables = db.raw().live_files().map_err(failed("listing SST files"))?;
-            tables.retain(|table| table.column_family_name == bucket.family());
-            tables.iter().try_for_each(|table| lost::keep(dir, &format::table(dir, table)))?;
-        }
-    }
+    let mut tables = db.raw().live_files().map_err(failed("listing SST files"))?;
+    tables.retain(|table| scan.damaged.iter().any(|id| id.family() == table.column_family_name));
+    tables.iter().try_for_each(|table| lost::keep(dir, &format::table(dir, table)))?;
+    let is_whole = !damage.is_unknown && damage.tables.is_empty() && scan.damaged.is_empty();
     // If no entry was ever lost, only reclamation can have made a gap, and everything before it is purged too.
     let gaps_are_purged = damage.lacks_meta && is_whole && !dir.join(format::GAPS).exists();
-    let mut areas = compacted(db)?;
-    let mut ids: Vec<_> = areas.keys().copied().collect();
+    let mut areas = compacted::areas(db)?;
+    let mut ids: BTreeSet<_> = areas.keys().chain(scan.logs.keys()).copied().collect();
     for tag in [Tag::Partition, Tag::Vote, Tag::Checkpoint, Tag::Purged, Tag::Table, Tag::Epoch] {
         for row in db.tagged(tag) {
             ids.extend(keys::partition(&row?.0));
         }
     }
-    // Otherwise, entries without rows are those of deleted logs.
-    if damage.lacks_meta || damage.is_unknown {
-        ids.extend(logs.keys());
-    }
-    ids.sort_unstable();
-    ids.dedup();
-    let mut batch = WriteBatch::default();
-    batch.delete_range_cf(&db.keys(), Vec::new(), keys::all_areas(PartitionId(u32::MAX)).1);
-    for tag in [
-        Tag::Committed,
-        Tag::Directory,
-        Tag::Epoch,
-        Tag::Sparse,
-        Tag::Savings,
-        Tag::End,
-        Tag::Faults,
-    ] {
-        batch.delete_range_cf(&db.meta(), [tag as u8], [tag as u8 + 1]);
-    }
-    notes::put_repaired(db, &mut batch);
-    db.write(batch)?;
-    for id in ids {
+    clear_derived(db, which)?;
+    for id in ids.into_iter().filter(|id| which.includes(*id)) {
         let mut log = Log::read(db, id)?;
+        log.note.after_gap =
+            damage.seams.get(&id).copied().map(Index).into_iter().chain(log.note.after_gap).min();
         log.adopt_compacted(&areas.remove(&id).unwrap_or_default());
-        let runs = log.retained(logs.remove(&id).unwrap_or_default(), gaps_are_purged)?;
+        let purged = log.purged;
+        let runs = log.retained(scan.runs(id).to_vec(), gaps_are_purged)?;
+        log.note.is_start_guessed |= log.purged != purged;
+        let unproven = log.first_unproven(&runs, is_whole.then(|| scan.runs(id)));
+        log.note.unproven_from = unproven.into_iter().chain(log.note.unproven_from).min();
         log.index(&runs)?;
         log.finish()?;
+        Outline::read(db, id)?.mend(db, scan)?;
+        fail::fail_point!("engine-repair-after-log", |_| Err(crate::error::Error::Closed));
     }
     Ok(())
 }
 
-fn compacted(db: &Db) -> Result<Areas> {
-    let mut areas = Areas::new();
-    runs::readable_rows(db, &db.compacted(), keys::AREA_BYTES + 8, |key, value| {
-        if let Some((area, head)) = write_batch::compacted(key, value) {
-            let table = areas.entry(area.id).or_default().entry(area.number).or_default();
-            (table.settled, table.settled_upto.term) = (head.next_offset(), head.term);
-            table.bytes += head.payload_bytes as u64;
-            table.max_timestamp = table.max_timestamp.max(head.max_timestamp);
+fn clear_derived(db: &Db, which: &Forgotten) -> Result<()> {
+    let mut batch = WriteBatch::default();
+    match which {
+        Forgotten::All => {
+            for tag in DERIVED {
+                batch.delete_range_cf(&db.meta(), [tag as u8], [tag as u8 + 1]);
+            }
         }
-        Ok(())
-    })?;
-    Ok(areas)
+        Forgotten::Logs(ids) => {
+            for id in ids {
+                for (start, end) in DERIVED.map(|tag| keys::all(tag, *id)) {
+                    batch.delete_range_cf(&db.meta(), start, end);
+                }
+                let (start, end) = keys::all_areas(*id);
+                batch.delete_range_cf(&db.keys(), start, end);
+            }
+        }
+    }
+    db.write(batch)
 }
 
 /// The position right behind an entry.
@@ -108,9 +102,10 @@ struct Log<'db> {
     start: Offset,
     purged: Option<PurgedRow>,
     table: TableRow,
-    /// The position behind which no entry is missing.
-    replayable: Option<PurgedRow>,
-    end: Offset,
+    stored_epochs: Vec<Epoch>,
+    epochs: Vec<Epoch>,
+    note: Rebuilt,
+    end: EndRow,
     rows: WriteBatch,
 }
 
@@ -123,8 +118,10 @@ impl<'db> Log<'db> {
             start: rows::decode_offset(&row(Tag::LogStart)?).unwrap_or_default(),
             purged: rows::decode_purged(&row(Tag::Purged)?),
             table: rows::decode_table(&row(Tag::Table)?).unwrap_or_default(),
-            replayable: None,
-            end: Offset(0),
+            stored_epochs: recovery::epochs(db, id).unwrap_or_default(),
+            epochs: Vec::new(),
+            note: Rebuilt { is_derived: true, ..notes::read(db, id)?.unwrap_or_default() },
+            end: EndRow { next: Index(0), offset: Offset(0) },
             rows: WriteBatch::default(),
         };
         if rows::decode_partition(&row(Tag::Partition)?).is_none() {
@@ -154,7 +151,7 @@ impl<'db> Log<'db> {
         }
     }
 
-    /// Chooses the entries of the log, and moves the purge position up to the first.
+    /// Chooses the entries of the log, and moves the purge position past the missing ones that nobody may read.
     fn retained(&mut self, copies: Vec<Run>, gaps_are_purged: bool) -> Result<Vec<Run>> {
         let (mut next, term) = self
             .purged
@@ -165,8 +162,12 @@ impl<'db> Log<'db> {
         for run in runs::choose(copies, (next, term)) {
             let first = run.head(self.db, self.id, run.indexes.start)?;
             let last = run.head(self.db, self.id, run.indexes.end - 1)?;
-            let is_start = kept.is_empty() || gaps_are_purged || first.base_offset <= floor;
-            if first.index.0 > next && is_start {
+            let is_start = gaps_are_purged || first.base_offset <= floor;
+            // Entries without records, as in the metadata log, lie at the floor without being below it.
+            if first.index.0 > next
+                && is_start
+                && (gaps_are_purged || kept.is_empty() || floor > Offset(0))
+            {
                 let purged = LogId { term: first.term, index: Index(first.index.0 - 1) };
                 self.purged = Some(PurgedRow { purged, next_offset: first.base_offset, position });
                 kept.clear();
@@ -191,7 +192,33 @@ impl<'db> Log<'db> {
         Ok(kept)
     }
 
-    /// Writes the `d`, `e` and `i` rows.
+    /// Entries of one term come from one leader, so they continue each other even across a gap (Raft's log matching). A change of
+    /// term needs evidence that no truncation was lost: its `e` row from before any gap in the WAL, or else `all_copies` from
+    /// undamaged buckets, of which none disagrees.
+    fn first_unproven(&self, runs: &[Run], all_copies: Option<&[Run]>) -> Option<Index> {
+        let start = self.purged.map_or(0, |row| row.purged.index.0 + 1);
+        let (mut next, mut term) = (start, self.purged.map(|row| row.purged.term));
+        for run in runs {
+            let disagrees = |copy: &Run| copy.term != run.term && copy.indexes.contains(&next);
+            let begins_here =
+                |epoch: &Epoch| epoch.term == run.term && epoch.first_index.0.max(start) == next;
+            let is_proven = term == Some(run.term)
+                || match all_copies {
+                    Some(copies) => run.indexes.start == next && !copies.iter().any(disagrees),
+                    None => {
+                        self.stored_epochs.iter().any(begins_here)
+                            && self.note.after_gap.is_none_or(|seam| next < seam.0)
+                    }
+                };
+            if !is_proven {
+                return Some(Index(next));
+            }
+            (next, term) = (run.indexes.end, Some(run.term));
+        }
+        None
+    }
+
+    /// Derives the `d`, `e` and `i` rows. A gap counts towards the segment and the term that follow it.
     fn index(&mut self, runs: &[Run]) -> Result<()> {
         let (db, id) = (self.db, self.id);
         let (mut position, mut bytes, mut max_timestamp_before) = (0, 0, self.table.max_timestamp);
@@ -199,23 +226,25 @@ impl<'db> Log<'db> {
             if self.table.settled > self.start {
                 self.table.settled = self.table.settled.max(purged.next_offset);
             }
-            (position, self.replayable) = (purged.position, Some(purged));
+            position = purged.position;
+            self.end =
+                EndRow { next: Index(purged.purged.index.0 + 1), offset: purged.next_offset };
             self.reach(purged, max_timestamp_before);
         }
-        let mut previous: Option<(BucketId, Head)> = None;
-        for run in runs {
+        let mut previous = None;
+        for run @ &Run { bucket, term, .. } in runs {
+            let EndRow { next: first, offset: first_offset } = self.end;
+            if previous.replace(bucket) != Some(bucket) {
+                let segment = Segment { first, bucket, first_offset, position };
+                self.put(keys::directory(id, first), rows::segment(&segment));
+            }
+            if self.epochs.last().is_none_or(|last| last.term != term) {
+                self.epochs.push(Epoch { term, first_index: first, start_offset: first_offset });
+            }
             for head in run.heads(db, (id, run.indexes.start))? {
-                let head @ Head { index, term, base_offset: offset, .. } = head?;
-                let (bucket, is_batch) = (run.bucket, head.kind == EntryKind::Batch);
-                if previous.is_none_or(|(before, _)| before != bucket) {
-                    let segment = Segment { first: index, bucket, first_offset: offset, position };
-                    self.put(keys::directory(id, index), rows::segment(&segment));
-                }
-                if previous.is_none_or(|(_, before)| before.term != term) {
-                    let epoch = Epoch { term, first_index: index, start_offset: offset };
-                    self.put(keys::epoch(id, term), rows::epoch(&epoch));
-                }
-                let follows_gap = previous.is_some_and(|(_, before)| before.index.0 + 1 != index.0);
+                let head @ Head { index, base_offset: offset, .. } = head?;
+                let (follows_gap, is_batch) =
+                    (index != self.end.next, head.kind == EntryKind::Batch);
                 if follows_gap || (is_batch && bytes >= SPARSE_BYTES) {
                     let row = SparseRow { offset, index, max_timestamp_before, position };
                     self.put(keys::sparse(id, offset), rows::sparse(&row));
@@ -224,13 +253,10 @@ impl<'db> Log<'db> {
                 bytes += RECORD_HEADER_BYTES + head.payload_bytes;
                 position += if is_batch { head.payload_bytes as u64 } else { 0 };
                 max_timestamp_before = max_timestamp_before.max(head.max_timestamp);
-                if follows_gap {
-                    self.replayable = Some(behind(&head, position));
-                }
                 if is_batch || follows_gap {
                     self.reach(behind(&head, position), max_timestamp_before);
                 }
-                previous = Some((bucket, head));
+                self.end = EndRow { next: Index(index.0 + 1), offset: head.next_offset() };
                 if self.rows.len() >= ROWS_MAX {
                     db.write(std::mem::take(&mut self.rows))?;
                 }
@@ -239,10 +265,9 @@ impl<'db> Log<'db> {
         Ok(())
     }
 
-    /// Notes how far the log goes, and whether its compacted part ends there.
+    /// Notes where the compacted part ends, if that is `at`.
     fn reach(&mut self, at: PurgedRow, max_timestamp_before: i64) {
         let PurgedRow { purged: last, next_offset: offset, position } = at;
-        self.end = offset;
         if offset > Offset(0) && offset == self.table.settled {
             (self.table.settled_upto, self.table.position) = (last, position);
             let index = Index(last.index.0.saturating_add(1));
@@ -253,8 +278,16 @@ impl<'db> Log<'db> {
 
     fn finish(mut self) -> Result<()> {
         let (id, meta) = (self.id, self.db.meta());
-        if self.replayable != self.purged {
-            format::set_marker(self.db.payloads.data_dir(), format::GAPS, true)?;
+        for epoch in &self.stored_epochs {
+            self.rows.delete_cf(&meta, keys::epoch(id, epoch.term));
+        }
+        for epoch in &self.epochs {
+            self.rows.put_cf(&meta, keys::epoch(id, epoch.term), rows::epoch(epoch));
+        }
+        self.put(keys::one(Tag::End, id), self.end.encode());
+        let mut faults = holes::faults(self.db, id)?;
+        if !std::mem::take(&mut faults.entries).is_empty() {
+            self.put(keys::one(Tag::Faults, id), faults.encode());
         }
         if let Some(purged) = self.purged {
             self.put(keys::one(Tag::Purged, id), rows::purged(&purged));
@@ -268,10 +301,11 @@ impl<'db> Log<'db> {
         self.rows.delete_cf(&meta, keys::one(Tag::AppendTime, id));
         self.rows.delete_range_cf(
             &meta,
-            keys::aborted(id, self.end),
+            keys::aborted(id, self.end.offset),
             keys::all(Tag::Aborted, id).1,
         );
-        notes::put_rebuilt(self.db, id, self.replayable, &mut self.rows);
+        self.note.complete_after = self.purged.map(|row| (row.purged, row.next_offset));
+        notes::put(self.db, id, &self.note, &mut self.rows);
         self.db.write(self.rows)
     }
 }

@@ -6,18 +6,19 @@
 use std::collections::HashMap;
 use std::fs::{self, File};
 use std::io;
-use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use super::{Damage, set_unfinished, write_batch};
+use super::{Damage, wal, write_batch};
 use crate::encoding::keys::{self, META, Tag};
 use crate::encoding::rows;
 use crate::error::Result;
 use crate::ids::Index;
 use crate::store::db::manifest::Manifest;
+use crate::store::db::wal::survey;
 use crate::store::db::{COMPACTED, Db, log_file, preflight};
 use crate::store::format::{self, unusable};
 use crate::store::lost;
+use crate::store::read_error::is_file_damage;
 
 fn hidden(dir: &Path) -> PathBuf {
     format::store(dir).join("repair-wal")
@@ -30,11 +31,23 @@ pub(super) fn is_interrupted(dir: &Path) -> bool {
 pub(super) fn rebuild(dir: &Path, damage: &mut Damage) -> Result<()> {
     let store = format::store(dir);
     damage.is_unknown = true;
-    set_unfinished(dir, true)?;
+    let tables = format::files(dir, "sst")?;
+    for path in &tables {
+        // RocksDB would set a file aside for any error.
+        if let Some(error) = File::open(path).err().filter(|error| !is_file_damage(error)) {
+            return Err(unusable(dir, path)(error));
+        }
+    }
+    damage.save(dir)?;
     preflight::keep_wal_and(dir, &[])?;
     prepare(dir).map_err(unusable(dir, &store))?;
     Db::repair(dir)?;
-    restore_wal(dir).map_err(unusable(dir, &store))
+    for name in tables.iter().filter(|path| !path.exists()).filter_map(|path| path.file_name()) {
+        damage.tables.insert(name.to_string_lossy().into(), None);
+    }
+    damage.save(dir)?;
+    restore_wal(dir).map_err(unusable(dir, &store))?;
+    wal::rewrite(dir, damage)
 }
 
 fn prepare(dir: &Path) -> io::Result<()> {
@@ -57,7 +70,9 @@ fn restore_wal(dir: &Path) -> io::Result<()> {
     let (mut manifest, mut files) = (Manifest::read(&store)?, Vec::new());
     for file in fs::read_dir(hidden(dir))? {
         let file = file?;
-        files.extend(sequences(&file.path())?.map(|range| (range, file)));
+        files.extend(
+            survey(&[file.path()], &wal::marked(dir).0)?.sequences.map(|range| (range, file)),
+        );
     }
     files.sort_by_key(|(range, _)| range.start);
     // A file that waited to be recycled is obsolete. Without its successors, it would bring old values back.
@@ -77,16 +92,6 @@ fn restore_wal(dir: &Path) -> io::Result<()> {
     // The others are in `store/lost`.
     fs::remove_dir_all(hidden(dir))?;
     File::open(store)?.sync_all()
-}
-
-fn sequences(wal: &Path) -> io::Result<Option<Range<u64>>> {
-    let mut all = None;
-    log_file::read(wal, |batch| {
-        if let Some(range) = write_batch::sequences(batch) {
-            all.get_or_insert(range.clone()).end = range.end;
-        }
-    })?;
-    Ok(all)
 }
 
 /// A bucket's first entry is in one write batch with a `d` row that names the bucket. Key indexes are built again.

@@ -14,14 +14,14 @@ use crate::ids::{Index, Offset, PartitionId};
 use crate::log::PartitionLog;
 use crate::log::logs::Engine;
 use crate::options::RetentionClass;
-use crate::store::db::Db;
+use crate::store::db::{Db, failed};
 use crate::store::format::unusable;
 use crate::store::lost;
 
 const REPAIRED: &str = "repaired";
 const READ_BYTES: usize = 4 << 20;
 
-/// A log whose metadata a repair has derived. Its vote and checkpoint may be missing, outdated, or ahead of its entries.
+/// A log that has lost entries, or whose metadata a repair has derived.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Rebuilt {
@@ -29,6 +29,14 @@ pub struct Rebuilt {
     pub complete_after: Option<(LogId, Offset)>,
     /// For the metadata log, the copy of its checkpoint that is kept in another column family.
     pub checkpoint_copy: Option<Vec<u8>>,
+    /// Whether its metadata was derived. Its vote and checkpoint may then be missing, outdated, or ahead of its entries.
+    pub is_derived: bool,
+    /// Whether missing entries at its start were taken for purged. The term of the purge position is then a guess too.
+    pub is_start_guessed: bool,
+    /// From here on, the entries may not continue those before them: a truncation in between may have been lost.
+    pub unproven_from: Option<Index>,
+    /// The first entry that was written after a gap in the WAL.
+    pub after_gap: Option<Index>,
 }
 
 fn name(id: PartitionId) -> String {
@@ -39,9 +47,48 @@ pub(super) fn put_repaired(db: &Db, batch: &mut WriteBatch) {
     batch.put_cf(&db.node(), keys::node(REPAIRED), rows::opaque(&[]));
 }
 
-pub(super) fn put_rebuilt(db: &Db, id: PartitionId, at: Option<PurgedRow>, batch: &mut WriteBatch) {
-    let note = at.map_or(vec![0], |at| rows::purged(&at));
-    batch.put_cf(&db.node(), keys::node(&name(id)), rows::opaque(&note));
+/// What older releases do not know of a note.
+fn details_name(id: PartitionId) -> String {
+    format!("{REPAIRED}.{id}.details")
+}
+
+pub(super) fn put(db: &Db, id: PartitionId, note: &Rebuilt, batch: &mut WriteBatch) {
+    let row = |(purged, next_offset)| rows::purged(&PurgedRow { purged, next_offset, position: 0 });
+    let word = |index: Option<Index>| index.map_or(u64::MAX, |index| index.0);
+    let details = rows::join([
+        note.is_derived.into(),
+        note.is_start_guessed.into(),
+        word(note.unproven_from),
+        word(note.after_gap),
+    ]);
+    for (name, value) in
+        [(name(id), note.complete_after.map_or(vec![0], row)), (details_name(id), details)]
+    {
+        batch.put_cf(&db.node(), keys::node(&name), rows::opaque(&value));
+    }
+}
+
+pub(super) fn read(db: &Db, id: PartitionId) -> Result<Option<Rebuilt>> {
+    let Some(note) = value(db, &name(id))? else { return Ok(None) };
+    let details = value(db, &details_name(id))?.and_then(|details| rows::words(&details));
+    let [is_derived, is_start_guessed, unproven_from, after_gap] =
+        details.unwrap_or([1, 1, 0, u64::MAX]);
+    let index = |word| (word != u64::MAX).then_some(Index(word));
+    Ok(Some(Rebuilt {
+        complete_after: rows::decode_purged(&note).map(|row| (row.purged, row.next_offset)),
+        checkpoint_copy: if id.0 == 0 { value(db, keys::CHECKPOINT_COPY)? } else { None },
+        is_derived: is_derived != 0,
+        is_start_guessed: is_start_guessed != 0,
+        unproven_from: index(unproven_from),
+        after_gap: index(after_gap),
+    }))
+}
+
+/// A node value, unless it is empty.
+pub(super) fn value(db: &Db, name: &str) -> Result<Option<Vec<u8>>> {
+    let row =
+        db.raw().get_cf(&db.node(), keys::node(name)).map_err(failed("reading node metadata"))?;
+    Ok(row.as_deref().and_then(rows::decode_opaque).filter(|it| !it.is_empty()).map(<[u8]>::to_vec))
 }
 
 impl Engine {
@@ -58,13 +105,7 @@ impl Engine {
     /// # Errors
     /// [`Error::Storage`], [`Error::Closed`].
     pub fn rebuilt(&self, id: PartitionId) -> Result<Option<Rebuilt>> {
-        let Some(note) = self.node_value(&name(id))?.filter(|note| !note.is_empty()) else {
-            return Ok(None);
-        };
-        let complete_after = rows::decode_purged(&note).map(|row| (row.purged, row.next_offset));
-        let checkpoint_copy =
-            if id.0 == 0 { self.node_value(keys::CHECKPOINT_COPY)? } else { None };
-        Ok(Some(Rebuilt { complete_after, checkpoint_copy }))
+        read(&*self.handle.core.read()?, id)
     }
 
     /// Clears the note of a log. This and all earlier writes are durable on return.

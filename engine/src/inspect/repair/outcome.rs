@@ -4,9 +4,18 @@
 
 use std::collections::BTreeSet;
 
+use rocksdb::WriteBatch;
+
+use super::{Damage, holes, notes};
+use crate::clock;
+use crate::encoding::{keys, rows};
 use crate::error::Result;
 use crate::ids::{Offset, PartitionId};
+use crate::inspect::Store;
 use crate::log::logs::Engine;
+use crate::log::recovery;
+use crate::state::State;
+use crate::store::db::Db;
 
 const FORGOTTEN: &str = "salvage.forgotten";
 const REPORT: &str = "salvage.report";
@@ -53,7 +62,7 @@ pub struct Loss {
     pub end: Option<Offset>,
 }
 
-/// The report of the last repair, automatic or not.
+/// The report of the last repair that had to change rows, automatic or not.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Salvage {
@@ -68,6 +77,16 @@ pub struct Salvage {
 }
 
 impl Salvage {
+    fn encode(&self) -> Vec<u8> {
+        let mut words = vec![self.at_ms, self.count, self.losses.len() as u64];
+        for Loss { partition, start, end } in &self.losses {
+            words.extend(
+                [partition.0.into(), start.0, end.map_or(-1, |end| end.0)].map(i64::cast_unsigned),
+            );
+        }
+        words.into_iter().flat_map(u64::to_be_bytes).chain(self.reason.bytes()).collect()
+    }
+
     fn decode(mut rest: &[u8]) -> Option<Self> {
         let mut word = || Some(u64::from_be_bytes(rest.split_off(..8)?.try_into().ok()?));
         let (at_ms, count, mut losses) = (word()?, word()?, Vec::new());
@@ -77,6 +96,84 @@ impl Salvage {
             losses.push(Loss { partition, start, end: word()?.try_into().ok().map(Offset) });
         }
         Some(Self { at_ms, count, reason: String::from_utf8_lossy(rest).into(), losses })
+    }
+}
+
+/// Stores the report, and adds `forgotten` to what earlier repairs have left; durable on return.
+pub(super) fn record(db: &Db, damage: &Damage, forgotten: Option<Forgotten>) -> Result<()> {
+    let may_lack_end = |id| match &forgotten {
+        Some(Forgotten::Logs(ids)) => ids.contains(&id),
+        _ if damage.has_exact_meta() => false,
+        _ => {
+            !damage.tables.is_empty()
+                || damage.appended_since.as_ref().is_some_and(|ids| !ids.contains(&id))
+        }
+    };
+    let earlier = notes::value(db, REPORT)?.as_deref().and_then(Salvage::decode);
+    let report = Salvage {
+        at_ms: clock::unsigned_ms(),
+        count: earlier.map_or(1, |earlier| earlier.count + 1),
+        reason: damage.reasons.join("; "),
+        losses: losses(db, may_lack_end)?,
+    };
+    let (mut ids, mut is_all) = (BTreeSet::new(), false);
+    for part in notes::value(db, FORGOTTEN)?
+        .as_deref()
+        .and_then(Forgotten::decode)
+        .into_iter()
+        .chain(forgotten)
+    {
+        match part {
+            Forgotten::All => is_all = true,
+            Forgotten::Logs(more) => ids.extend(more),
+        }
+    }
+    let ids = if is_all { vec![1] } else { ids.iter().flat_map(|id| id.0.to_be_bytes()).collect() };
+    let mut batch = WriteBatch::default();
+    batch.put_cf(&db.node(), keys::node(FORGOTTEN), rows::opaque(&ids));
+    batch.put_cf(&db.node(), keys::node(REPORT), rows::opaque(&report.encode()));
+    notes::put_repaired(db, &mut batch);
+    db.write(batch)?;
+    db.sync()
+}
+
+fn losses(db: &Db, may_lack_end: impl Fn(PartitionId) -> bool) -> Result<Vec<Loss>> {
+    let mut losses = Vec::new();
+    for (partition, ..) in recovery::partitions(db)? {
+        let state = recovery::find(db, partition).map(State::recovered).unwrap_or_default();
+        let faults = holes::faults(db, partition)?;
+        let entries = faults.entries.into_iter().map(|fault| (fault.offsets, state.floor()));
+        let compacted = faults.compacted.into_iter().map(|offsets| (offsets, state.log_start));
+        for (offsets, floor) in compacted.chain(entries) {
+            let start = offsets.start.max(floor);
+            losses.extend((start < offsets.end).then_some(Loss {
+                partition,
+                start,
+                end: Some(offsets.end),
+            }));
+        }
+        losses.extend(may_lack_end(partition).then_some(Loss {
+            partition,
+            start: state.end,
+            end: None,
+        }));
+    }
+    Ok(losses)
+}
+
+impl Store {
+    /// As [`Engine::forgotten`].
+    ///
+    /// # Errors
+    /// [`crate::Error::Storage`].
+    pub fn forgotten(&self) -> Result<Option<Forgotten>> {
+        Ok(self.node_value(FORGOTTEN)?.as_deref().and_then(Forgotten::decode))
+    }
+
+    /// As [`Engine::salvage_report`].
+    #[must_use]
+    pub fn salvage_report(&self) -> Option<Salvage> {
+        Salvage::decode(&self.node_value(REPORT).ok()??)
     }
 }
 

@@ -33,7 +33,7 @@ pub(super) struct Run {
     pub(super) bucket: BucketId,
     pub(super) indexes: Range<u64>,
     pub(super) condition: Condition,
-    term: Term,
+    pub(super) term: Term,
 }
 
 impl Run {
@@ -62,15 +62,37 @@ impl Run {
     }
 }
 
+/// The runs of some buckets.
+pub(super) struct Scan {
+    pub(super) buckets: Vec<BucketId>,
+    /// Those that could not be read entirely.
+    pub(super) damaged: Vec<BucketId>,
+    pub(super) logs: BTreeMap<PartitionId, Vec<Run>>,
+}
+
+impl Scan {
+    pub(super) fn of(db: &Db, buckets: Vec<BucketId>) -> Result<Self> {
+        let (mut logs, mut damaged) = (BTreeMap::new(), Vec::new());
+        for bucket in &buckets {
+            if !scan(db, *bucket, &mut logs)? {
+                damaged.push(*bucket);
+            }
+        }
+        Ok(Self { buckets, damaged, logs })
+    }
+
+    /// Ordered by index within each bucket.
+    pub(super) fn runs(&self, id: PartitionId) -> &[Run] {
+        self.logs.get(&id).map_or(&[], Vec::as_slice)
+    }
+}
+
 /// Adds the runs of a bucket to those of their logs. False if some of it could not be read.
-pub(super) fn scan(
-    db: &Db,
-    bucket: BucketId,
-    logs: &mut BTreeMap<PartitionId, Vec<Run>>,
-) -> Result<bool> {
+fn scan(db: &Db, bucket: BucketId, logs: &mut BTreeMap<PartitionId, Vec<Run>>) -> Result<bool> {
     let family = db.bucket(bucket).ok_or(Error::Closed)?;
     let unreadable = |error| db.payloads.failed("reading", bucket, &error);
     let file = db.payloads.size(bucket).map(|_| db.payloads.reader(bucket));
+    let file = file.filter(|opened| !opened.as_ref().is_err_and(is_file_damage));
     let (file, mut decodes) = (file.transpose().map_err(unreadable)?, true);
     let is_readable = readable_rows(db, &family, DATA_KEY_BYTES, |key, value| {
         let Some((id, Head { index, term, .. })) = write_batch::entry(key, value) else {

@@ -1,29 +1,38 @@
 //! Takes damaged SST files out of an intact MANIFEST.
 //!
-//! A file with records stays if only data blocks are damaged, because its other blocks are still served.
+//! A file of `compacted` stays if only data blocks are damaged, because its other blocks are still served.
 
 use std::io;
 use std::path::Path;
 
 use rocksdb::{IteratorMode, LiveFile, ReadOptions, WriteBatch};
 
-use super::{Damage, set_unfinished};
+use super::Damage;
 use crate::encoding::keys::{BucketId, META, Tag};
 use crate::error::{Error, Result};
 use crate::maintenance::scrub::sst;
 use crate::store::db::manifest::Manifest;
 use crate::store::db::preflight::{self, Row};
-use crate::store::db::{COMPACTED, Db, failed};
+use crate::store::db::{COMPACTED, Db, KEYS, failed};
 use crate::store::format::{self, unusable};
-use crate::store::lost;
 use crate::store::read_error::is_file_damage;
+use crate::store::{identity, lost};
 
 /// The rows that entries cannot replace. A partition has at most one of each.
-const UNDERIVED: [Tag; 7] =
-    [Tag::Node, Tag::Partition, Tag::Vote, Tag::Checkpoint, Tag::Purged, Tag::LogStart, Tag::Table];
+const UNDERIVED: [Tag; 8] = [
+    Tag::Node,
+    Tag::Faults,
+    Tag::Partition,
+    Tag::Vote,
+    Tag::Checkpoint,
+    Tag::Purged,
+    Tag::LogStart,
+    Tag::Table,
+];
 
-/// Sets the damaged files aside; false if there are none, or the MANIFEST cannot be trusted.
-pub(super) fn remove_damaged(dir: &Path, damage: &mut Damage) -> Result<bool> {
+/// Sets the damaged files aside; false if there are none, or the MANIFEST cannot be trusted. The data blocks of buckets
+/// are verified only with `reads_entries`.
+pub(super) fn remove_damaged(dir: &Path, reads_entries: bool, damage: &mut Damage) -> Result<bool> {
     let db = match Db::open_read_only(dir) {
         Err(Error::Damaged { .. }) => return Ok(false),
         opened => opened?.0,
@@ -31,7 +40,7 @@ pub(super) fn remove_damaged(dir: &Path, damage: &mut Damage) -> Result<bool> {
     let mut damaged = Vec::new();
     for table in db.raw().live_files().map_err(failed("listing SST files"))? {
         let path = format::table(dir, &table);
-        match check(&path, &table) {
+        match check(&path, &table, reads_entries) {
             Err(error) if is_file_damage(&error) => damaged.push((table, path, error)),
             Err(error) if error.kind() == io::ErrorKind::Unsupported => {}
             checked => checked.map_err(unusable(dir, &path))?,
@@ -47,7 +56,6 @@ pub(super) fn remove_damaged(dir: &Path, damage: &mut Damage) -> Result<bool> {
         damage.salvaged = UNDERIVED.into_iter().flat_map(|tag| salvage(&db, tag)).collect();
     }
     drop(db);
-    set_unfinished(dir, true)?;
     let store = format::store(dir);
     let mut manifest = Manifest::read(&store).map_err(unusable(dir, &store))?;
     lost::keep(dir, &manifest.path)?;
@@ -55,22 +63,33 @@ pub(super) fn remove_damaged(dir: &Path, damage: &mut Damage) -> Result<bool> {
         let family = &table.column_family_name;
         damage.reasons.push(format!("{} of {family}: {error}", path.display()));
         damage.lacks_meta |= family == META;
-        damage.buckets.extend(BucketId::from_family(family));
-        manifest.remove_table(table).map_err(unusable(dir, path))?;
-        if path.exists() {
-            lost::keep(dir, path)?;
-            std::fs::remove_file(path).map_err(unusable(dir, path))?;
+        damage.lacks_node_values |= family == "default";
+        damage.lacks_keys |= family == KEYS;
+        damage.lacks_file |= check(path, table, false).is_err();
+        if family == COMPACTED {
+            let keys = table.start_key.clone().zip(table.end_key.clone());
+            damage
+                .compacted
+                .push(keys.map_or(Vec::new()..=vec![u8::MAX; 17], |(start, end)| start..=end));
+        } else if let bucket @ Some(_) = BucketId::from_family(family) {
+            damage.tables.insert(table.name.trim_start_matches('/').to_owned(), bucket);
         }
+        manifest.remove_table(table).map_err(unusable(dir, path))?;
+    }
+    damage.save(dir)?;
+    for (_, path, _) in damaged.iter().filter(|(_, path, _)| path.exists()) {
+        lost::keep(dir, path)?;
+        std::fs::remove_file(path).map_err(unusable(dir, path))?;
     }
     manifest.write().map_err(unusable(dir, &store))?;
     Ok(true)
 }
 
-fn check(path: &Path, table: &LiveFile) -> io::Result<()> {
+fn check(path: &Path, table: &LiveFile, reads_entries: bool) -> io::Result<()> {
     let is_bucket = BucketId::from_family(&table.column_family_name).is_some();
     let mut file = sst::Reader::open(path, table.size as u64)?;
     let layout = file.layout(is_bucket)?;
-    if !is_bucket && table.column_family_name != COMPACTED {
+    if (reads_entries || !is_bucket) && table.column_family_name != COMPACTED {
         for block in layout.blocks {
             sst::verify(file.read(block.extent)?, block.extent.start, layout.salt)?;
         }
@@ -95,7 +114,9 @@ fn salvage(db: &Db, tag: Tag) -> Vec<Row> {
 
 pub(super) fn restore_salvaged(db: &Db, damage: &Damage) -> Result<()> {
     let mut batch = WriteBatch::default();
-    for (key, value) in &damage.salvaged {
+    let mut copied = identity::read(db.payloads.data_dir());
+    copied.retain(|_| damage.lacks_node_values || damage.is_unknown);
+    for (key, value) in damage.salvaged.iter().chain(&copied) {
         let is_node = key.first() == Some(&(Tag::Node as u8));
         batch.put_cf(&if is_node { db.node() } else { db.meta() }, key, value);
     }

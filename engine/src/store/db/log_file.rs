@@ -6,64 +6,187 @@
 //! Integers are little-endian. No fragment crosses a block boundary.
 
 use std::fs::File;
-use std::io::{self, Read};
+use std::io;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+use crate::store::read_error::is_file_damage;
+
 const BLOCK_BYTES: usize = 32 << 10;
+const PAGE_BYTES: usize = 4 << 10;
 const HEADER_BYTES: usize = 7;
+const RECYCLABLE_HEADER_BYTES: usize = 11;
 const FULL: u8 = 1;
 const FIRST: u8 = 2;
 const MIDDLE: u8 = 3;
 const LAST: u8 = 4;
+const MASK: u32 = 0xa282_ead8;
+/// Of CRC-32C, reflected.
+const POLYNOMIAL: u32 = 0x82f6_3b78;
+
+/// A record, or what is left of one.
+#[derive(Debug, Default)]
+pub(crate) struct Record {
+    pub(crate) bytes: Vec<u8>,
+    /// Whether it has all its fragments, and they match their checksums.
+    pub(crate) is_whole: bool,
+    /// Whether it was found by a search behind damage. It could then be part of another record's payload.
+    pub(crate) is_searched: bool,
+    /// The position and the right value of each byte in which a single flipped bit was corrected.
+    pub(crate) corrections: Vec<(u64, u8)>,
+}
+
+/// The number of a WAL file, as its fragments have it; `None` for a MANIFEST.
+pub(crate) fn number(path: &Path) -> Option<[u8; 4]> {
+    path.file_stem()?.to_str()?.parse::<u64>().ok()?.to_le_bytes().first_chunk().copied()
+}
 
 /// Passes every intact record to `each`, and skips damage and the earlier contents of a recycled file.
 pub(crate) fn read(path: &Path, mut each: impl FnMut(&[u8])) -> io::Result<()> {
-    let number = path.file_stem().and_then(|stem| stem.to_str()?.parse().ok()).unwrap_or(0);
-    let (file, mut block, mut record) = (File::open(path)?, Vec::new(), None::<Vec<u8>>);
-    while (&file).take(BLOCK_BYTES as u64).read_to_end(&mut block)? > 0 {
-        let mut rest = block.as_slice();
-        while let Some((kind, bytes)) = fragment(&mut rest, number) {
-            if matches!(kind, FULL | FIRST) {
-                record = Some(Vec::new());
-            }
-            if let Some(record) = &mut record {
-                record.extend_from_slice(bytes);
-            }
-            if let Some(record) = record.take_if(|_| matches!(kind, FULL | LAST)) {
-                each(&record);
+    scan(path, |record| {
+        if record.is_whole && !record.is_searched && record.corrections.is_empty() {
+            each(&record.bytes);
+        }
+    })
+}
+
+/// Passes on all records, intact or not. Pages that cannot be read count as zeros.
+pub(crate) fn scan(path: &Path, each: impl FnMut(Record)) -> io::Result<()> {
+    let file = match File::open(path) {
+        Err(error) if is_file_damage(&error) => return Ok(()),
+        opened => opened?,
+    };
+    let mut scan = Scan { number: number(path), record: Record::default(), each };
+    let (size, mut block) = (file.metadata()?.len(), vec![0; BLOCK_BYTES]);
+    for start in (0..size).step_by(BLOCK_BYTES) {
+        block.truncate(usize::try_from(size - start).unwrap_or(BLOCK_BYTES));
+        if file.read_exact_at(&mut block, start).is_err() {
+            for (page, at) in block.chunks_mut(PAGE_BYTES).zip((start..).step_by(PAGE_BYTES)) {
+                match file.read_exact_at(page, at) {
+                    Err(error) if is_file_damage(&error) => page.fill(0),
+                    read => read?,
+                }
             }
         }
-        // A record that continues fills its block.
-        if !rest.is_empty() {
-            record = None;
-        }
-        block.clear();
+        scan.block(&mut block, start);
     }
+    scan.end_record(false);
     Ok(())
 }
 
-fn fragment<'a>(rest: &mut &'a [u8], number: u64) -> Option<(u8, &'a [u8])> {
-    let [crc @ .., low, high, kind] = *rest.first_chunk::<HEADER_BYTES>()?;
-    let number = number.to_le_bytes();
-    let (kind, number) = if kind > LAST { (kind - LAST, &number[..4]) } else { (kind, &[][..]) };
-    let end = HEADER_BYTES + number.len() + usize::from(u16::from_le_bytes([low, high]));
-    let covered = rest.get(HEADER_BYTES - 1..end).filter(|covered| checksum(covered) == crc)?;
-    let bytes = covered[1..].strip_prefix(number)?;
-    *rest = &rest[end..];
-    Some((kind, bytes))
+struct Scan<F> {
+    number: Option<[u8; 4]>,
+    record: Record,
+    each: F,
 }
 
-/// Appends a record to the contents of a MANIFEST.
-pub(crate) fn append(file: &mut Vec<u8>, mut record: &[u8]) {
+impl<F: FnMut(Record)> Scan<F> {
+    fn block(&mut self, block: &mut [u8], start: u64) {
+        let (number, mut at, mut is_searched, mut correction) = (self.number, 0, false, None);
+        while block.len() - at >= header_bytes(number) {
+            let rest = &mut block[at..];
+            if let Some((kind, bytes)) = fragment(rest, number) {
+                if matches!(kind, FULL | FIRST) {
+                    self.end_record(false);
+                    self.record.is_whole = true;
+                }
+                self.record.bytes.extend_from_slice(bytes);
+                self.record.is_searched |= is_searched;
+                self.record.corrections.extend(correction.take());
+                if matches!(kind, FULL | LAST) {
+                    self.end_record(true);
+                }
+                at += header_bytes(number) + bytes.len();
+            } else if let Some(byte) = correct(rest, number) {
+                correction = Some((start + (at + byte) as u64, rest[byte]));
+            } else {
+                let is_own = |header: &[u8]| number.is_some_and(|it| header.ends_with(&it));
+                let mut headers = rest.windows(RECYCLABLE_HEADER_BYTES).enumerate();
+                let has_header = headers.next().is_some_and(|(_, header)| is_own(header));
+                let next = headers
+                    .find(|(at, header)| is_own(header) && fragment(&rest[*at..], number).is_some())
+                    .map_or(rest.len(), |(at, _)| at);
+                if let Some(bytes) = rest.get(RECYCLABLE_HEADER_BYTES..next).filter(|_| has_header)
+                {
+                    self.record.bytes.extend_from_slice(bytes);
+                }
+                is_searched |= !has_header || stated_end(rest, number) != Some(next);
+                (self.record.is_whole, at) = (false, at + next);
+            }
+        }
+    }
+
+    fn end_record(&mut self, has_end: bool) {
+        let record = std::mem::take(&mut self.record);
+        if !record.bytes.is_empty() {
+            (self.each)(Record { is_whole: record.is_whole && has_end, ..record });
+        }
+    }
+}
+
+fn header_bytes(number: Option<[u8; 4]>) -> usize {
+    if number.is_some() { RECYCLABLE_HEADER_BYTES } else { HEADER_BYTES }
+}
+
+fn stated_end(rest: &[u8], number: Option<[u8; 4]>) -> Option<usize> {
+    Some(header_bytes(number) + usize::from(u16::from_le_bytes(*rest.get(4..)?.first_chunk()?)))
+}
+
+/// The type and the contents of the intact fragment at the start of `rest`.
+fn fragment(rest: &[u8], number: Option<[u8; 4]>) -> Option<(u8, &[u8])> {
+    let covered = rest.get(HEADER_BYTES - 1..stated_end(rest, number)?)?;
+    let (kind, bytes) = match number {
+        Some(number) => (covered[0].checked_sub(LAST)?, covered[1..].strip_prefix(&number)?),
+        None => (covered[0], &covered[1..]),
+    };
+    ((FULL..=LAST).contains(&kind) && rest.starts_with(&checksum(covered))).then_some((kind, bytes))
+}
+
+/// Flips the one bit that makes the fragment at the start of `rest` intact, and returns the position of its byte. Up to the size
+/// of a block, CRC-32C tells all single-bit errors from each other and from all double-bit errors.
+fn correct(rest: &mut [u8], number: Option<[u8; 4]>) -> Option<usize> {
+    let is_own = number.is_none_or(|number| rest[HEADER_BYTES..].starts_with(&number));
+    let in_contents = if is_own { flipped_bit(rest, number) } else { None };
+    for bit in in_contents.into_iter().chain(0..8 * header_bytes(number)) {
+        rest[bit / 8] ^= 1 << (bit % 8);
+        if fragment(rest, number).is_some() {
+            return Some(bit / 8);
+        }
+        rest[bit / 8] ^= 1 << (bit % 8);
+    }
+    None
+}
+
+/// A CRC is linear: a flipped bit changes it by a value that depends only on the bit's distance from the end.
+fn flipped_bit(rest: &[u8], number: Option<[u8; 4]>) -> Option<usize> {
+    let end = stated_end(rest, number)?;
+    let stored = u32::from_le_bytes(*rest.first_chunk()?).wrapping_sub(MASK).rotate_left(15);
+    let (syndrome, mut change) = (stored ^ crc32c::crc32c(rest.get(HEADER_BYTES - 1..end)?), 1);
+    (8 * header_bytes(number)..8 * end).rev().find(|_| {
+        change = (change >> 1) ^ ((change & 1) * POLYNOMIAL);
+        change == syndrome
+    })
+}
+
+/// Writes [`Record::corrections`] to their file; durable on return.
+pub(crate) fn patch(path: &Path, corrections: &[(u64, u8)]) -> io::Result<()> {
+    let file = File::options().write(true).open(path)?;
+    corrections.iter().try_for_each(|(at, byte)| file.write_all_at(&[*byte], *at))?;
+    file.sync_all()
+}
+
+/// Appends a record to the contents of the file with this [`number`].
+pub(crate) fn append(file: &mut Vec<u8>, number: Option<[u8; 4]>, mut record: &[u8]) {
     let mut kinds = (FIRST, FULL);
     while !record.is_empty() {
-        if BLOCK_BYTES - file.len() % BLOCK_BYTES < HEADER_BYTES {
+        if BLOCK_BYTES - file.len() % BLOCK_BYTES < header_bytes(number) {
             file.resize(file.len().next_multiple_of(BLOCK_BYTES), 0);
         }
-        let room = BLOCK_BYTES - file.len() % BLOCK_BYTES - HEADER_BYTES;
+        let room = BLOCK_BYTES - file.len() % BLOCK_BYTES - header_bytes(number);
         let bytes;
         (bytes, record) = record.split_at(record.len().min(room));
-        let covered = [&[if record.is_empty() { kinds.1 } else { kinds.0 }], bytes].concat();
+        let kind = if record.is_empty() { kinds.1 } else { kinds.0 } + number.map_or(0, |_| LAST);
+        let covered = [&[kind], number.as_slice().as_flattened(), bytes].concat();
         file.extend(checksum(&covered));
         file.extend(&bytes.len().to_le_bytes()[..2]);
         file.extend(covered);
@@ -72,7 +195,7 @@ pub(crate) fn append(file: &mut Vec<u8>, mut record: &[u8]) {
 }
 
 fn checksum(bytes: &[u8]) -> [u8; 4] {
-    crc32c::crc32c(bytes).rotate_right(15).wrapping_add(0xa282_ead8).to_le_bytes()
+    crc32c::crc32c(bytes).rotate_right(15).wrapping_add(MASK).to_le_bytes()
 }
 
 /// Takes one of RocksDB's variable-length integers.

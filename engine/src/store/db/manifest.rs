@@ -3,11 +3,12 @@
 //! Invariant: files are replaced atomically, and intact records are copied unchanged.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::{self, Write};
+use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use super::log_file::{self, prefixed, varint};
+use crate::store::format::replace;
 
 const COMPARATOR: u64 = 1;
 const LOG_NUMBER: u64 = 2;
@@ -21,6 +22,7 @@ const ADD_FAMILY: u64 = 201;
 const DROP_FAMILY: u64 = 202;
 const MAX_FAMILY: u64 = 203;
 const STORE_ID: u64 = 8193;
+const WAL_DELETION: u64 = 8197;
 
 /// The MANIFEST that `CURRENT` names.
 #[derive(Debug, Default)]
@@ -28,8 +30,11 @@ pub(crate) struct Manifest {
     pub(crate) path: PathBuf,
     /// The highest sequence number that was flushed.
     pub(crate) last_sequence: u64,
+    /// WAL files with a lower number are obsolete.
+    pub(crate) oldest_log: u64,
     /// Column family names by id.
     families: BTreeMap<u64, String>,
+    next_file: u64,
     contents: Vec<u8>,
 }
 
@@ -43,7 +48,7 @@ impl Manifest {
 
     fn push(&mut self, edit: &[u8]) {
         self.decode(edit);
-        log_file::append(&mut self.contents, edit);
+        log_file::append(&mut self.contents, None, edit);
     }
 
     /// Stops at the first file of an edit. The sequence number precedes it, and edits of families have none.
@@ -52,10 +57,10 @@ impl Manifest {
         loop {
             match varint(rest)? {
                 COMPARATOR | STORE_ID => _ = prefixed(rest)?,
-                LOG_NUMBER | NEXT_FILE | PREVIOUS_LOG | OLDEST_LOG | MAX_FAMILY => {
-                    _ = varint(rest)?
-                }
+                NEXT_FILE => self.next_file = self.next_file.max(varint(rest)?),
+                LOG_NUMBER | PREVIOUS_LOG | MAX_FAMILY => _ = varint(rest)?,
                 LAST_SEQUENCE => self.last_sequence = self.last_sequence.max(varint(rest)?),
+                OLDEST_LOG => self.oldest_log = self.oldest_log.max(varint(rest)?),
                 FAMILY => family = varint(rest)?,
                 ADD_FAMILY => {
                     self.families.insert(family, String::from_utf8_lossy(prefixed(rest)?).into());
@@ -98,6 +103,11 @@ impl Manifest {
         Ok(())
     }
 
+    /// Lets RocksDB open although WAL files are missing or shorter than they were.
+    pub(crate) fn forget_wal_sizes(&mut self) {
+        self.edit(&[WAL_DELETION, self.next_file], "");
+    }
+
     pub(crate) fn set_store_id(&mut self, id: &str) {
         self.edit(&[STORE_ID, id.len() as u64], id);
     }
@@ -118,13 +128,4 @@ pub(crate) fn select_newest(store: &Path) -> io::Result<bool> {
         return Ok(false);
     }
     replace(&current, text.as_bytes()).map(|()| true)
-}
-
-fn replace(path: &Path, contents: &[u8]) -> io::Result<()> {
-    let new = path.with_file_name("repair.new");
-    let mut file = File::create(&new)?;
-    file.write_all(contents)?;
-    file.sync_all()?;
-    fs::rename(new, path)?;
-    File::open(path.with_file_name("."))?.sync_all()
 }

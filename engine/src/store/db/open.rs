@@ -96,18 +96,21 @@ impl Db {
     /// Opens RocksDB in `dir` to complete a repair. The watermark is left as it is, so the next start still reports the loss.
     pub(crate) fn open_repaired(
         dir: &Path,
-        has_new_manifest: bool,
+        may_lack_writes: bool,
     ) -> Result<(Self, Vec<BucketId>)> {
         let (store, options) = (format::store(dir), Options::default());
         let budget = Budget::new(descriptors::default_share());
         let kinds = Kinds::new(&options).map_err(failed("building RocksDB options"))?;
         let database = database_options(false, &options, budget);
         let mut database = database.map_err(failed("building RocksDB options"))?;
-        if has_new_manifest {
+        if may_lack_writes {
             // SST files may be ahead of damage in the WAL, so stopping there gives no consistent state either.
             database.set_wal_recovery_mode(DBRecoveryMode::SkipAnyCorruptedRecord);
         }
-        let mut names = DB::list_cf(&database, &store).map_err(|error| refused(dir, error))?;
+        let mut names = match store.join("CURRENT").exists() {
+            true => DB::list_cf(&database, &store).map_err(|error| refused(dir, error))?,
+            false => Vec::new(),
+        };
         names.retain(|name| BucketId::from_family(name).is_some());
         let buckets = names.iter().filter_map(|name| BucketId::from_family(name)).collect();
         names.extend(["default", META, KEYS, COMPACTED].map(str::to_owned));
@@ -117,8 +120,8 @@ impl Db {
         let bytes = options.memtables_bytes_max;
         let memtables = WriteBufferManager::new_write_buffer_manager(bytes, false);
         let db = Self::new((inner, Payloads::open(dir, false)?), kinds, memtables, budget);
-        if has_new_manifest {
-            // It has all files in level 0, in an order that can mislead point lookups.
+        if may_lack_writes {
+            // A new MANIFEST has all files in level 0, in an order that can mislead point lookups.
             for family in [db.meta(), db.node()] {
                 db.inner.compact_range_cf(&family, None::<&[u8]>, None::<&[u8]>);
             }
@@ -133,6 +136,11 @@ impl Db {
         let view = |is_strict| Self::view(dir, &Options::default(), files, is_strict);
         // As a node would, which stops at the first bad record of the log; if not even that goes, whatever can be read.
         view(true).or_else(|_| view(false))
+    }
+
+    /// Opens a quarantined snapshot read-only, with few descriptors: the node is running.
+    pub(crate) fn open_snapshot(dir: &Path) -> Result<(Self, Vec<BucketId>)> {
+        Self::view(dir, &Options::default(), 20, false)
     }
 
     /// Opens RocksDB read-only, with the column families that it has. The WAL is replayed into memory.

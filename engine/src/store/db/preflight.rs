@@ -15,7 +15,8 @@ use rocksdb::{DB, InfoLogger, IteratorMode, LogLevel, ReadOptions};
 use super::manifest::Manifest;
 use super::open::refused;
 use super::options::max_open_files;
-use super::{Db, failed, tables, wal_gaps};
+use super::stamp::Stamp;
+use super::{Db, failed, tables, wal, wal_gaps};
 use crate::encoding::keys::{self, BucketId, META, Tag};
 use crate::encoding::rows::{self, BucketState};
 use crate::error::{Error, Result};
@@ -30,6 +31,8 @@ use crate::store::watermark::{self, Mark, Stated};
 
 /// Exists in the data directory while a repair is unfinished: RocksDB may open by then, and still lack rows.
 pub(crate) const REPAIRING: &str = "jangbu-repairing";
+/// The prefix of the id that a repair gives to a store.
+pub(crate) const REPAIRED_ID: &str = "repaired-";
 
 /// What is wrong with a store that RocksDB can open.
 #[derive(Debug, Default)]
@@ -42,6 +45,8 @@ pub(crate) struct Findings {
     pub(crate) loss: Option<Error>,
     /// SST files that the MANIFEST does not list, and payload files that `meta` does not list.
     pub(crate) strays: Vec<PathBuf>,
+    /// Whether a repair has given the store a new id, and no start has accepted that.
+    pub(crate) awaits_acceptance: bool,
     /// Whether there are records, but no watermark to check them against.
     is_unconfirmed: bool,
 }
@@ -94,7 +99,10 @@ pub(crate) fn examine(dir: &Path, options: &Options, budget: Budget) -> Result<F
     if !format::store(dir).join("CURRENT").exists() {
         return examine_absent(dir, mark);
     }
-    wal_gaps::guard(dir)?;
+    // A repair replays the records behind a gap too.
+    if !dir.join(REPAIRING).exists() {
+        wal_gaps::guard(dir)?;
+    }
     let (db, families) = Db::view(dir, options, max_open_files(budget), true)?;
     tables::check_present(dir, db.raw())?;
     let identity = db.raw().get_db_identity().map_err(failed("reading the store ID"))?;
@@ -103,6 +111,8 @@ pub(crate) fn examine(dir: &Path, options: &Options, budget: Budget) -> Result<F
     if !findings.strays.is_empty() {
         check_manifest_reaches_wal(dir, mark.filter(|mark| mark.store == store_id))?;
     }
+    findings.awaits_acceptance = identity.starts_with(REPAIRED_ID.as_bytes())
+        && mark.is_some_and(|mark| mark.store != store_id);
     let has_records = !families.is_empty() || !db.payloads.sizes().is_empty();
     findings.is_unconfirmed = mark.is_none() && has_records;
     if db.raw().cf_handle(META).is_none() {
@@ -114,7 +124,7 @@ pub(crate) fn examine(dir: &Path, options: &Options, budget: Budget) -> Result<F
         Err(Error::Storage { source, .. }) if is_damage(&source) => {
             findings.lost_rows = Some(source.to_string());
         }
-        Ok(live) => match check_complete(dir, &db, &live, mark.map(|mark| (mark, store_id))) {
+        Ok(live) => match check_complete(dir, &db, &live, mark, store_id) {
             Err(error @ (Error::Lost { .. } | Error::Damaged { .. })) => {
                 findings.loss = Some(error)
             }
@@ -161,11 +171,16 @@ fn check_complete(
     dir: &Path,
     db: &Db,
     buckets: &[BucketId],
-    mark: Option<(Mark, [u8; 36])>,
+    mark: Option<Mark>,
+    store: [u8; 36],
 ) -> Result<()> {
     let pending = recovery::unreplayed_changes(db.raw(), &db.payloads)?;
     let latest = db.raw().latest_sequence_number() + pending;
-    if let Some(reason) = mark.and_then(|(mark, store)| watermark::loss(&mark, store, latest)) {
+    let reason = match mark.and_then(|mark| watermark::loss(&mark, store, latest)) {
+        None => synced_damage(db, &store, mark.map_or(0, |mark| mark.sequence), latest)?,
+        reason => reason,
+    };
+    if let Some(reason) = reason {
         return Err(Error::Lost { dir: dir.to_owned(), reason });
     }
     let recorded = Recorded::read(db.raw(), &db.payloads, buckets, false)?;
@@ -173,7 +188,36 @@ fn check_complete(
     shortfall.map_or(Ok(()), |shortfall| Err(damaged(dir, &shortfall.to_string())))
 }
 
+/// Describes a write that is missing although the watermark or a later write states that it was synced. Recovery ends at `latest`.
+fn synced_damage(db: &Db, store: &[u8], marked: u64, latest: u64) -> Result<Option<String>> {
+    let dir = db.payloads.data_dir();
+    let survey =
+        wal::survey(&wal::live_files(dir)?, store).map_err(unusable(dir, &format::store(dir)))?;
+    let (mut synced, mut framed) = (survey.synced.max(marked), HashSet::new());
+    let group = recovery::last_group(db.raw(), &db.payloads, |rows| {
+        if let Some(stamp) = Stamp::of(rows, store) {
+            synced = synced.max(stamp.synced);
+            framed.insert(stamp.framed);
+        }
+    })?;
+    // RocksDB skips zeroed blocks, and continues with the next file after a short one.
+    let skipped = survey.first_missing.filter(|at| *at <= db.raw().latest_sequence_number());
+    let missing = skipped.unwrap_or(latest + 1);
+    if missing <= synced {
+        return Ok(Some(format!(
+            "the write-ahead log is damaged at sequence number {missing}, and was synced up to {synced}"
+        )));
+    }
+    Ok(framed
+        .contains(&(group + 1))
+        .then(|| "a synced frame near the end of a payload file is damaged".to_owned()))
+}
+
 impl Findings {
+    pub(crate) fn is_sound(&self) -> bool {
+        self.lost_rows.is_none() && self.lost_bucket.is_none() && self.loss.is_none()
+    }
+
     /// Compares `meta` with the column families and payload files. Returns the buckets that stay.
     fn buckets(&mut self, db: &Db, families: &[BucketId]) -> Result<Vec<BucketId>> {
         db.tagged(Tag::Partition).try_for_each(|row| row.map(drop))?;

@@ -182,19 +182,48 @@ pub(crate) fn unreplayed_changes(db: &DB, payloads: &Payloads) -> Result<u64> {
     Ok(frames.iter().map(|frame| WriteBatch::from_data(&frame.rows).len() as u64).sum())
 }
 
+/// The last group that [`replay`] will reach. `each` gets the rows of this opening's intact frames that RocksDB lacks.
+pub(crate) fn last_group(db: &DB, payloads: &Payloads, mut each: impl FnMut(&[u8])) -> Result<u64> {
+    let recorded = Recorded::read(db, payloads, &[], false)?;
+    if !payloads.directory().join(NO_REPLAY).exists() {
+        for bucket in payloads.sizes().into_keys() {
+            let end = recorded.ends.get(&bucket).copied().unwrap_or(0);
+            frames_from(payloads, bucket, end.next_multiple_of(BLOCK_BYTES as u64), |frame| {
+                if frame.group().opening == recorded.group.opening {
+                    each(&frame.rows);
+                }
+                Ok(())
+            })?;
+        }
+    }
+    Ok(recorded.group.number + unreplayed(db, payloads, false)?.len() as u64)
+}
+
 /// Passes on the rows of every intact frame of a file, skipping holes and damage.
 pub(crate) fn all_rows(
     payloads: &Payloads,
     bucket: BucketId,
     mut each: impl FnMut(&[u8]) -> Result<()>,
 ) -> Result<()> {
+    frames_from(payloads, bucket, 0, |frame| each(&frame.rows))
+}
+
+fn frames_from(
+    payloads: &Payloads,
+    bucket: BucketId,
+    mut at: u64,
+    mut each: impl FnMut(&Found) -> Result<()>,
+) -> Result<()> {
+    let Some(size) = payloads.size(bucket).filter(|size| at < *size) else { return Ok(()) };
     let failed = |error| payloads.failed("reading", bucket, &error);
-    let file = payloads.reader(bucket).map_err(failed)?;
-    let (mut at, size) = (0, payloads.size(bucket).unwrap_or(0));
+    let file = match payloads.reader(bucket) {
+        Err(error) if is_file_damage(&error) => return Ok(()),
+        opened => opened.map_err(failed)?,
+    };
     while at < size {
         let next = at + BLOCK_BYTES as u64;
         at = match Found::read(&file, at, size) {
-            Ok(Some(frame)) => each(&frame.rows).map(|()| frame.end())?,
+            Ok(Some(frame)) => each(&frame).map(|()| frame.end())?,
             Err(error) if !is_file_damage(&error) => return Err(failed(error)),
             _ => match seek(&file.file, SeekFrom::Data(next)) {
                 Err(rustix::io::Errno::NXIO) => size,

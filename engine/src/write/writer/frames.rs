@@ -32,8 +32,8 @@ use crate::store::read_error::is_resource_shortage;
 const BATCH_BYTES_MIN: usize = 8 << 10;
 /// A frame needs this many bytes of large batches. Its sync also commits file system metadata, which that of a recycled WAL does not.
 const FRAME_BYTES_MIN: usize = 32 << 10;
-/// What the row that records a frame's end adds to a write batch, at most.
-const END_ROW_BYTES: usize = 32;
+/// What the row that records a frame's end, and the stamp, add to a write batch, at most.
+const END_ROW_BYTES: usize = 64;
 /// After a sync that took this long, relaxed logs avoid frames, whose sync would delay their next append, ...
 const SLOW_SYNC: Duration = Duration::from_millis(5);
 /// ... for this many times its duration.
@@ -207,6 +207,7 @@ impl Writer<'_> {
         }
         let Some(group) = journal.group.filter(|_| !frames.is_empty()) else {
             let is_change = !batch.is_empty();
+            self.db.stamp(&mut batch, journal.framed);
             self.db.write(batch)?;
             self.core.has_unsynced_group.fetch_or(is_change, Ordering::AcqRel);
             return Ok(Route::Wal);
@@ -218,6 +219,7 @@ impl Writer<'_> {
             batch.put_cf(&self.meta, keys::payload_file(frame.bucket), rows::payload_file(end));
             ends.push((frame, end));
         }
+        self.db.stamp(&mut batch, std::mem::replace(&mut journal.framed, group.number));
         self.write_frames(&mut journal, (group, batch.data()), &ends, written)?;
         self.db.write(batch)?;
         for (frame, end) in ends {

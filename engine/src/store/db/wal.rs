@@ -1,0 +1,62 @@
+//! Reads the WAL of a stopped store past any damage, at which RocksDB would stop.
+//!
+//! Not here: making use of the records behind damage (`inspect/repair/wal.rs`).
+
+use std::io;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use super::log_file::{self, Record};
+use super::manifest::Manifest;
+use super::stamp::Stamp;
+use crate::error::Result;
+use crate::store::format::{self, unusable};
+
+/// What the intact records of some WAL files show.
+#[derive(Debug, Default)]
+pub(crate) struct Survey {
+    /// From the first sequence number to the last.
+    pub(crate) sequences: Option<Range<u64>>,
+    /// The first sequence number that is missing in between.
+    pub(crate) first_missing: Option<u64>,
+    /// The highest sequence number that any of them states as synced.
+    pub(crate) synced: u64,
+}
+
+/// The WAL files that the MANIFEST needs, oldest first.
+pub(crate) fn live_files(dir: &Path) -> Result<Vec<PathBuf>> {
+    let store = format::store(dir);
+    let oldest = Manifest::read(&store).map_err(unusable(dir, &store))?.oldest_log;
+    let number = |file: &PathBuf| file.file_stem()?.to_str()?.parse::<u64>().ok();
+    let mut files = format::files(dir, "log")?;
+    files.retain(|file| number(file) >= Some(oldest));
+    files.sort_by_key(number);
+    Ok(files)
+}
+
+/// The sequence numbers of a record, if it is an intact write batch of the store with this id.
+pub(crate) fn sequences(record: &Record, store: &[u8]) -> Option<Range<u64>> {
+    let is_own = !record.is_searched || Stamp::of(&record.bytes, store).is_some();
+    let is_intact = is_own && record.is_whole && record.corrections.is_empty();
+    let (first, rest) = record.bytes.split_first_chunk().filter(|_| is_intact)?;
+    let (first, count) = (u64::from_le_bytes(*first), u32::from_le_bytes(*rest.first_chunk()?));
+    Some(first..first.checked_add(count.into())?)
+}
+
+pub(crate) fn survey(files: &[PathBuf], store: &[u8]) -> io::Result<Survey> {
+    let mut survey = Survey::default();
+    for file in files {
+        log_file::scan(file, |record| {
+            let Some(range) = sequences(&record, store) else { return };
+            let all = survey.sequences.get_or_insert(range.start..range.start);
+            if all.end < range.start {
+                survey.first_missing.get_or_insert(all.end);
+            }
+            all.end = range.end;
+            if let Some(stamp) = Stamp::of(&record.bytes, store) {
+                survey.synced = survey.synced.max(stamp.synced);
+            }
+        })?;
+    }
+    Ok(survey)
+}

@@ -1,0 +1,269 @@
+//! A node with peers opens its store whatever happened to a file. What it then calls proven is a Raft log that it once had, every
+//! hole is a fault, and it admits whenever a vote or an acknowledged entry is missing.
+//!
+//! A seed draws the history, with truncations, and the place of the damage. `JANGBU_DAMAGE_SEEDS=N` runs more seeds.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, mpsc};
+
+use jangbu_engine::inspect::{Forgotten, Store, awaits_salvage, repair};
+use jangbu_engine::{
+    Engine, Entry, Error, Index, Offset, Options, PartitionId, PartitionLog, PayloadPart, Term,
+};
+use proptest::prelude::{Rng, RngExt};
+
+use crate::damage::{Files, directory, files, is_of, maintain, rng, seeds, served, write};
+use crate::fixture::{PowerCut, append, batch_entry, durable, log, open, payload_files, small};
+use crate::keyed::Read;
+
+const TRUNCATED: u32 = 1;
+const TABLE: u32 = 3;
+
+fn options() -> Options {
+    Options { bucket_bytes_max: 512 << 10, ..small() }
+}
+
+fn start(dir: &Path, has_peers: bool) -> Result<Engine, Error> {
+    Engine::open_salvaging(dir, options(), Arc::new(|_| ()), move || has_peers)
+}
+
+fn entry(log: &PartitionLog, index: u64) -> Option<Entry> {
+    log.entries(Index(index), Index(index + 1), 1, PayloadPart::Full).ok()?.pop()
+}
+
+/// A stopped store, with every version that its logs had before a truncation, and last the final one.
+struct History {
+    files: Files,
+    versions: BTreeMap<u32, Vec<Vec<Entry>>>,
+    table: Vec<Read>,
+}
+
+fn history(rng: &mut impl Rng) -> History {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path(), options());
+    let mut versions: BTreeMap<_, _> = (1..=3).map(|id| (id, vec![Vec::<Entry>::new()])).collect();
+    engine.set_node_value("node.id", b"7").unwrap();
+    log(&engine, TABLE).set_keyed(true).unwrap();
+    for term in 1..=6_u8 {
+        for (&id, versions) in &mut versions {
+            let (log, mut entries) = (log(&engine, id), versions.last().unwrap().clone());
+            durable(|done| log.save_vote(vec![term].into(), done)).unwrap();
+            if id == TRUNCATED && term > 1 {
+                entries.truncate(entries.len() - rng.random_range(1..4));
+                log.truncate_after(entries.last().map(|last| last.index)).unwrap();
+            }
+            for _ in 0..rng.random_range(4..7) {
+                write(&engine, id, term.into(), if rng.random_bool(0.2) { 34_000 } else { 1500 });
+                entries.push(entry(&log, entries.len() as u64).unwrap());
+            }
+            versions.push(entries);
+        }
+        if term == 2 || term == 5 {
+            maintain(&engine, term.into());
+        }
+        if term == 2 || (term < 5 && rng.random_bool(0.5)) {
+            engine.flush().unwrap();
+        }
+    }
+    let table = served(&engine, TABLE);
+    engine.close().unwrap();
+    History { files: files(dir.path()), versions, table }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Harm {
+    Flip,
+    Zero,
+    Truncate,
+    Remove,
+}
+
+fn harmed(files: &Files, part: &str, harm: Harm, rng: &mut impl Rng) -> Files {
+    let paths: Vec<_> = files.iter().filter(|file| is_of(part, *file)).collect();
+    let (path, mut files) = (paths[rng.random_range(0..paths.len())].0, files.clone());
+    let bytes = files.get_mut(path).unwrap();
+    let at = rng.random_range(0..bytes.len());
+    match harm {
+        Harm::Flip => bytes[at] ^= 4,
+        Harm::Zero => bytes.chunks_mut(4096).nth(at / 4096).unwrap().fill(0),
+        Harm::Truncate => bytes.truncate(at),
+        Harm::Remove if part == "store/" => files.retain(|path, _| !path.starts_with(part)),
+        Harm::Remove => drop(files.remove(path)),
+    }
+    files
+}
+
+fn check_log(engine: &Engine, id: u32, versions: &[Vec<Entry>], case: &str) {
+    let (log, last) = (log(engine, id), versions.last().unwrap());
+    let (state, note) = (log.state(), engine.rebuilt(log.id()).unwrap().unwrap_or_default());
+    let [first, end] = [state.purged, state.last].map(|id| id.map_or(0, |id| id.index.0 + 1));
+    let proven = first..note.unproven_from.map_or(end, |index| index.0);
+    let matches = |version: &Vec<Entry>| {
+        proven.clone().all(|index| {
+            let Some(written) = version.get(usize::try_from(index).unwrap()) else { return false };
+            let is_fault =
+                || log.faults().entries.iter().any(|it| it.entries.contains(&written.index));
+            log.term_at(written.index) == Some(written.term)
+                && entry(&log, index).map_or_else(is_fault, |read| read == *written)
+        })
+    };
+    assert!(versions.iter().any(matches), "{case}: log {id} never was like this: {note:?}");
+    assert!(id != TRUNCATED || first == 0, "{case}: the start of log {id} moved");
+    if !engine.forgotten().unwrap().is_some_and(|forgotten| forgotten.includes(log.id())) {
+        assert_eq!(log.vote().as_deref(), Some(&[6][..]), "{case}: log {id}");
+        assert!(
+            proven.end == last.len() as u64 && matches(last),
+            "{case}: log {id} forgot entries"
+        );
+    }
+}
+
+fn check(dir: &Path, history: &History, case: &str) -> Option<Forgotten> {
+    let engine = start(dir, true).expect(case);
+    assert_eq!(engine.node_value("node.id").unwrap().as_deref(), Some(&b"7"[..]), "{case}");
+    history.versions.iter().for_each(|(id, versions)| check_log(&engine, *id, versions, case));
+    let (table, forgotten) = (log(&engine, TABLE), engine.forgotten().unwrap());
+    let is_readable = (0..table.state().end_offset.0)
+        .all(|at| table.read(Offset(at), table.state().end_offset, 1).is_ok());
+    if forgotten.is_none() && is_readable && table.faults().is_empty() {
+        assert!(served(&engine, TABLE) == history.table, "{case}: compacted records vanished");
+    }
+    (1..=3).for_each(|id| write(&engine, id, 7, 10));
+    engine.release_quarantine().unwrap();
+    assert!(!dir.join("store/lost").exists(), "{case}");
+    engine.close().unwrap();
+    assert_eq!(start(dir, false).expect(case).forgotten().unwrap(), forgotten, "{case}");
+    forgotten
+}
+
+fn for_each_damage(parts: &[&str], may_forget: impl Fn(&str, Harm) -> bool) {
+    for seed in seeds() {
+        let mut rng = rng(seed);
+        let history = history(&mut rng);
+        for part in parts {
+            for harm in [Harm::Flip, Harm::Zero, Harm::Truncate, Harm::Remove] {
+                let case = format!("seed {seed}, {harm:?} {part}");
+                let dir = directory(&harmed(&history.files, part, harm, &mut rng));
+                let forgotten = check(dir.path(), &history, &case);
+                assert!(forgotten.is_none() || may_forget(part, harm), "{case}: {forgotten:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn damage_that_loses_no_vote_and_no_log_end_needs_no_renewal() {
+    let small = ["CURRENT", "OPTIONS", "IDENTITY", "-format", "-watermark", "-identity"];
+    let large = ["payloads/", "family bucket", "family keys", "family compacted"];
+    for_each_damage(&[&small[..], &large].concat(), |_, _| false);
+}
+
+#[test]
+fn logs_stay_raft_logs_whatever_rows_are_lost() {
+    let parts = [".log", "MANIFEST", "family meta", "family default", "store/"];
+    for_each_damage(&parts, |part, harm| harm != Harm::Flip || !parts[..2].contains(&part));
+}
+
+/// Entry `i` has the term `terms[i]`, and is synced alone. Also returns the watermark file from before them.
+fn killed(terms: &[u64]) -> (Files, Vec<u8>) {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path(), options());
+    let mark = fs::read(dir.path().join("jangbu-watermark")).unwrap();
+    terms.iter().for_each(|term| write(&engine, 1, *term, 100));
+    (files(dir.path()), mark)
+}
+
+fn spoil(files: &mut Files, index: u64) {
+    let label = format!("<log-1-{index:04}>").into_bytes();
+    let wal = files.iter_mut().rfind(|(path, bytes)| is_of(".log", (path, bytes))).unwrap().1;
+    let at = wal.windows(label.len()).position(|bytes| bytes == label).unwrap();
+    wal[at..at + 8].fill(0);
+}
+
+#[test]
+fn only_the_last_write_before_a_power_failure_can_be_torn() {
+    let (intact, old_mark) = killed(&[1; 6]);
+    for (index, lost_power, is_torn) in [(5, true, true), (4, true, false), (5, false, false)] {
+        let mut files = intact.clone();
+        files.extend(lost_power.then(|| (PathBuf::from("jangbu-watermark"), old_mark.clone())));
+        spoil(&mut files, index);
+        let dir = directory(&files);
+        assert_eq!(start(dir.path(), false).is_ok(), is_torn, "entry {index}");
+        assert_eq!(start(dir.path(), true).unwrap().forgotten().unwrap().is_none(), is_torn);
+    }
+}
+
+#[test]
+fn a_damaged_frame_before_an_intact_one_is_not_torn() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path(), options());
+    append(&log(&engine, 1), vec![batch_entry(0, 1, 1, 10)]);
+    let cut = PowerCut::keep_wal(dir.path());
+    (1..3).for_each(|index| append(&log(&engine, 1), vec![batch_entry(index, 1, 1, 40_000)]));
+    let copy = cut.keep_frames(dir.path());
+    let file = &payload_files(copy.path())[0];
+    fs::write(file, [&[0; 64], &fs::read(file).unwrap()[64..]].concat()).unwrap();
+    assert!(matches!(start(copy.path(), false), Err(Error::Lost { .. })));
+    let salvaged = start(copy.path(), true).unwrap();
+    assert_eq!(salvaged.forgotten().unwrap(), Some(Forgotten::All));
+    assert_eq!(entry(&log(&salvaged, 1), 2), entry(&log(&engine, 1), 2));
+}
+
+#[test]
+fn a_repair_keeps_the_records_behind_damage_in_the_wal_and_names_the_lost_offsets() {
+    let mut files = killed(&[1; 6]).0;
+    spoil(&mut files, 2);
+    let dir = directory(&files);
+    repair(dir.path()).unwrap();
+    let losses = Store::open(dir.path()).unwrap().salvage_report().unwrap().losses;
+    let losses: Vec<_> = losses.iter().map(|it| (it.partition.0, it.start, it.end)).collect();
+    assert_eq!(losses, [(1, Offset(2), Some(Offset(3)))]);
+    assert!(matches!(start(dir.path(), false), Err(Error::Lost { .. })));
+    let log = log(&open(dir.path(), Options { accept_loss: true, ..options() }), 1);
+    assert!(log.give_up(&log.faults().entries[0]).unwrap());
+    assert!((0..6).all(|index| entry(&log, index).is_some()));
+}
+
+#[test]
+fn entries_that_are_not_proven_can_be_donated_after_their_log_is_emptied() {
+    let mut files = killed(&[1, 1, 2, 3, 3]).0;
+    spoil(&mut files, 2);
+    files.insert("store/lost/of-an-operator".into(), Vec::new());
+    let (dir, id) = (directory(&files), PartitionId(1));
+    let engine = start(dir.path(), true).unwrap();
+    assert_eq!(engine.rebuilt(id).unwrap().unwrap().unproven_from, Some(Index(2)));
+    write(&engine, 1, 3, 40_000);
+    let kept = [3, 4, 5].map(|index| entry(&log(&engine, 1), index).unwrap());
+    assert_eq!(engine.quarantine_log(&log(&engine, 1)).unwrap().state().last, None);
+    engine.drop_dead_buckets().unwrap();
+    let donated = |term| engine.quarantined_entries(id, Index(3), Index(9), Term(term), 1 << 20);
+    assert_eq!((donated(3), donated(2)), (kept.to_vec(), Vec::new()));
+    engine.release_quarantine().unwrap();
+    assert_eq!(fs::read_dir(dir.path().join("store/lost")).unwrap().count(), 1);
+}
+
+#[test]
+fn a_lock_and_a_newer_format_are_not_damage() {
+    let dir = directory(&killed(&[1]).0);
+    let running = start(dir.path(), true).unwrap();
+    assert!(matches!(start(dir.path(), true), Err(Error::Locked { .. })));
+    drop(running);
+    fs::write(dir.path().join("jangbu-format"), "jangbu storage format 6\n").unwrap();
+    let before = files(dir.path());
+    assert!(matches!(start(dir.path(), true), Err(Error::UnknownFormat { .. })));
+    assert!(files(dir.path()) == before);
+}
+
+#[test]
+fn an_engine_that_stops_for_damage_is_checked_at_its_next_start() {
+    let (dir, (sender, failed)) = (tempfile::tempdir().unwrap(), mpsc::channel());
+    let on_failure = Arc::new(move |_: &Error| sender.send(()).unwrap());
+    let engine = Engine::open_salvaging(dir.path(), options(), on_failure, || true).unwrap();
+    engine.request_salvage("a test");
+    failed.recv().unwrap();
+    assert!(engine.close().is_err() && awaits_salvage(dir.path()));
+    assert_eq!(start(dir.path(), true).unwrap().forgotten().unwrap(), None);
+    assert!(!awaits_salvage(dir.path()));
+}
