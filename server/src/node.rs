@@ -11,6 +11,7 @@ mod opened;
 mod parts;
 pub mod recover;
 mod reported;
+mod salvage;
 mod security;
 #[cfg(feature = "simulation")]
 pub mod simulation;
@@ -292,6 +293,7 @@ impl Node {
             let leading =
                 cluster::lead(Arc::clone(cluster), Arc::clone(&self.broker), draining.clone());
             self.tasks.spawn(leading);
+            self.tasks.spawn(salvage::release_quarantine(Arc::clone(&self.broker)));
         }
     }
 
@@ -328,6 +330,12 @@ impl Node {
     /// Resolves when the node must end: a write or sync has failed, or a partition cannot run.
     pub async fn failed(&self) {
         self.failed.cancelled().await;
+    }
+
+    /// Whether the node has failed because of corrupt data that its next start repairs, after [`Node::shutdown`].
+    #[must_use]
+    pub fn needs_salvage(&self) -> bool {
+        jangbu_engine::inspect::awaits_salvage(&self.broker.config.data)
     }
 
     /// Hands over what it leads, stops taking requests, answers what was taken in, stores checkpoints and closes the

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::bail;
 use jangbu_engine::batch::{Header, Marker};
-use jangbu_engine::inspect::{self, Repair, Report, Store};
+use jangbu_engine::inspect::{self, Loss, Repair, Report, Store};
 use jangbu_engine::{Entry, EntryKind, Offset, PartitionId};
 use serde_json::{Value, json};
 
@@ -33,27 +33,59 @@ pub(crate) fn run(command: &InspectCommand, json: bool) -> anyhow::Result<()> {
 
 fn repair(dir: &Path, json: bool) -> anyhow::Result<()> {
     let what = format!("checking and repairing {}", dir.display());
-    let done = progress::during(&what, || inspect::repair(dir))?;
-    if json {
-        return Ok(output::json_line(&match done {
-            Repair::NotNeeded => json!({ "repaired": false }),
-            Repair::Done { reason, lost } => {
-                json!({ "repaired": true, "reason": reason, "lost": lost })
-            }
-        })?);
-    }
-    let Repair::Done { reason, lost } = done else {
-        return Ok(output::line("no repair needed: the store opens and was not modified")?);
+    let begun_ms = jangbu_engine::clock::now_ms().unsigned_abs();
+    let Repair::Done { reason, lost } = progress::during(&what, || inspect::repair(dir))? else {
+        return Ok(match json {
+            true => output::json_line(&json!({ "repaired": false })),
+            false => output::line("no repair needed: the store opens and was not modified"),
+        }?);
     };
-    output::line(&format!("the store could not be opened: {reason}"))?;
+    let store = Store::open(dir)?;
+    let names = jangbu_server::topic_names(&store);
+    let losses =
+        store.salvage_report().filter(|report| report.at_ms >= begun_ms).unwrap_or_default().losses;
+    if json {
+        let (known, possible): (Vec<_>, Vec<_>) =
+            losses.iter().partition(|loss| loss.end.is_some());
+        let list =
+            |losses: Vec<_>| Value::from_iter(losses.into_iter().map(|it| loss_json(&names, it)));
+        return Ok(output::json_line(&json!({
+            "repaired": true,
+            "reason": reason,
+            "lost": lost,
+            "lost_offsets": list(known),
+            "uncertain_ends": list(possible),
+        }))?);
+    }
+    output::line(&format!("the store was damaged: {reason}"))?;
     for file in lost {
         output::line(&format!("  quarantined: {}", file.display()))?;
     }
+    for Loss { partition, start, end, .. } in &losses {
+        let name = name(&names, *partition);
+        output::line(&match end {
+            Some(end) => format!("  lost: {name} offsets {start}..{}", end.0 - 1),
+            None if partition.0 == 0 => "  possibly lost: the newest metadata changes".to_owned(),
+            None => format!("  possibly lost: {name} from offset {start}, where it ends now"),
+        })?;
+    }
+    if losses.is_empty() {
+        output::line("no records were lost")?;
+    }
     let dir = dir.display();
-    output::line(&format!("to list the missing data:  jangbu inspect verify {dir}"))?;
-    Ok(output::line(&format!(
-        "to start without it:       jangbu serve --data {dir} --accept-loss"
-    ))?)
+    output::line(&format!("to check the store:  jangbu inspect verify {dir}"))?;
+    Ok(output::line(&format!("to start the node:   jangbu serve --data {dir} --accept-loss"))?)
+}
+
+fn loss_json(names: &Names, loss: &Loss) -> Value {
+    let (topic, partition) = names.get(&loss.partition).cloned().unzip();
+    json!({
+        "id": loss.partition.0,
+        "topic": topic,
+        "partition": partition,
+        "first_offset": loss.start.0,
+        "last_offset": loss.end.map(|end| end.0 - 1),
+    })
 }
 
 fn verify(store: &Store, json: bool) -> anyhow::Result<()> {

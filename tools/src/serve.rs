@@ -6,9 +6,10 @@
 mod checksums;
 mod security;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
+use jangbu_engine::inspect::awaits_salvage;
 use jangbu_server::config::security::split_list;
 use jangbu_server::{
     BoundListener, Config, DRAIN_TIMEOUT, HAND_OVER_TIMEOUT, HttpConfig, Node, Settings,
@@ -25,7 +26,11 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 const STOP_TIMEOUT: Duration =
     HAND_OVER_TIMEOUT.saturating_add(DRAIN_TIMEOUT).saturating_add(CLOSE_TIMEOUT);
 
-/// Runs a node until SIGTERM, SIGINT or a fatal error.
+/// Corrupt data restarts the node at most this often within [`SALVAGE_WINDOW`].
+const SALVAGES_MAX: usize = 5;
+const SALVAGE_WINDOW: Duration = Duration::from_secs(600);
+
+/// Runs a node until SIGTERM, SIGINT or a fatal error. Corrupt data that stops the storage engine restarts it.
 pub(crate) async fn run(args: &ServeArgs, json: bool) -> anyhow::Result<()> {
     let settings = configure(args)?;
     let Settings { node: config, security, http, .. } = &settings;
@@ -44,19 +49,50 @@ pub(crate) async fn run(args: &ServeArgs, json: bool) -> anyhow::Result<()> {
             _ = interrupt.recv() => tracing::info!("received SIGINT; shutting down"),
         }
     };
-    let Some(node) = Node::start_with_settings(settings, signalled()).await? else {
-        return Ok(());
-    };
-    checksums::warn_if_slow(&data);
-    banner(&node, &data, http_scheme, has_console, json)?;
-    tokio::select! {
-        () = signalled() => {}
-        _ = node.failed() => bail!("the node stopped after a fatal error; see the log for the cause"),
+    let mut salvages = Vec::new();
+    loop {
+        let was_due = awaits_salvage(&data);
+        match Node::start_with_settings(settings.clone(), signalled()).await {
+            Ok(None) => return Ok(()),
+            Ok(Some(node)) => {
+                checksums::warn_if_slow(&data);
+                let shown = banner(&node, &data, http_scheme, has_console, json);
+                // Whoever read the first banner may have closed the pipe.
+                if salvages.is_empty() {
+                    shown?;
+                }
+                let has_failed = tokio::select! {
+                    () = signalled() => false,
+                    () = node.failed() => true,
+                };
+                if has_failed && !node.needs_salvage() {
+                    bail!("the node stopped after a fatal error; see the log for the cause");
+                }
+                if tokio::time::timeout(STOP_TIMEOUT, node.shutdown()).await.is_err() {
+                    tracing::warn!(
+                        "shutdown did not finish within {} s; exiting",
+                        STOP_TIMEOUT.as_secs()
+                    );
+                    ensure!(
+                        !has_failed,
+                        "the node stopped because of corrupt data; start it again"
+                    );
+                }
+                if !has_failed {
+                    return Ok(());
+                }
+            }
+            Err(error) if was_due || !awaits_salvage(&data) => return Err(error.into()),
+            Err(_) => {}
+        }
+        salvages.retain(|at: &Instant| at.elapsed() < SALVAGE_WINDOW);
+        ensure!(
+            salvages.len() < SALVAGES_MAX,
+            "corrupt data keeps stopping the node; replace the disk"
+        );
+        salvages.push(Instant::now());
+        tracing::warn!("restarting the node to salvage its store");
     }
-    if tokio::time::timeout(STOP_TIMEOUT, node.shutdown()).await.is_err() {
-        tracing::warn!("shutdown did not finish within {} s; exiting", STOP_TIMEOUT.as_secs());
-    }
-    Ok(())
 }
 
 /// Every connection is a file descriptor, and the limit a shell sets is often 1024: takes all the system

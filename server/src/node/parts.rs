@@ -82,14 +82,20 @@ pub(super) async fn open_engine(
     options: Options,
     failed: CancellationToken,
 ) -> Result<Engine, Error> {
-    let dir = config.data.clone();
+    let (dir, has_peers) = (config.data.clone(), super::salvage::has_peers(config)?);
+    let marked = dir.clone();
     let on_failure = Arc::new(move |error: &jangbu_engine::Error| {
-        tracing::error!(%error, "disk failure; exiting");
+        match jangbu_engine::inspect::awaits_salvage(&marked) {
+            true => {
+                tracing::error!(%error, "the storage engine has stopped because of corrupt data")
+            }
+            false => tracing::error!(%error, "disk failure; exiting"),
+        }
         failed.cancel();
     });
     let opening = spawn_blocking(move || {
         let needed = options.unwritten_bytes_max();
-        Ballast::lend(&dir, needed, || Engine::open(&dir, options, on_failure))
+        Ballast::lend(&dir, needed, || Engine::open_salvaging(&dir, options, on_failure, has_peers))
     });
     Ok(opening.await.map_err(|e| Error::Start(e.to_string()))??)
 }
