@@ -12,5 +12,6 @@ mod replica;
 mod failures;
 mod frames;
 mod relaxed;
+mod salvage;
 mod table_failures;
 mod transactions;

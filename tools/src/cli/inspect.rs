@@ -29,11 +29,10 @@ Examples:
   jangbu inspect dump ./jangbu-data --topic flights --partition 0 --from 5000 --count 10
   jangbu inspect dump ./jangbu-data --id 0      (the metadata log)")]
     Dump(DumpArgs),
-    /// Repair a data directory that fails to open because of corruption, by quarantining unreadable SST files.
+    /// Repair the corrupt data directory of a single node, and list the offsets that are lost.
     ///
-    /// Reads of the data in those files then fail with KAFKA_STORAGE_ERROR. Nothing is deleted: the files are moved to
-    /// DIR/store/lost, and a missing or truncated payload file is extended with a hole. Back up the directory first. The
-    /// repair reads every SST file.
+    /// A node of a cluster does this by itself when it starts. Nothing is deleted: damaged files are moved to
+    /// DIR/store/lost. Back up the directory first. The repair reads all data.
     #[command(after_help = "\
 Examples:
   cp -a ./jangbu-data ./copy
