@@ -48,10 +48,10 @@ use crate::store::db::preflight::{self, Findings, REPAIRED_ID, REPAIRING};
 use crate::store::db::{Db, failed};
 use crate::store::descriptors::{self, Budget};
 use crate::store::format::{self, unusable};
-use crate::store::{lost, write_batch};
 use crate::store::payload::recovery::{self, Recorded};
 use crate::store::read_error::is_resource_shortage;
 use crate::store::watermark::{self, Watermark};
+use crate::store::{lost, write_batch};
 
 /// What a repair did.
 #[derive(Debug, Clone, PartialEq, Eq)]

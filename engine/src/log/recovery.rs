@@ -131,7 +131,11 @@ fn table(db: &Db, id: PartitionId) -> Result<(Option<TableRow>, Option<Truncated
 }
 
 /// The leader epoch rows of a log.
-pub(crate) fn epochs(db: &Db, id: PartitionId) -> Result<Vec<Epoch>> {rows_of(db, id, Tag::Epoch, "leader epoch row", |term, value| { rows::decode_epoch(Term(term), value) })}
+pub(crate) fn epochs(db: &Db, id: PartitionId) -> Result<Vec<Epoch>> {
+    rows_of(db, id, Tag::Epoch, "leader epoch row", |term, value| {
+        rows::decode_epoch(Term(term), value)
+    })
+}
 
 /// The directory rows of a log.
 pub(crate) fn segments(db: &Db, id: PartitionId) -> Result<Vec<Segment>> {

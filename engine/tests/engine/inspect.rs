@@ -185,7 +185,7 @@ fn a_table_that_cannot_be_opened_is_set_aside_and_everything_else_is_there_again
     fill(dir.path());
     let files = tables(dir.path());
     let damaged = &files[files.len() / 2];
-    flip_footer(damaged);
+    std::fs::write(damaged, &std::fs::read(damaged).unwrap()[..10_000]).unwrap();
     assert!(matches!(refused(dir.path()), Error::Damaged { .. }), "a start is refused");
     let Repair::Done { reason, lost } = repair(dir.path()).unwrap() else {
         panic!("it was refused before")

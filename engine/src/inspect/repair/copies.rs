@@ -22,7 +22,8 @@ use crate::store::read_error::is_file_damage;
 use crate::store::{carve, lost};
 
 pub(super) fn restore(db: &Db, buckets: &[BucketId], damage: &Damage) -> Result<()> {
-    let mut restorer = Restorer { db, outlines: damage.has_exact_meta().then(HashMap::new) };
+    let knows_logs = !damage.lacks_meta && damage.appended_since.is_none();
+let mut restorer = Restorer { db, knows_logs, outlines: damage.has_exact_meta().then(HashMap::new) };
     for (name, bucket) in &damage.tables {
         // An inline entry may be in any bucket.
         if let Some(target) = bucket.or(buckets.first().copied()) {
@@ -49,6 +50,8 @@ pub(super) fn restore(db: &Db, buckets: &[BucketId], damage: &Damage) -> Result<
 
 struct Restorer<'db> {
     db: &'db Db,
+/// Whether a log without a `p` row was deleted, provided that the entry's bucket has its row.
+knows_logs: bool,
     /// `None` unless `meta` is exact.
     outlines: Option<HashMap<PartitionId, Outline>>,
 }
@@ -93,7 +96,8 @@ impl Restorer<'_> {
         let stored =
             stored.and_then(|value| write_batch::entry(key, &value)).map(|(_, it)| it.term);
         let is_wanted = match &mut self.outlines {
-            None => stored < Some(head.term),
+            None => { let is_deleted = self.knows_logs && db.row(&keys::one(Tag::Partition, id))?.is_none() && db.row(&keys::bucket(bucket))?.is_some();
+stored < Some(head.term) && !is_deleted }
             Some(outlines) => {
                 let outline = match outlines.entry(id) {
                     Entry::Occupied(known) => known.into_mut(),
