@@ -118,7 +118,7 @@ impl Engine {
         Ok(empty)
     }
 
-    /// The verified entries of `term` that the quarantine has from `start` on, without a gap and in their stored form. Blocks.
+    /// The verified entries of `term` that the quarantine has in `start..end`, in order and in their stored form. Blocks.
     #[must_use]
     pub fn quarantined_entries(
         &self,
@@ -130,17 +130,17 @@ impl Engine {
     ) -> Vec<Entry> {
         let (mut entries, mut bytes) = (Vec::new(), 0);
         let Ok(db) = self.handle.core.read() else { return entries };
-        for snapshot in snapshots(db.payloads.data_dir()) {
-            let Ok((db, buckets)) = Db::open_snapshot(&snapshot) else { continue };
-            for index in (start.0..end.0).skip(entries.len()).map(Index) {
-                let found =
-                    buckets.iter().rev().find_map(|at| read(&db, *at, id, LogId { term, index }));
-                let Some(entry) = found else { break };
-                bytes += record::RECORD_HEADER_BYTES + entry.payload.len();
-                entries.push(entry);
-                if bytes >= bytes_max {
-                    return entries;
-                }
+        let paths = snapshots(db.payloads.data_dir());
+        let stores: Vec<_> = paths.iter().filter_map(|path| Db::open_snapshot(path).ok()).collect();
+        for index in (start.0..end.0).map(Index) {
+            let find = |(db, buckets): &(Db, Vec<_>)| {
+                buckets.iter().find_map(|at| read(db, *at, id, LogId { term, index }))
+            };
+            let Some(entry) = stores.iter().find_map(find) else { continue };
+            bytes += record::RECORD_HEADER_BYTES + entry.payload.len();
+            entries.push(entry);
+            if bytes >= bytes_max {
+                break;
             }
         }
         entries

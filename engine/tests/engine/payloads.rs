@@ -180,8 +180,8 @@ fn a_frame_behind_a_lost_group_is_never_replayed() {
     let copy = cut.keep_frames(dir.path());
     // The group numbers of these starts reach those of the abandoned frames.
     for end in 2..12 {
-// The frames state that the lost group was synced.
- let engine = open(copy.path(), Options { accept_loss: end == 2, ..uncached() });
+        // The frames state that the lost group was synced.
+        let engine = open(copy.path(), Options { accept_loss: end == 2, ..uncached() });
         assert_eq!(read_all(&log(&engine, 1)), Vec::from_iter(0..end));
         append(&log(&engine, 1), vec![batch_entry(end, 2, 1, 10)]);
         (0..end).for_each(|_| engine.set_node_value("padding", b"").unwrap());

@@ -296,7 +296,7 @@ impl Replicas {
         let failed = |why: String| format!("failed to start partition {id}: {why}");
         let log = self.engine.log_of(id, wanted.class, wanted.replica.epoch());
         let log = log.map_err(|e| failed(e.to_string()))?;
-        self.resume_repaired(&log, &wanted).await.map_err(|e| failed(e.to_string()))?;
+        let log = self.resume_repaired(log, &wanted).await.map_err(|e| failed(e.to_string()))?;
         // Before anything can be appended: each record is entered with its batch.
         let log = keyed(log, wanted.keyed).await.map_err(|e| failed(e.to_string()))?;
         if wanted.partition.is_restarting() {
@@ -315,12 +315,16 @@ impl Replicas {
         Ok(())
     }
 
-    async fn resume_repaired(&self, log: &PartitionLog, wanted: &Wanted) -> io::Result<()> {
+    async fn resume_repaired(
+        &self,
+        log: PartitionLog,
+        wanted: &Wanted,
+    ) -> io::Result<PartitionLog> {
         // Unreadable node values are no reason to take a partition offline.
         if !self.engine.was_repaired().unwrap_or(false) {
-            return Ok(());
+            return Ok(log);
         }
-        let (engine, log, replica) = (self.engine.clone(), log.clone(), wanted.replica);
+        let (engine, replica) = (self.engine.clone(), wanted.replica);
         let (voters, last_term) =
             (renewal::former_voters(&wanted.partition), self.controller.image().last_term);
         let resume =

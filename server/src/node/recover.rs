@@ -59,7 +59,7 @@ impl From<std::io::Error> for Error {
 /// The metadata log of a salvaged store is made consistent, as a start would do.
 fn open_store(dir: &Path) -> Result<Store, Error> {
     let store = Store::open(dir)?;
-    let is_salvaged = store.node_value("salvage.forgotten")?.is_some_and(|mark| !mark.is_empty());
+    let is_salvaged = store.forgotten()?.is_some();
     if !store.awaits_replay()? && !is_salvaged {
         return Ok(store);
     }

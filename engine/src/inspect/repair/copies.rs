@@ -23,7 +23,8 @@ use crate::store::{carve, lost};
 
 pub(super) fn restore(db: &Db, buckets: &[BucketId], damage: &Damage) -> Result<()> {
     let knows_logs = !damage.lacks_meta && damage.appended_since.is_none();
-let mut restorer = Restorer { db, knows_logs, outlines: damage.has_exact_meta().then(HashMap::new) };
+    let mut restorer =
+        Restorer { db, knows_logs, outlines: damage.has_exact_meta().then(HashMap::new) };
     for (name, bucket) in &damage.tables {
         // An inline entry may be in any bucket.
         if let Some(target) = bucket.or(buckets.first().copied()) {
@@ -50,8 +51,8 @@ let mut restorer = Restorer { db, knows_logs, outlines: damage.has_exact_meta().
 
 struct Restorer<'db> {
     db: &'db Db,
-/// Whether a log without a `p` row was deleted, provided that the entry's bucket has its row.
-knows_logs: bool,
+    /// Whether a log without a `p` row was deleted, provided that the entry's bucket has its row.
+    knows_logs: bool,
     /// `None` unless `meta` is exact.
     outlines: Option<HashMap<PartitionId, Outline>>,
 }
@@ -96,8 +97,12 @@ impl Restorer<'_> {
         let stored =
             stored.and_then(|value| write_batch::entry(key, &value)).map(|(_, it)| it.term);
         let is_wanted = match &mut self.outlines {
-            None => { let is_deleted = self.knows_logs && db.row(&keys::one(Tag::Partition, id))?.is_none() && db.row(&keys::bucket(bucket))?.is_some();
-stored < Some(head.term) && !is_deleted }
+            None => {
+                let is_deleted = self.knows_logs
+                    && db.row(&keys::one(Tag::Partition, id))?.is_none()
+                    && db.row(&keys::bucket(bucket))?.is_some();
+                stored < Some(head.term) && !is_deleted
+            }
             Some(outlines) => {
                 let outline = match outlines.entry(id) {
                     Entry::Occupied(known) => known.into_mut(),

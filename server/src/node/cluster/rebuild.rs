@@ -73,13 +73,14 @@ impl Rebuilder {
     }
 
     async fn open(&self, epoch: u32) -> Result<Controller, Error> {
-        let (log, holder, peers) =
+        let (mut log, holder, peers) =
             (self.log(epoch)?, self.holder.clone(), self.cluster.peers.clone());
         if self.engine().was_repaired().unwrap_or(false) {
-            let (engine, log, replica) = (self.engine().clone(), log.clone(), self.replica(epoch));
-            let resume = move || repaired::resume_metadata(&engine, &log, replica);
+            let (engine, replica) = (self.engine().clone(), self.replica(epoch));
+            let has_peers = self.cluster.nodes().len() > 1;
+            let resume = move || repaired::resume_metadata(&engine, &log, replica, has_peers);
             let resumed = async { spawn_blocking(resume).await? };
-            resumed.await.map_err(|error| Error::Start(error.to_string()))?;
+            log = resumed.await.map_err(|error| Error::Start(error.to_string()))?;
         }
         let started =
             Controller::start(self.replica(epoch), log, holder, &self.cluster.network, peers);

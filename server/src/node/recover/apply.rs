@@ -105,7 +105,7 @@ pub(super) fn resume_metadata(engine: &Engine) {
         engine.log(METADATA, RetentionClass::from_retention_ms(-1)).map_err(std::io::Error::other);
     // The replica only appears in a vote, which the recovery or a renewal voids.
     if let Err(error) =
-        log.and_then(|log| repaired::resume_metadata(engine, &log, replica_id(i32::MAX)))
+        log.and_then(|log| repaired::resume_metadata(engine, &log, replica_id(i32::MAX), true))
     {
         tracing::warn!("cannot use the salvaged metadata log: {error}");
     }

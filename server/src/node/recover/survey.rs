@@ -34,7 +34,7 @@ pub(super) fn take(store: &Store) -> Result<Survey, Error> {
         metadata: metadata.ok(),
         logs: Vec::new(),
         term_max: 0,
-        salvaged: store.node_value("salvage.forgotten")?.is_some_and(|mark| !mark.is_empty()),
+        salvaged: store.forgotten()?.is_some(),
     };
     for (id, replica) in store.replicas()? {
         let mut log = Log { group: id.0, replica, ..Log::default() };

@@ -39,6 +39,9 @@ pub(crate) async fn serve(
                 read.voters = voters;
             }
         }
+        if read.entries.is_empty() && engine.has_quarantine() {
+            from_quarantine(&engine, &request, &mut read);
+        }
         Ok(read)
     });
     let read = reading.await.map_err(|error| error.to_string())?;
@@ -82,6 +85,15 @@ fn from_log(log: &PartitionLog, request: &ReadEntries) -> Result<EntriesRead, Er
     read.first = state.purged.map_or(0, |purged| purged.index.0 + 1);
     read.log_start = state.log_start_offset.0;
     Ok(read)
+}
+
+/// A salvage may have cut the entries from the log.
+fn from_quarantine(engine: &Engine, request: &ReadEntries, read: &mut EntriesRead) {
+    let end = read.next.min(request.start.saturating_add(ENTRIES_MAX));
+    let (id, term) = (PartitionId(request.group), Term(request.term));
+    let kept = engine.quarantined_entries(id, Index(request.start), Index(end), term, BYTES_MAX);
+    read.next = kept.last().map_or(end, |last| last.index.0 + 1);
+    read.entries = kept.into_iter().map(encode).collect();
 }
 
 pub(super) fn payload_bytes(read: &EntriesRead) -> u64 {
