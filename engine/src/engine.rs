@@ -26,6 +26,7 @@ use crate::store::db::{Db, stats};
 use crate::store::descriptors::{self, Budget};
 use crate::store::journal::Journal;
 use crate::store::read_error::is_damage;
+use crate::store::shared;
 use crate::store::{format, identity};
 use crate::write::core::Core;
 use crate::write::{relaxed, writer};
@@ -62,6 +63,21 @@ impl Engine {
         on_failure: Arc<dyn Fn(&Error) + Send + Sync>,
     ) -> Result<Self> {
         let format = format::prepare(dir)?;
+        let open = || Self::start(dir, format, &options, descriptors, Arc::clone(&on_failure));
+        let (engine, repaired) = shared::open_repaired(dir, open)?;
+        repaired.iter().for_each(|reason| engine.note_incident(reason));
+        engine.handle.core.shared_files_repaired.store(repaired.len() as u64, Ordering::Relaxed);
+        engine.record_offline_losses(dir)?;
+        Ok(engine)
+    }
+
+    fn start(
+        dir: &Path,
+        format: u32,
+        options: &Options,
+        descriptors: usize,
+        on_failure: Arc<dyn Fn(&Error) + Send + Sync>,
+    ) -> Result<Self> {
         let unopenable = |error| match error {
             Error::Storage { source, .. } if is_damage(&source) => {
                 Error::Damaged { dir: dir.to_owned(), reason: source.to_string() }
@@ -69,8 +85,8 @@ impl Engine {
             other => other,
         };
         let (db, families) =
-            Db::open(dir, &options, Budget::new(descriptors)).map_err(unopenable)?;
-        let buckets = Buckets::load(&db, dir, &families, &options).map_err(unopenable)?;
+            Db::open(dir, options, Budget::new(descriptors)).map_err(unopenable)?;
+        let buckets = Buckets::load(&db, dir, &families, options).map_err(unopenable)?;
         let journal = match format {
             format::FORMAT => Journal::open(&db, &buckets.ids(), options.accept_loss),
             _ => Ok(Journal::default()),
@@ -79,12 +95,13 @@ impl Engine {
         let logs = recovery::partitions(&db)
             .map_err(unopenable)?
             .into_iter()
-            .map(|(id, class, replica)| (id, Known { class, replica, partition: None }))
+            .map(|(id, class, replica)| {
+                (id, Known { class, replica, has_lost_rows: false, partition: None })
+            })
             .collect();
         identity::mirror(&db);
-        let db = Arc::new(db);
-        let core = Arc::new(Core::new(Arc::clone(&db), buckets, journal, &options));
-        let threads = start_threads(&core, &db, on_failure).map_err(|error| {
+        let core = Arc::new(Core::new(db, buckets, journal, options));
+        let threads = start_threads(&core, on_failure).map_err(|error| {
             core.stop_taking();
             Error::Directory { dir: dir.to_owned(), reason: error.to_string() }
         })?;
@@ -299,26 +316,26 @@ impl Engine {
 
 fn start_threads(
     core: &Arc<Core>,
-    db: &Arc<Db>,
+
     on_failure: Arc<dyn Fn(&Error) + Send + Sync>,
 ) -> std::io::Result<Vec<JoinHandle<()>>> {
     #[cfg(feature = "simulation")]
     if let Some(stepper) = crate::write::stepping::Stepper::current() {
-        stepper.attach(core, db);
+        stepper.attach(core);
         return Ok(Vec::new());
     }
     let spawn = |number: usize| {
-        let (core, db) = (Arc::clone(core), Arc::clone(db));
+        let core = Arc::clone(core);
         let on_failure = Arc::clone(&on_failure);
         core.running.fetch_add(1, Ordering::AcqRel);
         thread::Builder::new()
             .name(format!("engine-log-{number}"))
-            .spawn(move || writer::run(&core, &db, &*on_failure))
+            .spawn(move || writer::run(&core, &*on_failure))
     };
     let mut threads: Vec<_> = (1..=LOG_THREADS).map(spawn).collect::<std::io::Result<_>>()?;
-    let (core, db) = (Arc::clone(core), Arc::clone(db));
+    let core = Arc::clone(core);
     let relaxed = thread::Builder::new().name("engine-relaxed".to_owned());
-    threads.push(relaxed.spawn(move || relaxed::run(&core, &db))?);
+    threads.push(relaxed.spawn(move || relaxed::run(&core))?);
     Ok(threads)
 }
 

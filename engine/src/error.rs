@@ -102,3 +102,14 @@ pub enum Error {
     #[error("partition {0} has no complete key index")]
     NotKeyed(PartitionId),
 }
+
+/// How [`Error::Corrupt`] begins to describe damage in a column family that all logs share.
+pub(crate) const SHARED_BLOCK: &str = "block of a shared SST file";
+
+impl Error {
+    /// Whether this is damage that [`crate::Engine::repair_shared_files`] or a [`crate::CompactedRepair`] removes.
+    #[must_use]
+    pub fn is_shared_file_damage(&self) -> bool {
+        matches!(self, Self::Corrupt { what, .. } if what.starts_with(SHARED_BLOCK))
+    }
+}

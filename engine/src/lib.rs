@@ -36,6 +36,7 @@ pub use log::logs::Engine;
 pub use log::restore::Restored;
 pub use log::size::LogSize;
 pub use maintenance::active_segment::ActiveSegment;
+pub use maintenance::compacted::{CompactedRange, CompactedRepair};
 pub use maintenance::scrub::Checksum;
 pub use maintenance::scrub::files::{FileDamage, FileStep, SstFile};
 pub use maintenance::space::{EngineSpace, ReclaimRules};

@@ -3,6 +3,8 @@
 pub(crate) mod active_segment;
 pub(crate) mod build;
 pub(crate) mod clean;
+pub(crate) mod compacted;
 pub(crate) mod expiry;
 pub(crate) mod scrub;
+mod shared;
 pub(crate) mod space;

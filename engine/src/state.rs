@@ -173,6 +173,8 @@ pub(crate) struct State {
     pub(crate) oldest: Option<Oldest>,
     /// Counts the changes that begin another table.
     pub(crate) table_epoch: u64,
+    /// The table epoch and the compacted faults when these were last narrowed.
+    pub(crate) narrowed: Option<(u64, Vec<std::ops::Range<Offset>>)>,
     /// How far cleaning has come with the marks.
     pub(crate) sweep: Sweep,
     pub(crate) unexpired: Unexpired,

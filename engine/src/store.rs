@@ -16,6 +16,7 @@ pub(crate) mod read_error;
 pub(crate) mod read_gate;
 pub(crate) mod repairs;
 pub(crate) mod room;
+pub(crate) mod shared;
 pub(crate) mod sst;
 pub(crate) mod starts;
 pub(crate) mod watermark;

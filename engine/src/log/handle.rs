@@ -11,7 +11,7 @@ use crate::encoding::faults::EndRow;
 use crate::encoding::keys::{self, Tag};
 use crate::encoding::rows;
 use crate::error::{Error, Result};
-use crate::ids::{Offset, PartitionId};
+use crate::ids::{Index, Offset, PartitionId};
 use crate::log::read::Walk;
 use crate::log::table::committed;
 use crate::log::{aborted, recovery};
@@ -29,6 +29,8 @@ pub(crate) struct Known {
     pub(crate) class: RetentionClass,
     /// The number of the replica it was created for.
     pub(crate) replica: u32,
+    /// It could not be opened to record that a shared SST file has lost its rows, so it must not be served.
+    pub(crate) has_lost_rows: bool,
     /// Set once it has been opened.
     pub(crate) partition: Option<Arc<Partition>>,
 }
@@ -50,6 +52,12 @@ impl Handle {
             None => return Ok(None),
             Some(Known { partition: Some(partition), .. }) => {
                 return Ok(Some(Arc::clone(partition)));
+            }
+            Some(Known { has_lost_rows: true, .. }) => {
+                let what = "key index or compacted batches".into();
+                let error = Error::Corrupt { partition: id, index: Index(0), what };
+                self.core.corrupt_reads.note_if_new(&error);
+                return Err(error);
             }
             Some(Known { class, replica, .. }) => (*class, *replica),
         };
@@ -151,7 +159,8 @@ impl Handle {
 
     fn remember(&self, partition: &Arc<Partition>) {
         let (class, replica) = (partition.class(), partition.replica.load(Ordering::Relaxed));
-        let known = Known { class, replica, partition: Some(Arc::clone(partition)) };
+        let known =
+            Known { class, replica, has_lost_rows: false, partition: Some(Arc::clone(partition)) };
         self.logs.lock().insert(partition.id, known);
     }
 
@@ -172,6 +181,7 @@ impl Handle {
                 self.core.fail(&Error::Closed);
             }
         }
+        self.core.finish_copies();
         self.core.drop_database();
     }
 }

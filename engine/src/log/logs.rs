@@ -13,6 +13,7 @@ use crate::log::{self, PartitionLog};
 use crate::state::command::{Command, Op};
 use crate::store::db::failed;
 use crate::store::identity;
+use crate::store::read_error::is_damage;
 
 /// The engine of one node. Clones share it.
 #[derive(Debug, Clone)]
@@ -65,6 +66,11 @@ impl Engine {
         let value = db
             .raw()
             .get_cf(&db.node(), keys::node(key))
+            .inspect_err(|error| {
+                if is_damage(error) {
+                    db.suspects.add(error.as_ref());
+                }
+            })
             .map_err(failed("reading node metadata"))?;
         Ok(value.as_deref().and_then(rows::decode_opaque).map(<[u8]>::to_vec))
     }

@@ -164,7 +164,7 @@ fn rows_of<T>(
     let mode = IteratorMode::From(&start, Direction::Forward);
     let mut found = Vec::new();
     for item in db.raw().iterator_cf_opt(&db.meta(), options, mode) {
-        let (key, value) = item.map_err(unreadable(id, Index(0)))?;
+        let (key, value) = item.map_err(db.unreadable(id, Index(0)))?;
         let row = keys::position(&key).and_then(|position| decode(position, &value));
         found.push(row.ok_or_else(|| corrupt(id, Index(0), what))?);
     }

@@ -40,18 +40,25 @@ impl PartitionLog {
             return Ok(());
         }
         let _maintaining = self.partition.maintaining.lock();
+        if self.partition.live()?.table.keyed == keyed {
+            return Ok(());
+        }
+        self.restart_index(keyed)
+    }
+
+    /// Drops the key index, and begins a new one if `keyed`; durable on return. The caller holds `maintaining`.
+    pub(crate) fn restart_index(&self, keyed: bool) -> Result<()> {
         let latest = self.handle.core.read()?.raw().latest_sequence_number();
         log::wait(|done| {
             self.handle.core.submit(&self.partition, 0, Some(done), |state| {
-                if state.table.keyed == keyed {
-                    return Ok(None);
-                }
+                let may_have_rows = state.table.keyed || !keyed;
                 state.begin_table(latest);
                 let start = if keyed { state.log_start } else { Offset(0) };
                 state.table_epoch += 1;
                 state.generation += 1;
                 state.unindexed = Unindexed::default();
                 state.unexpired = Unexpired::default();
+                state.sweep = Sweep::default();
                 state.table = TableRow {
                     keyed,
                     index_from: if keyed { state.end } else { Offset(0) },
@@ -67,6 +74,8 @@ impl PartitionLog {
                     self.handle.core.starts.set(self.id(), Bounds { truncated, ..nothing });
                 } else {
                     self.handle.core.starts.forget(self.id());
+                }
+                if may_have_rows {
                     rows.extend(clear_index(state.area(self.id())));
                 }
                 let seq = state.next_seq();
@@ -76,13 +85,16 @@ impl PartitionLog {
     }
 
     /// Enters the next `bytes_max` bytes or so of what was there before the index was turned on, up to `until` (the
-    /// high watermark), durable on return; true when nothing is left to be entered up to there. Reads the disk.
+    /// high watermark), durable on return; true when nothing is left to be entered up to there, or compacted faults must be repaired first. Reads the disk.
     ///
     /// # Errors
     /// As [`PartitionLog::read`].
     pub fn build_key_index(&self, until: Offset, bytes_max: u64) -> Result<bool> {
         let _maintaining = self.partition.maintaining.lock();
         let state = self.partition.live()?;
+        if !state.faults.compacted.is_empty() {
+            return Ok(true);
+        }
         let (mut table, log_start) = (state.table, state.log_start);
         let (area, settled) = (state.area(self.id()), table.settled);
         let (epoch, end) = (state.table_epoch, state.end);

@@ -101,7 +101,7 @@ impl PartitionLog {
     /// the disk.
     ///
     /// # Errors
-    /// [`crate::Error::NotKeyed`] unless [`KeyIndex::Ready`]; as [`PartitionLog::read`].
+    /// [`crate::Error::NotKeyed`] unless [`KeyIndex::Ready`] and without compacted faults; as [`PartitionLog::read`].
     pub fn clean(&self, rules: &CleanRules) -> Result<CleanStep> {
         self.clean_step(rules, None)
     }
@@ -120,7 +120,9 @@ impl PartitionLog {
         self.check_open()?;
         let _maintaining = self.partition.maintaining.lock();
         let state = self.partition.live()?;
-        if readiness(&state.table, state.log_start) != KeyIndex::Ready {
+        if readiness(&state.table, state.log_start) != KeyIndex::Ready
+            || !state.faults.compacted.is_empty()
+        {
             return Err(Error::NotKeyed(self.id()));
         }
         let mut view = View { last_record, ..View::of(self.id(), &state, rules.until) };

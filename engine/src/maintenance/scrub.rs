@@ -8,7 +8,6 @@
 //! Not here: pacing and comparing (`server/src/broker/tasks/scrub.rs`), checking a stopped store (`inspect.rs`).
 
 pub(crate) mod files;
-mod shared;
 
 use std::ops::Range;
 use std::sync::Arc;

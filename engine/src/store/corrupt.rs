@@ -31,7 +31,9 @@ impl CorruptReads {
     /// Marks the log of `error` if that is damage, counts it, and logs it if its place is new.
     pub(crate) fn note(&self, error: &Error) {
         let Error::Corrupt { partition, .. } = error else { return };
-        self.partitions.lock().insert(*partition);
+        if !error.is_shared_file_damage() {
+            self.partitions.lock().insert(*partition);
+        }
         self.count_read(error, false);
     }
 
@@ -58,7 +60,10 @@ impl CorruptReads {
     pub(crate) fn note_if_new(&self, error: &Error) {
         let Error::Corrupt { partition, index, .. } = error else { return };
         let is_fault = self.places.lock().contains(&(*partition, *index, true));
-        if !is_fault && !self.partitions.lock().contains(partition) {
+        if !is_fault
+            && !error.is_shared_file_damage()
+            && !self.partitions.lock().contains(partition)
+        {
             self.note(error);
         }
     }

@@ -13,6 +13,7 @@ mod merge;
 pub(crate) mod open;
 mod options;
 pub(crate) mod preflight;
+pub(crate) mod reopen;
 pub(crate) mod stamp;
 pub(crate) mod stats;
 mod tables;
@@ -36,13 +37,14 @@ use self::options::Kinds;
 use self::trash::Trash;
 
 use crate::encoding::keys::{self, BucketId, META};
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, SHARED_BLOCK};
 use crate::ids::{Index, PartitionId};
 use crate::store::corrupt::CorruptReads;
 use crate::store::descriptors::Budget;
 use crate::store::payload::Payloads;
 use crate::store::read_error::is_damage;
 use crate::store::room::Room;
+use crate::store::shared::suspects::Suspects;
 use crate::store::starts::Starts;
 use crate::store::watermark::Watermark;
 
@@ -75,6 +77,9 @@ pub(crate) struct Db {
     pub(crate) corrupt_reads: Arc<CorruptReads>,
     /// Column families that must not be compacted, because they have a damaged file.
     pub(crate) uncompacted: Mutex<HashSet<String>>,
+    pub(crate) suspects: Suspects,
+    /// `None` unless it was opened for a node.
+    opened_with: Option<(crate::options::Options, rocksdb::Options)>,
 }
 
 /// A column family of an open RocksDB.
@@ -127,6 +132,8 @@ impl Db {
             backlog: Backlog::default(),
             corrupt_reads: Arc::default(),
             uncompacted: Mutex::default(),
+            suspects: Suspects::default(),
+            opened_with: None,
         }
     }
 
@@ -301,13 +308,23 @@ impl Db {
         self.inner.raw_iterator_cf_opt(&self.keys(), options)
     }
 
-    /// As [`unreadable`], and marks the log if the error is damage.
+    /// As [`unreadable`] for a shared column family. Damage makes its file suspect.
     pub(crate) fn unreadable(
         &self,
         partition: PartitionId,
         index: Index,
     ) -> impl FnOnce(rocksdb::Error) -> Error {
-        move |source| self.noted(unreadable(partition, index)(source))
+        move |source| {
+            if !is_damage(&source) {
+                return unreadable(partition, index)(source);
+            }
+            self.suspects.add(source.as_ref());
+            self.noted(Error::Corrupt {
+                partition,
+                index,
+                what: format!("{SHARED_BLOCK} ({source})").into(),
+            })
+        }
     }
 
     /// Marks the log that `error` names, if it is damage.

@@ -86,16 +86,15 @@ impl Reader {
 
     /// The verified and decompressed contents of a block.
     fn contents(&mut self, extent: Extent, salt: u32) -> io::Result<Vec<u8>> {
-        let block = self.read(extent)?;
-        match verify(block, extent.start, salt)? {
-            (contents, 0) => Ok(contents.to_vec()),
-            (mut contents, LZ4) => {
-                let size = varint(&mut contents).and_then(|size| i32::try_from(size).ok());
-                let size = size.filter(|size| *size <= INDEX_BYTES_MAX).ok_or_else(unsupported)?;
-                lz4::block::decompress(contents, Some(size)).map_err(|_| unsupported())
-            }
-            _ => Err(unsupported()),
-        }
+        contents(self.read(extent)?, extent.start, salt)
+    }
+
+    /// Where the properties block is.
+    pub(crate) fn properties(&mut self) -> io::Result<Extent> {
+        let (salt, metaindex) = self.footer()?;
+        let metaindex = self.contents(metaindex, salt)?;
+        let mut blocks = named_blocks(&metaindex).into_iter().flatten();
+        Ok(blocks.find(|(name, _)| name == b"rocksdb.properties").ok_or_else(unsupported)?.1)
     }
 
     /// Verifies everything but the data blocks, and lists those. The index of a bucket has `first_keys`.
@@ -115,7 +114,7 @@ impl Reader {
 
     /// The salt of the file's checksums, and where its metaindex is.
     fn footer(&mut self) -> io::Result<(u32, Extent)> {
-        let start = self.size.checked_sub(FOOTER_BYTES).ok_or_else(unsupported)?;
+        let start = self.size.checked_sub(FOOTER_BYTES).ok_or(io::ErrorKind::UnexpectedEof)?;
         let mut footer = self.read(Extent { start, end: self.size })?.to_vec();
         let field = |at: usize| footer[at..].first_chunk().copied().map_or(0, u32::from_le_bytes);
         let (stored, salt, metaindex_bytes, version) = (field(5), field(9), field(13), field(41));
@@ -131,6 +130,26 @@ impl Reader {
         let metaindex = start.checked_sub(u64::from(metaindex_bytes) + TRAILER_BYTES);
         let metaindex = metaindex.filter(|_| is_known).ok_or_else(unsupported)?;
         Ok((salt, Extent { start: metaindex, end: start }))
+    }
+}
+
+/// The verified and decompressed contents of a block that was read at `offset`.
+pub(crate) fn contents(block: &[u8], offset: u64, salt: u32) -> io::Result<Vec<u8>> {
+    match verify(block, offset, salt)? {
+        (contents, 0) => Ok(contents.to_vec()),
+        (mut contents, LZ4) => {
+            let size = varint(&mut contents).and_then(|size| i32::try_from(size).ok());
+            let size = size.filter(|size| *size <= INDEX_BYTES_MAX).ok_or_else(unsupported)?;
+            lz4::block::decompress(contents, Some(size)).map_err(|_| unsupported())
+        }
+        _ => Err(unsupported()),
+    }
+}
+
+/// Sets the checksum of a block that will be written at `offset`.
+pub(crate) fn seal(block: &mut [u8], offset: u64, salt: u32) {
+    if let Some((covered, stored)) = block.split_last_chunk_mut() {
+        *stored = checksum(covered, offset, salt).unwrap_or(0).to_le_bytes();
     }
 }
 
@@ -154,7 +173,7 @@ fn checksum(bytes: &[u8], offset: u64, salt: u32) -> Option<u32> {
 }
 
 /// The entries of a block, without the restart points that follow them.
-fn entries(contents: &[u8]) -> Option<&[u8]> {
+pub(crate) fn entries(contents: &[u8]) -> Option<&[u8]> {
     let (rest, restarts) = contents.split_last_chunk::<4>()?;
     // The upper four bits are flags.
     let restarts = usize::try_from(u32::from_le_bytes(*restarts) & 0x0fff_ffff).ok()?;

@@ -4,6 +4,8 @@
 //! - The first failure of a write or sync latches: from then on everything answers `Closed`.
 //! - RocksDB is dropped in `close`, when no thread and no read holds it any more.
 
+mod reopen;
+
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -26,6 +28,7 @@ use crate::store::db::Db;
 use crate::store::journal::Journal;
 use crate::store::read_gate::ReadGate;
 use crate::store::room::Room;
+use crate::store::shared::{self, copies};
 use crate::store::starts::Starts;
 use crate::write::queue::Queue;
 use crate::write::relaxed::Unsynced;
@@ -43,7 +46,14 @@ struct Share {
 /// What handles and threads share.
 #[derive(Debug)]
 pub(crate) struct Core {
-    db: RwLock<Option<Arc<Db>>>,
+    db: RwLock<Option<Db>>,
+    /// Threads that wait to reopen the database.
+    pausing: AtomicUsize,
+    /// Held while shared SST files are copied or replaced. Taken before the locks of a partition.
+    pub(crate) shared_repairs: Mutex<shared::Repairs>,
+    pub(crate) shared_files_repaired: AtomicU64,
+    /// Since the last repair of a file.
+    pub(crate) failed_compactions: AtomicUsize,
     pub(crate) commands: Queue<Command>,
     /// Held while syncing.
     pub(crate) syncing: Mutex<()>,
@@ -91,7 +101,7 @@ pub(crate) struct Core {
 }
 
 /// RocksDB, held open for the time of one read.
-pub(crate) struct Reading<'a>(RwLockReadGuard<'a, Option<Arc<Db>>>);
+pub(crate) struct Reading<'a>(RwLockReadGuard<'a, Option<Db>>);
 
 impl std::ops::Deref for Reading<'_> {
     type Target = Db;
@@ -104,7 +114,7 @@ impl std::ops::Deref for Reading<'_> {
 impl Core {
     /// A core over an open database.
     pub(crate) fn new(
-        db: Arc<Db>,
+        db: Db,
         buckets: Buckets,
         journal: Journal,
         options: &crate::options::Options,
@@ -119,6 +129,10 @@ impl Core {
             survey: Mutex::default(),
             recent_batches: RecentBatches::default(),
             db: RwLock::new(Some(db)),
+            pausing: AtomicUsize::new(0),
+            shared_repairs: Mutex::default(),
+            shared_files_repaired: AtomicU64::new(0),
+            failed_compactions: AtomicUsize::new(0),
             commands: Queue::default(),
             syncing: Mutex::new(()),
             completing: Mutex::new(()),
@@ -148,12 +162,7 @@ impl Core {
 
     /// The database, for one read.
     pub(crate) fn read(&self) -> Result<Reading<'_>> {
-        // Who reads already is not held up by somebody who waits to close it: that one waits for the reader.
-        let guard = self.db.read_recursive();
-        if guard.is_none() || self.is_closed() {
-            return Err(Error::Closed);
-        }
-        Ok(Reading(guard))
+        self.database().filter(|_| !self.is_closed()).ok_or(Error::Closed)
     }
 
     /// Whether the engine has been closed or has failed.
@@ -168,6 +177,16 @@ impl Core {
         // What is still answered before its sync is covered by the last sync of the log threads.
         self.unsynced.close();
         self.room.close();
+    }
+
+    /// Copies the shared SST files of the last flushes and compactions, if copies are made. Nothing may be written afterwards.
+    pub(crate) fn finish_copies(&self) {
+        let room_bytes = self.shared_repairs.lock().room_bytes.take().filter(|_| !self.is_failed());
+        let Some((room_bytes, db)) = room_bytes.zip(self.database()) else { return };
+        db.raw().cancel_all_background_work(true);
+        if let Err(error) = copies::update(&db, room_bytes) {
+            tracing::warn!(%error, "cannot copy the shared SST files");
+        }
     }
 
     /// Drops RocksDB once the last read is over.

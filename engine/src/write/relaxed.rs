@@ -11,7 +11,6 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 
-use crate::store::db::Db;
 use crate::write::core::Core;
 use crate::write::sync;
 
@@ -102,12 +101,13 @@ impl Unsynced {
 }
 
 /// Runs until the engine is closed or has failed.
-pub(crate) fn run(core: &Core, db: &Db) {
+pub(crate) fn run(core: &Core) {
     while core.unsynced.wait() {
+        let Some(db) = core.database() else { return };
         let syncing = core.syncing.lock();
         let bytes = core.unsynced.take();
         // A failure latches, and the log threads tell it.
-        let _ = sync::sync(core, db);
+        let _ = sync::sync(core, &db);
         drop(syncing);
         core.room.give_back(bytes);
     }

@@ -12,7 +12,6 @@ use parking_lot::Mutex;
 
 use crate::error::{Error, Result};
 use crate::state::command::Command;
-use crate::store::db::Db;
 use crate::write::core::Core;
 use crate::write::{sync, writer};
 
@@ -23,7 +22,7 @@ thread_local! {
 /// Replaces the log threads of one engine.
 #[derive(Debug, Default)]
 pub struct Stepper {
-    engine: Mutex<Option<(Arc<Core>, Arc<Db>)>>,
+    engine: Mutex<Option<Arc<Core>>>,
     /// Written, and waiting for a sync.
     written: Mutex<Vec<Command>>,
     waits: AtomicU64,
@@ -39,17 +38,17 @@ impl Stepper {
         CURRENT.try_with(|current| current.borrow().clone()).ok().flatten()
     }
 
-    pub(crate) fn attach(&self, core: &Arc<Core>, db: &Arc<Db>) {
-        *self.engine.lock() = Some((Arc::clone(core), Arc::clone(db)));
+    pub(crate) fn attach(&self, core: &Arc<Core>) {
+        *self.engine.lock() = Some(Arc::clone(core));
     }
 
-    fn engine(&self) -> Option<(Arc<Core>, Arc<Db>)> {
+    fn engine(&self) -> Option<Arc<Core>> {
         self.engine.lock().clone()
     }
 
     /// Starts the clock of a sync if any command needs one, and returns whether it did.
     pub fn begin_sync(&self) -> bool {
-        let Some((core, _)) = &*self.engine.lock() else { return false };
+        let Some(core) = &*self.engine.lock() else { return false };
         let has_work = !core.commands.is_empty() || !self.written.lock().is_empty();
         if has_work {
             core.write_latency.begin();
@@ -59,8 +58,8 @@ impl Stepper {
 
     /// Writes the queued commands. They then survive a crash.
     pub fn write(&self) {
-        let Some((core, db)) = self.engine() else { return };
-        let mut commands = core.write_latency.excluding(|| writer::write_queued(&core, &db));
+        let Some(core) = self.engine() else { return };
+        let mut commands = core.write_latency.excluding(|| writer::write_queued(&core));
         self.written.lock().append(&mut commands);
     }
 
@@ -69,9 +68,12 @@ impl Stepper {
     /// # Errors
     /// The first failure of a write or sync.
     pub fn finish_sync(&self) -> Result<()> {
-        let Some((core, db)) = self.engine() else { return Ok(()) };
+        let Some(core) = self.engine() else { return Ok(()) };
         let commands = std::mem::take(&mut *self.written.lock());
-        let result = sync::sync(&core, &db);
+        let result = core.database().map_or_else(
+            || Err(core.failure().unwrap_or(Error::Closed)),
+            |db| sync::sync(&core, &db),
+        );
         core.write_latency.end();
         sync::complete(&core, commands, &result);
         result
@@ -85,7 +87,7 @@ impl Stepper {
     pub(crate) fn wait(&self) -> Result<()> {
         self.waits.fetch_add(1, Ordering::Relaxed);
         self.write();
-        self.engine().ok_or(Error::Closed)?.0.failure().map_or(Ok(()), Err)
+        self.engine().ok_or(Error::Closed)?.failure().map_or(Ok(()), Err)
     }
 
     pub(crate) fn close(&self) {
@@ -97,7 +99,7 @@ impl Stepper {
 
     /// Drops the queued commands and all completions, and releases the data directory.
     pub fn crash(&self) {
-        let Some((core, _db)) = self.engine.lock().take() else { return };
+        let Some(core) = self.engine.lock().take() else { return };
         core.stop_taking();
         let written = std::mem::take(&mut *self.written.lock());
         drop((written, core.commands.drain(|_| true)));

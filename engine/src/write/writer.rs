@@ -63,11 +63,19 @@ fn delete_range(batch: &mut WriteBatch, family: &Family<'_>, start: &[u8], end: 
 }
 
 /// Runs until the engine is closed and everything is durable, or something fails.
-pub(crate) fn run(core: &Core, db: &Db, on_failure: &(dyn Fn(&Error) + Send + Sync)) {
-    let end = End { core, db, on_failure };
-    let mut writer = Writer::new(core, db);
+pub(crate) fn run(core: &Core, on_failure: &(dyn Fn(&Error) + Send + Sync)) {
+    let end = End { core, on_failure };
+    let mut errors = 0;
     while let Some((mut commands, turn)) = next_group(core) {
+        let Some(db) = core.writable() else {
+            answer_relaxed(core, &mut commands);
+            let _order = (core.syncing.lock(), core.completing.lock());
+            sync::complete(core, commands, &Err(Error::Closed));
+            continue;
+        };
+        let mut writer = Writer::new(core, &db, errors);
         let (route, answered) = writer.take_in(&mut commands);
+        errors = writer.errors;
         if commands.iter().all(|command| command.done.is_none()) {
             let bytes = bytes_of(&commands);
             let held = if answered && route == Route::Wal { bytes } else { 0 };
@@ -89,9 +97,11 @@ pub(crate) fn run(core: &Core, db: &Db, on_failure: &(dyn Fn(&Error) + Send + Sy
         }
         drop(turn);
         let (held, result) = match needs_sync {
-            true => (core.unsynced.take(), sync::sync(core, db)),
+            true => (core.unsynced.take(), sync::sync(core, &db)),
             false => (0, core.failure().map_or(Ok(()), Err)),
         };
+        drop(writer);
+        drop(db);
         // While these are completed the next ones are synced.
         let completing = core.completing.lock();
         drop(syncing);
@@ -104,12 +114,15 @@ pub(crate) fn run(core: &Core, db: &Db, on_failure: &(dyn Fn(&Error) + Send + Sy
 
 /// Writes the queued commands, and returns them for the caller to sync and complete.
 #[cfg(feature = "simulation")]
-pub(crate) fn write_queued(core: &Core, db: &Db) -> Vec<Command> {
+pub(crate) fn write_queued(core: &Core) -> Vec<Command> {
     let mut written = Vec::new();
     while !core.commands.is_empty()
         && let Some((mut commands, _turn)) = next_group(core)
     {
-        Writer::new(core, db).take_in(&mut commands);
+        match core.writable() {
+            Some(db) => _ = Writer::new(core, &db, 0).take_in(&mut commands),
+            None => _ = answer_relaxed(core, &mut commands),
+        }
         written.append(&mut commands);
     }
     written
@@ -118,7 +131,6 @@ pub(crate) fn write_queued(core: &Core, db: &Db) -> Vec<Command> {
 /// What is left to do when a log thread ends, however it ends.
 struct End<'a> {
     core: &'a Core,
-    db: &'a Db,
     on_failure: &'a (dyn Fn(&Error) + Send + Sync),
 }
 
@@ -136,7 +148,7 @@ impl Drop for End<'_> {
         }
         // Lazy commands behind the last group are not durable yet; a failure has latched already.
         let held = self.core.unsynced.take();
-        let _ = sync::sync(self.core, self.db);
+        let _ = self.core.database().map(|db| sync::sync(self.core, &db));
         self.core.room.give_back(held);
         if let Some(error) = self.core.failure() {
             (self.on_failure)(&error);
@@ -220,9 +232,9 @@ struct Writer<'db> {
 }
 
 impl<'db> Writer<'db> {
-    fn new(core: &'db Core, db: &'db Db) -> Self {
+    fn new(core: &'db Core, db: &'db Db, errors: u64) -> Self {
         let [meta, keys, compacted, node] = db.others();
-        let (errors, placement) = (db.background_errors(), Placement::default());
+        let placement = Placement::default();
         Self {
             core,
             db,
@@ -338,7 +350,7 @@ impl<'db> Writer<'db> {
         core.flush_wait.measure(|| {
             while self.is_over() && self.db.is_flushing(&buckets) {
                 let errors = self.db.background_errors();
-                if errors > self.errors {
+                if errors != self.errors {
                     self.errors = errors;
                     break;
                 }

@@ -23,6 +23,7 @@ mod reclamation;
 mod retention;
 mod salvage;
 mod scrub;
+mod shared_files;
 mod space;
 mod table;
 mod transactions;

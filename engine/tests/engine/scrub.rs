@@ -135,25 +135,6 @@ fn every_byte_after_the_data_blocks_is_verified() {
 }
 
 #[test]
-fn damaged_compacted_data_marks_its_log_and_the_engine_keeps_running() {
-    let dir = tempfile::tempdir().unwrap();
-    let engine = open(dir.path(), Options::default());
-    let compacted = log(&engine, 1);
-    fill_compacted(&compacted);
-    compacted.purge(compacted.settled().unwrap().upto).unwrap();
-    engine.flush().unwrap();
-    for path in files(dir.path()).filter(|path| path.metadata().unwrap().len() > 1_000_000) {
-        flip(&(path, 500_000));
-    }
-    let (found, _) = scrub(&engine);
-    assert!(found.iter().any(|one| one.is_permanent && one.logs == [PartitionId(1)]), "{found:?}");
-    engine.delete(PartitionId(1)).unwrap();
-    fill_compacted(&log(&engine, 1));
-    assert!(scrub(&engine).0.iter().all(|one| one.logs.is_empty()));
-    engine.close().unwrap();
-}
-
-#[test]
 fn a_damaged_checkpoint_is_rewritten_from_the_block_cache() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path(), options());

@@ -48,7 +48,7 @@ pub(crate) struct Written {
 
 pub(crate) struct Replica {
     pub(crate) engine: Engine,
-    dir: tempfile::TempDir,
+    pub(crate) dir: tempfile::TempDir,
     options: Options,
     pub(crate) written: Vec<Written>,
     /// The first offset of each producer's open transaction.

@@ -20,7 +20,7 @@ use crate::error::{Error, Result};
 use crate::ids::{Index, Offset};
 use crate::log::PartitionLog;
 use crate::log::read::Want;
-use crate::store::db::unreadable;
+use crate::store::db::Db;
 
 /// How often a record is looked for that its row says is there, while cleaning may be taking it away.
 const TRIES: usize = 100;
@@ -102,6 +102,11 @@ impl PartitionLog {
                 return Ok(found);
             }
         }
+        // Until the last compacted fault is repaired, rows may name records that a donor no longer had.
+        let is_repairing = !self.partition.live()?.faults.compacted.is_empty();
+        if is_repairing {
+            return Err(Error::NotKeyed(self.id()));
+        }
         Err(self.partition.corrupt(Index(0), "key index (refers to missing records)"))
     }
 
@@ -121,12 +126,12 @@ impl PartitionLog {
         if view.below < view.bound {
             // Asked for the past: one that is newer than that may have superseded what was there.
             iterator.seek(row::row_key(view.area, key, Offset(view.bound.0 - 1)));
-            let newest = current(&iterator, view)?.and_then(|(at, _)| RowKey::decode(at));
+            let newest = current(&db, &iterator, view)?.and_then(|(at, _)| RowKey::decode(at));
             is_superseded = newest.is_some_and(|newest| newest.offset >= view.below);
         }
         iterator.seek(start);
         let (mut found, mut bytes) = (Vec::new(), 0);
-        while let Some((at, value)) = current(&iterator, view)? {
+        while let Some((at, value)) = current(&db, &iterator, view)? {
             let Some(at) = RowKey::decode(at) else { return Err(self.bad_row(at)) };
             let has_gone = is_superseded && at.offset < view.settled;
             if has_gone || at.offset < view.log_start || found.len() >= count_max {
@@ -188,7 +193,7 @@ impl PartitionLog {
         // The rows of the key behind which the next page begins, and that key.
         let (mut looks, mut last) = (0, None);
         while found.len() < count_max {
-            let Some((at, value)) = current(&iterator, view)? else {
+            let Some((at, value)) = current(&db, &iterator, view)? else {
                 return Ok(Some(KeyPage::last(found)));
             };
             let Some(at) = RowKey::decode(at) else { return Err(self.bad_row(at)) };
@@ -352,12 +357,13 @@ fn in_batch<T>(
 }
 
 fn current<'a>(
+    db: &Db,
     iterator: &'a DBRawIterator<'_>,
     view: &View,
 ) -> Result<Option<(&'a [u8], &'a [u8])>> {
     match iterator.item() {
         Some(item) => Ok(Some(item)),
-        None => iterator.status().map(|()| None).map_err(unreadable(view.area.id, Index(0))),
+        None => iterator.status().map(|()| None).map_err(db.unreadable(view.area.id, Index(0))),
     }
 }
 

@@ -8,6 +8,8 @@
 //!
 //! Not here: what becomes settled (`clean.rs`), what comes from another replica (`stage.rs`).
 
+use std::ops::Range;
+
 use bytes::{Bytes, BytesMut};
 use rocksdb::{DBRawIterator, ReadOptions};
 
@@ -19,7 +21,7 @@ use crate::encoding::keys::{self, Area};
 use crate::encoding::record::{self, Head, RECORD_HEADER_BYTES};
 use crate::encoding::table::Settled;
 use crate::encoding::table::row::Mark;
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, SHARED_BLOCK};
 use crate::ids::{Index, Offset, PartitionId, Term};
 use crate::log::read::{READ_AT_ONCE_MAX, Want, kept};
 use crate::log::{self, Budget, PartitionLog};
@@ -164,10 +166,14 @@ impl PartitionLog {
     ) -> Result<(Vec<Entry>, bool)> {
         let db = self.handle.core.read()?;
         let mut place = self.handle.core.read_gate.enter(bytes.min(READ_AT_ONCE_MAX));
+        // After the database is held and before the iterator is made: a fault is recorded before its rows go, and cleared after they are back.
+        let fault =
+            self.partition.live()?.faults.compacted.iter().find(|fault| from < fault.end).cloned();
+        let end = fault.as_ref().map_or(view.settled, |fault| fault.start.min(view.settled));
         let mut batches = Batches::new(&db, view.area, from, bytes);
         let mut taken = Vec::new();
         while let Some((head, payload)) = batches.current()? {
-            if head.next_offset() > view.settled {
+            if head.next_offset() > end {
                 break;
             }
             let wanted = want(&head);
@@ -180,7 +186,16 @@ impl PartitionLog {
             place.read(payload.len());
             batches.next();
         }
-        Ok((taken, false))
+        match fault {
+            Some(Range { start, end }) if taken.is_empty() => {
+                let what = format!(
+                    "{SHARED_BLOCK} (compacted offsets {start} to {} are missing)",
+                    end.0 - 1
+                );
+                Err(db.noted(self.partition.corrupt(Index(0), what)))
+            }
+            fault => Ok((taken, fault.is_some())),
+        }
     }
 
     fn view(&self) -> Result<View> {

@@ -41,7 +41,7 @@ impl PartitionLog {
         let mut rows: Vec<_> = if begin { clear_area(staged).into() } else { Vec::new() };
         let (mut added, mut max_timestamp) = (0, -1);
         for batch in &batches {
-            let (header, row) = self.staged_row(staged, batch, complete)?;
+            let (header, row) = self.compacted_row(staged, batch, complete)?;
             added += u64::try_from(batch.len()).unwrap_or(0);
             max_timestamp = max_timestamp.max(header.max_timestamp);
             rows.push(row);
@@ -65,7 +65,8 @@ impl PartitionLog {
         })
     }
 
-    fn staged_row(
+    /// Verifies a batch of another replica, and returns its row.
+    pub(crate) fn compacted_row(
         &self,
         area: Area,
         batch: &[u8],

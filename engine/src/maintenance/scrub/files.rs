@@ -4,7 +4,7 @@
 //! - A file that was deleted meanwhile is not damaged.
 //! - A log is marked only for data that it still uses, so a rebuilt replica is not marked again.
 //!
-//! Not here: the file format (`sst.rs`), damage in the column families that RocksDB compacts (`shared.rs`).
+//! Not here: the file format (`sst.rs`), damage in the column families that RocksDB compacts (`maintenance/shared.rs`).
 
 use std::io;
 use std::ops::RangeInclusive;
@@ -19,6 +19,7 @@ use crate::log::logs::{Engine, live};
 use crate::log::read::READ_AT_ONCE_MAX;
 use crate::store::db::failed;
 use crate::store::read_error::is_file_damage;
+use crate::store::shared::copies;
 
 /// Bytes of entries that are verified when damage is found in a bucket. Relocation verifies the rest.
 const EXAMINED_BYTES_MAX: usize = 64 << 20;
@@ -50,7 +51,7 @@ pub struct FileDamage {
     pub reason: String,
     /// The logs that were marked as damaged.
     pub logs: Vec<PartitionId>,
-    /// Whether the file stays in use even when those logs are rebuilt, so that only a new data directory removes it.
+    /// Whether the file holds metadata and has no intact copy, so that only a salvage removes it.
     pub is_permanent: bool,
 }
 
@@ -177,6 +178,12 @@ impl Engine {
                 return Ok(FileStep { next: None, ..step });
             }
             step.damage = self.attribute(file, &bad).map_err(io::Error::other)?;
+        } else if step.next.is_none() && file.bucket().is_none() {
+            let dir = core.read().map_err(io::Error::other)?.payloads.data_dir().to_owned();
+            if copies::remove_if_damaged(&dir, &file.live) {
+                self.note_incident(file.name());
+                core.shared_repairs.lock().copied = None;
+            }
         }
         Ok(step)
     }
@@ -196,15 +203,10 @@ impl Engine {
             let Some(faulty) = self.examine_bucket(bucket, bad, &reason)? else { return Ok(None) };
             logs = faulty;
         } else {
-            self.rewrite_from_cache(family)?;
-            is_permanent = self.is_live(file)?;
-            if is_permanent {
-                self.stop_compacting(family)?;
-                for Bad { keys, .. } in bad {
-                    let ids = position(keys.start()).0..=position(keys.end()).0;
-                    logs.extend(self.mark_unreadable(family, ids, keys)?);
-                }
-            }
+            self.handle.core.read()?.suspects.add(file.name());
+            self.repair_shared_files()?;
+            is_permanent =
+                self.handle.core.shared_repairs.lock().unrepairable.contains_key(&file.live.name);
         }
         logs.sort_unstable();
         logs.dedup();

@@ -160,8 +160,11 @@ impl Step<'_> {
             {
                 return Ok(Outcome::Blocked);
             }
+            // The writer may have to reopen it.
+            drop(db);
             match rewrite.steps.pop_front() {
                 Some(RewriteStep::Compact { family, start, end }) => {
+                    let db = core.read()?;
                     let before = file_bytes(&db);
                     db.compact(family, start.as_deref(), end.as_deref());
                     core.disk_usage.lock().reclaimed_bytes +=
@@ -179,7 +182,8 @@ impl Step<'_> {
                     }
                 }
                 None if rewrite.has_pruned => {
-                    (rewrite.steps, rewrite.has_pruned) = (compactions(&db, KEYS)?, false);
+                    (rewrite.steps, rewrite.has_pruned) =
+                        (compactions(&*core.read()?, KEYS)?, false);
                 }
                 None => {
                     let encode = |(id, bytes): (&PartitionId, &u64)| {
@@ -190,7 +194,6 @@ impl Step<'_> {
                     self.state.rewrite = None;
                 }
             }
-            drop(db);
             self.pace()?;
             if self.is_over() {
                 return Ok(Outcome::Unfinished);
@@ -230,6 +233,9 @@ impl PartitionLog {
             rows.next();
         }
         rows.status().map_err(db.unreadable(self.id(), Index(0)))?;
+        let next = rows.key().map(<[u8]>::to_vec);
+        drop(rows);
+        drop(db);
         if !deletes.is_empty() {
             *has_pruned = true;
             log::wait(|done| {
@@ -244,6 +250,6 @@ impl PartitionLog {
                 })
             })?;
         }
-        Ok(rows.key().map(|next| PruneCursor { keys: (next.to_vec(), cursor.keys.1), ..cursor }))
+        Ok(next.map(|next| PruneCursor { keys: (next, cursor.keys.1), ..cursor }))
     }
 }

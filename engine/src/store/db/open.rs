@@ -81,7 +81,8 @@ impl Db {
         })?;
         let (watermark, trash) = (Some(watermark), Some(trash));
         let db = Self::new((inner, payloads), kinds, memtables, budget);
-        Ok((Self { watermark, trash, lost_changes, ..db }, buckets))
+        let opened_with = Some((options.clone(), database_options));
+        Ok((Self { watermark, trash, lost_changes, opened_with, ..db }, buckets))
     }
 
     /// Has RocksDB make a new manifest of the tables that it can read; the others go to `lost`.

@@ -129,11 +129,18 @@ pub(super) struct Kinds {
 
 impl Kinds {
     pub(super) fn new(options: &Options) -> std::result::Result<Self, rocksdb::Error> {
+        Self::with(options, Starts::default())
+    }
+
+    pub(super) fn with(
+        options: &Options,
+        starts: Starts,
+    ) -> std::result::Result<Self, rocksdb::Error> {
         let bucket = bucket_options(options)?;
         let hinted = rocksdb::Options::default().get_options_from_string(
             "memtable_insert_with_hint_prefix_extractor=rocksdb.FixedPrefix.8",
         )?;
-        let (shared, starts) = (Cache::new_lru_cache(options.block_cache_bytes), Starts::default());
+        let shared = Cache::new_lru_cache(options.block_cache_bytes);
         let own = Cache::new_lru_cache(options.key_cache_bytes);
         let keys = keys_options(hinted, options, &own, &starts);
         let mut compacted = rocksdb::Options::default();
@@ -141,6 +148,12 @@ impl Kinds {
         // The cleaner stores batches as producers sent them, without compression at rest.
         compacted.set_compression_type(rocksdb::DBCompressionType::Lz4);
         Ok(Self { bucket, keys, compacted, meta: meta_options(options, &shared), starts })
+    }
+
+    pub(super) fn suspend_compactions(&mut self) {
+        for kind in [&mut self.keys, &mut self.compacted, &mut self.meta] {
+            kind.set_disable_auto_compactions(true);
+        }
     }
 
     /// How a column family is opened, by its name.

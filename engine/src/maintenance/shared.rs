@@ -1,0 +1,227 @@
+//! Replaces damaged SST files of the shared column families while the engine runs, and keeps their copies current.
+//!
+//! ```text
+//! suspect ─> verify ─> write a replacement ─> logs record what it lacks ─> reopen RocksDB with it
+//! ```
+//!
+//! Invariant: before a replacement is installed, every key index that loses rows is dropped and every lost compacted range is a fault.
+//!
+//! Not here: the files (`store/shared.rs`), repairing compacted ranges (`compacted.rs`).
+
+mod cache;
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use rocksdb::LiveFile;
+
+use crate::encoding::keys::Area;
+use crate::error::{Error, Result};
+use crate::ids::{Offset, PartitionId};
+use crate::log::PartitionLog;
+use crate::log::logs::Engine;
+use crate::state::command::Op;
+use crate::state::{Change, clear_area, put_table};
+use crate::store::db::reopen::SHARED;
+use crate::store::shared::lost_rows::{self, LostRows};
+use crate::store::shared::rebuild::Replacement;
+use crate::store::shared::suspects::Files;
+use crate::store::shared::{self, Repairs, copies};
+
+impl Engine {
+    /// Sets what is called, from any thread, when [`Engine::repair_shared_files`] has work. It must not block. Only the first call counts.
+    pub fn on_shared_file_damage(&self, wake: Arc<dyn Fn() + Send + Sync>) {
+        if let Ok(db) = self.handle.core.read() {
+            db.suspects.wake.get_or_init(|| wake);
+        }
+    }
+
+    /// How many SST files of the shared column families were repaired since the start.
+    #[must_use]
+    pub fn shared_files_repaired(&self) -> u64 {
+        self.handle.core.shared_files_repaired.load(Ordering::Relaxed)
+    }
+
+    /// Makes the second copies from which shared SST files are repaired, within `room_bytes` of disk space. Cheap if no file has
+    /// changed. Once called, closing does the same, and opening uses the copies. Blocks.
+    ///
+    /// # Errors
+    /// [`Error::Directory`], [`Error::Storage`], [`Error::Closed`].
+    pub fn copy_shared_files(&self, room_bytes: u64) -> Result<()> {
+        let mut repairs = self.handle.core.shared_repairs.lock();
+        let db = self.handle.core.read()?;
+        repairs.room_bytes = Some(room_bytes);
+        let version = |family| db.property(&family, "rocksdb.current-super-version-number");
+        let versions = Some(db.others().map(version));
+        if repairs.copied != versions && copies::update(&db, room_bytes)? {
+            repairs.copied = versions;
+        }
+        let dir = db.payloads.data_dir().to_owned();
+        drop(db);
+        if !repairs.has_no_replaced {
+            let is_whole = |log: &PartitionLog| log.faults().compacted.is_empty();
+            repairs.has_no_replaced = copies::replaced(&dir).next().is_none();
+            if !repairs.has_no_replaced && self.open_logs()?.iter().all(is_whole) {
+                copies::remove_replaced(&dir)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Replaces the shared SST files in which reads or compactions have met damage. Reads and writes pause meanwhile. Afterwards key
+    /// indexes may be [building](crate::KeyIndex::Building), and logs may have compacted [faults](PartitionLog::faults).
+    ///
+    /// Returns what is wrong with a metadata file that has no intact copy, if there is one. Only a salvage removes that. Blocks.
+    ///
+    /// # Errors
+    /// [`Error::Directory`] and [`Error::Storage`], after which the next call tries again; [`Error::Closed`].
+    pub fn repair_shared_files(&self) -> Result<Option<String>> {
+        let core = &self.handle.core;
+        let mut repairs = core.shared_repairs.lock();
+        if core.read()?.failed_compaction().is_some() {
+            // The writer reopens the store.
+            self.through_writer(Op::Barrier, 0)?;
+        }
+        let suspects = core.read()?.suspects.take();
+        if !suspects.is_empty()
+            && let Err(error) = self.repair_suspects(&suspects, &mut repairs)
+        {
+            core.read()?.suspects.put_back(suspects);
+            return Err(error);
+        }
+        Ok(repairs.unrepairable.values().next().cloned())
+    }
+
+    fn repair_suspects(&self, suspects: &Files, repairs: &mut Repairs) -> Result<()> {
+        let core = &self.handle.core;
+        (repairs.copied, repairs.has_no_replaced) = (None, false);
+        let mut files = core.read()?.shared_files()?;
+        // Logs must open to record what the other files lose.
+        files.sort_by_key(shared::is_recoverable);
+        for file in files.iter().filter(|file| suspects.contains(file)) {
+            if !repairs.unrepairable.contains_key(&file.name) {
+                self.repair_file(file, repairs)?;
+            }
+        }
+        let db = core.read()?;
+        let mut damaged = db.shared_files()?;
+        damaged.retain(|file| repairs.unrepairable.contains_key(&file.name));
+        repairs.unrepairable.retain(|name, _| damaged.iter().any(|file| file.name == *name));
+        SHARED.into_iter().try_for_each(|name| {
+            db.suspend_compactions(name, damaged.iter().any(|file| file.column_family_name == name))
+        })
+    }
+
+    fn repair_file(&self, file: &LiveFile, repairs: &mut Repairs) -> Result<()> {
+        let (core, family) = (&self.handle.core, &file.column_family_name);
+        let dir = core.read()?.payloads.data_dir().to_owned();
+        let is_same = |other: &LiveFile| other.name == file.name;
+        let is_live = || Ok::<_, Error>(core.read()?.shared_files()?.iter().any(is_same));
+        let Some(reason) = shared::damage(&dir, file)? else { return Ok(()) };
+        if !is_live()? {
+            return Ok(());
+        }
+        tracing::error!(reason, "an SST file is damaged");
+        self.note_incident(&file.name);
+        core.read()?.suspend_compactions(family, true)?;
+        let replacement = Replacement::prepare(&dir, file)?;
+        if replacement.as_ref().is_none_or(|new| !new.lost.is_empty()) {
+            self.rewrite_from_cache(family)?;
+        }
+        if is_live()? {
+            let Some(replacement) = replacement else {
+                repairs.unrepairable.insert(file.name.clone(), reason);
+                return Ok(());
+            };
+            if !self.record_lost_rows(&replacement.lost)? {
+                lost_rows::add(&dir, &replacement.lost)?;
+            }
+            // Shortens the pause, in which the WAL is replayed.
+            self.flush()?;
+            let reason = "a long read delays the replacement of an SST file".to_owned();
+            let mut installed = Err(Error::Directory { dir: dir.clone(), reason });
+            core.reopen(|files| {
+                // It may have moved to another level.
+                let file = files.iter().find(|other| is_same(other));
+                installed = file.map_or(Ok(()), |file| replacement.install(&dir, file));
+            })?;
+            installed?;
+        }
+        core.failed_compactions.store(0, Ordering::Relaxed);
+        core.shared_files_repaired.fetch_add(1, Ordering::Relaxed);
+        tracing::warn!(file = file.name, family, "replaced a damaged SST file");
+        Ok(())
+    }
+
+    /// Applies what a repair of the stopped store has lost.
+    pub(crate) fn record_offline_losses(&self, dir: &std::path::Path) -> Result<()> {
+        let lost = lost_rows::read(dir)?;
+        if !lost.is_empty() && self.record_lost_rows(&lost)? {
+            lost_rows::clear(dir)?;
+        }
+        Ok(())
+    }
+
+    /// Durable on return. False if an affected log does not open; it then stays closed until it is deleted or the engine restarts.
+    fn record_lost_rows(&self, lost: &[LostRows]) -> Result<bool> {
+        let is_affected = |id: &PartitionId| lost.iter().any(|range| range.affects(*id));
+        let mut is_complete = true;
+        for id in self.partitions().into_iter().filter(is_affected) {
+            match self.open_log(id).and_then(|log| log.record_lost_rows(lost)) {
+                Err(Error::Deleted(_)) => {}
+                Err(Error::Corrupt { .. }) => {
+                    is_complete = false;
+                    self.handle
+                        .logs
+                        .lock()
+                        .entry(id)
+                        .and_modify(|known| known.has_lost_rows = true);
+                }
+                other => other?,
+            }
+        }
+        Ok(is_complete)
+    }
+}
+
+impl PartitionLog {
+    fn record_lost_rows(&self, lost: &[LostRows]) -> Result<()> {
+        let _maintaining = self.partition.maintaining.lock();
+        let within = |is_compacted: bool, area: Area| {
+            let ranges = lost.iter().filter(move |range| range.is_compacted == is_compacted);
+            ranges.filter_map(move |range| range.within(area))
+        };
+        if !self.partition.live()?.has_table() {
+            return Ok(());
+        }
+        // First, so that no reset can adopt a staged area that has lost batches.
+        self.handle.core.submit(&self.partition, 0, None, |state| {
+            state.table_epoch += 1;
+            let staged = Area { id: self.id(), number: state.table.area.wrapping_add(1) };
+            if !state.table.staging || within(true, staged).next().is_none() {
+                return Ok(None);
+            }
+            (state.table.staging, state.table.staged) = (false, Offset(-1));
+            let rows = clear_area(staged).into_iter().chain([put_table(self.id(), &state.table)]);
+            Ok(Some(Change {
+                op: Op::Rows(rows.collect()),
+                seq: state.next_seq(),
+                cached: 0,
+                freed: 0,
+            }))
+        })?;
+        let state = self.partition.live()?;
+        let (area, start, table) = (state.area(self.id()), state.log_start, state.table);
+        drop(state);
+        for offsets in within(true, area) {
+            let offsets = offsets.start.max(start)..offsets.end.min(table.settled);
+            if !offsets.is_empty() {
+                self.mark_compacted_fault(offsets)?;
+            }
+        }
+        if within(false, area).next().is_some() {
+            self.restart_index(table.keyed)?;
+        }
+        self.barrier()
+    }
+}

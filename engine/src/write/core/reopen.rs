@@ -1,0 +1,55 @@
+//! Pauses all reads and writes to reopen RocksDB. The state of the logs and the queued commands stay in memory.
+//!
+//! Invariant: no wait here is unbounded, because a thread that holds the database may need it again, or wait for one that does.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use rocksdb::LiveFile;
+
+use super::{Core, Reading};
+use crate::error::{Error, Result};
+
+/// How long a pause waits for the reads in progress.
+const DRAIN_MAX: Duration = Duration::from_secs(5);
+/// How long a new read gives way to a pause that has not begun.
+const YIELD_MAX: Duration = Duration::from_millis(100);
+/// After this many failed compactions without a repair in between, the next one stops the engine.
+const FAILED_COMPACTIONS_MAX: usize = 16;
+
+impl Core {
+    /// The database, also while the engine is closing.
+    pub(crate) fn database(&self) -> Option<Reading<'_>> {
+        let is_pausing = self.pausing.load(Ordering::Relaxed) > 0;
+        let guard = is_pausing.then(|| self.db.try_read_for(YIELD_MAX)).flatten();
+        let guard = guard.unwrap_or_else(|| self.db.read_recursive());
+        guard.is_some().then(|| Reading(guard))
+    }
+
+    /// See [`crate::store::db::Db::reopen`]. Does nothing if a read takes too long. A failure stops the engine.
+    pub(crate) fn reopen(&self, while_closed: impl FnOnce(&[LiveFile])) -> Result<()> {
+        self.pausing.fetch_add(1, Ordering::Relaxed);
+        let guard = self.db.try_write_for(DRAIN_MAX);
+        self.pausing.fetch_sub(1, Ordering::Relaxed);
+        let Some(mut guard) = guard else { return Ok(()) };
+        let db = guard.take_if(|_| !self.is_failed()).ok_or(Error::Closed)?;
+        *guard = Some(db.reopen(while_closed).inspect_err(|error| self.fail(error))?);
+        Ok(())
+    }
+
+    /// The database for the next write group, reopened if a compaction has failed on a damaged file.
+    pub(crate) fn writable(&self) -> Option<Reading<'_>> {
+        let db = self.database()?;
+        let may_have_failed = db.background_errors() > 0 && !self.is_failed();
+        let Some(error) = may_have_failed.then(|| db.failed_compaction()).flatten() else {
+            return Some(db);
+        };
+        if self.failed_compactions.fetch_add(1, Ordering::Relaxed) >= FAILED_COMPACTIONS_MAX {
+            return Some(db);
+        }
+        drop(db);
+        tracing::error!(error, "a compaction cannot read an SST file; reopening the store");
+        self.reopen(|_| ()).ok()?;
+        self.database().inspect(|db| db.suspects.add(&error))
+    }
+}
