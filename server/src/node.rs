@@ -34,7 +34,7 @@ use crate::api::kafka::listener;
 use crate::api::kafka::starting::Starting;
 use crate::broker::fetch_sessions::{FetchSessions, Limits};
 use crate::broker::replicas::Replicas;
-use crate::broker::tasks::{compaction, health, housekeeping, idle, scrub};
+use crate::broker::tasks::{compaction, health, housekeeping, idle, scrub, shared_files};
 use crate::broker::{Broker, leadership};
 use crate::config::http::HttpConfig;
 use crate::config::security::{Protocol, SecurityConfig};
@@ -176,6 +176,9 @@ impl Node {
     async fn serve(opened: &Opened, ports: Ports, storage: StorageConfig) -> Result<Self, Error> {
         let kafka = listen_while_starting(opened, ports.kafka);
         opened.tasks.spawn(opened.cluster.repair(&ports.disk).run(opened.draining.clone()));
+        opened
+            .tasks
+            .spawn(shared_files::run(opened.cluster.repair(&ports.disk), opened.draining.clone()));
         let controller = fence::guard(opened, opened.take_part()).await?;
         let metrics = Arc::new(Metrics::new(APIS.iter().map(|api| api.key)));
         let replicas = Replicas::new(

@@ -13,6 +13,7 @@
 mod narrow;
 
 use std::ops::Range;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
@@ -200,13 +201,15 @@ impl PartitionLog {
     /// Clears the faults in `cleared`, which is ascending and durably repaired. The caller holds `maintaining`.
     fn clear_compacted(&self, view: &View, cleared: &[Range<Offset>]) -> Result<()> {
         let faults = self.faults().compacted;
-        if !faults.is_empty() && without(&faults, cleared).is_empty() {
+        let is_last = !faults.is_empty() && without(&faults, cleared).is_empty();
+        if is_last {
             self.recount(view)?;
             self.restart_index(view.table.keyed)?;
         }
         self.handle.core.change_faults(&self.partition, |state| {
             cleared.iter().filter(|offsets| state.faults.remove_compacted(offsets)).count() > 0
         })?;
+        self.handle.core.key_indexes_dropped.fetch_add(is_last.into(), Ordering::Relaxed);
         self.barrier()
     }
 

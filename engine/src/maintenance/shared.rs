@@ -22,6 +22,7 @@ use crate::log::PartitionLog;
 use crate::log::logs::Engine;
 use crate::state::command::Op;
 use crate::state::{Change, clear_area, put_table};
+use crate::store::db::KEYS;
 use crate::store::db::reopen::SHARED;
 use crate::store::shared::lost_rows::{self, LostRows};
 use crate::store::shared::rebuild::Replacement;
@@ -40,6 +41,12 @@ impl Engine {
     #[must_use]
     pub fn shared_files_repaired(&self) -> u64 {
         self.handle.core.shared_files_repaired.load(Ordering::Relaxed)
+    }
+
+    /// Grows whenever a repair leaves a key index to be [built](PartitionLog::build_key_index) again.
+    #[must_use]
+    pub fn key_indexes_dropped(&self) -> u64 {
+        self.handle.core.key_indexes_dropped.load(Ordering::Relaxed)
     }
 
     /// Makes the second copies from which shared SST files are repaired, within `room_bytes` of disk space. Cheap if no file has
@@ -146,6 +153,7 @@ impl Engine {
                 installed = file.map_or(Ok(()), |file| replacement.install(&dir, file));
             })?;
             installed?;
+            core.key_indexes_dropped.fetch_add(u64::from(family == KEYS), Ordering::Relaxed);
         }
         core.failed_compactions.store(0, Ordering::Relaxed);
         core.shared_files_repaired.fetch_add(1, Ordering::Relaxed);

@@ -52,6 +52,7 @@ pub(crate) struct Core {
     /// Held while shared SST files are copied or replaced. Taken before the locks of a partition.
     pub(crate) shared_repairs: Mutex<shared::Repairs>,
     pub(crate) shared_files_repaired: AtomicU64,
+    pub(crate) key_indexes_dropped: AtomicU64,
     /// Since the last repair of a file.
     pub(crate) failed_compactions: AtomicUsize,
     pub(crate) commands: Queue<Command>,
@@ -132,6 +133,7 @@ impl Core {
             pausing: AtomicUsize::new(0),
             shared_repairs: Mutex::default(),
             shared_files_repaired: AtomicU64::new(0),
+            key_indexes_dropped: AtomicU64::new(0),
             failed_compactions: AtomicUsize::new(0),
             commands: Queue::default(),
             syncing: Mutex::new(()),

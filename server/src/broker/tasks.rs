@@ -8,3 +8,4 @@ pub(crate) mod housekeeping;
 pub(crate) mod idle;
 pub(crate) mod repair;
 pub(crate) mod scrub;
+pub(crate) mod shared_files;

@@ -408,6 +408,7 @@ impl Service for Answers {
                 Ok(Response::ErrorCodes(serve_markers(&*cluster.broker()?, request).await))
             }),
             Request::ReadEntries(request) => cluster.read_entries(incoming, request),
+            Request::ReadCompacted(request) => cluster.read_compacted(incoming, request),
             Request::Detour(detour) => cluster.detour(incoming, detour),
             Request::Relay(request) => cluster.relay(incoming, request),
             Request::CancelRelay(request) => cluster.cancel_relay(incoming, request.id),

@@ -22,6 +22,10 @@ pub(crate) const SHARED: [&str; 4] = ["default", META, KEYS, COMPACTED];
 impl Db {
     /// The error of a compaction that could not read its input, if that is why RocksDB refuses writes.
     pub(crate) fn failed_compaction(&self) -> Option<String> {
+        if self.background_errors() == 0 {
+            return None;
+        }
+        // Only a write returns the error.
         let error = self.inner.write(WriteBatch::default()).err().filter(is_damage)?;
         // A file that could not be written is not live.
         let is_input = |file: &LiveFile| named(&file.name) == named(error.as_ref());

@@ -40,8 +40,7 @@ impl Core {
     /// The database for the next write group, reopened if a compaction has failed on a damaged file.
     pub(crate) fn writable(&self) -> Option<Reading<'_>> {
         let db = self.database()?;
-        let may_have_failed = db.background_errors() > 0 && !self.is_failed();
-        let Some(error) = may_have_failed.then(|| db.failed_compaction()).flatten() else {
+        let Some(error) = db.failed_compaction().filter(|_| !self.is_failed()) else {
             return Some(db);
         };
         if self.failed_compactions.fetch_add(1, Ordering::Relaxed) >= FAILED_COMPACTIONS_MAX {

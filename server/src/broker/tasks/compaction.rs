@@ -85,7 +85,7 @@ type Tracking = HashMap<PartitionId, Tracked>;
 
 /// Runs until the node drains.
 async fn run(broker: Arc<Broker>) {
-    let mut last = None;
+    let (mut last, mut seen_dropped) = (None, 0);
     let (mut appended, mut looked, mut was_busy) = (0, 0, false);
     let mut tracking = Tracking::new();
     loop {
@@ -106,6 +106,9 @@ async fn run(broker: Arc<Broker>) {
         }
         looked = now;
         let backoff = if broker.disk.is_refusing() { backoff.min(LOOK) } else { backoff };
+        // Lookups fail until a key index that a repair has dropped is built again.
+        let dropped = broker.engine.key_indexes_dropped();
+        let early = std::mem::replace(&mut seen_dropped, dropped) != dropped || early;
         if !early && last.is_some_and(|last: Instant| last.elapsed() < backoff) {
             continue;
         }
@@ -147,13 +150,16 @@ async fn round(broker: &Broker, tracking: &mut Tracking) {
     }
 }
 
-/// What says nothing about the log: it is being stopped, deleted or sent, or its index is not there yet.
+/// What says nothing about the log: it is being stopped, deleted, sent or repaired, or its index is not there yet.
 fn is_passing(error: &Error) -> bool {
-    matches!(
-        error,
-        Error::Stopped
-            | Error::Log(EngineError::Closed | EngineError::Deleted(_) | EngineError::NotKeyed(_))
-    )
+    matches!(error, Error::Log(error) if error.is_shared_file_damage())
+        || matches!(
+            error,
+            Error::Stopped
+                | Error::Log(
+                    EngineError::Closed | EngineError::Deleted(_) | EngineError::NotKeyed(_)
+                )
+        )
 }
 
 fn failed(broker: &Broker, name: &str, id: PartitionId, error: &Error) {

@@ -1,4 +1,4 @@
-//! Repairs faulty log entries from the other replicas, for partitions and the metadata log alike.
+//! Repairs faulty entries and compacted batches from the other replicas, for partitions and the metadata log alike.
 //!
 //! ```text
 //! fault → read again → ask each replica → write the copies → judge what is left → retry, ever more slowly
@@ -6,9 +6,10 @@
 //!
 //! The task starts before the metadata group, which may be waiting for it. It has no timer while there is no fault.
 //!
-//! Not here: who waits for it (`replication/repair.rs`), compacted batches and derived data (`shared_files.rs`).
+//! Not here: who waits for it (`replication/repair.rs`), shared SST files (`shared_files.rs`).
 
 mod attempt;
+pub(crate) mod compacted;
 mod donor;
 mod remedy;
 mod verdict;
@@ -19,7 +20,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use jangbu_engine::{Engine, Fault, PartitionId, PartitionLog};
+use jangbu_engine::{Engine, Faults, PartitionId, PartitionLog};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -56,7 +57,7 @@ pub(crate) struct Context {
 
 /// The last attempt on a log. The next one is due at once if its faults or its donors change.
 struct Schedule {
-    faults: Vec<Fault>,
+    faults: Faults,
     donors: Vec<(i32, Option<PeerState>)>,
     unchanged_since: Instant,
     due: Instant,
@@ -106,10 +107,9 @@ impl Context {
         let (has_faults, retries) = (!all.is_empty(), self.network.repairs.take_retries());
         let states = self.peers.states().borrow().clone();
         let mut idle: BTreeMap<_, _> = logs.extract_if(.., |_, log| !log.is_running).collect();
-        for (id, faults) in all.into_iter().filter(|(_, faults)| !faults.entries.is_empty()) {
+        for (id, faults) in all {
             let Some(donors) = self.donors(id) else { continue };
             let donors: Vec<_> = donors.iter().map(|id| (*id, states.get(id).copied())).collect();
-            let faults = faults.entries;
             let same = idle.remove(&id).filter(|log| log.faults == faults && log.donors == donors);
             let new =
                 Schedule { faults, donors, unchanged_since: now, due: now, is_running: false };
@@ -138,8 +138,13 @@ impl Context {
         let engine = self.engine.clone();
         let repairing = async {
             if let Some(log) = blocking(move || log_of(&engine, id)).await? {
-                let left = attempt::run(self, &log, &donors).await?;
-                remedy::apply(self, &log, &left, stalled).await;
+                if !log.faults().entries.is_empty() {
+                    let left = attempt::run(self, &log, &donors).await?;
+                    remedy::apply(self, &log, &left, stalled).await;
+                }
+                if !log.faults().compacted.is_empty() {
+                    compacted::run(self, &log, &donors).await?;
+                }
             }
             jangbu_engine::Result::Ok(())
         };

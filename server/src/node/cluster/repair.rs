@@ -6,7 +6,7 @@ use super::Cluster;
 use crate::broker::Broker;
 use crate::broker::tasks::repair::{self, Context, Host};
 use crate::controller::Controller;
-use crate::protocol::proto::peer::ReadEntries;
+use crate::protocol::proto::peer::{ReadCompacted, ReadEntries};
 use crate::replication::peer::{Incoming, Response};
 use crate::resources::disk::Disk;
 
@@ -28,6 +28,14 @@ impl Cluster {
             let _turn = cluster.donations.acquire().await;
             let engine = cluster.directory.engine.clone();
             repair::serve(engine, &cluster.network, request).await.map(Response::EntriesRead)
+        });
+    }
+
+    /// The same for compacted batches.
+    pub(super) fn read_compacted(self: &Arc<Self>, incoming: Incoming, request: ReadCompacted) {
+        self.spawn(incoming, async move |cluster| {
+            let _turn = cluster.donations.acquire().await;
+            repair::compacted::serve(cluster.broker()?, request).await.map(Response::CompactedRead)
         });
     }
 }

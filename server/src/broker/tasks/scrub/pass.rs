@@ -261,8 +261,8 @@ fn report_file(broker: &Broker, number: u64, damage: &FileDamage) {
     logs.iter().filter_map(find).for_each(|replica| replica.report(broker, reason));
     if *is_permanent {
         let text = format!(
-            "{reason}; the file is shared by all partitions and cannot be rewritten: drain this \
-             broker and replace its data directory, because it may not survive a restart"
+            "{reason}; the file holds metadata and has no intact copy: a broker without peers must \
+             be stopped and repaired with `jangbu inspect repair`"
         );
         if broker.scrub.found(Subject::File(number), text.clone(), true) {
             tracing::error!("scrub: {text}");
