@@ -50,8 +50,8 @@ spec:
   replicas: 3
   # The first pod cannot become ready until the others run.
   podManagementPolicy: Parallel
-  # Time for a restarted node to catch up before a rolling update stops the next one.
-  minReadySeconds: 30
+  # Time for leadership to return to a restarted node before a rolling update stops the next one.
+  minReadySeconds: 15
   selector:
     matchLabels: {app.kubernetes.io/name: jangbu}
   template:
@@ -110,8 +110,9 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+          # Passes once the replicas have caught up, which holds back rolling updates and evictions until then.
           readinessProbe:
-            httpGet: {path: /readyz, port: http}
+            httpGet: {path: /readyz/replicas, port: http}
             periodSeconds: 5
             timeoutSeconds: 3
           # The default memory budget follows the limit.

@@ -3,6 +3,8 @@
 //! Not here: finding a broker that responds (`health/fetch.rs`), and brokers without DescribeHealth (`health/fallback.rs`).
 
 mod brokers;
+mod damage;
+mod discard;
 mod fallback;
 mod fetch;
 mod partitions;
@@ -15,6 +17,7 @@ mod text;
 mod view;
 mod wire;
 
+pub use self::damage::DamagedRange;
 pub use self::space::{BrokerDisk, BrokerSpace};
 use self::view::View;
 use crate::{BrokerId, Config, Result};
@@ -139,6 +142,11 @@ impl ClusterHealth {
         self.view.snapshot.nodes.iter().map(space::disk).collect()
     }
 
+    /// The offsets that brokers cannot read, at most 1,000 ranges for each broker.
+    pub fn damaged_ranges(&self) -> Vec<DamagedRange> {
+        damage::ranges(&self.view)
+    }
+
     /// Every check, in the order of [`HealthCheck::NAMES`]. The cluster is healthy if all of them are.
     pub fn checks(&self) -> Vec<HealthCheck> {
         let view = &self.view;
@@ -150,9 +158,16 @@ impl ClusterHealth {
             partitions::check(view, OFFLINE, partitions::offline(view)),
             partitions::check(view, UNDER_REPLICATED, partitions::under_replicated(view)),
             partitions::check(view, MIN_INSYNC, partitions::below_min_insync(view)),
-            partitions::check(view, CORRUPT, partitions::corrupt(view)),
+            partitions::check(
+                view,
+                CORRUPT,
+                damage::records(view).chain(partitions::corrupt(view)).collect(),
+            ),
             partitions::check(view, FAULT_TOLERANCE, tolerance),
-            HealthCheck { name: DISKS, findings: brokers::disks(view) },
+            HealthCheck {
+                name: DISKS,
+                findings: brokers::disks(view).into_iter().chain(damage::disks(view)).collect(),
+            },
             HealthCheck { name: CLOCK_SKEW, findings: brokers::clock_skew(view) },
             HealthCheck { name: VERSIONS, findings: brokers::versions(view) },
             HealthCheck { name: SCRUB, findings: brokers::scrub(view) },

@@ -108,7 +108,7 @@ pub use consumer::{
 };
 pub use error::{About, Error, ErrorCode, Result, SecurityFailure};
 pub use health::{
-    BrokerDisk, BrokerSpace, ClusterHealth, HealthCheck, HealthFinding, HealthStatus,
+    BrokerDisk, BrokerSpace, ClusterHealth, DamagedRange, HealthCheck, HealthFinding, HealthStatus,
 };
 pub use keys::{KeyAnswer, KeyQuery, KeySearch};
 pub use metrics::{Count, Metrics};

@@ -175,6 +175,24 @@ tests:
       - expr: count by (instance) (ALERTS{alertname="JangbuCorruptData", alertstate="firing"})
         eval_time: 30m
         exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: JangbuRecordsLost
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_repair_lost_ranges{job="jangbu", instance="ok"}', values: '0+0x60' }
+      - { series: 'jangbu_repair_lost_ranges{job="jangbu", instance="bad"}', values: '0+0x27 1x32' }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JangbuRecordsLost", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: JangbuDiskFailing
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_disk_failing{job="jangbu", instance="ok"}', values: '0+0x60' }
+      - { series: 'jangbu_disk_failing{job="jangbu", instance="bad"}', values: '0+0x27 1x32' }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JangbuDiskFailing", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
   - name: JangbuScrubErrors
     interval: 1m
     input_series:

@@ -129,6 +129,20 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} found corrupt data."
           description: "Check the disk. `jangbu cluster health` shows whether the replica is being rebuilt."
+      - alert: JangbuRecordsLost
+        expr: jangbu_repair_lost_ranges > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} has corrupt records that no replica can restore."
+          description: "`jangbu cluster health` lists the offsets."
+      - alert: JangbuDiskFailing
+        expr: jangbu_disk_failing > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is failing."
+          description: "Replace it, and start the broker with its usual arguments."
       - alert: JangbuScrubErrors
         expr: increase(jangbu_scrub_errors_total[1h]) > 0 or jangbu_scrub_unresolved > 0
         labels:

@@ -111,6 +111,7 @@ def client_suites() -> list[Step]:
         replace(script("Kafka Streams, exactly once", "cluster.sh", "streams"), resource="streams"),
         replace(script("disk space properties", "cluster.sh", "space", minutes=15), resource="space"),
         replace(script("damage to one node", "cluster.sh", "damage"), resource="damage"),
+        replace(script("lost records and readiness", "cluster.sh", "lost_records"), resource="damage"),
         script("power cuts", "powercut.sh"),
         script("power cuts during reclamation", "powercut.sh", "--reclaim", "--cuts", "6", "--seed", "1"),
         script("power cuts during compaction", "powercut.sh", "--compacted", "--cuts", "6"),

@@ -1,5 +1,6 @@
 //! `jangbu cluster`: who is there, what lives where, and moving it.
 
+mod discard;
 pub(crate) mod factor;
 mod full;
 pub(crate) mod health;
@@ -35,6 +36,7 @@ pub(crate) async fn run(command: &ClusterCommand, json: bool) -> anyhow::Result<
         ClusterCommand::Drain(DrainArgs { broker, .. }) => drain(broker, json).await,
         ClusterCommand::Remove(args) => remove(args, json).await,
         ClusterCommand::Rebalance(brokers) => rebalance(brokers, json).await,
+        ClusterCommand::DiscardLost(args) => discard::run(args, json).await,
         ClusterCommand::Import(args) => crate::clusters::import::run(args, json),
         ClusterCommand::Recover(args) => crate::recover::run(args, json).await,
     }

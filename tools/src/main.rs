@@ -8,6 +8,7 @@ mod cli;
 mod cluster;
 mod clusters;
 mod config;
+mod confirm;
 mod consume;
 #[cfg(all(target_arch = "x86_64", target_os = "linux"))]
 mod cpu;

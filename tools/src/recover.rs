@@ -1,18 +1,14 @@
 //! `jangbu cluster recover`: prints what a recovery from a lost majority may lose, asks for confirmation and applies it.
 
-use std::io::{self, BufRead, IsTerminal, Read};
+use std::io;
 use std::path::Path;
 
-use anyhow::{anyhow, bail};
+use anyhow::anyhow;
 use jangbu_server::recover::{self, Loss, PartitionReport, Recovery, Report};
 use serde_json::{Value, json};
 
 use crate::cli::RecoverArgs;
-use crate::explain::BadUsage;
 use crate::{output, progress};
-
-/// Length of the reply to the prompt.
-const REPLY_BYTES_MAX: u64 = 256;
 
 /// Runs the command.
 pub(crate) async fn run(args: &RecoverArgs, json: bool) -> anyhow::Result<()> {
@@ -63,16 +59,11 @@ fn confirm(report: &Report, json: bool) -> anyhow::Result<()> {
         // The exit code must report the missing confirmation even if standard output is closed.
         let _ = output::json_line(&to_json(report, "unconfirmed"));
     }
-    if json || !io::stdin().is_terminal() {
-        bail!(BadUsage("nothing was changed; confirm the recovery with --yes"));
-    }
-    output::note("This cannot be undone. Type \"yes\" to recover:");
-    let mut reply = String::new();
-    io::stdin().lock().take(REPLY_BYTES_MAX).read_line(&mut reply)?;
-    if !reply.trim().eq_ignore_ascii_case("yes") {
-        bail!("not confirmed; nothing was changed");
-    }
-    Ok(())
+    crate::confirm::irreversible(
+        "recover",
+        "nothing was changed; confirm the recovery with --yes",
+        json,
+    )
 }
 
 fn ids(brokers: &[i32]) -> String {

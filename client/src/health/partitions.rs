@@ -1,5 +1,7 @@
 //! The checks of the partitions.
 
+use std::collections::BTreeSet;
+
 use super::HealthStatus::{Critical, Unknown, Warning};
 use super::text::Affected;
 use super::view::View;
@@ -101,7 +103,14 @@ pub(super) fn below_min_insync(view: &View) -> Vec<HealthFinding> {
 
 pub(super) fn corrupt(view: &View) -> Vec<HealthFinding> {
     let (mut some, mut all) = (Affected::default(), Affected::default());
+    let lost = super::damage::ranges(view).into_iter().filter(|range| range.is_lost);
+    let lost: BTreeSet<_> =
+        lost.map(|range| (range.topic, range.partition.unsigned_abs() as usize)).collect();
     for placed in view.partitions().filter(|placed| !placed.state.corrupt.is_empty()) {
+        // These have a finding with their offsets.
+        if lost.contains(&(placed.topic.name.clone(), placed.number)) {
+            continue;
+        }
         let corrupt = &placed.state.corrupt;
         let has_intact = placed.state.replicas.iter().any(|id| !corrupt.contains(id));
         let affected = if has_intact { &mut some } else { &mut all };

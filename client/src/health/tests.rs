@@ -2,7 +2,7 @@
 
 use super::HealthStatus::{Critical, Notice, Unknown, Warning};
 use super::view::{Source, View};
-use super::wire::{Node, Partition, Snapshot, Space, State, Topic, Vitals};
+use super::wire::{Damage, Node, Partition, Snapshot, Space, State, Topic, Vitals};
 use super::*;
 
 /// Healthy brokers with ids from 0, and one partition with a replica on each of the first `replicas`.
@@ -300,4 +300,36 @@ fn a_cluster_with_leaders_that_clients_cannot_use_is_not_healthy() {
     partition(&mut misrouted).misrouting = vec![3];
     stale.observers_behind = vec![3];
     assert_eq!([&stalled, &misrouted, &stale].map(problems), [[OFFLINE], [OFFLINE], [BROKERS]]);
+}
+
+#[test]
+fn lost_offsets_are_listed_once_and_apart_from_those_being_repaired() {
+    let mut snapshot = cluster(3, 3);
+    partition(&mut snapshot).corrupt = vec![0, 1, 2];
+    for broker in 0..3 {
+        vitals(&mut snapshot, broker).damage = Some(Damage {
+            lost: 1,
+            topics: "t,t,".to_owned(),
+            partitions: vec![0, 0],
+            starts: vec![5, 30],
+            ends: vec![8, 31],
+            ..Damage::default()
+        });
+    }
+    let findings = health(&snapshot).checks().into_iter().flat_map(|check| check.findings);
+    let (statuses, reasons): (Vec<_>, Vec<_>) = findings.map(|it| (it.status, it.reason)).unzip();
+    assert_eq!(statuses, [Critical, Warning]);
+    assert_eq!(reasons[0], "no intact copy: t-0 offsets 5-7; corrupt on brokers 0, 1, 2");
+    assert_eq!(reasons[1], "being repaired: t-0 offset 30; corrupt on brokers 0, 1, 2");
+}
+
+#[test]
+fn only_repeated_damage_makes_a_disk_unhealthy() {
+    let mut snapshot = cluster(3, 3);
+    vitals(&mut snapshot, 1).damage = Some(Damage { incidents: 1, ..Damage::default() });
+    assert_eq!(finding(&snapshot, DISKS).status, Notice);
+    vitals(&mut snapshot, 1).damage =
+        Some(Damage { incidents: 3, is_disk_failing: true, ..Damage::default() });
+    assert_eq!(problems(&snapshot), [DISKS]);
+    assert!(finding(&snapshot, DISKS).reason.starts_with("failing disk: broker 1"));
 }

@@ -6,7 +6,7 @@ use super::view::Placed;
 use super::{HealthFinding, HealthStatus};
 
 /// Partitions that a finding names.
-const PARTITIONS_MAX: usize = 5;
+pub(super) const PARTITIONS_MAX: usize = 5;
 /// Items that a list names.
 const ITEMS_MAX: usize = 8;
 

@@ -97,6 +97,36 @@ pub(super) struct Vitals {
     pub(super) unreachable: Vec<i32>,
     #[prost(message, optional, tag = "12")]
     pub(super) space: Option<Space>,
+    #[prost(message, optional, tag = "13")]
+    pub(super) damage: Option<Damage>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct Damage {
+    #[prost(uint64, tag = "1")]
+    pub(super) lost: u64,
+    #[prost(uint64, tag = "2")]
+    pub(super) repairing: u64,
+    #[prost(string, tag = "3")]
+    pub(super) topics: String,
+    #[prost(int32, repeated, tag = "4")]
+    pub(super) partitions: Vec<i32>,
+    #[prost(int64, repeated, tag = "5")]
+    pub(super) starts: Vec<i64>,
+    #[prost(int64, repeated, tag = "6")]
+    pub(super) ends: Vec<i64>,
+    #[prost(uint64, tag = "7")]
+    pub(super) repaired_entries: u64,
+    #[prost(uint64, tag = "8")]
+    pub(super) incidents: u64,
+    #[prost(bool, tag = "9")]
+    pub(super) is_disk_failing: bool,
+    #[prost(bool, tag = "10")]
+    pub(super) is_rejoining: bool,
+    #[prost(string, tag = "11")]
+    pub(super) sole_losses: String,
+    #[prost(string, tag = "12")]
+    pub(super) recovery_advice: String,
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -34,6 +34,7 @@ use self::clients::{Clients, Source};
 use self::origin::Origins;
 use self::upload::Uploads;
 use crate::api::status::Status;
+use crate::broker::survey;
 use crate::platform::net::TcpListener;
 
 /// Administrative changes that run at the same time; further ones wait. It exceeds the connection limit, so that only changes
@@ -93,6 +94,18 @@ async fn readyz(State(shared): State<Shared>) -> (StatusCode, String) {
             (StatusCode::OK, format!("ready\n{advice}{}", warnings.unwrap_or_default()))
         }
     }
+}
+
+/// As [`readyz`], but only once the node's replicas have caught up.
+async fn readyz_replicas(State(shared): State<Shared>) -> (StatusCode, String) {
+    let ready = readyz(State(shared.clone())).await;
+    if ready.0.is_success()
+        && let Some(broker) = shared.status.broker()
+        && let Some(what) = survey::catching_up(broker).await
+    {
+        return (StatusCode::SERVICE_UNAVAILABLE, format!("waiting for {what}\n"));
+    }
+    ready
 }
 
 async fn show_metrics(State(shared): State<Shared>) -> impl IntoResponse {

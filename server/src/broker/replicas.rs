@@ -155,11 +155,6 @@ impl Replicas {
         self.fenced.read().iter().map(|(id, replica)| (*id, *replica)).collect()
     }
 
-    /// The running partitions whose damage reads have met.
-    pub(crate) fn damaged(&self) -> Vec<Arc<Partition>> {
-        self.among(&self.engine.damaged())
-    }
-
     /// How many partitions are fenced.
     pub(crate) fn fenced_count(&self) -> usize {
         self.fenced.read().len()

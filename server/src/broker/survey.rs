@@ -6,9 +6,11 @@
 //!
 //! Not here: the verdict, which the client derives (`client/src/health.rs`).
 
+mod damage;
 mod links;
 mod partitions;
 mod poll;
+mod readiness;
 mod report;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,7 +21,9 @@ use futures_util::future::join_all;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+pub(crate) use self::damage::{METADATA_TOPIC, damage};
 use self::poll::Polled;
+pub(crate) use self::readiness::catching_up;
 pub(crate) use self::report::{probe_disk, report};
 use crate::broker::Broker;
 use crate::broker::endpoints::ListenerView;
@@ -49,11 +53,16 @@ pub(crate) struct Surveys {
     pub(crate) turns: Semaphore,
     /// Held while a disk probe runs, so that a hung disk blocks only one thread.
     probe: Arc<Semaphore>,
+    readiness: readiness::Readiness,
 }
 
 impl Default for Surveys {
     fn default() -> Self {
-        Self { turns: Semaphore::new(SURVEYS_MAX), probe: Arc::new(Semaphore::new(1)) }
+        Self {
+            turns: Semaphore::new(SURVEYS_MAX),
+            probe: Arc::new(Semaphore::new(1)),
+            readiness: readiness::Readiness::default(),
+        }
     }
 }
 

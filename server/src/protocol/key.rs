@@ -8,6 +8,8 @@ use kafka_protocol::messages::ApiKey;
 const GET_KEYS: i16 = 10_000;
 /// The number of [`Key::DescribeHealth`].
 const DESCRIBE_HEALTH: i16 = 10_001;
+/// The number of [`Key::DiscardLost`].
+const DISCARD_LOST: i16 = 10_002;
 
 /// An API.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -18,6 +20,8 @@ pub(crate) enum Key {
     GetKeys,
     /// The state of the cluster; every version is flexible.
     DescribeHealth,
+    /// Gives up records without an intact copy; every version is flexible.
+    DiscardLost,
 }
 
 impl Key {
@@ -26,6 +30,7 @@ impl Key {
         match number {
             GET_KEYS => Some(Self::GetKeys),
             DESCRIBE_HEALTH => Some(Self::DescribeHealth),
+            DISCARD_LOST => Some(Self::DiscardLost),
             number => ApiKey::try_from(number).ok().map(Self::Kafka),
         }
     }
@@ -36,6 +41,7 @@ impl Key {
             Self::Kafka(key) => key as i16,
             Self::GetKeys => GET_KEYS,
             Self::DescribeHealth => DESCRIBE_HEALTH,
+            Self::DiscardLost => DISCARD_LOST,
         }
     }
 
@@ -43,7 +49,7 @@ impl Key {
     pub(crate) fn request_header_version(self, version: i16) -> i16 {
         match self {
             Self::Kafka(key) => key.request_header_version(version),
-            Self::GetKeys | Self::DescribeHealth => 2,
+            Self::GetKeys | Self::DescribeHealth | Self::DiscardLost => 2,
         }
     }
 
@@ -51,7 +57,7 @@ impl Key {
     pub(crate) fn response_header_version(self, version: i16) -> i16 {
         match self {
             Self::Kafka(key) => key.response_header_version(version),
-            Self::GetKeys | Self::DescribeHealth => 1,
+            Self::GetKeys | Self::DescribeHealth | Self::DiscardLost => 1,
         }
     }
 }
@@ -68,6 +74,7 @@ impl fmt::Debug for Key {
             Self::Kafka(key) => key.fmt(f),
             Self::GetKeys => f.write_str("GetKeys"),
             Self::DescribeHealth => f.write_str("DescribeHealth"),
+            Self::DiscardLost => f.write_str("DiscardLost"),
         }
     }
 }

@@ -73,7 +73,7 @@ enum Fault {
 pub(crate) fn check(key: impl Into<Key>, version: i16, body: &[u8]) -> Result<(), Malformed> {
     let found = match key.into() {
         Key::Kafka(key) => requests::find(key, version),
-        Key::GetKeys | Key::DescribeHealth => None,
+        Key::GetKeys | Key::DescribeHealth | Key::DiscardLost => None,
     };
     let request = found.ok_or(Malformed { field: "body", at: 0, fault: Fault::UnknownVersion })?;
     Walker::new(body, version, request.is_flexible(version)).layout(&request.body)

@@ -212,6 +212,7 @@ impl Metrics {
 pub(crate) fn index(key: Key) -> usize {
     match key {
         Key::Kafka(key) => usize::try_from(key as i16).unwrap_or(0),
+        Key::DiscardLost => 253,
         Key::DescribeHealth => 254,
         Key::GetKeys => 255,
     }

@@ -35,6 +35,7 @@ ELSEWHERE = {
     **dict.fromkeys((43, 45, 50), "Kafka's tools (three-node suite)"),
     10000: "`jangbu get`",
     10001: "`jangbu cluster health`",
+    10002: "`jangbu cluster discard-lost`",
 }
 CRATE = ["cargo", "test", "--release", "--locked", "-q", "-p", "jangbu-tools", "--test", "tools", "--", "client::"]
 

@@ -20,6 +20,7 @@ use super::replication::until;
 /// SaslHandshake, ApiVersions, SaslAuthenticate, DescribeCluster and the telemetry APIs. A test in `dispatch.rs` has the same list.
 const OPEN: [i16; 6] = [17, 18, 36, 60, 71, 72];
 const DESCRIBE_HEALTH: i16 = 10_001;
+const DISCARD_LOST: i16 = 10_002;
 const ALL: RangeInclusive<i16> = 0..=i16::MAX;
 
 /// A default request, but for `field = value;` and `list { .. }`, which adds one item to a list.
@@ -205,7 +206,8 @@ async fn a_user_without_acls_is_denied_every_api_that_is_not_open() {
     assert_eq!(get_keys(&mut node.alice, "t").await, TOPIC_DENIED);
     // Only field 9, the error code.
     assert_eq!(ask_raw(&mut node.alice, DESCRIBE_HEALTH, 0, &[]).await, [9 << 3, 31]);
-    covered.extend([GET_KEYS, DESCRIBE_HEALTH]);
+    assert_eq!(ask_raw(&mut node.alice, DISCARD_LOST, 0, &[]).await, [1 << 3, 31]);
+    covered.extend([GET_KEYS, DESCRIBE_HEALTH, DISCARD_LOST]);
     assert_eq!(covered, advertised.into_keys().collect::<BTreeSet<_>>());
     assert_eq!(node.topic_id("t").await, Some(id));
     node.stop().await;

@@ -42,6 +42,14 @@ Examples:
     Rebalance(Brokers),
     /// Continue from the surviving brokers after a majority is lost for good. Runs offline, and can lose acknowledged records.
     Recover(super::RecoverArgs),
+    /// Give up corrupt records that have no intact copy on any replica, so that consumers can pass them.
+    #[command(after_help = "\
+It lists the offsets first, and asks for confirmation. Every replica of the partition must be running.
+
+Examples:
+  jangbu cluster discard-lost --dry-run
+  jangbu cluster discard-lost --topic orders --partition 3 --yes")]
+    DiscardLost(DiscardArgs),
     /// Add a named cluster with the brokers and the TLS and SASL settings of a Kafka client.properties file.
     #[command(after_help = "\
 A password and inline certificates are written to files beside clusters.toml, which only you can read.
@@ -87,4 +95,22 @@ pub(crate) struct DrainArgs {
     /// Cancel the drain: the broker can hold replicas and lead again; replicas already moved are not moved back
     #[arg(long)]
     pub cancel: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct DiscardArgs {
+    /// Only this topic
+    #[arg(long)]
+    pub topic: Option<String>,
+    /// Only this partition of it
+    #[arg(long, requires = "topic", value_parser = clap::value_parser!(i32).range(0..))]
+    pub partition: Option<i32>,
+    /// List the offsets and change nothing
+    #[arg(long, conflicts_with = "yes")]
+    pub dry_run: bool,
+    /// Do not ask for confirmation
+    #[arg(long)]
+    pub yes: bool,
+    #[command(flatten)]
+    pub brokers: Brokers,
 }

@@ -67,6 +67,7 @@ async fn check(config: &Config, security: &Security, args: &HealthArgs) -> anyho
         broker_count: health.broker_count(),
         partition_count: health.partition_count(),
         disks: health.disks(),
+        damaged: health.damaged_ranges(),
     })
 }
 

@@ -9,6 +9,7 @@ mod groups;
 mod health;
 mod page;
 mod process;
+mod repair;
 mod security;
 mod space;
 mod topics;
@@ -19,11 +20,11 @@ use std::sync::Arc;
 use jangbu_engine::{EngineSpace, EngineStats, StoreStats};
 use tokio::task::JoinError;
 
-use crate::broker::Broker;
+use crate::broker::{Broker, survey};
 use crate::coordinator::Coordinators;
 use crate::coordinator::groups::LagReport;
 use crate::platform::spawn_blocking;
-use crate::protocol::proto::health::Space;
+use crate::protocol::proto::health::{Damage, Space};
 use crate::resources::metrics::Metrics;
 use clients::Clients;
 use page::Page;
@@ -40,6 +41,7 @@ struct Sources<'a> {
     store: Option<StoreStats>,
     space: EngineSpace,
     usage: Space,
+    damage: Damage,
     process: Process,
     /// The limit on the series of each of `topics`, `lag`, `transactions` and `clients`.
     series_max: usize,
@@ -80,6 +82,7 @@ fn render(
         store: broker.engine.store_stats().ok(),
         space: broker.engine.space().unwrap_or_default(),
         usage: broker.space(),
+        damage: survey::damage(broker),
         process: Process::read(),
         series_max,
         topics: Topics::read(broker, series_max),

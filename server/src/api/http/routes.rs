@@ -12,7 +12,9 @@ use utoipa_axum::router::OpenApiRouter;
 
 use super::v1::error::{ApiError, Kind};
 use super::v1::parameters::{self, Declared};
-use super::{Shared, console, guard, keys, proxy, readyz, registry, show_metrics, v1};
+use super::{
+    Shared, console, guard, keys, proxy, readyz, readyz_replicas, registry, show_metrics, v1,
+};
 use crate::config::http::HttpConfig;
 use crate::security::acl::Operation;
 
@@ -57,6 +59,7 @@ type Route = (&'static str, Rule, fn() -> MethodRouter<Shared>);
 static ROUTES: &[Route] = &[
     ("/healthz", Rule::Open, || get(|| async { "ok\n" })),
     ("/readyz", Rule::Open, || get(readyz)),
+    ("/readyz/replicas", Rule::Open, || get(readyz_replicas)),
     ("/metrics", Rule::Cluster(Operation::Describe), || get(show_metrics)),
     ("/topics/{topic}/keys", Rule::Topic(Operation::Read), || get(keys::list)),
     ("/topics/{topic}/keys/", Rule::Topic(Operation::Read), || get(keys::get)),
@@ -126,7 +129,7 @@ mod tests {
     #[test]
     fn only_the_probes_are_open() {
         let open = ROUTES.iter().filter(|route| route.1 == Rule::Open).map(|route| route.0);
-        assert_eq!(open.collect::<Vec<_>>(), ["/healthz", "/readyz"]);
+        assert_eq!(open.collect::<Vec<_>>(), ["/healthz", "/readyz", "/readyz/replicas"]);
     }
 
     #[test]

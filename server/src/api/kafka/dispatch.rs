@@ -193,6 +193,8 @@ pub(crate) static APIS: &[Api] = &[
     api!(own GetKeys, 0..=0, Handler("Read on the topic") => raw handlers::get_keys::handle),
     api!(own DescribeHealth, 0..=0, Handler("Describe on the cluster")
         => raw handlers::describe_health::handle),
+    api!(own DiscardLost, 0..=0, Handler("Alter on the cluster")
+        => raw handlers::discard_lost::handle),
 ];
 
 /// Looks up the API and version that a request frame names.

@@ -25,6 +25,7 @@ struct Indexed {
     out_of_sync: HashSet<u64>,
     catching_up: HashSet<u64>,
     corrupt: HashSet<u32>,
+    incomplete: HashSet<u32>,
     stopped: HashSet<u32>,
 }
 
@@ -72,6 +73,7 @@ impl<'a> Reports<'a> {
                 out_of_sync: report.out_of_sync.iter().copied().collect(),
                 catching_up: report.catching_up.iter().copied().collect(),
                 corrupt: report.corrupt.iter().copied().collect(),
+                incomplete: report.incomplete.iter().copied().collect(),
                 stopped: report.stopped.iter().copied().collect(),
             };
             nodes.insert(*node, indexed);
@@ -119,7 +121,8 @@ impl<'a> Reports<'a> {
                 || image.is_damaged(group, replica)
                 || own.is_some_and(|own| own.corrupt.contains(&group.0));
             partition.stopped.extend(stopped.then_some(node));
-            partition.corrupt.extend(corrupt.then_some(node));
+            let incomplete = own.is_some_and(|own| own.incomplete.contains(&group.0));
+            partition.corrupt.extend((corrupt || incomplete).then_some(node));
             let Some(led) = led.filter(|_| !corrupt) else { continue };
             // Clients and min.insync.replicas go by the ISR in the metadata, so that counts too unless it is stale.
             let excluded = (self.is_current || !led.has_progress)

@@ -18,6 +18,7 @@ use crate::protocol::version;
 use crate::replication::consensus::ReplicaId;
 use crate::replication::partition::Partition;
 use crate::replication::peer::NO_NODE;
+use crate::replication::repair::FaultState;
 
 /// Longer than the latency at which the client calls a disk slow.
 const PROBE_WAIT: Duration = Duration::from_millis(600);
@@ -64,7 +65,11 @@ pub(crate) async fn report(broker: Option<&Broker>) -> Report {
         }
     }
     report.stopped.extend(broker.replicas.fenced().iter().map(|(group, _)| group.0));
-    report.corrupt = broker.replicas.damaged().iter().map(|partition| partition.id().0).collect();
+    report.corrupt = broker.replicas.beyond_repair().iter().map(|(group, _)| group.0).collect();
+    let faults = broker.repairs().list(&broker.engine).into_iter();
+    report.incomplete =
+        faults.filter(|it| it.state == FaultState::Lost).map(|it| it.log.0).collect();
+    report.incomplete.dedup();
     (report.rerouted, report.rerouted_to) = rerouted(broker);
     let (lagging, stalled, unreachable, _, sizes) = tokio::join!(
         wait_for_followers(broker, lagging),
@@ -181,5 +186,6 @@ fn vitals(broker: &Broker, sizes: Option<Vec<TopicSize>>, unreachable: Vec<i32>)
         scrub_example: scrub.unresolved.into_iter().next().unwrap_or_default(),
         unreachable,
         space: Some(space),
+        damage: Some(super::damage(broker)),
     }
 }

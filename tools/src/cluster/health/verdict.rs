@@ -1,6 +1,6 @@
 //! The verdict of `jangbu cluster health`, as text and as JSON.
 
-use jangbu_client::{BrokerDisk, HealthCheck, HealthFinding, HealthStatus};
+use jangbu_client::{BrokerDisk, DamagedRange, HealthCheck, HealthFinding, HealthStatus};
 use serde_json::{Value, json};
 
 use super::disks;
@@ -17,6 +17,7 @@ pub(super) struct Verdict {
     pub(super) broker_count: usize,
     pub(super) partition_count: usize,
     pub(super) disks: Vec<BrokerDisk>,
+    pub(super) damaged: Vec<DamagedRange>,
 }
 
 impl Verdict {
@@ -106,6 +107,7 @@ impl Verdict {
             "broker_count": self.broker_count,
             "partition_count": self.partition_count,
             "checks": self.checks.iter().map(check).collect::<Vec<_>>(),
+            "damaged_ranges": crate::cluster::discard::to_json(&self.damaged),
             "disks": self.disks.iter().map(disks::json).collect::<Vec<_>>(),
         });
         match self.stopping {

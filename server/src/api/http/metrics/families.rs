@@ -4,7 +4,9 @@
 //! nothing else. To add a metric: a line here, and what the test then asks for in the page.
 
 use super::page::{Kind, Page, plain, seconds};
-use super::{Sources, clients, errors, groups, health, security, space, topics, transactions};
+use super::{
+    Sources, clients, errors, groups, health, repair, security, space, topics, transactions,
+};
 use crate::api::kafka::dispatch::APIS;
 use crate::broker::{Broker, now_ms};
 use crate::controller::TopicPartition;
@@ -30,6 +32,7 @@ pub(super) fn all() -> impl Iterator<Item = &'static Family> {
         clients::FAMILIES,
         security::FAMILIES,
         space::FAMILIES,
+        repair::FAMILIES,
     ];
     lists.into_iter().flatten()
 }
