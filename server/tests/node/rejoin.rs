@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use jangbu_engine::{Engine, Options, PartitionId, RetentionClass};
 use jangbu_server::recover::{Recovery, export};
@@ -11,6 +12,7 @@ use kafka_protocol::messages::create_topics_request::CreatableReplicaAssignment;
 use tempfile::tempdir;
 
 use super::configs::{BROKER, set};
+use super::damage::{damage, fill_on_three, value};
 use super::forming::{PATIENCE, Plan, start, start_together, started, stop_all, tells};
 use super::harness::{Client, config, noise};
 use super::metrics::samples;
@@ -295,5 +297,50 @@ async fn a_partition_that_has_lost_its_majority_waits_for_a_recovery() {
     let nodes = plan.start_all([1, 2, 3]).await;
     assert_eq!(values(&nodes, "t").await[0], "t");
     assert!(produce(&nodes, "t", "after").await >= 5);
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_empty_first_node_waits_for_the_others_and_rejoins_their_cluster() {
+    let (mut plan, nodes) = three().await;
+    place(&nodes, "t", &[1, 2, 3]).await;
+    stop_all(nodes).await;
+    plan.replace_disk(1);
+    let empty = plan.start(1);
+    plan.waits_for(1, "waiting for nodes 2 (").await;
+    let mut nodes = start_together([plan.config(2), plan.config(3)]).await;
+    nodes.push(started(empty).await);
+    in_sync(&nodes[2], "t", &[1, 2, 3]).await;
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reassignment_keeps_the_replica_that_a_repair_needs() {
+    let plan = Plan::new();
+    fill_on_three(&plan, ["damaged", "intact"], true).await;
+    for id in [1, 2] {
+        damage(plan.dir(id), &value("damaged", 1));
+    }
+    let mut nodes = start_together([plan.config(1), plan.config(2)]).await;
+    until("the damage is met", async || {
+        let mut reads = 0.0;
+        for node in &nodes {
+            Client::connect(node).await.fetch("damaged", 1, 1, Duration::ZERO).await;
+            reads += samples(node).await["jangbu_engine_corrupt_reads_total"];
+        }
+        (reads > 0.0).then_some(())
+    })
+    .await;
+    for name in ["damaged", "intact"] {
+        assert_eq!(reassign(&nodes[0], name, Some(&[1, 2])).await, 0);
+    }
+    until("the intact one has moved", async || {
+        (described(&nodes[0], "intact").await[0].replica_nodes.len() == 2).then_some(())
+    })
+    .await;
+    assert_eq!(moving(&nodes[0]).await, 1);
+    nodes.push(started(plan.start(3)).await);
+    until("both have moved", async || (moving(&nodes[0]).await == 0).then_some(())).await;
+    assert_eq!(values(&nodes, "damaged").await[1], value("damaged", 1));
     stop_all(nodes).await;
 }

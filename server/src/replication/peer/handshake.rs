@@ -159,6 +159,10 @@ pub(super) fn judge_welcome(
     if to != NO_NODE && to != node {
         return Err(meant(to, node));
     }
+    // It would count as alive, and so keep itself from taking over its id.
+    if to != NO_NODE && welcome.cluster_id.is_empty() && !identity.cluster_id.is_empty() {
+        return Err(format!("node {node} does not belong to a cluster yet"));
+    }
     let version =
         negotiate(node, version::OLDEST..=version::decode(welcome.version_max), identity)?;
     let other = other(node, &welcome.cluster_id, &welcome.directory, welcome.incarnation, version)?;

@@ -19,7 +19,7 @@ use crate::replication::partition::Partition;
 /// Partitions that one leader refills at a time. Each may hold a mebibyte while it waits for the throttle.
 const REFILLS_MAX: usize = 64;
 /// Partitions whose retired members are being removed at a time.
-const REMOVALS_MAX: usize = 256;
+const REMOVALS_MAX: usize = 32;
 /// A replica that is at most this far behind has caught up.
 const CATCH_UP: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(20);
