@@ -110,8 +110,8 @@ class Round(mixed_faults.Round):
                 teller.write(LONG_SLOT, attempt, [Write(partition, "after", 0) for partition in LEDGERS])
         bank.progress(commits=10)
         sent = self.snapshot_bytes()
-        self.note(f"replace {self.victim}, so that its replicas are rebuilt from snapshots")
-        self.rig.replace(self.victim)
+        self.note(f"empty the disk of {self.victim}, so that its replicas are rebuilt from snapshots")
+        self.rig.replace_disk(self.victim)
         self.rig.settle()
         if self.snapshot_bytes() == sent:
             raise Failed("the new replica was not sent a snapshot of the compacted topics")

@@ -7,7 +7,6 @@ nodes could destroy every copy of a record.
 
 import contextlib
 import random
-import shutil
 import signal
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -238,10 +237,8 @@ class Round:
         self.restart()
 
     def wipe(self) -> None:
-        self.kill()
         self.note(f"empty the disk of {self.victim}")
-        shutil.rmtree(self.victim.data)
-        self.rig.start([self.victim])
+        self.rig.replace_disk(self.victim)
         self.repair()
 
     def repair(self) -> None:

@@ -39,7 +39,7 @@ def until(problem: Callable[[], str | None], what: str, seconds: float = PATIENC
 
 
 class Server(Node):
-    """A machine. Its `place` stays; its node id, `number`, changes when its data directory is replaced."""
+    """A node with a disk that can fail."""
 
     def __init__(self, binary: str, home: Path, place: Place, device: Device) -> None:
         super().__init__(binary, place.number, home, place, f"{device.root}/data")
@@ -186,21 +186,10 @@ class Rig:
         self.until(unfinished, f"{node} completes a scrub")
         self.configure({"jangbu.scrub.interval.ms": str(WEEK_MS)})
 
-    def replace(self, node: Server) -> None:
-        """Replaces the node by an empty one with a new id."""
-        old, taken = node.number, {each.number for each in self.nodes}
+    def replace_disk(self, node: Server) -> None:
         self.kill([node])
         shutil.rmtree(node.data)
-        node.joins = self.others(node)[0].peer
         self.start([node])
-
-        def not_joined() -> str | None:
-            brokers = direct.metadata(self.others(node)[0].kafka).brokers
-            node.number = next((new for new in brokers.keys() - taken if brokers[new] == node.kafka), old)
-            return self.not_ready([node]) or (f"the brokers are {brokers}" if node.number == old else None)
-
-        until(not_joined, "a node with an empty data directory joins")
-        self.run("cluster", "remove", str(old))
 
     def stop_and_verify(self) -> None:
         for node in self.nodes:
