@@ -5,6 +5,7 @@
 use std::rc::Rc;
 
 use futures_util::future::try_join_all;
+use jangbu_client::HealthCheck;
 use kafka_protocol::messages::ElectLeadersRequest;
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 
@@ -18,8 +19,6 @@ use crate::scenario::{ALL_REPLICAS, Layout, Scenario};
 use crate::world;
 
 const NODES: [i32; 3] = [1, 2, 3];
-/// A disk is rightly reported as failing, and two racks cannot tolerate the loss of one.
-const IGNORED_CHECKS: [&str; 2] = ["disks", "fault_tolerance"];
 
 pub(super) async fn start(run: &Rc<Run>, scenario: Scenario) -> Checked {
     topics::configure_brokers(run, &[("jangbu.scrub.interval.ms", run.draw(3000..15_000))]).await;
@@ -59,7 +58,7 @@ pub(super) async fn check(run: &Rc<Run>, scenario: Scenario) -> Checked {
     }
     loop {
         let Ok(mut failed) = actor.client.failed_checks(&Route::Any).await else { continue };
-        failed.retain(|check| !IGNORED_CHECKS.contains(&check.name));
+        failed.retain(|check| !is_expected(check));
         if lossy.is_some() {
             ensure!(
                 !failed.is_empty(),
@@ -79,6 +78,12 @@ pub(super) async fn check(run: &Rc<Run>, scenario: Scenario) -> Checked {
             .await?;
     }
     Ok(())
+}
+
+/// Repeated damage marks a disk as failing, and the drawn assignments ignore racks.
+fn is_expected(check: &HealthCheck) -> bool {
+    let mut problems = check.findings.iter().filter(|finding| !finding.status.is_healthy());
+    check.name == "fault_tolerance" || problems.all(|each| each.reason.starts_with("failing disk"))
 }
 
 /// Seeks to each record. One without a copy must be neither served nor skipped.

@@ -217,7 +217,10 @@ async fn serve(
     SERVING.with_borrow_mut(|serving| serving.insert(id, Rc::downgrade(&node)));
     tracing::info!("serving");
     tokio::select! {
-        () = node.failed() => return Err(Failure::new("node/exit", format!("node {id} has failed"))),
+        // As in `jangbu serve`, a salvage is a shutdown and a new start.
+        () = node.failed() => if !node.needs_salvage() {
+            return Err(Failure::new("node/exit", format!("node {id} has failed")));
+        },
         _ = stop => {}
     }
     Rc::into_inner(node).expect("other references are weak").shutdown().await;

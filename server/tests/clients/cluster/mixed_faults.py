@@ -17,7 +17,7 @@ from cluster.device import HUNG
 from cluster.failed import Failed
 from cluster.load import Load
 from cluster.network import both_ways
-from cluster.rig import PATIENCE_SECONDS, Rig, Server, until
+from cluster.rig import Rig, Server, until
 
 # In the order in which overlapping faults begin.
 OVERLAPPING = ["full", "slow-all", "slow", "hang", "partition", "pause", "kill", "power", "power-two", "power-all"]
@@ -247,5 +247,4 @@ class Round:
         self.rig.settle()
         self.note(f"audit: {self.load.audit()}")
         self.rig.scrub(self.victim)
-        # After some rounds, the disk is rightly reported as failing.
-        self.rig.run("cluster", "health", "--ignore", "disks", "--wait", f"{PATIENCE_SECONDS}s")
+        self.rig.wait_healthy(may_have_failing_disk=True)

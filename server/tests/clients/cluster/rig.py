@@ -169,6 +169,22 @@ class Rig:
     def until(self, problem: Callable[[], str | None], what: str) -> None:
         until(problem, what)
 
+    def wait_healthy(self, may_have_failing_disk: bool = False) -> None:
+        def not_healthy() -> str | None:
+            if problem := self.not_settled():
+                return problem
+            health = self.command("cluster", "health", "--json")
+            if not health.returncode:
+                return None
+            if not health.stdout:
+                return health.stderr
+            findings = [each for check in json.loads(health.stdout)["checks"] for each in check["findings"]]
+            reasons = [each["reason"] for each in findings if each["status"] != "notice"]
+            is_expected = may_have_failing_disk and reasons and all(each.startswith("failing disk") for each in reasons)
+            return None if is_expected else str(findings)
+
+        self.until(not_healthy, "the cluster is healthy")
+
     def configure(self, configs: Mapping[str, str]) -> None:
         self.until(lambda: direct.set_configs(self.running()[0].kafka, direct.BROKER, "", configs), f"{configs} is set")
 

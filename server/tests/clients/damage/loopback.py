@@ -47,15 +47,6 @@ class Loopback(Rig):
         self.note(f"wait until {what}")
         until(problem, what, self.patience)
 
-    def not_healthy(self) -> str | None:
-        if problem := self.not_settled():
-            return problem
-        health = self.command("cluster", "health")
-        return f"{health.stdout}{health.stderr}" if health.returncode else None
-
-    def wait_healthy(self) -> None:
-        self.until(self.not_healthy, "the cluster is healthy")
-
     def not_leading(self, node: Server) -> str | None:
         """Takes one step towards making the node the leader of every partition."""
         partitions = direct.metadata(self.others(node)[0].kafka).partitions

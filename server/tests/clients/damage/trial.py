@@ -91,14 +91,14 @@ def run_trial(rig: Loopback, records: Records, seed: int, undo: contextlib.ExitS
     if case.state == "running":
         rig.may_exit.add(victim)
         victim.send(signal.SIGCONT)
-        recover(rig, records, victim, draw)
+        recover(rig, records, victim, case, draw)
         # Caches and open files hide some damage until the next start.
         rig.note(f"restart {victim}")
         rig.may_exit.clear()
         victim.send(draw.choice([signal.SIGKILL, signal.SIGTERM]))
         victim.process.wait(rig.patience)
     rig.start([victim])
-    recover(rig, records, victim, draw)
+    recover(rig, records, victim, case, draw)
     rig.note(f"kill {other}, so that every majority needs {victim}")
     other.kill()
     rig.create_topic("afterwards", [victim])
@@ -109,10 +109,10 @@ def run_trial(rig: Loopback, records: Records, seed: int, undo: contextlib.ExitS
         raise Failed(problem)
 
 
-def recover(rig: Loopback, records: Records, victim: Server, draw: random.Random) -> None:
+def recover(rig: Loopback, records: Records, victim: Server, case: Case, draw: random.Random) -> None:
     """Clients work throughout. Either a read or the scrub is the first to reach the damage."""
     records.write(rig, draw)
     steps = [lambda: (records.consume(rig), records.read_from(rig, victim)), lambda: rig.scrub(victim)]
     for step in draw.sample(steps, 2):
         step()
-    rig.wait_healthy()
+    rig.wait_healthy(may_have_failing_disk=case.file == "disk")
