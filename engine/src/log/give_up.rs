@@ -1,8 +1,9 @@
 //! Replaces entries that have no intact copy with placeholders, so that readers can pass them.
 //!
-//! In each term, the last lost entry becomes an empty batch that takes the lost offsets, and the others become blank entries.
+//! In each term, the last lost entries become empty batches that take the lost offsets, and the others become blank entries. Abort
+//! markers are written again: without them, consumers would skip the producer's next transaction too.
 //!
-//! Invariant: placeholders depend only on the lost range and the log's epochs, so they are the same on every replica.
+//! Invariant: placeholders depend only on the lost range, the epochs and the aborted transactions, which replicas agree on.
 
 use std::ops::Range;
 
@@ -11,7 +12,8 @@ use bytes::Bytes;
 use super::PartitionLog;
 use super::locate::{Met, proceed};
 use super::restore::{Sealed, fits};
-use crate::encoding::entry::{Entry, EntryKind};
+use crate::encoding::batch::Marker;
+use crate::encoding::entry::{Aborted, Entry, EntryKind};
 use crate::encoding::faults::Fault;
 use crate::encoding::keys::{self, Tag};
 use crate::encoding::table::row::{self, RowKey};
@@ -22,39 +24,63 @@ use crate::state::State;
 use crate::state::command::{Home, RowChange};
 use crate::state::sparse::SparseIndex;
 
-/// The placeholders for `lost`, all of one term. More than one is a batch only if a batch cannot take all the offsets.
-fn placeholders(term: Term, lost: Fault) -> impl Iterator<Item = Entry> {
-    let (entries, offsets) = (lost.entries.start.0..lost.entries.end.0, lost.offsets);
-    let end = entries.end;
-    let offset_at = move |index: u64| {
-        let taken = i64::try_from(end - index).unwrap_or(i64::MAX).saturating_mul(i32::MAX.into());
-        offsets.start.0.max(offsets.end.0.saturating_sub(taken))
-    };
-    entries.map(move |index| {
-        let count = i32::try_from(offset_at(index + 1) - offset_at(index)).unwrap_or(0);
-        let (kind, payload) = match count {
-            0 => (EntryKind::Blank, Bytes::new()),
-            count => (EntryKind::Batch, Bytes::copy_from_slice(&batch::placeholder(count))),
+/// Stands for a lost abort marker, whose epochs are not known.
+fn abort_marker(producer_id: i64) -> Bytes {
+    Marker { producer_id, producer_epoch: 0, coordinator_epoch: -1, is_commit: false }.encode(0)
+}
+
+/// Whether `stored` is an empty batch or an abort marker that [`placeholders`] has made.
+pub(super) fn is_placeholder(stored: &[u8]) -> bool {
+    // The bytes before the magic are stamped.
+    let is_rebuilt =
+        |marker: Marker| stored.get(16..) == abort_marker(marker.producer_id).get(16..);
+    batch::is_placeholder(stored) || Marker::parse(stored).is_some_and(is_rebuilt)
+}
+
+/// The placeholders for `lost`, all of one term. They need no more entries than the originals took.
+fn placeholders(term: Term, lost: Fault, aborted: &[Aborted]) -> impl Iterator<Item = Entry> {
+    let Fault { entries, offsets } = lost;
+    let mut markers = aborted.iter().filter(|row| offsets.contains(&row.marker)).peekable();
+    let (mut batches, mut at) = (Vec::new(), offsets.start);
+    while at < offsets.end {
+        let (payload, count) = match markers.next_if(|row| row.marker == at) {
+            Some(row) => (abort_marker(row.producer_id), 1),
+            None => {
+                let end = markers.peek().map_or(offsets.end, |row| row.marker);
+                let count = i32::try_from(end.0 - at.0).unwrap_or(i32::MAX);
+                (Bytes::copy_from_slice(&batch::placeholder(count)), count)
+            }
         };
-        let (index, base_offset) = (Index(index), Offset(offset_at(index)));
-        Entry {
-            index,
-            term,
-            kind,
-            base_offset,
-            record_count: count.unsigned_abs(),
-            max_timestamp: 0,
-            payload,
-        }
+        batches.push((EntryKind::Batch, at, payload));
+        at.0 += i64::from(count);
+    }
+    let blanks = entries.start.0..entries.end.0.saturating_sub(batches.len() as u64);
+    let blanks = blanks.map(move |_| (EntryKind::Blank, offsets.start, Bytes::new()));
+    let indexes = (entries.start.0..entries.end.0).map(Index);
+    indexes.zip(blanks.chain(batches)).map(move |(index, (kind, base_offset, payload))| Entry {
+        index,
+        term,
+        kind,
+        base_offset,
+        record_count: 0,
+        max_timestamp: 0,
+        payload,
     })
 }
 
 /// The offsets of the placeholders in `run` that have rows in the key index.
 fn indexed_offsets(state: &State, run: &[Sealed]) -> Vec<Range<Offset>> {
     let lost = run.iter().filter(|sealed| state.table.keyed && sealed.is_placeholder());
-    lost.map(|sealed| sealed.head.base_offset.max(state.floor())..sealed.head.next_offset())
+    let mut ranges: Vec<_> = lost
+        .map(|sealed| sealed.head.base_offset.max(state.floor())..sealed.head.next_offset())
         .filter(|offsets| !offsets.is_empty())
-        .collect()
+        .collect();
+    ranges.dedup_by(|next, last| {
+        let touches = last.end == next.start;
+        last.end = if touches { next.end } else { last.end };
+        touches
+    });
+    ranges
 }
 
 impl PartitionLog {
@@ -82,11 +108,12 @@ impl PartitionLog {
         if !self.faults().entries.iter().all(is_consistent) || !self.is_lost(&lost)? {
             return Ok(false);
         }
+        let aborted = self.aborted(lost.offsets.start, lost.offsets.end)?;
         let starts = epochs.iter().map(|epoch| (epoch.first_index, epoch.start_offset));
         let ends = starts.skip(1).chain([(held.entries.end, held.offsets.end)]);
         let terms = epochs.iter().zip(ends).filter_map(|(epoch, (end, end_offset))| {
             let all = Fault::new(epoch.first_index..end, epoch.start_offset..end_offset);
-            Some(placeholders(epoch.term, all.intersection(&lost)?))
+            Some(placeholders(epoch.term, all.intersection(&lost)?, &aborted))
         });
         let replaced = self.replace(terms.flatten())?.entries;
         self.handle.core.corrupt_reads.repairs.lock().stats.entries_given_up += replaced;
@@ -101,9 +128,7 @@ impl PartitionLog {
             is_lost = match met {
                 Met::Gap(gap) => gap.intersection(lost).is_none_or(|gap| faults.covers(&gap)),
                 Met::Row(head, rows) => match rows.intact_payload(&head)? {
-                    Some(payload) => {
-                        head.kind == EntryKind::Blank || batch::is_placeholder(&payload)
-                    }
+                    Some(payload) => head.kind == EntryKind::Blank || is_placeholder(&payload),
                     None => faults.covers(&head.span()),
                 },
             };

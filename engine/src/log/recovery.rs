@@ -59,10 +59,12 @@ pub(crate) fn find(db: &Db, id: PartitionId) -> Result<Found> {
     let faults = faults.and_then(|value| Faults::decode(&value)).unwrap_or_default();
     let end = db.row(&keys::one(Tag::End, id))?.and_then(|value| EndRow::decode(&value));
     let read = last_entry(db, id, &segments, first_kept);
-    let stated = end.filter(|end| match &read {
+    let last_fault = faults.entries.last().filter(|_| read.is_ok());
+    let fault_end = last_fault.map(|at| EndRow { next: at.entries.end, offset: at.offsets.end });
+    let stated = end.or(fault_end).filter(|end| match &read {
         Ok(last) => {
             last.is_none_or(|last| last.index < end.next)
-                && faults.entries.last().is_some_and(|fault| fault.entries.end == end.next)
+                && fault_end.is_some_and(|fault| fault.next == end.next)
         }
         Err(error) => matches!(error, Error::Corrupt { .. }),
     });

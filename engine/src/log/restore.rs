@@ -11,7 +11,7 @@ use bytes::Bytes;
 use super::locate::Met;
 use super::{PartitionLog, wait};
 use crate::encoding::at_rest;
-use crate::encoding::batch::{self, HEADER_BYTES};
+use crate::encoding::batch::HEADER_BYTES;
 use crate::encoding::entry::{Entry, EntryKind};
 use crate::encoding::faults::Fault;
 use crate::encoding::record::{self, Body, Head, RECORD_HEADER_BYTES};
@@ -50,7 +50,7 @@ pub(super) struct Sealed {
 
 impl Sealed {
     pub(super) fn is_placeholder(&self) -> bool {
-        record::stored_batch(&self.value).is_some_and(batch::is_placeholder)
+        record::stored_batch(&self.value).is_some_and(super::give_up::is_placeholder)
     }
 
     /// Whether it can replace the damaged entry whose row has `head` and `value`.

@@ -11,8 +11,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use jangbu_engine::inspect::Store;
 use jangbu_engine::{
-    CleanRules, Donation, Engine, Entry, Error, Fault, Index, LogId, NewEntry, Offset, Options,
-    PartitionLog, Term, batch,
+    Aborted, CleanRules, Donation, Engine, Entry, Error, Fault, Index, LogId, NewEntry, Offset,
+    Options, PartitionLog, Term, batch,
 };
 use kafka_protocol::records::{Compression, RecordBatchDecoder};
 use tempfile::TempDir;
@@ -295,6 +295,58 @@ fn placeholders_are_equal_on_replicas_that_give_up_repair_or_append_them() {
         assert!(batch::verify(&read[0].payload).is_err(), "a producer cannot send one");
         assert!(RecordBatchDecoder::decode(&mut read[0].payload).unwrap().records.is_empty());
     }
+}
+
+#[test]
+fn a_lost_abort_marker_is_written_again() {
+    let mut node = Node::filled(SMALL);
+    let (first, marker) = (Offset(2), Offset(15));
+    node.log().add_aborted(Aborted { producer_id: 9, first, marker, stable: Offset(16) }).unwrap();
+    (6..10).for_each(|index| node.damage_batch(index));
+    for _ in 0..2 {
+        assert!(node.log().give_up(&fault(6..10)).unwrap());
+    }
+    node.assert_healed();
+    let read = node.log().read(Offset(12), Offset(20), usize::MAX).unwrap();
+    assert_eq!(Vec::from_iter(read.iter().map(|entry| entry.next_offset().0)), [15, 16, 20]);
+    assert!(
+        batch::Marker::parse(&read[1].payload)
+            .is_some_and(|at| at.producer_id == 9 && !at.is_commit)
+    );
+}
+
+#[test]
+fn an_end_row_that_an_older_release_may_have_outdated_is_not_trusted() {
+    let mut node = Node::filled(SMALL);
+    node.engine.set_node_value("ends.opening", &0_u64.to_be_bytes()).unwrap();
+    node.damage_rows(39..40);
+    node.reopen();
+    let opened = node.engine.existing_log(jangbu_engine::PartitionId(1), 0);
+    assert!(matches!(opened, Err(Error::Corrupt { .. })));
+}
+
+#[test]
+fn repairs_run_beside_appends_truncations_and_relocation() {
+    let mut node = Node::filled(LARGE);
+    let (log, intact) = (node.log(), copies(&node.log()));
+    (1..40).step_by(2).for_each(|index| node.damage_batch(index));
+    assert_eq!(copies(&log).len(), 20);
+    std::thread::scope(|scope| {
+        let repairing = scope.spawn(|| {
+            for entry in intact.iter().rev() {
+                log.restore(vec![entry.clone()]).unwrap();
+            }
+        });
+        scope.spawn(|| (0..5).for_each(|_| node.reclaim()));
+        for term in (3..200).take_while(|_| !repairing.is_finished()) {
+            append(&log, vec![batch_entry(40, term, 1, SMALL)]);
+            log.truncate_after(Some(Index(39))).unwrap();
+            assert_eq!(read(&log, 40).unwrap()[0], 20);
+        }
+    });
+    assert_eq!(node.engine.repair_stats().faults_found, 20);
+    node.assert_healed();
+    assert!(copies(&node.log()) == intact);
 }
 
 #[test]

@@ -10,6 +10,7 @@ mod keyed;
 mod replica;
 
 mod failures;
+mod faults;
 mod frames;
 mod relaxed;
 mod salvage;

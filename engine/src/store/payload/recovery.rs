@@ -25,6 +25,8 @@ use crate::store::read_error::{is_damage, is_file_damage};
 
 /// Exists from a repair until the next start. The repaired store may be at any earlier group, so no frame is replayed.
 const NO_REPLAY: &str = "no-replay";
+/// The node value with the last opening that kept the end rows of logs up to date, which older releases do not.
+const ENDS_OPENING: &str = "ends.opening";
 
 /// What RocksDB's `meta` column family says about payload files.
 #[derive(Debug, Default)]
@@ -301,5 +303,12 @@ pub(crate) fn reopen(
     }
     let group = GroupRow { opening: recorded.group.opening + 1, number: 0 };
     batch.put_cf(&meta, keys::GROUP, rows::group(group));
+    let kept_up =
+        db.get(keys::node(ENDS_OPENING)).ok().flatten().and_then(|value| rows::words(&value));
+    if kept_up.is_some_and(|[opening]| opening < recorded.group.opening) {
+        // Each log writes its row again when it is opened.
+        batch.delete_range_cf(&meta, [keys::Tag::End as u8], [keys::Tag::End as u8 + 1]);
+    }
+    batch.put(keys::node(ENDS_OPENING), rows::join([group.opening]));
     Ok((group, batch))
 }
