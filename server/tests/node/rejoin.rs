@@ -35,7 +35,7 @@ pub(crate) async fn in_sync(node: &Node, name: &str, brokers: &[i32]) {
 }
 
 /// Creates a topic on these brokers, with its name as its first record.
-async fn place(nodes: &[Node], name: &str, brokers: &[i32]) {
+pub(crate) async fn place(nodes: &[Node], name: &str, brokers: &[i32]) {
     nodes[0].security_ready().await;
     let ids = brokers.iter().copied().map(BrokerId).collect();
     let assignment = CreatableReplicaAssignment::default().with_broker_ids(ids);
@@ -46,7 +46,7 @@ async fn place(nodes: &[Node], name: &str, brokers: &[i32]) {
     produce(nodes, name, name).await;
 }
 
-async fn three() -> (Plan, Vec<Node>) {
+pub(crate) async fn three() -> (Plan, Vec<Node>) {
     let plan = Plan::new();
     let nodes = plan.start_all([1, 2, 3]).await;
     tells(&nodes[0], &[1, 2, 3]).await;

@@ -1,6 +1,7 @@
 //! The binary against a node that it started itself, on free ports read from the banner.
 
 mod released;
+mod repair;
 
 use std::io::{Read, Write};
 use std::path::Path;
