@@ -67,8 +67,8 @@ pub enum Error {
     },
     /// The store does not hold what it had acknowledged; [`crate::Options::accept_loss`] opens it all the same.
     #[error("acknowledged records are missing from {dir}: {reason}; find the cause (disk, file system \
-         or a restored copy) and check the remaining data with `jangbu inspect verify {dir}`; to \
-         start without the missing records, run `jangbu serve --accept-loss`", dir = dir.display())]
+         or a restored copy) and check the remaining data with `jangbu inspect verify {dir}`; \
+        `jangbu inspect repair {dir}` recovers what it can; to start without the rest, run `jangbu serve --accept-loss`", dir = dir.display())]
     Lost {
         /// The data directory.
         dir: PathBuf,

@@ -176,7 +176,7 @@ fn repair_files(dir: &Path, mode: Mode, damage: &mut Damage) -> Result<()> {
     // Damage to SST files can hide damage to the WAL, and the other way around.
     let is_rewritten = rewrite_wal(dir, mode, &mut findings, damage)?;
     let reads_entries = mode == Mode::Operator || damage.is_unknown || salvage::awaits_salvage(dir);
-    if tables::remove_damaged(dir, reads_entries, damage)? {
+    if tables::repair(dir, reads_entries, damage)? {
         findings = examine(dir, damage)?;
         if !is_rewritten {
             rewrite_wal(dir, mode, &mut findings, damage)?;
@@ -290,9 +290,6 @@ fn repair_logs(
     mode: Mode,
     damage: &Damage,
 ) -> Result<Option<Forgotten>> {
-    if !damage.has_exact_meta() || damage.lacks_keys || !damage.compacted.is_empty() {
-        compacted::mend(db, damage)?;
-    }
     let mut derived = Some(Forgotten::All);
     if damage.has_exact_meta() {
         let mut affected = buckets.to_vec();
@@ -308,6 +305,8 @@ fn repair_logs(
             }
         }
         derived = (!open_ended.is_empty()).then_some(Forgotten::Logs(open_ended));
+    } else {
+        compacted::mend(db, damage)?;
     }
     if let Some(which) = &derived {
         logs::rebuild(db, &Scan::of(db, buckets.to_vec())?, which, damage)?;

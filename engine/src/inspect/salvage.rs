@@ -19,14 +19,14 @@ use crate::options::Options;
 use crate::store::db::failed;
 use crate::store::read_error::is_damage;
 use crate::store::watermark::{self, Stated};
-use crate::store::{format, identity};
+use crate::store::{format, identity, shared};
 
 /// Exists from the moment an engine stops because of damage until a repair has checked every file.
 pub(super) const REQUESTED: &str = "jangbu-damaged";
 /// The first repair may uncover damage that a second one removes.
 const REPAIRS_MAX: usize = 2;
 
-/// Whether the engine in `dir` has stopped because of damage that [`Engine::open_salvaging`] will repair.
+/// Whether the engine in `dir` has stopped because of damage that [`Engine::open_salvaging`] may be able to repair.
 #[must_use]
 pub fn awaits_salvage(dir: &Path) -> bool {
     dir.join(REQUESTED).exists()
@@ -41,7 +41,7 @@ pub fn identity_value(dir: &Path, name: &str) -> Option<Vec<u8>> {
 
 impl Engine {
     /// As [`Engine::open`], but repairs a damaged store if `has_peers`. The caller must then heed [`Engine::forgotten`] and
-    /// [`Engine::rebuilt`]. `has_peers` is asked again when damage stops the engine; see [`awaits_salvage`].
+    /// [`Engine::rebuilt`]. If damage stops the engine later, see [`awaits_salvage`].
     ///
     /// # Errors
     /// As [`Engine::open`].
@@ -49,19 +49,23 @@ impl Engine {
         dir: &Path,
         options: Options,
         on_failure: Arc<dyn Fn(&Error) + Send + Sync>,
-        has_peers: impl Fn() -> bool + Send + Sync + 'static,
+        has_peers: bool,
     ) -> Result<Self> {
-        let (salvages, owned) = (has_peers(), dir.to_owned());
+        let owned = dir.to_owned();
         let on_failure = Arc::new(move |error: &Error| {
             if is_read_damage(error)
-                && has_peers()
                 && let Err(error) = format::set_marker(&owned, REQUESTED, true)
             {
                 tracing::error!(%error, "cannot request a salvage");
             }
             on_failure(error);
         });
-        if !salvages {
+        if !has_peers {
+            if awaits_salvage(dir) {
+                format::check_existing(dir)?;
+                shared::repair(dir)?;
+                format::set_marker(dir, REQUESTED, false)?;
+            }
             return Self::open(dir, options, on_failure);
         }
         let open = || {

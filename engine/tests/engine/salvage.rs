@@ -26,7 +26,7 @@ fn options() -> Options {
 }
 
 fn start(dir: &Path, has_peers: bool) -> Result<Engine, Error> {
-    Engine::open_salvaging(dir, options(), Arc::new(|_| ()), move || has_peers)
+    Engine::open_salvaging(dir, options(), Arc::new(|_| ()), has_peers)
 }
 
 fn entry(log: &PartitionLog, index: u64) -> Option<Entry> {
@@ -260,7 +260,7 @@ fn a_lock_and_a_newer_format_are_not_damage() {
 fn an_engine_that_stops_for_damage_is_checked_at_its_next_start() {
     let (dir, (sender, failed)) = (tempfile::tempdir().unwrap(), mpsc::channel());
     let on_failure = Arc::new(move |_: &Error| sender.send(()).unwrap());
-    let engine = Engine::open_salvaging(dir.path(), options(), on_failure, || true).unwrap();
+    let engine = Engine::open_salvaging(dir.path(), options(), on_failure, true).unwrap();
     engine.request_salvage("a test");
     failed.recv().unwrap();
     assert!(engine.close().is_err() && awaits_salvage(dir.path()));

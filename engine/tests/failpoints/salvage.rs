@@ -34,9 +34,7 @@ fn an_interrupted_salvage_is_completed_by_the_next_start() {
             fs::write(path, bytes).unwrap();
         }
         let start = |has_peers| {
-            Engine::open_salvaging(dir.path(), Options::default(), Arc::new(|_| ()), move || {
-                has_peers
-            })
+            Engine::open_salvaging(dir.path(), Options::default(), Arc::new(|_| ()), has_peers)
         };
         fail::cfg(&point, "1*return").unwrap();
         assert!(matches!(start(true), Err(Error::Closed)), "{point}");

@@ -14,13 +14,13 @@ use crate::platform::spawn_blocking;
 
 const CHECK_EVERY: Duration = Duration::from_secs(5);
 
-/// Tells whether the data directory is that of a node with peers. The flags count only if the directory no longer says.
-pub(super) fn has_peers(config: &Config) -> Result<impl Fn() -> bool + use<>, Error> {
-    let (dir, role) = (config.data.clone(), config.role()?);
+/// Whether the data directory is that of a node with peers. The flags count only if the directory no longer says.
+pub(super) fn has_peers(config: &Config) -> Result<bool, Error> {
+    let (dir, role) = (&config.data, config.role()?);
     let is_configured = matches!(role, Role::Joiner(_)) || role.nodes().len() > 1;
-    Ok(move || match inspect::identity_value(&dir, "cluster.nodes") {
+    Ok(match inspect::identity_value(dir, "cluster.nodes") {
         Some(nodes) => parse_nodes(&String::from_utf8_lossy(&nodes)).is_ok_and(|all| all.len() > 1),
-        None => is_configured && inspect::identity_value(&dir, "node.id").is_none(),
+        None => is_configured && inspect::identity_value(dir, "node.id").is_none(),
     })
 }
 

@@ -1,17 +1,16 @@
-//! Finds the compacted batches that a store has lost, and drops the key indexes that no longer match.
+//! Finds the compacted batches that were lost with the WAL or the MANIFEST, and drops all key indexes.
 //!
 //! Invariant: lost batches become a fault. Nothing else tells them from records that were compacted away.
 
 use std::collections::BTreeMap;
-use std::ops::{Range, RangeInclusive};
 
 use rocksdb::WriteBatch;
 
 use super::{Damage, holes, runs, write_batch};
-use crate::encoding::keys::{self, Area, Tag};
+use crate::encoding::keys::{self, Tag};
 use crate::encoding::rows::{self, TableRow};
 use crate::error::Result;
-use crate::ids::{Offset, PartitionId};
+use crate::ids::PartitionId;
 use crate::store::db::Db;
 
 /// What the compacted batches of each log add up to, by area number.
@@ -40,23 +39,13 @@ pub(super) fn mend(db: &Db, damage: &Damage) -> Result<()> {
         let Some((id, old)) = keys::partition(&key).zip(rows::decode_table(&value)) else {
             continue;
         };
-        let area = Area { id, number: old.area };
         let bytes = areas.get(&id).and_then(|of| of.get(&old.area)).map_or(0, |found| found.bytes);
-        let mut lost: Vec<_> =
-            damage.compacted.iter().filter_map(|keys| offsets(db, area, keys)).collect();
-        if damage.is_unknown && bytes != old.bytes {
-            lost.push(Offset(0)..old.settled);
-        }
+        let is_lost = damage.is_unknown && bytes != old.bytes;
         let start =
             db.row(&keys::one(Tag::LogStart, id))?.and_then(|row| rows::decode_offset(&row));
         let mut faults = holes::faults(db, id)?;
-        for offsets in &lost {
-            let offsets =
-                offsets.start.max(start.unwrap_or_default())..offsets.end.min(old.settled);
-            if !offsets.is_empty() {
-                faults.add_compacted(offsets);
-                batch.put_cf(&db.meta(), keys::one(Tag::Faults, id), faults.encode());
-            }
+        if is_lost && faults.add_compacted(start.unwrap_or_default()..old.settled) {
+            batch.put_cf(&db.meta(), keys::one(Tag::Faults, id), faults.encode());
         }
         // A transfer from another replica starts over.
         let TableRow { area, staging, settled, settled_upto, position, max_timestamp, .. } = old;
@@ -67,7 +56,7 @@ pub(super) fn mend(db: &Db, damage: &Damage) -> Result<()> {
             settled_upto,
             position,
             max_timestamp,
-            bytes: if lost.is_empty() { old.bytes } else { bytes },
+            bytes: if is_lost { bytes } else { old.bytes },
             pass_from: old.pass_from,
             pass_until: old.pass_until,
             ..TableRow::default()
@@ -75,25 +64,4 @@ pub(super) fn mend(db: &Db, damage: &Damage) -> Result<()> {
         batch.put_cf(&db.meta(), key, rows::table(&table));
     }
     db.write(batch)
-}
-
-/// The offsets of an area whose batches may have been in a file with these keys. A key has the last offset of its batch.
-fn offsets(db: &Db, area: Area, file: &RangeInclusive<Vec<u8>>) -> Option<Range<Offset>> {
-    let (start, end) = area.bounds();
-    if *file.end() < start || *file.start() >= end {
-        return None;
-    }
-    let after = |key: &[u8]| {
-        let last = keys::settled_offset(key).filter(|_| Area::of(key) == Some(area))?;
-        (last.0 >= 0).then(|| Offset(last.0.saturating_add(1)))
-    };
-    let mut before = db.raw().raw_iterator_cf(&db.compacted());
-    before.seek_for_prev(file.start());
-    if before.key() == Some(file.start()) {
-        before.prev();
-    }
-    Some(
-        before.key().and_then(after).unwrap_or_default()
-            ..after(file.end()).unwrap_or(Offset(i64::MAX)),
-    )
 }

@@ -4,7 +4,6 @@
 //! assumes the worst about everything else.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::RangeInclusive;
 use std::path::Path;
 
 use crate::encoding::keys::BucketId;
@@ -20,11 +19,8 @@ pub(super) struct Damage {
     pub(super) is_unknown: bool,
     pub(super) lacks_meta: bool,
     pub(super) lacks_node_values: bool,
-    pub(super) lacks_keys: bool,
     /// Whether an SST file was set aside that the store could not run with.
     pub(super) lacks_file: bool,
-    /// The key ranges of the lost files of `compacted`.
-    pub(super) compacted: Vec<RangeInclusive<Vec<u8>>>,
     /// Quarantined SST files that may hold entries, by name, with their bucket if it is known.
     pub(super) tables: BTreeMap<String, Option<BucketId>>,
     /// The buckets whose payload file lacks batches.

@@ -16,6 +16,7 @@ use crate::log::logs::Engine;
 use crate::log::recovery;
 use crate::state::State;
 use crate::store::db::Db;
+use crate::store::shared::lost_rows;
 
 const FORGOTTEN: &str = "salvage.forgotten";
 const REPORT: &str = "salvage.report";
@@ -138,10 +139,17 @@ pub(super) fn record(db: &Db, damage: &Damage, forgotten: Option<Forgotten>) -> 
 }
 
 fn losses(db: &Db, may_lack_end: impl Fn(PartitionId) -> bool) -> Result<Vec<Loss>> {
-    let mut losses = Vec::new();
+    let (mut losses, lost_rows) = (Vec::new(), lost_rows::read(db.payloads.data_dir())?);
     for (partition, ..) in recovery::partitions(db)? {
         let state = recovery::find(db, partition).map(State::recovered).unwrap_or_default();
-        let faults = holes::faults(db, partition)?;
+        let mut faults = holes::faults(db, partition)?;
+        for offsets in lost_rows
+            .iter()
+            .filter(|lost| lost.is_compacted)
+            .filter_map(|lost| lost.within(state.area(partition)))
+        {
+            faults.add_compacted(offsets.start..offsets.end.min(state.table.settled));
+        }
         let entries = faults.entries.into_iter().map(|fault| (fault.offsets, state.floor()));
         let compacted = faults.compacted.into_iter().map(|offsets| (offsets, state.log_start));
         for (offsets, floor) in compacted.chain(entries) {

@@ -13,10 +13,11 @@ use crate::error::{Error, Result};
 use crate::maintenance::scrub::sst;
 use crate::store::db::manifest::Manifest;
 use crate::store::db::preflight::{self, Row};
-use crate::store::db::{COMPACTED, Db, KEYS, failed};
+use crate::store::db::{COMPACTED, Db, failed};
 use crate::store::format::{self, unusable};
 use crate::store::read_error::is_file_damage;
-use crate::store::{identity, lost};
+use crate::store::shared::lost_rows::{self, LostRows};
+use crate::store::{identity, lost, shared};
 
 /// The rows that entries cannot replace. A partition has at most one of each.
 const UNDERIVED: [Tag; 8] = [
@@ -30,9 +31,21 @@ const UNDERIVED: [Tag; 8] = [
     Tag::Table,
 ];
 
+/// Replaces the damaged shared files as far as possible, and sets the others aside. Returns whether there were any.
+pub(super) fn repair(dir: &Path, reads_entries: bool, damage: &mut Damage) -> Result<bool> {
+    let replaced = shared::repair(dir)?;
+    let has_replaced = !replaced.is_empty();
+    damage.reasons.extend(replaced);
+    if has_replaced && lost_rows::read(dir)?.iter().any(|lost| lost.is_compacted) {
+        // So that the report lists them.
+        damage.save(dir)?;
+    }
+    Ok(remove_damaged(dir, reads_entries, damage)? || has_replaced)
+}
+
 /// Sets the damaged files aside; false if there are none, or the MANIFEST cannot be trusted. The data blocks of buckets
 /// are verified only with `reads_entries`.
-pub(super) fn remove_damaged(dir: &Path, reads_entries: bool, damage: &mut Damage) -> Result<bool> {
+fn remove_damaged(dir: &Path, reads_entries: bool, damage: &mut Damage) -> Result<bool> {
     let db = match Db::open_read_only(dir) {
         Err(Error::Damaged { .. }) => return Ok(false),
         opened => opened?.0,
@@ -64,13 +77,11 @@ pub(super) fn remove_damaged(dir: &Path, reads_entries: bool, damage: &mut Damag
         damage.reasons.push(format!("{} of {family}: {error}", path.display()));
         damage.lacks_meta |= family == META;
         damage.lacks_node_values |= family == "default";
-        damage.lacks_keys |= family == KEYS;
         damage.lacks_file |= check(path, table, false).is_err();
-        if family == COMPACTED {
-            let keys = table.start_key.clone().zip(table.end_key.clone());
-            damage
-                .compacted
-                .push(keys.map_or(Vec::new()..=vec![u8::MAX; 17], |(start, end)| start..=end));
+        if shared::is_recoverable(table) {
+            let (first, last) =
+                (table.start_key.as_deref().unwrap_or_default(), table.end_key.as_deref());
+            lost_rows::add(dir, &[LostRows::new(family, first, last.unwrap_or(&[u8::MAX; 16]))])?;
         } else if let bucket @ Some(_) = BucketId::from_family(family) {
             damage.tables.insert(table.name.trim_start_matches('/').to_owned(), bucket);
         }
