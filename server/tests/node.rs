@@ -97,6 +97,7 @@ mod replication_factor;
 mod restart;
 #[path = "node/retention.rs"]
 mod retention;
+#[path = "node/salvage.rs"]
 mod salvage;
 #[path = "node/sasl.rs"]
 mod sasl;

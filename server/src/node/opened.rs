@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use jangbu_engine::Engine;
+use jangbu_engine::{Engine, inspect};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -76,33 +76,50 @@ impl Opened {
     ) -> Result<(Self, Ports), Error> {
         let (security, configs) = security::load(&config, settings)?;
         let status = Arc::new(Status::new(security, http));
-        let failed = CancellationToken::new();
         let (bound, kafka) = listeners::bind(&configs).await?;
         let http = bind(config.http, "--http").await?;
-        let sizes = Sizes::of(&config);
-        sizes.log();
-        let options = parts::engine_options(&config, &sizes)?;
-        let engine = parts::open_engine(&config, options.clone(), failed.clone()).await?;
-        let disk = Arc::new(parts::open_disk(&config, &options, engine.clone())?);
-        let closing = engine.clone();
-        let opened = Self::with_engine(config, sizes, engine, (bound, http), status, failed).await;
-        if opened.is_err() {
-            close(closing).await;
+        let (http_addr, names) = (local(&http)?, host_names(&config, &bound)?);
+        let (tasks, draining) = (TaskTracker::new(), CancellationToken::new());
+        let abandoned = draining.clone().drop_guard();
+        // Before the engine opens, so that a liveness probe does not end a long salvage.
+        tasks.spawn(http::run(Arc::clone(&status), http, names, draining.clone()));
+        let opening = async {
+            let (sizes, failed) = (Sizes::of(&config), CancellationToken::new());
+            sizes.log();
+            let options = parts::engine_options(&config, &sizes)?;
+            let engine = parts::open_engine(&config, options.clone(), failed.clone()).await?;
+            let disk = Arc::new(parts::open_disk(&config, &options, engine.clone())?);
+            let (closing, running) = (engine.clone(), (tasks.clone(), draining, failed));
+            let opened =
+                Self::with_engine(config, sizes, engine, (bound, http_addr), status, running).await;
+            if opened.is_err() {
+                close(closing).await;
+            }
+            opened.map(|opened| (opened, disk))
+        };
+        match opening.await {
+            Ok((opened, disk)) => {
+                tasks.spawn(Arc::clone(&disk).watch(abandoned.disarm()));
+                Ok((opened, Ports { kafka, disk }))
+            }
+            Err(error) => {
+                drop(abandoned);
+                tasks.close();
+                // The port is free at once; only connections can take longer.
+                let _ = tokio::time::timeout(super::DRAIN_TIMEOUT, tasks.wait()).await;
+                Err(error)
+            }
         }
-        let opened = opened?;
-        opened.tasks.spawn(Arc::clone(&disk).watch(opened.draining.clone()));
-        Ok((opened, Ports { kafka, disk }))
     }
 
     async fn with_engine(
         config: Config,
         sizes: Sizes,
         engine: Engine,
-        (kafka, http): (Vec<Bound>, TcpListener),
+        (kafka, http_addr): (Vec<Bound>, SocketAddr),
         status: Arc<Status>,
-        failed: CancellationToken,
+        (tasks, draining, failed): (TaskTracker, CancellationToken, CancellationToken),
     ) -> Result<Self, Error> {
-        let http_addr = local(&http)?;
         let views = ListenerView::of(&endpoints(&kafka));
         let directory = Directory::open(engine.clone())?;
         fence::check(&engine, &directory)?;
@@ -119,13 +136,9 @@ impl Opened {
             peer: peer_address(&config, &role, node, listening),
             rack: config.rack.clone(),
         };
-        let names =
-            views.iter().map(|view| view.own.host.clone()).chain([own.peer.clone()]).collect();
         let (cluster, standing) = Cluster::open(&config, directory, own, Arc::clone(&status))?;
         let cluster = Arc::new(cluster);
-        let (tasks, draining) = (TaskTracker::new(), CancellationToken::new());
         tasks.spawn(Arc::clone(status.security()).watch(draining.clone()));
-        tasks.spawn(http::run(Arc::clone(&status), http, names, draining.clone()));
         let peers = cluster.peers.clone();
         tasks.spawn(fence::watch(engine.clone(), peers, draining.clone(), failed.clone()));
         let has_peers = listener.is_some();
@@ -331,6 +344,15 @@ impl Opened {
         }
         close(self.engine.clone()).await;
     }
+}
+
+/// The names under which clients and other nodes reach this node.
+fn host_names(config: &Config, kafka: &[Bound]) -> Result<Vec<String>, Error> {
+    let stored = inspect::identity_value(&config.data, "node.id")
+        .and_then(|id| String::from_utf8(id).ok()?.parse().ok());
+    let listed = config.role()?.nodes().remove(&config.node.or(stored).unwrap_or(1));
+    let hosts = kafka.iter().map(|bound| bound.advertised.host.clone());
+    Ok(hosts.chain(config.peer_advertise.clone().or(listed)).collect())
 }
 
 fn endpoints(kafka: &[Bound]) -> Vec<Endpoint> {

@@ -2,7 +2,8 @@
 //!
 //! Not here: making use of the records behind damage (`inspect/repair/wal.rs`).
 
-use std::io;
+use std::fs::File;
+use std::io::{self, Read};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
@@ -17,7 +18,7 @@ use crate::store::format::{self, unusable};
 pub(crate) struct Survey {
     /// From the first sequence number to the last.
     pub(crate) sequences: Option<Range<u64>>,
-    /// The first sequence number that is missing in between.
+    /// The first sequence number known to be missing before the last.
     pub(crate) first_missing: Option<u64>,
     /// The highest sequence number that any of them states as synced.
     pub(crate) synced: u64,
@@ -58,5 +59,14 @@ pub(crate) fn survey(files: &[PathBuf], store: &[u8]) -> io::Result<Survey> {
             }
         })?;
     }
+    if files.first().is_some_and(|file| starts_with_zeros(file)) {
+        survey.first_missing = survey.sequences.as_ref().map(|all| all.start.saturating_sub(1));
+    }
     Ok(survey)
+}
+
+/// RocksDB takes such a block for preallocated space.
+fn starts_with_zeros(file: &Path) -> bool {
+    let mut header = [1; 7];
+    File::open(file).and_then(|mut file| file.read_exact(&mut header)).is_ok() && header == [0; 7]
 }
