@@ -133,7 +133,8 @@ impl Rebuilder {
         for look in 0_u64.. {
             tokio::time::sleep(LOOK_EVERY).await;
             let epoch = controller.replica().epoch();
-            let is_damaged = controller.is_broken() || self.engine().damaged().contains(&METADATA);
+            let is_damaged =
+                controller.is_broken() || self.engine().damaged_beyond_faults().contains(&METADATA);
             if is_damaged && wanted <= epoch {
                 tracing::error!(
                     "the metadata log is corrupt; it is rebuilt once a majority of the other voters is up"
