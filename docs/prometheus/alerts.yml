@@ -128,7 +128,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} found corrupt data."
-          description: "Check the disk. `jangbu cluster health` shows whether the replica is being rebuilt."
+          description: "Check the disk. `jangbu cluster health` shows whether it has been repaired."
       - alert: JangbuRecordsLost
         expr: jangbu_repair_lost_ranges > 0
         labels:
@@ -149,7 +149,7 @@ groups:
           severity: warning
         annotations:
           summary: "The scrub found a damaged replica on {{ $labels.instance }}."
-          description: "Check the disk. `jangbu cluster health` shows whether the replica is being rebuilt."
+          description: "Check the disk. `jangbu cluster health` shows whether it has been repaired."
       - alert: JangbuReplicasDiffer
         expr: increase(jangbu_scrub_mismatches_total[1h]) > 0
         labels:

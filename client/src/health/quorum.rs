@@ -54,7 +54,8 @@ pub(super) fn unavailable(view: &View) -> Option<HealthFinding> {
             "this broker has not joined a metadata quorum yet; it is waiting for {}",
             snapshot.waiting_for
         );
-        let remedy = "start the other brokers, and check --cluster or --join";
+        let remedy = "start the other brokers, and check --cluster or --join; if most disks are lost, see \
+                      `jangbu cluster recover --help`";
         return Some(HealthFinding::new(Critical, reason, remedy, &[]));
     }
     let (count, needed) = (snapshot.voters.len(), majority(snapshot.voters.len()));

@@ -145,7 +145,7 @@ def read_kafka_python(address, topic, partitions):
     consumer.seek_to_beginning(*assigned)
     ends = consumer.end_offsets(assigned)
     found, deadline = [[] for _ in range(partitions)], time.monotonic() + 300
-    while any(len(found[p.partition]) < ends[p] for p in assigned):
+    while any(consumer.position(p) < ends[p] for p in assigned):
         if time.monotonic() > deadline:
             raise AssertionError("not all records came within 300 s")
         for records in consumer.poll(1000, max_records=20000).values():
