@@ -10,6 +10,8 @@
 
 mod cache;
 
+use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -22,12 +24,14 @@ use crate::log::PartitionLog;
 use crate::log::logs::Engine;
 use crate::state::command::Op;
 use crate::state::{Change, clear_area, put_table};
-use crate::store::db::KEYS;
 use crate::store::db::reopen::SHARED;
 use crate::store::shared::lost_rows::{self, LostRows};
 use crate::store::shared::rebuild::Replacement;
 use crate::store::shared::suspects::Files;
 use crate::store::shared::{self, Repairs, copies};
+
+/// Once a file is damaged, this much of the others is verified too.
+const OTHERS_BYTES_MAX: usize = 256 << 20;
 
 impl Engine {
     /// Sets what is called, from any thread, when [`Engine::repair_shared_files`] has work. It must not block. Only the first call counts.
@@ -102,13 +106,22 @@ impl Engine {
     fn repair_suspects(&self, suspects: &Files, repairs: &mut Repairs) -> Result<()> {
         let core = &self.handle.core;
         (repairs.copied, repairs.has_no_replaced) = (None, false);
+        let dir = core.read()?.payloads.data_dir().to_owned();
         let mut files = core.read()?.shared_files()?;
-        // Logs must open to record what the other files lose.
-        files.sort_by_key(shared::is_recoverable);
-        for file in files.iter().filter(|file| suspects.contains(file)) {
-            if !repairs.unrepairable.contains_key(&file.name) {
-                self.repair_file(file, repairs)?;
-            }
+        files.retain(|file| !repairs.unrepairable.contains_key(&file.name));
+        let (files, mut others): (Vec<_>, _) =
+            files.into_iter().partition(|file| suspects.contains(file));
+        let mut damaged = self.damaged_among(&dir, files)?;
+        if !damaged.is_empty() {
+            // RocksDB does not reopen if another file lacks its index, and damage seldom comes alone.
+            others.sort_by_key(|file| file.size);
+            let mut bytes = 0;
+            others.retain(|file| {
+                bytes += file.size;
+                bytes <= OTHERS_BYTES_MAX || !shared::has_layout(&dir, file)
+            });
+            damaged.extend(self.damaged_among(&dir, others)?);
+            self.replace(&dir, damaged, repairs)?;
         }
         let db = core.read()?;
         let mut damaged = db.shared_files()?;
@@ -119,50 +132,83 @@ impl Engine {
         })
     }
 
-    fn repair_file(&self, file: &LiveFile, repairs: &mut Repairs) -> Result<()> {
-        let (core, family) = (&self.handle.core, &file.column_family_name);
-        let dir = core.read()?.payloads.data_dir().to_owned();
-        let is_same = |other: &LiveFile| other.name == file.name;
-        let is_live = || Ok::<_, Error>(core.read()?.shared_files()?.iter().any(is_same));
-        let Some(reason) = shared::damage(&dir, file)? else { return Ok(()) };
-        if !is_live()? {
-            return Ok(());
-        }
-        tracing::error!(reason, "an SST file is damaged");
-        self.note_incident(&file.name);
-        core.read()?.suspend_compactions(family, true)?;
-        let replacement = Replacement::prepare(&dir, file)?;
-        if replacement.as_ref().is_none_or(|new| !new.lost.is_empty()) {
-            self.rewrite_from_cache(family)?;
-        }
-        if is_live()? {
-            let Some(replacement) = replacement else {
-                repairs.unrepairable.insert(file.name.clone(), reason);
-                return Ok(());
-            };
-            if !self.record_lost_rows(&replacement.lost)? {
-                lost_rows::add(&dir, &replacement.lost)?;
+    fn has_file(&self, file: &LiveFile) -> Result<bool> {
+        Ok(self.handle.core.read()?.shared_files()?.iter().any(|other| other.name == file.name))
+    }
+
+    /// The damaged files with what is wrong with each. Their compactions are suspended.
+    fn damaged_among(&self, dir: &Path, files: Vec<LiveFile>) -> Result<Vec<(LiveFile, String)>> {
+        let mut damaged = Vec::new();
+        for file in files {
+            if let Some(reason) = shared::damage(dir, &file)?
+                && self.has_file(&file)?
+            {
+                tracing::error!(reason, "an SST file is damaged");
+                self.handle.core.read()?.suspend_compactions(&file.column_family_name, true)?;
+                self.note_incident(&file.name);
+                damaged.push((file, reason));
             }
-            // Shortens the pause, in which the WAL is replayed.
-            self.flush()?;
-            let reason = "a long read delays the replacement of an SST file".to_owned();
-            let mut installed = Err(Error::Directory { dir: dir.clone(), reason });
-            core.reopen(|files| {
-                // It may have moved to another level.
-                let file = files.iter().find(|other| is_same(other));
-                installed = file.map_or(Ok(()), |file| replacement.install(&dir, file));
-            })?;
-            installed?;
-            core.key_indexes_dropped.fetch_add(u64::from(family == KEYS), Ordering::Relaxed);
         }
-        core.failed_compactions.store(0, Ordering::Relaxed);
-        core.shared_files_repaired.fetch_add(1, Ordering::Relaxed);
-        tracing::warn!(file = file.name, family, "replaced a damaged SST file");
+        Ok(damaged)
+    }
+
+    fn replace(
+        &self,
+        dir: &Path,
+        damaged: Vec<(LiveFile, String)>,
+        repairs: &mut Repairs,
+    ) -> Result<()> {
+        let (core, mut replacements) = (&self.handle.core, BTreeMap::new());
+        let mut files = damaged.len() as u64;
+        for (file, reason) in damaged {
+            let replacement = Replacement::prepare(dir, &file)?;
+            if replacement.as_ref().is_none_or(|new| !new.lost.is_empty()) {
+                self.rewrite_from_cache(&file.column_family_name)?;
+            }
+            match replacement {
+                _ if !self.has_file(&file)? => {}
+                Some(replacement) => _ = replacements.insert(file.name, replacement),
+                None => {
+                    repairs.unrepairable.insert(file.name, reason);
+                    files -= 1;
+                }
+            }
+        }
+        if !replacements.is_empty() {
+            self.install(dir, &replacements)?;
+        }
+        if files > 0 {
+            core.failed_compactions.store(0, Ordering::Relaxed);
+            core.shared_files_repaired.fetch_add(files, Ordering::Relaxed);
+            tracing::warn!(files, "replaced damaged SST files");
+        }
         Ok(())
     }
 
+    /// Installs replacements, by file name, in one pause.
+    fn install(&self, dir: &Path, replacements: &BTreeMap<String, Replacement>) -> Result<()> {
+        let lost: Vec<_> = replacements.values().flat_map(|new| new.lost.iter().cloned()).collect();
+        if !self.record_lost_rows(&lost)? {
+            lost_rows::add(dir, &lost)?;
+        }
+        // Shortens the pause, in which the WAL is replayed.
+        self.flush()?;
+        let reason = "a long read delays the replacement of an SST file".to_owned();
+        let (core, mut installed) =
+            (&self.handle.core, Err(Error::Directory { dir: dir.to_owned(), reason }));
+        core.reopen(|files| {
+            let install = |file: &LiveFile| {
+                replacements.get(&file.name).map_or(Ok(()), |new| new.install(dir, file))
+            };
+            installed = files.iter().try_for_each(install);
+        })?;
+        let has_lost_keys = lost.iter().any(|range| !range.is_compacted);
+        core.key_indexes_dropped.fetch_add(has_lost_keys.into(), Ordering::Relaxed);
+        installed
+    }
+
     /// Applies what a repair of the stopped store has lost.
-    pub(crate) fn record_offline_losses(&self, dir: &std::path::Path) -> Result<()> {
+    pub(crate) fn record_offline_losses(&self, dir: &Path) -> Result<()> {
         let lost = lost_rows::read(dir)?;
         if !lost.is_empty() && self.record_lost_rows(&lost)? {
             lost_rows::clear(dir)?;

@@ -53,7 +53,7 @@ impl Db {
 }
 
 /// Whether the rows of a file can be derived again or fetched from another replica.
-pub(crate) fn is_recoverable(file: &LiveFile) -> bool {
+fn is_recoverable(file: &LiveFile) -> bool {
     [KEYS, COMPACTED].contains(&file.column_family_name.as_str())
 }
 
@@ -71,6 +71,13 @@ fn verify(path: &Path, size: u64) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Whether everything but the data blocks of a file can be read.
+pub(crate) fn has_layout(dir: &Path, file: &LiveFile) -> bool {
+    Reader::open(&format::table(dir, file), file.size as u64)
+        .and_then(|mut reader| reader.layout(false))
+        .is_ok()
 }
 
 fn length(extent: Extent) -> usize {

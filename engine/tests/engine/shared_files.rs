@@ -188,14 +188,14 @@ fn any_damage_is_repaired_from_a_donor_with_any_cleaning_schedule() {
             (replica(seed, 1 + random.below(7)), replica(seed, random.below(8)));
         let families = [&["compacted"][..], &["compacted"], &["keys"], &["keys", "compacted"]]
             [random.below(4)];
-        let is_running =
-            random.below(2) == 0 && matches!(kind, Damage::Flip | Damage::Zero | Damage::Footer);
+        let is_running = random.below(2) == 0;
         if random.below(5) == 0 {
             let copies = victim.dir.path().join("store/copies");
             fs::remove_dir_all(&copies).and_then(|()| fs::create_dir(copies)).unwrap();
         }
         if is_running {
             start(&mut victim);
+            victim.log();
         }
         for family in families {
             let files = files(&victim, family);

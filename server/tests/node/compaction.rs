@@ -496,3 +496,59 @@ async fn the_minimum_lag_protects_records_without_a_timestamp_by_their_append_ti
     assert_eq!(table(&node).await.1, [1, 2, 3, 4]);
     node.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replicas_with_different_damaged_compacted_batches_repair_each_other() {
+    let plan = Plan::new();
+    let nodes = plan.start_all([1, 2, 3]).await;
+    tells(&nodes[0], &[1, 2, 3]).await;
+    assert_eq!(create(&nodes[0], eager("t", &[1, 2, 3])).await, (0, 3));
+    let mut client = Client::connect(&nodes[0]).await;
+    set(&mut client, BROKER, "", "log.cleaner.backoff.ms", "50").await;
+    // The last record supersedes the one before it, whose removal shows that all others are compacted.
+    let values: Vec<_> = (0..7).map(|seed| noise(seed, 40_000)).collect();
+    for (at, value) in values.iter().enumerate() {
+        let batch = keyed(
+            &[(Some(format!("k{}", at.min(5)).as_str()), Some(value.as_str()), 1_000)],
+            Compression::None,
+        );
+        until("the append", async || {
+            (client.produce("t", 0, batch.clone()).await.error_code == 0).then_some(())
+        })
+        .await;
+    }
+    for node in &nodes {
+        until("the cleaner", async || (samples(node).await[REMOVED] >= 1.0).then_some(())).await;
+    }
+    stop_all(nodes).await;
+    for (node, value) in (1..=3).zip(&values[1..]) {
+        let files = std::fs::read_dir(plan.dir(node).join("store"))
+            .unwrap()
+            .map(|file| file.unwrap().path());
+        let flip = |path: &std::path::PathBuf| {
+            let mut bytes = std::fs::read(path).ok()?;
+            let find = |text: &[u8]| bytes.windows(text.len()).position(|at| at == text);
+            let at = find(b"namecompacted").and(find(&value.as_bytes()[..50]))?;
+            bytes[at] ^= 1;
+            std::fs::write(path, bytes).ok()
+        };
+        assert!(files.filter(|path| flip(path).is_some()).count() > 0);
+    }
+
+    let nodes = plan.start_all([1, 2, 3]).await;
+    super::scrub::configure(&nodes[0], "interval.ms", "200").await;
+    for node in &nodes {
+        until("the repair", async || {
+            (samples(node).await["jangbu_repair_received_bytes_total"] >= 40_000.0).then_some(())
+        })
+        .await;
+    }
+    for (offset, value) in (0..5).zip(&values) {
+        assert!(
+            super::damage::outcome_of_any(&nodes, "t", offset).await.as_ref() == Ok(value),
+            "offset {offset}"
+        );
+    }
+    stop_all(nodes).await;
+    assert_eq!([1, 2, 3].map(|node| super::scrub::epoch(plan.dir(node), 1)), [0; 3]);
+}

@@ -78,7 +78,11 @@ async fn outcome(node: &Node, topic: &str, offset: i64) -> Result<String, i16> {
     outcome_of_any(std::slice::from_ref(node), topic, offset).await
 }
 
-async fn outcome_of_any(nodes: &[Node], topic: &str, offset: i64) -> Result<String, i16> {
+pub(crate) async fn outcome_of_any(
+    nodes: &[Node],
+    topic: &str,
+    offset: i64,
+) -> Result<String, i16> {
     until("records or an error", async || {
         for node in nodes {
             let response =

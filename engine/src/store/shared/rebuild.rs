@@ -23,7 +23,7 @@ use crate::store::lost;
 use crate::store::read_error::is_file_damage;
 use crate::store::sst::{self, Extent, Layout, Reader};
 
-/// What takes the place of a damaged file. A store has one at a time.
+/// What takes the place of a damaged file.
 #[derive(Debug)]
 pub(crate) struct Replacement {
     path: PathBuf,
