@@ -44,6 +44,9 @@ fn repair(dir: &Path, json: bool) -> anyhow::Result<()> {
     let names = jangbu_server::topic_names(&store);
     let losses =
         store.salvage_report().filter(|report| report.at_ms >= begun_ms).unwrap_or_default().losses;
+    let mut unnamed = store.partitions()?;
+    let lacks_metadata = losses.iter().any(|loss| loss.partition.0 == 0);
+    unnamed.retain(|log| lacks_metadata && log.log_start < log.end && !names.contains_key(&log.id));
     if json {
         let (known, possible): (Vec<_>, Vec<_>) =
             losses.iter().partition(|loss| loss.end.is_some());
@@ -55,6 +58,7 @@ fn repair(dir: &Path, json: bool) -> anyhow::Result<()> {
             "lost": lost,
             "lost_offsets": list(known),
             "uncertain_ends": list(possible),
+            "logs_without_topic": Vec::from_iter(unnamed.iter().map(|log| log.id.0)),
         }))?);
     }
     output::line(&format!("the store was damaged: {reason}"))?;
@@ -68,6 +72,10 @@ fn repair(dir: &Path, json: bool) -> anyhow::Result<()> {
             None if partition.0 == 0 => "  possibly lost: the newest metadata changes".to_owned(),
             None => format!("  possibly lost: {name} from offset {start}, where it ends now"),
         })?;
+    }
+    for log in unnamed {
+        let (id, start, last) = (log.id, log.log_start, log.end.0 - 1);
+        output::line(&format!("  lost its topic: log {id}, offsets {start}..{last}"))?;
     }
     if losses.is_empty() {
         output::line("no records were lost")?;

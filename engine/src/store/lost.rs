@@ -1,6 +1,7 @@
 //! `store/lost`, where files go that may hold records and are no longer part of the store.
 //!
-//! Invariant: nothing there is overwritten or removed. Setting a file aside takes no space where hard links exist.
+//! Invariant: nothing there is overwritten, and only `inspect/quarantine.rs` removes files.
+//! Setting a file aside takes no space where hard links exist.
 
 use std::fs::{self, File};
 use std::io;
@@ -42,7 +43,7 @@ pub(crate) fn keep(dir: &Path, file: &Path) -> Result<()> {
                 fs::copy(file, &path)?;
                 File::open(&path)?.sync_all()?;
             }
-            tracing::warn!(file = %path.display(), "quarantined a file; delete it when it is no longer needed");
+            tracing::warn!(file = %path.display(), "quarantined a file");
         }
         File::open(directory(dir))?.sync_all()
     };

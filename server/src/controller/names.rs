@@ -26,8 +26,14 @@ pub fn topic_names(store: &Store) -> BTreeMap<PartitionId, (String, usize)> {
     {
         applied = index;
     }
+    let mut next = applied.map_or(0, |applied| applied.0 + 1);
     let read = store.dump(METADATA, |entry| {
         let Ok((entry, _)) = entry else { return false };
+        // Partition ids are assigned in order, so the names after a lost entry could be wrong.
+        if entry.index.0 > next {
+            return false;
+        }
+        next = next.max(entry.index.0 + 1);
         if entry.kind == EntryKind::Command && applied.is_none_or(|applied| applied < entry.index) {
             machine.apply(&Committed {
                 kind: entry.kind,

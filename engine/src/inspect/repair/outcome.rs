@@ -150,6 +150,9 @@ fn losses(db: &Db, may_lack_end: impl Fn(PartitionId) -> bool) -> Result<Vec<Los
         {
             faults.add_compacted(offsets.start..offsets.end.min(state.table.settled));
         }
+        // The metadata log has no offsets, and cannot be used past a hole.
+        let may_lack_end =
+            may_lack_end(partition) || (partition.0 == 0 && !faults.entries.is_empty());
         let entries = faults.entries.into_iter().map(|fault| (fault.offsets, state.floor()));
         let compacted = faults.compacted.into_iter().map(|offsets| (offsets, state.log_start));
         for (offsets, floor) in compacted.chain(entries) {
@@ -160,11 +163,7 @@ fn losses(db: &Db, may_lack_end: impl Fn(PartitionId) -> bool) -> Result<Vec<Los
                 end: Some(offsets.end),
             }));
         }
-        losses.extend(may_lack_end(partition).then_some(Loss {
-            partition,
-            start: state.end,
-            end: None,
-        }));
+        losses.extend(may_lack_end.then_some(Loss { partition, start: state.end, end: None }));
     }
     Ok(losses)
 }
