@@ -53,7 +53,7 @@ impl Db {
 }
 
 /// Whether the rows of a file can be derived again or fetched from another replica.
-fn is_recoverable(file: &LiveFile) -> bool {
+pub(crate) fn is_recoverable(file: &LiveFile) -> bool {
     [KEYS, COMPACTED].contains(&file.column_family_name.as_str())
 }
 
