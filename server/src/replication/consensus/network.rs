@@ -229,6 +229,8 @@ impl Way {
             return Ok(());
         }
         if self.flags.retired.contains(self.to.replica) {
+            // openraft does not back off after this error.
+            tokio::time::sleep(PAUSE_STEP).await;
             let error = std::io::Error::other("the replica is retired");
             return Err(RPCError::Unreachable(Unreachable::new(&error)));
         }

@@ -359,8 +359,8 @@ static FAMILIES: &[Family] = &[
     ),
     counter(
         "jangbu_partition_heals_total",
-        "Reassignments started by this node as controller to replace corrupt replicas or \
-         replicas on dead brokers.",
+        "Reassignments that this node started as controller to replace replicas on dead brokers, \
+         and renewals that it completed as leader.",
         |from, page| page.value(from.metrics.heals.get()),
     ),
     counter(
