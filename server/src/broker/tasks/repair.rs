@@ -14,6 +14,7 @@ mod donor;
 mod remedy;
 mod verdict;
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,6 +38,8 @@ const PARALLEL_MAX: usize = 4;
 /// The pause between two attempts is half the time without progress, within these bounds.
 const RETRY_MIN: Duration = Duration::from_millis(250);
 const RETRY_MAX: Duration = Duration::from_secs(30);
+/// Between two listings of the faults, per faulty log. One bad file can affect thousands.
+const REFRESH_PAUSE: Duration = Duration::from_micros(100);
 
 /// The parts of a node that appear while it starts.
 pub(crate) trait Host: Send + Sync {
@@ -76,14 +79,21 @@ impl Context {
         let repairs = &self.network.repairs;
         let (mut changes, mut running) = (repairs.changes(), FuturesUnordered::new());
         let mut logs = BTreeMap::<PartitionId, Schedule>::new();
+        let (mut queue, mut has_faults, mut refresh_at) = (Vec::new(), false, Instant::now());
         loop {
             changes.mark_unchanged();
-            let has_faults = self.refresh(&mut logs);
             let now = Instant::now();
-            let mut due: Vec<_> =
-                logs.iter_mut().filter(|(_, log)| !log.is_running && log.due <= now).collect();
-            due.sort_by_key(|(id, log)| (**id != METADATA, log.due));
-            for (&id, log) in due.into_iter().take(PARALLEL_MAX - running.len()) {
+            if now >= refresh_at {
+                has_faults = self.refresh(&mut logs, now);
+                refresh_at = now + REFRESH_PAUSE * u32::try_from(logs.len()).unwrap_or(u32::MAX);
+                let due = logs.iter().filter(|(_, log)| !log.is_running && log.due <= now);
+                queue = due.map(|(id, log)| (*id, log.due)).collect();
+                queue.sort_by_key(|(id, due)| (*id == METADATA, Reverse(*due)));
+            }
+            while running.len() < PARALLEL_MAX
+                && let Some((id, _)) = queue.pop()
+                && let Some(log) = logs.get_mut(&id)
+            {
                 let stalled = now - log.unchanged_since;
                 (log.is_running, log.due) = (true, now + (stalled / 2).clamp(RETRY_MIN, RETRY_MAX));
                 let donors = log.donors.iter().map(|(node, _)| *node).collect();
@@ -95,14 +105,14 @@ impl Context {
                     logs.entry(id).and_modify(|log| log.is_running = false);
                 }
                 _ = changes.changed() => {}
-                () = sleep(RETRY_MIN), if has_faults => {}
+                () = sleep(RETRY_MIN), if has_faults || now < refresh_at => {}
             }
         }
     }
 
     /// Brings the schedule up to date. Returns whether there is any fault.
-    fn refresh(&self, logs: &mut BTreeMap<PartitionId, Schedule>) -> bool {
-        let (all, now) = (BTreeMap::from_iter(self.engine.faults()), Instant::now());
+    fn refresh(&self, logs: &mut BTreeMap<PartitionId, Schedule>, now: Instant) -> bool {
+        let all = BTreeMap::from_iter(self.engine.faults());
         self.network.repairs.retain(&all);
         let (has_faults, retries) = (!all.is_empty(), self.network.repairs.take_retries());
         let states = self.peers.states().borrow().clone();
