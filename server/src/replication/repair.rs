@@ -72,6 +72,10 @@ struct LogRepair {
 }
 
 impl LogRepair {
+    fn is_elsewhere(&self) -> bool {
+        self.outcome.is_elsewhere || self.compacted.1
+    }
+
     fn state_of(&self, fault: &Fault) -> FaultState {
         let known = self.outcome.states.iter().find(|(known, _)| known == fault);
         known.map(|(_, state)| state.clone()).unwrap_or_default()
@@ -192,7 +196,12 @@ impl Repairs {
 
     /// Whether another replica can serve records that this one cannot repair.
     pub(crate) fn is_elsewhere(&self, id: PartitionId) -> bool {
-        self.read(id, |known| known.outcome.is_elsewhere || known.compacted.1)
+        self.read(id, LogRepair::is_elsewhere)
+    }
+
+    /// The same for any log.
+    pub(crate) fn is_any_elsewhere(&self) -> bool {
+        self.logs.lock().values().any(LogRepair::is_elsewhere)
     }
 
     /// See [`Outcome::discard`].
