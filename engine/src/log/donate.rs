@@ -11,6 +11,7 @@ use super::PartitionLog;
 use super::cursor::Rows;
 use super::restore::Restored;
 use crate::encoding::at_rest;
+use crate::encoding::batch::{self, Header};
 use crate::encoding::entry::{Entry, EntryKind};
 use crate::encoding::keys::BucketId;
 use crate::encoding::record::{self, Body, RECORD_HEADER_BYTES};
@@ -94,6 +95,30 @@ impl PartitionLog {
             }
             return Ok(out.donations);
         }
+    }
+
+    /// A damaged batch with its offsets, but without records or a producer, for a replay that has to pass it. `None` unless its
+    /// row still shows a batch outside any transaction. Blocks.
+    ///
+    /// # Errors
+    /// As [`PartitionLog::donate`].
+    pub fn outline(&self, index: Index) -> Result<Option<Entry>> {
+        let (generation, end) =
+            (self.partition.live()?.generation, Index(index.0.saturating_add(1)));
+        let (walk, db) = (self.walk(generation, 0), self.handle.core.read()?);
+        let Some((segment, ..)) = self.partition.parts(index, end).into_iter().next() else {
+            return Ok(None);
+        };
+        let _tables = db.reserve_tables(segment.bucket)?;
+        let mut rows = Rows::new(&walk, &db, segment.bucket, index..end);
+        let Some(head) = rows.advance()?.filter(|head| head.kind == EntryKind::Batch) else {
+            return Ok(None);
+        };
+        let Body::Inline(stored) = record::body(rows.value()) else { return Ok(None) };
+        let is_plain = Header::parse_prefix(stored).is_ok() && !batch::is_transactional(stored);
+        let offsets =
+            i32::try_from(head.next_offset().0 - head.base_offset.0).ok().filter(|_| is_plain);
+        Ok(offsets.map(|offsets| head.entry(Bytes::copy_from_slice(&batch::placeholder(offsets)))))
     }
 
     fn donate_next(&self, generation: u64, end: Index, out: &mut Collected) -> Result<()> {

@@ -57,6 +57,8 @@ pub(crate) struct Outcome {
 #[derive(Debug, Clone)]
 pub(crate) struct Hold {
     pub(crate) faults: Vec<Fault>,
+    /// Those that were known to be lost when it tried to start.
+    pub(crate) lost: Vec<Fault>,
     pub(crate) applied: Option<Index>,
     /// The brokers of the voters that it has applied; empty if it is not one of them.
     pub(crate) voters: Vec<i32>,
@@ -204,6 +206,14 @@ impl Repairs {
         self.logs.lock().values().any(LogRepair::is_elsewhere)
     }
 
+    /// The faulty entries of which no replica has a copy.
+    pub(crate) fn lost(&self, id: PartitionId) -> Vec<Fault> {
+        self.read(id, |known| {
+            let lost = known.outcome.states.iter().filter(|(_, state)| *state == FaultState::Lost);
+            lost.map(|(fault, _)| fault.clone()).collect()
+        })
+    }
+
     /// See [`Outcome::discard`].
     pub(crate) fn discard(&self, id: PartitionId) -> Option<LogId> {
         self.read(id, |known| known.outcome.discard)
@@ -225,10 +235,7 @@ impl Repairs {
 
     /// Whether the replica cannot start until an operator gives up entries.
     pub(crate) fn is_held_by_loss(&self, id: PartitionId) -> bool {
-        let is_lost = |(_, state): &(Fault, FaultState)| *state == FaultState::Lost;
-        self.read(id, |known| {
-            known.hold.is_some() && known.outcome.states.last().is_some_and(is_lost)
-        })
+        self.hold(id).is_some_and(|hold| hold.faults == hold.lost)
     }
 
     pub(crate) fn set_hold(&self, id: PartitionId, hold: Hold) {

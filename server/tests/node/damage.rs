@@ -110,10 +110,13 @@ async fn assert_served(nodes: &[Node], topic: &str, offsets: impl Iterator<Item 
 async fn a_damaged_batch_is_never_served_and_hurts_no_other_range() {
     let dir = tempdir().unwrap();
     fill(dir.path()).await;
+    // As after a crash, the start has to replay the batch.
+    offline(dir.path(), 2, |_, log| log.save_checkpoint(Vec::new().into(), None).unwrap());
     damage(dir.path(), &value("bad", 8));
     let node = start(dir.path()).await;
     ready(&node).await;
     let mut client = Client::connect(&node).await;
+    assert_eq!(outcome(&node, "bad", 0).await, Ok(value("bad", 0)));
     let (code, before) = fetch(&mut client, "bad", 0).await;
     assert_eq!(code, 0);
     assert!(!before.is_empty() && before.iter().all(|offset| *offset < 8), "{before:?}");

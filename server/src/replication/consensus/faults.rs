@@ -6,6 +6,8 @@
 //! | replicate it | It gets a [`stand_in`], and the follower is only asked whether it has the entry |
 //! | start | The replica is held, because an unapplied entry may have changed the members |
 //!
+//! Once no replica has a copy, a batch outside any transaction is applied by its offsets alone, if its row is intact.
+//!
 //! Not here: the repair (`broker/tasks/repair.rs`).
 
 use std::io;
@@ -113,14 +115,16 @@ pub(super) async fn discard<M: StateMachine>(
 /// Whether the replica is held, and nothing has changed that could let it start.
 pub(super) fn stays_held<M: StateMachine>(applier: &Applier<M>, repairs: &Repairs) -> bool {
     let log = applier.log();
-    repairs.hold(log.id()).is_some_and(|hold| hold.faults == log.faults().entries)
-        && !repairs.is_abandoned(log.id())
+    repairs.hold(log.id()).is_some_and(|hold| {
+        hold.faults == log.faults().entries && hold.lost == repairs.lost(log.id())
+    }) && !repairs.is_abandoned(log.id())
         && discardable(applier, repairs).is_none()
 }
 
 /// Holds a replica that has failed to start, if an unapplied entry is faulty and may yet be repaired.
 pub(super) fn hold<M: StateMachine>(
     replica: ReplicaId,
+    lost: Vec<Fault>,
     applier: &Applier<M>,
     repairs: &Repairs,
 ) -> bool {
@@ -135,6 +139,6 @@ pub(super) fn hold<M: StateMachine>(
     let voters: Vec<_> = applier.membership().voter_ids().map(ReplicaId).collect();
     let voters =
         voters.iter().filter(|_| voters.contains(&replica)).map(|id| id.broker()).collect();
-    repairs.set_hold(id, Hold { faults, applied: applier.applied_index(), voters });
+    repairs.set_hold(id, Hold { faults, lost, applied: applier.applied_index(), voters });
     true
 }

@@ -29,6 +29,10 @@ pub(crate) trait Log: Clone + Debug + Send + Sync + 'static {
     fn faults(&self) -> Faults {
         Faults::default()
     }
+    /// See [`PartitionLog::outline`].
+    fn outline(&self, _index: Index) -> Result<Option<Entry>> {
+        Ok(None)
+    }
     /// See [`PartitionLog::entries`].
     fn entries(
         &self,
@@ -125,6 +129,10 @@ impl Log for PartitionLog {
 
     fn faults(&self) -> Faults {
         self.faults()
+    }
+
+    fn outline(&self, index: Index) -> Result<Option<Entry>> {
+        self.outline(index)
     }
 
     fn entries(

@@ -74,14 +74,32 @@ impl<L: Log> LogStore<L> {
     /// work.
     async fn read(&self, start: u64, end: u64, part: PayloadPart) -> io::Result<Vec<Entry>> {
         let mut entries = Vec::new();
-        let mut next = start;
+        let (mut next, mut stop) = (start, end);
         while next < end {
-            let found = self.read_some(next, end, APPLY_BYTES_MAX, part).await?;
+            let found = match self.read_some(next, stop, APPLY_BYTES_MAX, part).await {
+                Ok(found) => found,
+                Err(error) => match corrupt_index(&error) {
+                    Some(index) if (next + 1..stop).contains(&index.0) => {
+                        stop = index.0;
+                        continue;
+                    }
+                    Some(_) => vec![self.outline(Index(next)).await.ok_or(error)?],
+                    None => return Err(error),
+                },
+            };
+            stop = end;
             let Some(last) = found.last() else { break };
             next = last.log_id.index + 1;
             entries.extend(found);
         }
         Ok(entries)
+    }
+
+    /// What is applied in place of a batch of which no replica has a copy, so that the rest of the log is served.
+    async fn outline(&self, index: Index) -> Option<Entry> {
+        let log = self.log.clone();
+        self.patience.repairs.lost(log.id()).iter().find(|fault| fault.entries.contains(&index))?;
+        from_engine(spawn_blocking(move || log.outline(index)).await.ok()?.ok()??).ok()
     }
 
     async fn read_some(

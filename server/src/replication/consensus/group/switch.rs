@@ -242,7 +242,7 @@ pub(super) async fn instance<M: StateMachine>(
     let started = loop {
         let source = Settled::new(log.clone(), applier.transfers().clone());
         let ways = network.of(log.id().0, replica, Arc::new(source), Arc::clone(flags));
-        let applied = applier.applied_index();
+        let (applied, lost) = (applier.applied_index(), repairs.lost(log.id()));
         let patience =
             Arc::new(Patience { repairs: Arc::clone(repairs), applied, ..Patience::default() });
         let store = LogStore::new(log.clone(), Arc::clone(turns), Arc::clone(&network.write_gate));
@@ -252,7 +252,7 @@ pub(super) async fn instance<M: StateMachine>(
             Err(error)
                 if patience.met_damage.load(Ordering::Acquire) && tries < START_TRIES_MAX =>
             {
-                if faults::hold(replica, applier, repairs) {
+                if faults::hold(replica, lost, applier, repairs) {
                     return Err(error);
                 }
                 tries += 1;
