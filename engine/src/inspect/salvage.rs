@@ -113,6 +113,8 @@ impl Engine {
     pub fn request_salvage(&self, reason: &str) {
         let core = &self.handle.core;
         if let Ok(dir) = core.read().map(|db| db.payloads.data_dir().to_owned()) {
+            // First, since any caller that finds the engine closed may end the node. The failure callback tries again.
+            let _ = format::set_marker(&dir, REQUESTED, true);
             core.fail(&Error::Damaged { dir, reason: reason.to_owned() });
         }
     }
