@@ -36,7 +36,10 @@ impl PartitionLog {
         let mut batches = self.read(from, until, bytes_max)?;
         while let Some(last) = batches.pop_if(|batch| is_empty(batch.payload.len())) {
             batches.retain(|batch| !is_empty(batch.payload.len()));
-            let next = self.skip_empty(last.next_offset(), until)?;
+            let next = match self.skip_empty(last.next_offset(), until) {
+                Err(error) if error.is_shared_file_damage() && !batches.is_empty() => break,
+                next => next?,
+            };
             if let Some(batch) = batches.last_mut() {
                 let end = self.read(next, until, 1)?.pop().unwrap_or(last);
                 if is_empty(end.payload.len()) && end.next_offset() == until {

@@ -60,7 +60,12 @@ pub(crate) fn update(db: &Db, mut room_bytes: u64) -> Result<bool> {
     for file in files.iter().filter(|file| missing.contains(&path(dir, file))) {
         match make(dir, file, &mut room_bytes) {
             Ok(is_made) => is_complete &= is_made,
-            Err(error) if is_file_damage(&error) => db.suspects.add(&file.name),
+            Err(error) if is_file_damage(&error) => {
+                let is_known = db.uncompacted.lock().contains(&file.column_family_name);
+                if !is_known {
+                    db.suspects.add(&file.name);
+                }
+            }
             Err(error) if error.kind() == io::ErrorKind::Unsupported => {}
             Err(error) => return Err(unusable(dir, &path(dir, file))(error)),
         }
