@@ -44,6 +44,7 @@ use crate::coordinator::Coordinators;
 use crate::platform::net::TcpListener;
 use crate::resources::admission::Admission;
 use crate::resources::answers::AnswerRoom;
+use crate::resources::disk::Disk;
 use crate::resources::metrics::Metrics;
 use crate::resources::pool::Pool;
 use crate::security::Listener;
@@ -175,10 +176,7 @@ impl Node {
 
     async fn serve(opened: &Opened, ports: Ports, storage: StorageConfig) -> Result<Self, Error> {
         let kafka = listen_while_starting(opened, ports.kafka);
-        opened.tasks.spawn(opened.cluster.repair(&ports.disk).run(opened.draining.clone()));
-        opened
-            .tasks
-            .spawn(shared_files::run(opened.cluster.repair(&ports.disk), opened.draining.clone()));
+        Self::spawn_repairs(opened, &ports.disk);
         let controller = fence::guard(opened, opened.take_part()).await?;
         let metrics = Arc::new(Metrics::new(APIS.iter().map(|api| api.key)));
         let replicas = Replicas::new(
@@ -245,6 +243,13 @@ impl Node {
         node.spawn(kafka, opened);
         node.spawn_cluster(&controller, opened);
         Ok(node)
+    }
+
+    /// These start first, because any replica may need a repair in order to start.
+    fn spawn_repairs(opened: &Opened, disk: &Arc<Disk>) {
+        let Opened { tasks, cluster, draining, .. } = opened;
+        tasks.spawn(cluster.repair(disk).run(draining.clone()));
+        tasks.spawn(shared_files::run(cluster.repair(disk), draining.clone()));
     }
 
     fn spawn(&self, kafka: Vec<(Arc<Listener>, Starting)>, opened: &Opened) {

@@ -1,6 +1,5 @@
 //! Which repairs are planned, in which order, and how many at a time.
 
-use jangbu_engine::Term;
 use proptest::collection::vec;
 use proptest::prelude::{Strategy, any, prop_assert, prop_assert_eq, proptest};
 use uuid::Uuid;

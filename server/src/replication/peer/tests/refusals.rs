@@ -126,7 +126,7 @@ async fn nodes_of_no_cluster_only_form_one() {
     let call = begin(one.peers.call(2, Lane::Control, form.clone(), Vec::new(), LONG)).await;
     let incoming = two.next().await;
     assert_eq!(incoming.request, form, "the request before it never reached the service");
-    let formed = Response::Formed(Formed { nodes: vec![1, 2], cluster_id: String::new() });
+    let formed = Response::Formed(Formed { nodes: vec![1, 2], ..Formed::default() });
     incoming.reply.send(Ok(formed.clone()));
     assert_eq!(call.await, Ok(formed));
 }
