@@ -134,7 +134,9 @@ def readiness_waits_for_replicas(rig):
     rig.start([node])
     rig.wait_ready([node])
     waiting = "waiting for 1 of its replicas to catch up\n"
-    rig.until(lambda: None if (reason := not_caught_up(node)) == waiting else reason or "ready", "the node names its lag")
+    rig.until(
+        lambda: None if (reason := not_caught_up(node)) == waiting else reason or "ready", "the node names its lag"
+    )
     rig.configure({RATE: str(1 << 30)})
     rig.until(lambda: not_caught_up(node), "the node has caught up")
     expect(node.number in direct.metadata(node.kafka).partitions[TOPIC, 0].in_sync, True, "in sync once it is ready")
@@ -156,5 +158,7 @@ def check(test):
 if __name__ == "__main__":
     enter_own_namespaces()
     run("ip", "link", "set", "lo", "up")
-    results = [check(test) for test in (gives_up_only_what_is_lost, gives_up_on_a_single_node, readiness_waits_for_replicas)]
+    results = [
+        check(test) for test in (gives_up_only_what_is_lost, gives_up_on_a_single_node, readiness_waits_for_replicas)
+    ]
     sys.exit(not all(results))
