@@ -19,6 +19,7 @@ use crate::broker::survey::METADATA_TOPIC;
 use crate::broker::tasks::repair::log_of;
 use crate::platform::spawn_blocking;
 use crate::protocol::proto::health::{DiscardRequest, DiscardResponse};
+use crate::protocol::version;
 use crate::replication::repair::{FaultState, ListedFault, Outcome};
 use crate::security::acl::{Operation, Resource};
 
@@ -72,6 +73,10 @@ async fn discard(broker: &Broker, request: &DiscardRequest) -> Result<(), Failur
 
 fn find(broker: &Broker, request: &DiscardRequest) -> Result<PartitionId, Failure> {
     let image = broker.controller.image();
+    if image.metadata_version < version::REPAIR {
+        let message = "release 0.2.0 cannot read discarded ranges; upgrade every broker first";
+        return Err((ResponseError::UnsupportedVersion, message.to_owned()));
+    }
     let placed = image
         .topic(&request.topic)
         .and_then(|topic| topic.partitions.get(usize::try_from(request.partition).ok()?));
