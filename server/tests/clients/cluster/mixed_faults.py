@@ -212,7 +212,9 @@ class Round:
         self.note(f"{self.victim.device.reads_failed()} reads failed")
 
     def flip(self) -> None:
-        self.flip_in(self.rng.choice(["store/*.sst", "payloads/bucket-*"]))
+        # Early in a run, no batch may have been large enough for a payload file.
+        has_payloads = any(path.stat().st_size for path in self.victim.data.glob("payloads/bucket-*"))
+        self.flip_in("payloads/bucket-*" if self.rng.random() < 0.5 and has_payloads else "store/*.sst")
 
     def flip_wal(self) -> None:
         self.flip_in(self.rng.choice(["store/*.log", "store/*.log", "store/MANIFEST-*", "jangbu-watermark"]))
