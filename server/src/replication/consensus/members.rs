@@ -10,10 +10,13 @@ use bytes::Bytes;
 use jangbu_engine::{EntryKind, Index};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
-use openraft::{ChangeMembers, Instant, ServerState};
+use openraft::{ChangeMembers, Instant as _, ServerState};
+use tokio::time::Instant;
 
+use super::control::TICK;
 use super::instance::{Instance, to_the_end};
 use super::log::Log;
+use super::replica::Replica;
 use super::types::{Payload, StoredMembership, Types};
 use super::{Error, Group, Members, ReplicaId, StateMachine};
 
@@ -21,6 +24,8 @@ use super::{Error, Group, Members, ReplicaId, StateMachine};
 const HANDING_MAX: Duration = Duration::from_millis(500);
 /// The syncs and round trips that a transfer may take: each of its steps can queue behind another.
 const TRANSFER_SYNCS: u32 = 10;
+/// Bounds that allowance, because the leader accepts no writes meanwhile.
+const TRANSFER_EXTRA_MAX: Duration = Duration::from_secs(15);
 
 impl<M: StateMachine> Group<M> {
     /// Stands for election, in tests without a supervisor.
@@ -60,11 +65,11 @@ impl<M: StateMachine> Group<M> {
         if !self.members().voters.contains(&to) {
             return Err(Error::Members(format!("replica {:#x} is not a voter", to.0)));
         }
-        // On slow disks, both the last entry and the election take several syncs.
-        let latency = self.sync_latency().max(self.replica.disks.of(to.broker()));
-        let deadline = tokio::time::Instant::now() + timeout + TRANSFER_SYNCS * latency;
-        let able = tokio::time::timeout_at(deadline, self.lets_catch_up(to)).await;
-        able.map_err(|_| Error::Timeout)??;
+        let deadline = Instant::now() + timeout;
+        self.replica
+            .within_transfer(to, deadline, self.lets_catch_up(to))
+            .await
+            .ok_or(Error::Timeout)??;
         let _handing = self.handing.write().await;
         if !self.leadership().local {
             return Err(Error::NotLeader);
@@ -76,7 +81,8 @@ impl<M: StateMachine> Group<M> {
             let begun =
                 raft.call(move |core| async move { core.trigger().transfer_leader(to.0).await });
             begun.await.map_err(|_| Error::Stopped)?;
-            if let Ok(led) = tokio::time::timeout_at(deadline, led_by(&raft, to, term)).await {
+            if let Some(led) = replica.within_transfer(to, deadline, led_by(&raft, to, term)).await
+            {
                 return led;
             }
             if raft.server_metrics().borrow_watched().state == ServerState::Leader {
@@ -260,6 +266,31 @@ async fn led_by<M: StateMachine>(
             }
         }
         metrics.changed().await.map_err(|_| Error::Stopped)?;
+    }
+}
+
+impl<M: StateMachine> Replica<M> {
+    /// Runs a step of a transfer to `to` until `deadline`, and longer while the disks are slow. Their latency is read again and
+    /// again, because that of a disk that hung a moment ago says nothing about the election.
+    async fn within_transfer<T>(
+        &self,
+        to: ReplicaId,
+        deadline: Instant,
+        step: impl Future<Output = T>,
+    ) -> Option<T> {
+        let (mut step, mut next) = (std::pin::pin!(step), deadline);
+        loop {
+            if let Ok(done) = tokio::time::timeout_at(next, &mut step).await {
+                return Some(done);
+            }
+            let latency = self.sync_latency().max(self.disks.of(to.broker()));
+            let (end, now) =
+                (deadline + (TRANSFER_SYNCS * latency).min(TRANSFER_EXTRA_MAX), Instant::now());
+            if now >= end {
+                return None;
+            }
+            next = end.min(now + TICK);
+        }
     }
 }
 
