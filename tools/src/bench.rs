@@ -16,18 +16,20 @@ mod latency;
 mod load;
 mod pace;
 mod payload;
+mod preset;
 mod report;
 mod run;
 mod summary;
 mod usage;
+mod values;
 
 use jangbu_client::{Client, Config, Security};
 
 use crate::cli::{BenchCommand, LoadArgs};
-use crate::explain::BadUsage;
 use crate::{clusters, output};
 
 use load::{Kind, Load};
+use preset::Defaults;
 use run::Run;
 
 /// A cluster that is measured.
@@ -57,19 +59,17 @@ async fn connect(brokers: &str, security: &Security) -> anyhow::Result<Client> {
 
 /// Measures.
 pub(crate) async fn run(command: &BenchCommand, json: bool) -> anyhow::Result<()> {
-    let (kind, args) = match command {
-        BenchCommand::Produce(args) => (Kind::Produce, args),
-        BenchCommand::Consume(args) => (Kind::Consume, args),
-        BenchCommand::Latency(args) => (Kind::Latency, args),
-        BenchCommand::Mixed(args) => (Kind::Mixed, args),
+    let (defaults, args) = match command {
+        BenchCommand::Preset { preset, load } => (Defaults::of_preset(*preset), load),
+        BenchCommand::Produce(args) => (Defaults::of_kind(Kind::Produce), args),
+        BenchCommand::Consume(args) => (Defaults::of_kind(Kind::Consume), args),
+        BenchCommand::Latency(args) => (Defaults::of_kind(Kind::Latency), args),
+        BenchCommand::Mixed(args) => (Defaults::of_kind(Kind::Mixed), args),
         BenchCommand::Engine(args) => return engine::run(args, json).await,
     };
-    let load = Load::of(kind, args);
-    if load.commit.is_some() && kind != Kind::Produce {
-        anyhow::bail!(BadUsage(
-            "--commit-interval and --commit-records apply only to `bench produce`"
-        ));
-    }
+    let load = Load::of(&defaults, args)?;
+    // 1,000 clients exceed the usual soft limit. If it stays too low, connecting reports that.
+    let _ = rlimit::increase_nofile_limit(u64::MAX);
     let sides = sides(args).await?;
     let mut runs: Vec<Vec<Run>> = sides.iter().map(|_| Vec::new()).collect();
     for round in 0..args.rounds {

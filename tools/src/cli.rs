@@ -25,7 +25,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
 
-pub(crate) use bench::{BenchCommand, EngineArgs, LoadArgs};
+pub(crate) use bench::{BenchCommand, EngineArgs, LoadArgs, PayloadKind, Preset};
 pub(crate) use cluster::{BrokerArgs, ClusterCommand, ClusterImportArgs, DiscardArgs, DrainArgs};
 pub(crate) use consume::{ConsumeArgs, IsolationLevel, MemberProtocol, OutputFormat};
 pub(crate) use get::GetArgs;

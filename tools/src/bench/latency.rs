@@ -34,6 +34,12 @@ impl Latencies {
         }
     }
 
+    /// The latencies of both together.
+    pub(crate) fn merge(mut self, other: &Self) -> Self {
+        self.histogram.add(&other.histogram).expect("all histograms have the same bounds");
+        self
+    }
+
     /// The milliseconds within which so many percent were done; `None` of nothing.
     pub(crate) fn at(&self, percent: f64) -> Option<f64> {
         (!self.histogram.is_empty()).then(|| ms(self.histogram.value_at_percentile(percent)))

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use clap::ValueEnum;
 use jangbu_client::{Acks, NewTopic, ProducerConfig};
 use serde_json::{Value, json};
 
-use crate::cli::LoadArgs;
-
-/// Records per second of `latency` when nobody says how many.
-const LATENCY_RATE: u32 = 2000;
+use super::preset::Defaults;
+use super::values::{JSON_BYTES_MIN, Values};
+use crate::cli::{LoadArgs, PayloadKind};
+use crate::explain::BadUsage;
 
 /// What is measured.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,11 +34,6 @@ impl Kind {
             Self::Mixed => "mixed",
         }
     }
-
-    /// Whether records are read while others are written.
-    pub(crate) fn follows(self) -> bool {
-        matches!(self, Self::Latency | Self::Mixed)
-    }
 }
 
 /// When a transactional producer commits.
@@ -56,9 +52,12 @@ pub(crate) struct Load {
     pub configs: Vec<(String, String)>,
     /// Bytes of a value.
     pub size: usize,
+    pub values: Values,
     /// Distinct keys; without any the partitions take turns.
     pub keys: u64,
     pub producers: u32,
+    /// Each reads every record.
+    pub consumers: u32,
     /// Records per second of all producers; as fast as it goes without.
     pub rate: Option<u32>,
     /// What `consume` reads.
@@ -72,33 +71,44 @@ pub(crate) struct Load {
 
 impl Load {
     /// What the command line asks for.
-    pub(crate) fn of(kind: Kind, args: &LoadArgs) -> Self {
-        let latency = kind == Kind::Latency;
-        let linger = args.linger.unwrap_or(if latency { 0 } else { 5 });
-        let defaults = ProducerConfig::default();
+    pub(crate) fn of(defaults: &Defaults, args: &LoadArgs) -> anyhow::Result<Self> {
+        let (kind, client) = (defaults.kind, ProducerConfig::default());
         let interval = args.commit_interval.map(|ms| Commit::Interval(Duration::from_millis(ms)));
-        Self {
+        let commit = interval.or(args.commit_records.map(Commit::Records));
+        if commit.is_some() && (kind != Kind::Produce || defaults.rate.is_some()) {
+            anyhow::bail!(BadUsage(
+                "--commit-interval and --commit-records apply only to `bench produce`"
+            ));
+        }
+        let size = args.size.unwrap_or(defaults.size);
+        let payload = args.payload.unwrap_or(defaults.payload);
+        if payload == PayloadKind::Json && size < JSON_BYTES_MIN {
+            anyhow::bail!(BadUsage("JSON values need a --size of at least 25 bytes"));
+        }
+        Ok(Self {
             kind,
-            commit: interval.or(args.commit_records.map(Commit::Records)),
-            partitions: args.partitions,
+            commit,
+            partitions: args.partitions.unwrap_or(defaults.partitions),
             replication_factor: args.replication_factor,
             configs: args.configs.clone(),
-            size: args.size,
+            size,
+            values: Values::new(payload, size),
             keys: args.keys,
-            producers: args.producers,
-            rate: args.rate.or(latency.then_some(LATENCY_RATE)).filter(|_| kind != Kind::Consume),
-            bytes: args.bytes,
+            producers: args.producers.unwrap_or(defaults.producers),
+            consumers: args.consumers.unwrap_or(defaults.consumers),
+            rate: args.rate.or(defaults.rate).filter(|_| kind != Kind::Consume),
+            bytes: args.bytes.unwrap_or(defaults.bytes),
             measured: Duration::from_secs(args.seconds),
             warm_up: Duration::from_secs(args.warm_up),
             producer: ProducerConfig {
-                linger: Duration::from_millis(linger),
-                batch_bytes_max: args.batch.unwrap_or(defaults.batch_bytes_max),
+                linger: Duration::from_millis(args.linger.unwrap_or(defaults.linger_ms)),
+                batch_bytes_max: args.batch.or(defaults.batch).unwrap_or(client.batch_bytes_max),
                 compression: args.compression,
                 acks: args.acks,
                 idempotent: !args.not_idempotent && args.acks == Acks::All,
-                ..defaults
+                ..client
             },
-        }
+        })
     }
 
     /// The topic of a run, which no other run has.
@@ -125,8 +135,10 @@ impl Load {
             "replication_factor": self.replication_factor,
             "configs": self.configs.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>(),
             "value_bytes": self.size,
+            "payload": self.values.kind.to_possible_value().map(|value| value.get_name().to_owned()),
             "keys": self.keys,
             "producers": self.producers,
+            "consumers": self.consumers,
             "records_per_second": self.rate,
             "bytes": (self.kind == Kind::Consume).then_some(self.bytes),
             "seconds": self.measured.as_secs(),

@@ -7,7 +7,7 @@ mod transactions;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use jangbu_client::Producer;
+use jangbu_client::{Consumer, ConsumerConfig, Position, Producer};
 use serde_json::{Value, json};
 
 use super::Side;
@@ -206,6 +206,24 @@ pub(crate) async fn measure(load: &Load, side: &Side) -> anyhow::Result<Run> {
     let run = done?;
     deleted?;
     Ok(run)
+}
+
+/// The load's consumers, each with its own connections and at the start of every partition.
+async fn consumers(
+    load: &Load,
+    side: &Side,
+    topic: &str,
+    config: &ConsumerConfig,
+) -> anyhow::Result<Vec<Consumer>> {
+    let mut consumers = Vec::new();
+    for _ in 0..load.consumers {
+        let mut consumer = side.connect().await?.consumer(config.clone());
+        for partition in 0..load.partitions {
+            consumer.assign_at(topic, partition, Position::Earliest).await?;
+        }
+        consumers.push(consumer);
+    }
+    Ok(consumers)
 }
 
 #[expect(clippy::cast_precision_loss, reason = "counts are far below 2^53")]

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use clap::{ArgGroup, Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use jangbu_client::{Acks, Compression};
 
 use super::{Brokers, key_value, positive_duration_ms};
@@ -13,6 +13,7 @@ With --against, runs alternate between two brokers and the ratio is reported. On
 reliable than the absolute rates.
 
 Examples:
+  jangbu bench preset json-16k
   jangbu bench produce
   jangbu bench produce --partitions 100 --against 127.0.0.1:9192 --names jangbu,kafka --report produce.html
   jangbu bench latency --rate 2000 --partitions 100 --pid $(pidof jangbu)
@@ -24,6 +25,23 @@ Examples:
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(crate) enum BenchCommand {
+    /// Run a typical workload: JSON in small batches, several consumers, or many connections.
+    ///
+    /// A preset replaces the defaults of the flags below, and a flag overrides it. Producers are idempotent, and
+    /// values are 300 bytes of JSON unless noted.
+    #[command(after_help = "\
+Examples:
+  jangbu bench preset json-16k --against 127.0.0.1:9192 --names jangbu,kafka
+  jangbu bench preset replay-1k --consumers 5 --json
+  jangbu bench preset tail --pid $(pidof jangbu)
+  jangbu bench preset connections --rate 10000")]
+    Preset {
+        /// The workload
+        #[arg(value_name = "PRESET")]
+        preset: Preset,
+        #[command(flatten)]
+        load: LoadArgs,
+    },
     /// Produce at maximum speed or at a fixed rate, measured up to the acknowledgement.
     #[command(after_help = "\
 Examples:
@@ -59,6 +77,48 @@ Examples:
     Engine(EngineArgs),
 }
 
+/// A named workload.
+#[derive(Debug, Clone, Copy, ValueEnum)]
+pub(crate) enum Preset {
+    /// Produce single-record batches to 48 partitions
+    JsonSingle,
+    /// Produce 1 kB batches to 48 partitions
+    #[value(name = "json-1k")]
+    Json1k,
+    /// Produce 16 kB batches, the Java client's default, to 12 partitions
+    #[value(name = "json-16k")]
+    Json16k,
+    /// Produce 1 MB batches to 12 partitions
+    #[value(name = "json-1m")]
+    Json1m,
+    /// Three consumers each read 128 MiB written as by json-1k
+    #[value(name = "replay-1k")]
+    Replay1k,
+    /// Three consumers each read 512 MiB written as by json-16k
+    #[value(name = "replay-16k")]
+    Replay16k,
+    /// Three consumers each read 512 MiB written as by json-1m
+    #[value(name = "replay-1m")]
+    Replay1m,
+    /// Four producers at 500 records/s each, 48 partitions, and three consumers at the tail
+    Tail,
+    /// 1,000 producers at one record/s each, 48 partitions
+    Connections,
+    /// Produce 1 MB batches of random 1 KiB values to 12 partitions
+    Random,
+}
+
+/// The content of record values.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum PayloadKind {
+    /// Hexadecimal digits
+    Hex,
+    /// Web-shop events with random fields
+    Json,
+    /// Incompressible bytes
+    Random,
+}
+
 /// The longest that a run may take, in seconds: a year.
 const LONGEST: u64 = 365 * 24 * 3600;
 
@@ -87,27 +147,33 @@ pub(crate) struct LoadArgs {
     /// Process id of the second broker
     #[arg(long, value_name = "PID", requires = "second")]
     pub against_pid: Option<u32>,
-    /// Number of partitions in the topic
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(i32).range(1..))]
-    pub partitions: i32,
+    /// Number of partitions in the topic [default: 1]
+    #[arg(long, value_parser = clap::value_parser!(i32).range(1..))]
+    pub partitions: Option<i32>,
     /// Replication factor [default: the broker's default]
     #[arg(long, value_parser = clap::value_parser!(i16).range(1..))]
     pub replication_factor: Option<i16>,
     /// Topic config; may be repeated
     #[arg(long = "config", value_name = "KEY=VALUE", value_parser = key_value)]
     pub configs: Vec<(String, String)>,
-    /// Value size, at least 16 bytes
-    #[arg(long, default_value = "1KiB", value_name = "BYTES", value_parser = value_size)]
-    pub size: usize,
+    /// Value size, at least 16 bytes [default: 1KiB]
+    #[arg(long, value_name = "BYTES", value_parser = value_size)]
+    pub size: Option<usize>,
+    /// Content of the values [default: hex]
+    #[arg(long)]
+    pub payload: Option<PayloadKind>,
     /// Number of distinct keys; 0 sends records without keys to the partitions round-robin
     #[arg(long, default_value_t = 0, value_name = "N")]
     pub keys: u64,
-    /// Compression codec: none, gzip, snappy, lz4 or zstd; values compress to about half their size
+    /// Compression codec: none, gzip, snappy, lz4 or zstd
     #[arg(long, default_value_t = Compression::None)]
     pub compression: Compression,
-    /// Number of concurrent producers, each with its own connections
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
-    pub producers: u32,
+    /// Number of concurrent producers, each with its own connections [default: 1]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    pub producers: Option<u32>,
+    /// Number of concurrent consumers, each of which reads every record [default: 1; none for `produce`]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1000), conflicts_with_all = ["commit_interval", "commit_records"])]
+    pub consumers: Option<u32>,
     /// Total records per second across all producers [default: unlimited; 2000 for `latency`]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub rate: Option<u32>,
@@ -130,9 +196,9 @@ pub(crate) struct LoadArgs {
     /// Maximum batch size [default: 512KiB]
     #[arg(long, value_name = "BYTES", value_parser = jangbu_server::config::parse_bytes)]
     pub batch: Option<usize>,
-    /// Amount of data that `consume` reads
-    #[arg(long, default_value = "512MiB", value_name = "BYTES", value_parser = jangbu_server::config::parse_bytes)]
-    pub bytes: usize,
+    /// Amount of data that each consumer of `consume` reads [default: 512MiB]
+    #[arg(long, value_name = "BYTES", value_parser = jangbu_server::config::parse_bytes)]
+    pub bytes: Option<usize>,
     /// Measured duration of each run, in seconds
     #[arg(long, default_value_t = 10, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=LONGEST))]
     pub seconds: u64,

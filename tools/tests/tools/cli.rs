@@ -59,6 +59,7 @@ fn a_wrong_command_line_is_refused_with_2_and_names_what_is_wrong() {
         (&["serve", "--listen", "nowhere"], "--listen"),
         (&["produce", "t", "--transaction-timeout", "5m"], "--transactional"),
         (&["consume", "t", "--isolation", "serializable"], "read-committed"),
+        (&["bench", "preset", "json-1k", "--size", "24"], "at least 25 bytes"),
         (&["bench", "consume", "--commit-interval", "1s"], "bench produce"),
         (&["txn", "abort"], "ID"),
         (&["txn", "abort", "--topic", "t"], "--start-offset"),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use jangbu_client::{Consumer, ConsumerConfig, Position, Producer};
+use jangbu_client::{Consumer, ConsumerConfig, Producer};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
@@ -13,7 +13,7 @@ use super::super::latency::Latencies;
 use super::super::load::Load;
 use super::super::pace::{Pace, Sent};
 use super::super::payload::Payload;
-use super::{Meter, Run};
+use super::{Meter, Run, consumers};
 
 /// Time between two looks at what the producers have done.
 const LOOK: Duration = Duration::from_millis(50);
@@ -34,19 +34,18 @@ pub(super) async fn measure(
     topic: &str,
     producers: &[Producer],
 ) -> anyhow::Result<Run> {
-    let reader = match load.kind.follows() {
-        true => Some(reader(load, side, topic).await?),
-        false => None,
-    };
+    let config = ConsumerConfig { wait_max: POLL, ..ConsumerConfig::default() };
+    let consumers = consumers(load, side, topic, &config).await?;
     let begin = Instant::now();
     let window =
         Window { begin, from: begin + load.warm_up, until: begin + load.warm_up + load.measured };
     let latencies = Latencies::within(window.from, window.until);
     let payload = Payload::new(load, begin);
     let written = Arc::new(AtomicU64::new(UNKNOWN));
-    let reader = reader.map(|consumer| {
-        tokio::spawn(read(consumer, payload.clone(), latencies.clone(), Arc::clone(&written)))
-    });
+    let mut readers = JoinSet::new();
+    for consumer in consumers {
+        readers.spawn(read(consumer, payload.clone(), latencies.clone(), Arc::clone(&written)));
+    }
     let mut writers = Writers::start(load, producers.to_vec(), topic, &payload, window)?;
     let collector = writers.timed.take().map(|timed| tokio::spawn(collect(timed, latencies)));
 
@@ -56,11 +55,11 @@ pub(super) async fn measure(
     if let Some(collector) = collector {
         run.acknowledged = Some(collector.await??);
     }
-    // The reader ends when it has all of them: the last may be the slowest.
+    // A reader ends when it has all of them: the last may be the slowest.
     let records = producers.iter().map(|producer| producer.stats().records).sum();
     written.store(records, Ordering::Relaxed);
-    if let Some(reader) = reader {
-        run.end_to_end = Some(reader.await??);
+    while let Some(read) = readers.join_next().await {
+        run.end_to_end = Some(run.end_to_end.iter().fold(read??, Latencies::merge));
     }
     Ok(run)
 }
@@ -221,16 +220,6 @@ async fn collect(
         }
     }
     Ok(latencies)
-}
-
-/// Somebody who reads all partitions.
-async fn reader(load: &Load, side: &Side, topic: &str) -> anyhow::Result<Consumer> {
-    let config = ConsumerConfig { wait_max: POLL, ..ConsumerConfig::default() };
-    let mut consumer = side.connect().await?.consumer(config);
-    for partition in 0..load.partitions {
-        consumer.assign_at(topic, partition, Position::Earliest).await?;
-    }
-    Ok(consumer)
 }
 
 /// Reads until the run is over and all that was written has come.

@@ -31,6 +31,21 @@ fn transactional_loads_count_committed_records() {
 }
 
 #[test]
+fn presets_count_every_consumer_and_yield_to_flags() {
+    let broker = Broker::get();
+    let replay = bench(&broker, &["preset", "replay-16k", "--bytes", "300000", "--rounds", "1"]);
+    assert_eq!(replay["load"]["payload"], "json");
+    assert_eq!(replay["load"]["batch_bytes"], 16_384);
+    assert_eq!(replay["sides"][0]["runs"][0]["records"], 3 * 1000);
+
+    let tail =
+        bench(&broker, &["preset", "tail", "--rate", "100", "--partitions", "2", "--rounds", "1"]);
+    let run = &tail["sides"][0]["runs"][0];
+    assert_eq!(run["acknowledged"]["count"], 100, "{run:#}");
+    assert_eq!(run["end_to_end"]["count"], 3 * 100, "{run:#}");
+}
+
+#[test]
 fn each_load_is_measured_and_leaves_no_topic() {
     let broker = Broker::get();
     let produced = bench(&broker, &["produce", "--partitions", "3", "--rounds", "2"]);
