@@ -12,10 +12,12 @@ ROUNDS ?= 5
 SCALE ?= 0.2
 DURATION ?= 12
 LOADS ?= .
-PARTS ?= run,compaction,groups,cluster,stored,clients
+PARTS ?= traffic,replicated,run,compaction,groups,cluster,stored,clients
 SIDES ?= kafka,kafka-fsync,nats,nats-always,jangbu
 PAGE =
-# Options of `make sim`, `make scale`, `make bench-space` and `make bench-repair`.
+# The results that `make bench-page` publishes.
+RAW = docs/charts/raw.jsonl
+# Options of `make sim`, `make scale`, `make bench`, `make bench-short`, `make bench-space` and `make bench-repair`.
 OPTIONS =
 
 .PHONY: help demo cluster-demo check test-one test test-clients sim scale soak build console fmt lint docs bench bench-short bench-schemas bench-transactions bench-security bench-http bench-space bench-repair bench-page bench-micro deb
@@ -69,13 +71,13 @@ lint: ## Run rustfmt, clippy, the layer check and the script, workflow and conso
 docs: ## Build the API documentation and check links and module headers
 	@scripts/test docs
 
-bench: build ## Benchmark against Kafka and NATS and write docs/benchmarks.md (about an hour per round; ROUNDS=5)
+bench: build ## Run every benchmark against Kafka and NATS (over an hour per round; ROUNDS=5)
 	@benches/side-by-side/bench.py --jangbu "$${CARGO_TARGET_DIR:-target}/release/jangbu" \
 	  --rounds $(ROUNDS) --scale $(SCALE) --seconds $(DURATION) --parts '$(PARTS)' --loads '$(LOADS)' \
-	  --sides '$(SIDES)' --page '$(PAGE)'
+	  --sides '$(SIDES)' --page '$(PAGE)' $(OPTIONS)
 
-bench-short: build ## Measure the headline table against Kafka in 15 minutes and write target/bench/short.md
-	@benches/side-by-side/bench.py --jangbu "$${CARGO_TARGET_DIR:-target}/release/jangbu" --short --seconds $(DURATION)
+bench-short: build ## Measure the workloads of docs/benchmarks.md against Kafka: three rounds in 22 minutes
+	@benches/side-by-side/bench.py --jangbu "$${CARGO_TARGET_DIR:-target}/release/jangbu" --short $(OPTIONS)
 
 bench-schemas: build ## Measure schema enforcement and the registry in under four minutes
 	@benches/side-by-side/schema_bench.py "$${CARGO_TARGET_DIR:-target}/release/jangbu"
@@ -95,8 +97,8 @@ bench-space: build ## Measure space reclamation and a node with many buckets in 
 bench-repair: build ## Measure the repair of one batch in 5 GB and the refill of an empty node; OPTIONS=--help
 	@benches/side-by-side/repair_bench.py "$${CARGO_TARGET_DIR:-target}/release/jangbu" $(OPTIONS)
 
-bench-page: ## Regenerate docs/benchmarks.md and its charts from docs/charts/raw.jsonl
-	@benches/side-by-side/page.py docs/charts/raw.jsonl docs/benchmarks.md
+bench-page: ## Write the tables of docs/benchmarks.md and README.md from a run's results; RAW=FILE
+	@benches/side-by-side/page.py '$(RAW)'
 
 bench-micro: ## Run the microbenchmarks of the engine
 	@. scripts/rust.sh && cargo bench --profile release --locked -p jangbu-benches

@@ -103,7 +103,7 @@ def frame(title: str, unit: str, values: list[float], sides: list[str], logarith
         *axis(ticks, height_of, f"{unit}, log scale" if logarithmic else unit)], height_of
 
 
-def bars(title, unit, groups, sides, logarithmic=False):
+def bars(title: str, unit: str, groups: list[tuple[str, dict[str, list[float]]]], sides: list[str], logarithmic: bool = False) -> str | None:
     """`groups`: [(label, {side: [values]})]. None if there is nothing to show."""
     groups = [(label, {s: v for s, v in by_side.items() if s in sides and v}) for label, by_side in groups]
     groups = [(label, by_side) for label, by_side in groups if by_side]

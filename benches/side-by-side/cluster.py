@@ -11,6 +11,7 @@ import os
 import signal
 import subprocess
 import time
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
 from run import CLIENTS, DEFAULT_BATCH, IDLE_S, SMALL_REQUESTS, Jangbu, Kafka, Load, Node, Shape, Side, main
@@ -26,16 +27,19 @@ class ClusterSide(Side):
         super().__init__(name, None)
         self.nodes = nodes
 
-    def start(self):
+    def start(self) -> None:
         with ThreadPoolExecutor() as pool:  # none is ready before a majority runs
             list(pool.map(lambda node: node.start(), self.nodes))
         self.address = ",".join(node.address for node in self.nodes)
         self.pid = self.nodes[0].pid
 
+    def pids(self):
+        return ",".join(node.pids() for node in self.nodes)
+
     def cpu(self):
         return sum(node.cpu() for node in self.nodes)
 
-    def rss_mb(self):
+    def rss_mb(self) -> float:
         return max(node.rss_mb() for node in self.nodes)
 
     def written_bytes(self):
@@ -47,7 +51,7 @@ class ClusterSide(Side):
     def ended(self):
         return any(node.ended() for node in self.nodes)
 
-    def end(self):
+    def end(self) -> None:
         for node in self.nodes:
             node.end()
 
@@ -85,7 +89,7 @@ def kafka_cluster(directory):
     return ClusterSide("kafka", [KafkaNode(f"kafka-{n}", f"{directory}/{n}", n, quorum) for n in NODES])
 
 
-def jangbu_cluster(directory, binary):
+def jangbu_cluster(directory: str, binary: str) -> ClusterSide:
     cluster = listeners()
     return ClusterSide("jangbu", [JangbuNode(f"jangbu-{n}", f"{directory}/{n}", binary, n, cluster) for n in NODES])
 
@@ -170,7 +174,7 @@ class Cluster(Node):
         yield Load("many-10000", lambda s: self.many(s, 10_000), 1, lambda s: s.name == "jangbu")
 
 
-SIDES = {"kafka": lambda d, _: kafka_cluster(d), "jangbu": jangbu_cluster}
+SIDES: dict[str, Callable[[str, str], Side]] = {"kafka": lambda d, _: kafka_cluster(d), "jangbu": jangbu_cluster}
 
 if __name__ == "__main__":
     main(__doc__, Cluster, SIDES)

@@ -8,6 +8,7 @@ import tempfile
 import time
 from collections.abc import Mapping
 from contextlib import suppress
+from pathlib import Path
 
 WRITE_SIZE = 1 << 20
 HUGE_PAGE = 2 << 20
@@ -58,6 +59,11 @@ def await_space(directory: str, size: float) -> None:
         if time.monotonic() > deadline:
             raise RuntimeError(f"needs {needed / 1e9:.1f} GB of disk space, but {usage.free / 1e9:.1f} GB is free")
         time.sleep(1)
+
+
+def size_of(directory: str, *patterns: str) -> int:
+    """The total length of the matching files."""
+    return sum(path.stat().st_size for pattern in patterns for path in Path(directory).glob(pattern))
 
 
 def growth(before: Mapping[str, int], after: Mapping[str, int]) -> int:

@@ -32,7 +32,6 @@ WARM = 20_000  # records that a new topic gets before the clock starts
 FULL_SCALE = 0.4  # below this scale, fixed-rate and idle workloads are shortened
 DEFAULT_SECONDS = 12  # of a throughput workload; README.md gives the reason
 MAX_BYTES_PER_S = 1_000_000_000  # times its duration, the most that a throughput workload may store on all replicas
-CLIENT_TIMEOUT_S = 900
 DELETION_TIMEOUT_S = 15
 STEP_KEYS = ("part", "round", "step", "side")
 FAILURES = (RuntimeError, OSError, subprocess.SubprocessError, ValueError, KeyError, StopIteration, ZeroDivisionError)
@@ -44,7 +43,7 @@ def everyone(_):
 
 def build_load(program: str) -> None:
     shell("need gcc gcc libc6-dev; [ -e /usr/include/librdkafka/rdkafka.h ] || packages librdkafka-dev")
-    sources = [os.path.join(HERE, name) for name in ("load.c", "endtoend.c", "gets.c", "payload.c")]
+    sources = [os.path.join(HERE, name) for name in ("load.c", "endtoend.c", "gets.c", "payload.c", "traffic.c")]
     subprocess.run(["gcc", "-O2", "-o", program, *sources, "-lrdkafka", "-lpthread"], check=True)
 
 
@@ -73,7 +72,7 @@ class Load(NamedTuple):
     action: Callable[[Side], None]
     rounds: int = 1_000_000  # at most
     fits: Callable[[Side], bool] = speaks_kafka
-    shapes: tuple[Shape, ...] = (Shape(),)  # warmed up if this workload is selected
+    shapes: tuple[object, ...] = (Shape(),)  # passed to warm_up_passes if this workload is selected
 
 
 class Journal:
@@ -87,7 +86,7 @@ class Journal:
             rows = parse(text)
             if text and not text.endswith("\n"):  # the end of a run that was broken off
                 self.write("")
-        self.took = done(rows)
+        self.rows, self.took = rows, done(rows)
         self.has_header = any("header" in row for row in rows)
 
     def write(self, lines):
@@ -95,7 +94,8 @@ class Journal:
             with open(self.path, "a") as f:
                 f.write(lines + "\n")
 
-    def add(self, rows):
+    def add(self, rows: list[dict[str, Any]]) -> None:
+        self.rows += rows
         self.took |= done(rows)
         self.write("\n".join(json.dumps(row) for row in rows))
 
@@ -104,7 +104,8 @@ class Bench:
     """Loads, and how a client is called. Subclasses say which loads there are."""
 
     replicas = 1  # of the topics
-    warm_up_factor = 1  # multiplies the time limit of the warm-up
+    client_timeout_s: float = 900
+    warm_up_factor: float = 1  # multiplies the time limit of the warm-up
 
     def __init__(self, options: argparse.Namespace, work: str) -> None:
         self.options, self.work, self.load, self.results = options, work, os.path.join(work, "load"), []
@@ -120,16 +121,16 @@ class Bench:
         """Of a load that takes a time: all of it from a scale of 0.4 on."""
         return max(1, round(full * min(1, self.options.scale / FULL_SCALE)))
 
-    def start_client(self, verb, side, *arguments):
+    def start_client(self, verb: str, side: Side, *arguments: object) -> subprocess.Popen[str]:
         self.clients.append(subprocess.Popen(self.command(verb, side, *arguments), stdout=subprocess.PIPE, text=True))
         return self.clients[-1]
 
     def command(self, verb, side, *arguments):
         return [side.client or self.load, verb, side.address, *map(str, arguments)]
 
-    def answer(self, process, side=None):
+    def answer(self, process: subprocess.Popen[str], side: Side | None = None) -> dict[str, Any]:
         """The JSON that a client prints when it exits. Gives up early if the broker of `side` exits."""
-        deadline = time.monotonic() + CLIENT_TIMEOUT_S
+        deadline = time.monotonic() + self.client_timeout_s
         while True:
             try:
                 out, _ = process.communicate(timeout=1)
@@ -138,7 +139,7 @@ class Bench:
                 if side and side.ended():
                     raise RuntimeError("the broker exited") from None
                 if time.monotonic() > deadline:
-                    raise RuntimeError(f"the client did not finish in {CLIENT_TIMEOUT_S} s") from None
+                    raise RuntimeError(f"the client did not finish in {self.client_timeout_s:g} s") from None
         if process.returncode:
             raise RuntimeError(f"{' '.join(process.args[1:])} exited with status {process.returncode}: {out}")
         return json.loads(out) or {}
@@ -234,7 +235,7 @@ class Bench:
             shapes = list(dict.fromkeys(shape for _, load, s in steps if s is side for shape in load.shapes))
             if not shapes:
                 continue
-            limit = self.options.seconds * max(3, len(shapes)) * self.warm_up_factor
+            limit = self.warm_up_limit(side, len(shapes))
             print(f"[{self.part}] warming up {side.name} for up to {duration(limit)}", flush=True)
             try:
                 outcome = warmup.until_steady(self.warm_up_passes(side, shapes), limit)
@@ -243,6 +244,10 @@ class Bench:
             except FAILURES as error:
                 self.fail({"part": self.part, "step": "warm-up", "side": side.name}, error)
             self.clean_up(side)
+
+    def warm_up_limit(self, side: Side, count: int) -> float:
+        """Seconds for the warm-up of that many shapes."""
+        return self.options.seconds * max(3, count) * self.warm_up_factor
 
     def warm_up_passes(self, side, shapes):
         """{name: a function that runs one pass and returns its rates}"""
@@ -264,6 +269,9 @@ class Bench:
             client.kill()
             client.wait()
 
+    def close(self) -> None:
+        self.end_clients()
+
     def clean_up(self, side):
         """Ends the clients and deletes the topics that a step has left, and restarts a broker that has exited."""
         self.end_clients()
@@ -280,7 +288,7 @@ class Bench:
         print(f"  not measured: {reason}", flush=True)
         self.journal.add([{**step, "error": reason[:300]}])
 
-    def start_sides(self, sides):
+    def start_sides(self, sides: list[Side]) -> list[Side]:
         """Starts the brokers and returns those that run. The steps of the others are recorded as failed."""
         for side in sides:
             try:
@@ -390,6 +398,7 @@ def arguments(doc, sides, **jangbu):
     """The command line of a harness that `doc` describes; `sides` are measured unless others are asked for."""
     parser = argparse.ArgumentParser(description=doc.split("\n")[0])
     parser.add_argument("--jangbu", **jangbu)
+    parser.add_argument("--baseline", help="a second jangbu binary to compare with, in the traffic suite's `random` workload")
     parser.add_argument("--rounds", type=int, default=5, help="number of rounds (default: %(default)s)")
     parser.add_argument("--loads", default=".", help="regular expression that selects workloads by name")
     parser.add_argument("--scale", type=float, default=1.0, help="record count multiplier")
@@ -416,10 +425,10 @@ def measure(kind, options, work, sides):
         bench.rounds(running)
     finally:
         if bench:
-            bench.end_clients()
+            bench.close()
         for side in sides:
             side.end()
-        if bench and bench.results:
+        if bench and bench.results and not bench.journal.has_header:  # bench.py prints its own tables
             print("\n" + table(bench.results, sides))
         shutil.rmtree(work, ignore_errors=True)
 
@@ -429,8 +438,11 @@ def main(doc: str, kind: type[Bench], makers: dict[str, Callable[[str, str], Sid
     about = "path to the jangbu binary" + ("; if omitted, only the other brokers are measured" if optional else "")
     options = arguments(doc, ",".join(makers), required=not optional, help=about)
     binary = os.path.abspath(options.jangbu) if options.jangbu else None
-    chosen = [n for n in options.sides.split(",") if n in makers and (binary or n != "jangbu")]
+    chosen = [n for n in options.sides.split(",") if n in makers and n != "baseline" and (binary or n != "jangbu")]
     if not chosen:
         sys.exit(f"--sides {options.sides} selects no broker; valid values: {', '.join(makers)}")
     work = tempfile.mkdtemp(dir=options.data, prefix=f"{kind.__name__.lower()}-")
-    measure(kind, options, work, [makers[n](os.path.join(work, n), binary) for n in chosen])
+    sides = [makers[n](os.path.join(work, n), binary) for n in chosen]
+    if options.baseline and "baseline" in makers:
+        sides.insert(-1, makers["baseline"](os.path.join(work, "baseline"), os.path.abspath(options.baseline)))
+    measure(kind, options, work, sides)

@@ -13,6 +13,8 @@
  *
  *   load endtoend BROKER TOPIC PARTITIONS SIZE COUNT RATE     produces and reads at the same time (endtoend.c); RATE 0 is as
  *                                                             fast as it goes
+ *   load traffic BROKERS TOPIC PARTITIONS                     several producers and consumers; takes payload=, seconds=,
+ *                                                             bytes=, client= and the options in traffic.c
  *   load gets    HOST:PORT TOPIC KEYS COUNT THREADS           asks jangbu's HTTP port for random keys (gets.c)
  *
  * Options follow the arguments:
@@ -72,7 +74,7 @@ void die(const char *what, const char *why) {
 }
 
 /* A configuration with the client= options. */
-static rd_kafka_conf_t *new_conf(void) {
+rd_kafka_conf_t *new_conf(void) {
         char error[512], name[128];
         rd_kafka_conf_t *conf = rd_kafka_conf_new();
         for (int i = 0; i < property_count; i++) {
@@ -437,7 +439,7 @@ int main(int argc, char **argv) {
                         configs[config_count++] = last + 7;
                 else if (!strncmp(last, "client=", 7) && property_count < 8)
                         properties[property_count++] = last + 7;
-                else
+                else if (!traffic_option(last))
                         break;
         }
         const char *verb = argc > 3 ? argv[1] : "";
@@ -458,6 +460,8 @@ int main(int argc, char **argv) {
                 code = consume(argv[2], argv[3], atoi(argv[4]), atol(argv[5]));
         else if (!strcmp(verb, "endtoend") && argc == 8)
                 code = end_to_end(argv[2], argv[3], atoi(argv[4]), atol(argv[5]), atol(argv[6]), atof(argv[7]));
+        else if (!strcmp(verb, "traffic") && argc == 5)
+                traffic(argv[2], argv[3], atoi(argv[4]), time_limit, byte_limit);
         else if (!strcmp(verb, "gets") && argc == 7) {
                 keys = atol(argv[4]);
                 code = gets_of(argv[2], argv[3], atol(argv[5]), atoi(argv[6]));

@@ -17,6 +17,7 @@ void die(const char *what, const char *why);
 uint64_t shuffle(uint64_t x);
 int ascending(const void *a, const void *b); /* doubles, for qsort */
 void sleep_until(double when);
+rd_kafka_conf_t *new_conf(void); /* with the client= options */
 rd_kafka_t *producer(const char *broker, const char *linger, const char *batch, const char *timeout);
 rd_kafka_t *assigned(const char *broker, const char *name, int partitions, const char *partition_bytes);
 
@@ -30,4 +31,6 @@ void payload_prepare(size_t size, long records);
 struct value payload_value(long record);
 
 int end_to_end(const char *broker, const char *name, int partitions, size_t size, long count, double rate);
+int traffic_option(const char *option); /* whether it is one */
+_Noreturn void traffic(const char *broker, const char *name, int partitions, double seconds, double byte_limit);
 int gets_of(const char *address, const char *topic, long count, int threads);

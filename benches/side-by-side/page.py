@@ -1,21 +1,24 @@
 #!/usr/bin/env python3
-"""Writes what a run measured into a page, between its markers, and the charts into charts/ beside it.
+"""Publishes a run: rewrites the tables of docs/benchmarks.md and README.md, and keeps its results in docs/charts.
 
-Usage: page.py RAW.jsonl PAGE.md
+Usage: page.py RAW.jsonl
 
-A marker is a pair of lines `<!-- bench:NAME -->` and `<!-- end of NAME -->`; everything outside of them is written by hand and
-stays. The raw lines are kept in charts/raw.jsonl, so that the page can be made again from the repository alone. The page shows one
-run: a section whose suite was not part of it says so.
+Only the text between the lines `<!-- bench:NAME -->` and `<!-- end of NAME -->` is replaced. The run needs three rounds.
 """
 
 import json
-import os
 import re
 import sys
+from pathlib import Path
 
-from stats import parse
-from tables import content
+import headline
+from stats import figures, parse
+from tables import content, header, headline_content
 
+ROOT = Path(__file__).resolve().parents[2]
+ROUNDS_MIN = 3
+LEGEND = """Cells show the median and range. A ratio is jangbu's median over the other's, and is bold where jangbu loses.
+Cells with slashes list each broker's median in column order. benches/side-by-side/README.md describes the workloads."""
 MARKED = re.compile(r"(<!-- bench:([\w-]+) -->\n).*?(^<!-- end of \2 -->$)", re.S | re.M)
 
 
@@ -28,31 +31,39 @@ def fill(page, texts):
     return MARKED.sub(lambda found: f"{found[1]}{texts[found[2]]}\n{found[3]}", page)
 
 
-def write(raw, page, out):
-    """Fills the page `page` from the file `raw`, and writes it to `out`."""
-    folder = os.path.join(os.path.dirname(out), "charts")
-    os.makedirs(folder, exist_ok=True)
-    kept = os.path.join(folder, "raw.jsonl")
-    with open(raw) as f:
-        rows = parse(f.read())
-    with open(page) as f:
-        text = f.read()
-    texts, charts = content(rows)
-    filled = fill(text, texts)
-    for name in os.listdir(folder):
-        if name.endswith(".svg"):
-            os.remove(os.path.join(folder, name))  # of a load that is no more
+def write_charts(folder, charts):
+    folder.mkdir(parents=True, exist_ok=True)
     for name, svg in charts.items():
-        with open(os.path.join(folder, name), "w") as f:
-            f.write(svg)
-    with open(kept, "w") as f:
-        f.writelines(json.dumps(row) + "\n" for row in rows)
-    with open(out, "w") as f:
-        f.write(filled)
-    return sorted(charts)
+        (folder / name).write_text(svg)
+
+
+def write_report(rows, out):
+    """Writes everything that a run measured to a page of its own, and returns the text."""
+    texts, charts = content(rows)
+    sections = [f"## {name.replace('-', ' ').capitalize()}\n\n{text}" for name, text in texts.items() if text != headline.NOT_MEASURED]
+    report = "\n\n".join(["# Benchmark report", LEGEND, *sections]) + "\n"
+    write_charts(out.parent / "charts", charts)
+    out.write_text(report)
+    return report
+
+
+def publish(rows, root):
+    rounds = header(rows).get("rounds", 0)
+    if rounds < ROUNDS_MIN:
+        raise ValueError(f"published results need {ROUNDS_MIN} rounds, but this run has {rounds}")
+    rows = [row for row in rows if "header" in row or (row.get("part") in ("traffic", "replicated") and row["side"] != "baseline")]
+    texts, charts = headline_content(rows)
+    for name, marked in (("docs/benchmarks.md", texts), ("README.md", {"headline": headline.readme(figures(rows), rounds)})):
+        (root / name).write_text(fill((root / name).read_text(), marked))
+    write_charts(root / "docs/charts", charts)
+    (root / "docs/charts/raw.jsonl").write_text("".join(json.dumps(row) + "\n" for row in rows))
 
 
 if __name__ == "__main__":
-    if len(sys.argv) != 3:
-        sys.exit("usage: page.py RAW.jsonl PAGE.md")
-    print(f"wrote {sys.argv[2]} and charts: {', '.join(write(sys.argv[1], sys.argv[2], sys.argv[2]))}")
+    if len(sys.argv) != 2 or sys.argv[1].startswith("-"):
+        sys.exit(__doc__)
+    try:
+        publish(parse(Path(sys.argv[1]).read_text()), ROOT)
+    except (OSError, ValueError) as error:
+        sys.exit(f"error: {error}")
+    print("wrote docs/benchmarks.md, docs/charts and README.md; review the text around the tables")

@@ -160,17 +160,14 @@ def measure(binary: str, data: str | None, settings: Settings) -> dict[str, Any]
     return {**results, "run_s": time.monotonic() - start}
 
 
-TARGETS = {"jangbu, plaintext": 0.8, "Kafka, TLS and fsync": 1.5, "jangbu, no authorization": 0.97}
-
-
 def report(results: Mapping[str, Any]) -> Iterator[str]:
-    yield "| Load | Broker | MB/s | Broker CPU s/GB, both loads | First row / this row | Target |"
-    yield "|---|---|--:|--:|--:|---|"
+    yield "| Load | Broker | MB/s | Broker CPU s/GB, both loads | First row / this row |"
+    yield "|---|---|--:|--:|--:|"
     for part in ("tls", "acls"):
         for load, rows in results[part].items():
             for name, row in rows.items():
                 figures = f"{row[load]:,.0f} | {row['broker_cpu_s_per_gb']:.2f}"
-                yield f"| {load} | {name} | {figures} | {ratio(row, TARGETS.get(name))} |"
+                yield f"| {load} | {name} | {figures} | {ratio(row)} |"
     yield f"\nMedians of {results['settings']['rounds']} rounds on {results['cores']} cores, in {results['run_s']:.0f} s"
 
 

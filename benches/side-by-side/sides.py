@@ -36,6 +36,11 @@ class Side:
 
     def __init__(self, name, directory):
         self.name, self.directory, self.pid, self.address = name, directory, None, None
+        self.environment: dict[str, str] = dict(os.environ)
+
+    def pids(self) -> str:
+        """Comma-separated, for the pids= option of traffic.c."""
+        return str(self.pid)
 
     def cpu(self) -> float:
         with open(f"/proc/{self.pid}/stat") as f:
@@ -46,6 +51,11 @@ class Side:
         """Bytes that the process has written to storage, directly or by dirtying pages."""
         with open(f"/proc/{self.pid}/io") as f:
             return next(int(line.split()[1]) for line in f if line.startswith("write_bytes"))
+
+    def read_bytes(self) -> int:
+        """Bytes that the process has read from storage, not counting the page cache."""
+        with open(f"/proc/{self.pid}/io") as f:
+            return next(int(line.split()[1]) for line in f if line.startswith("read_bytes"))
 
     def file_sizes(self) -> dict[str, int]:
         """Allocated bytes of each file in the data directory, except the ballast."""
@@ -76,9 +86,13 @@ class Side:
         with open(f"/proc/{self.pid}/status") as f:
             return next(int(line.split()[1]) for line in f if line.startswith("VmRSS")) / 1000
 
-    def cool(self):
+    def cool(self) -> None:
         """Takes what it stored out of the page cache. What is mapped into its memory stays."""
         os.sync()
+        self.evict()
+
+    def evict(self) -> None:
+        """Drops the clean pages of its files from the page cache."""
         for folder, _, names in os.walk(self.directory):
             for name in names:
                 try:
@@ -90,12 +104,12 @@ class Side:
 
 class Kafka(Side):
     # By default, a deleted topic's files are removed a minute later, during another broker's measurement.
-    PROMPT_DELETION = ("log.segment.delete.delay.ms=1000", "log.initial.task.delay.ms=1000")
+    PROMPT_DELETION = ("log.segment.delete.delay.ms=250", "log.initial.task.delay.ms=1000")
 
     def __init__(self, name: str, directory: str, *settings: str, tls_address: str = "") -> None:
         super().__init__(name, directory)
         self.settings, self.started = (*self.PROMPT_DELETION, *settings), False
-        self.environment = {**os.environ, "KAFKA_LISTENER": tls_address and f"SSL://{tls_address}"}
+        self.environment["KAFKA_LISTENER"] = tls_address and f"SSL://{tls_address}"
 
     def control(self, verb, *more):
         script = os.path.join(CLIENTS, "reference/kafka.sh")
@@ -130,7 +144,7 @@ class Server(Side):
         os.makedirs(self.directory, exist_ok=True)
         command = self.command()
         with open(os.path.join(self.directory, "server.log"), "ab") as log:
-            self.process = subprocess.Popen(command, stdout=log, stderr=log)
+            self.process = subprocess.Popen(command, stdout=log, stderr=log, env=self.environment)
         self.pid = self.process.pid
         while True:
             try:

@@ -18,7 +18,7 @@ def spread(values: Sequence[float]) -> tuple[float, float, float]:
     return statistics.median(values), min(values), max(values)
 
 
-def ratio(one, other):
+def ratio(one: Sequence[float], other: Sequence[float]) -> float | None:
     """Of the medians; None where there is nothing to divide by."""
     below = statistics.median(other)
     return statistics.median(one) / below if below else None
@@ -32,7 +32,7 @@ def digits(value: float) -> str:
     return f"{value:.3g}" if size >= 0.001 or not size else f"{value:.1g}"
 
 
-def told(values):
+def told(values: Sequence[float]) -> str:
     """`median (least-greatest)`, and the value alone if there is but one."""
     median, least, most = spread(values)
     return digits(median) if len(values) == 1 else f"{digits(median)} ({digits(least)}-{digits(most)})"
@@ -49,19 +49,6 @@ def parse(text):
         if isinstance(row, dict):
             rows.append(row)
     return rows
-
-
-def runs(rows):
-    """[(header, its rows)]: a header, which tells of the machine, rounds, scale and versions, stands before what its run measured."""
-    found = []
-    for row in rows:
-        if "header" in row:
-            found.append((row["header"], []))
-        elif found:
-            found[-1][1].append(row)
-        else:
-            found.append(({}, [row]))
-    return found
 
 
 def done(rows):

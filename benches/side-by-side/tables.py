@@ -8,12 +8,12 @@ import re
 from typing import NamedTuple
 
 import curves
-import targets
+import headline
 from charts import bars
-from stats import digits, failures, figures, ratio, runs, spread, told
+from headline import NOT_MEASURED
+from stats import digits, failures, figures, ratio, spread, told
 
 US = ("jangbu", "jangbu-client")  # whose ratios are told
-NOT_MEASURED = "Not measured in this run."
 
 
 class Figure(NamedTuple):
@@ -98,7 +98,7 @@ class Chart(NamedTuple):
 
 
 class Section(NamedTuple):
-    name: str  # of its markers
+    name: str
     part: str
     loads: str
     shown: tuple = ()  # figures; all if none is named
@@ -108,7 +108,8 @@ class Section(NamedTuple):
     costs: tuple = ()  # figures that get a column instead of rows: the medians of all sides in one cell
 
 
-PARTS = {"run": "Single node", "compaction": "Compacted topics", "groups": "Consumer groups", "cluster": "Three nodes", "stored": "Stored data",
+PARTS = {"traffic": "One node", "replicated": "Three replicas",
+         "run": "Single node", "compaction": "Compacted topics", "groups": "Consumer groups", "cluster": "Three nodes", "stored": "Stored data",
          "clients": "Rust client"}
 KAFKAS = ("kafka", "kafka-fsync", "jangbu")
 SECTIONS = (
@@ -236,64 +237,61 @@ def reason(why):
     return f"the client exited with status {ended[1]}{progress}"
 
 
-def failed(section, wrong):
-    """A line for each step of a part that could not be measured."""
-    return "".join(f"\n- `{step}` was not measured on {side}: {reason(why)}"
-                   for (part, step, side), why in wrong.items() if part == section.part and section.name in (part, "produce"))
+def failed(rows):
+    """A line for each step that could not be measured."""
+    return "\n".join(f"- {PARTS.get(part, part)}: `{step}` was not measured on {side}: {reason(why)}"
+                     for (part, step, side), why in failures(rows).items())
 
 
-def about(head, rows):
-    """What was run, where and when, as a row of a table."""
-    parts = {row.get("part") for row in rows}
-    loads = [row["load_avg"] for row in rows if "load_avg" in row]
-    return "| " + " | ".join([
-        ", ".join(title for part, title in PARTS.items() if part in parts),
-        head.get("date", ""),
-        f"{head.get('cpus', '?')} CPUs ({head.get('model', '?')}), Linux {head.get('kernel', '?')}, {head.get('filesystem', '?')}",
-        "; ".join(f"{size}: {median} / {worst}" for size, (median, worst) in head.get("fdatasync_ms", {}).items()),
-        ", ".join(f"{name} {version}" for name, version in head.get("versions", {}).items()),
-        str(head.get("rounds", "?")),
-        str(head.get("scale", "?")),
-        told(loads) if loads else "?"]) + " |"
+def header(rows):
+    return next((row["header"] for row in rows if "header" in row), {})
 
 
-def abouts(rows):
-    """The runs that the rows are of, each with what it measured."""
-    return "\n".join([
-        "| Results | Date | Machine | Write + `fdatasync`, p50 / p99 (ms) | Software | Rounds | Scale | Load average |",
-        "|---|---|---|---|---|--:|--:|--:|",
-        *(about(head, measured) for head, measured in runs(rows))])
+def about(head):
+    """When, where and how a run was made."""
+    if not head:
+        return NOT_MEASURED
+    syncs = "; ".join(f"{size}: {median} / {worst}" for size, (median, worst) in head["fdatasync_ms"].items())
+    return headline.markdown(["Run", head["date"]], [], [
+        ["Software", ", ".join(f"{name} {version}" for name, version in head["versions"].items())],
+        ["Machine", f"{head['cpus']} CPUs ({head['model']}), Linux {head['kernel']}, {head['filesystem']}"],
+        ["Write + `fdatasync`, p50 / p99, ms", syncs],
+        ["Synced 1 MiB direct writes, MB/s", str(head.get("disk_mb_per_s", "-"))],
+        ["Rounds", f"{head['rounds']}, with {head['seconds']:g} s per workload"]])
 
 
 def warm_ups(rows):
-    """A table of how long each broker was warmed up, and whether its rates became steady."""
+    """A table of how long each JVM was warmed up, and whether its rates became steady."""
     lines = [f"| {PARTS.get(row['part'], row['part'])} | {row['side']} | {row['passes']} | {row['warm_up_s']:.0f} | "
              f"{'**no**: ' + '; '.join(map(label, row['unsteady'])) if row['unsteady'] else 'yes'} |"
-             for row in rows if "warm_up_s" in row]
+             for row in rows if "warm_up_s" in row and row["side"].startswith("kafka")]
     header = ["| Suite | Broker | Warm-up passes | Seconds | Steady within 10% |", "|---|---|--:|--:|---|"]
     return "\n".join([*header, *lines]) if lines else ""
 
 
+def headline_content(rows):
+    """({marker: Markdown}, {file name: SVG}) of the results page."""
+    found, head = figures(rows), header(rows)
+    texts = {name: headline.table(lines, found, head.get("rounds", 1)) for name, lines in headline.TABLES.items()}
+    charts = {"throughput.svg": svg} if (svg := headline.chart(found)) else {}
+    texts["throughput"] = "\n\n".join(filter(None, [texts["throughput"], images(charts)]))
+    texts["about"] = "\n\n".join(filter(None, [about(head), warm_ups(rows), failed(rows)]))
+    return texts, charts
+
+
 def content(rows):
-    """({marker: Markdown}, {file name: SVG}) of everything."""
-    found, wrong = figures(rows), failures(rows)
+    """({section: Markdown}, {file name: SVG}) of all suites."""
+    found = figures(rows)
     known = list(dict.fromkeys(row["side"] for row in rows if "side" in row))
-    head = next((row["header"] for row in rows if "header" in row), {})
-    charts = curves.draw_all(found, [side for side in KAFKAS if side in known])
-    texts = {
-        "about": "\n\n".join(filter(None, [abouts(rows), warm_ups(rows)])),
-        # Results without the run's duration predate the workloads that the targets are defined on.
-        "headline": targets.headline(found, head) if "seconds" in head else NOT_MEASURED,
-        "targets": targets.table(targets.FURTHER, found) if "seconds" in head else NOT_MEASURED,
-        "curves": images(charts) or NOT_MEASURED,
-    }
+    texts, charts = headline_content(rows)
     for section in SECTIONS:
         chosen_rows = chosen(section, found)
         sides = sides_of(section, chosen_rows, known)
         pictures = drawn(section, chosen_rows, sides)
         charts |= pictures
         shown = table(chosen_rows, sides, section.shown, section.costs)
-        missing = failed(section, wrong)
-        whole = "\n\n".join(filter(None, [images(pictures), shown, missing.strip()]))
+        whole = "\n\n".join(filter(None, [images(pictures), shown]))
         texts[section.name] = whole or NOT_MEASURED
-    return texts, charts
+    lines = curves.draw_all(found, [side for side in KAFKAS if side in known])
+    texts["curves"] = images(lines) or NOT_MEASURED
+    return texts, charts | lines

@@ -4,10 +4,11 @@
 """
 
 import json
-import os
+import shutil
 import tempfile
 import unittest
 import xml.dom.minidom
+from pathlib import Path
 
 import charts
 import page
@@ -21,7 +22,7 @@ def row(load, side, part="run", **figures):
 
 
 ROWS = [
-    {"header": {"cpus": 2, "model": "M", "kernel": "6", "filesystem": "ext4", "rounds": 3, "scale": 0.4, "date": "2020-01-02",
+    {"header": {"cpus": 2, "model": "M", "kernel": "6", "filesystem": "ext4", "rounds": 3, "seconds": 4, "date": "2020-01-02",
                 "versions": {"jangbu": "1", "NATS": "2"}, "fdatasync_ms": {"64 KiB": [0.2, 0.5]}}},
     *(row("produce 1 KiB, 1 part.", "kafka", mb_per_s=v, rss_mb=1000, load_avg=2) for v in (100, 300, 200)),
     *(row("produce 1 KiB, 1 part.", "jangbu", mb_per_s=v, rss_mb=250, load_avg=2) for v in (150, 110)),
@@ -109,12 +110,12 @@ class Tables(unittest.TestCase):
 
     def test_what_was_not_measured_says_so_and_what_failed_is_shown(self):
         self.assertEqual(self.texts["cluster"], "Not measured in this run.")
-        self.assertIn("- `idle-1000` was not measured on kafka: it hung", self.texts["produce"])
+        self.assertIn("`idle-1000` was not measured on kafka: it hung", self.texts["about"])
 
     def test_the_run_is_described(self):
         self.assertIn("2 CPUs (M)", self.texts["about"])
         self.assertIn("64 KiB: 0.2 / 0.5", self.texts["about"])
-        self.assertIn("| 3 | 0.4 |", self.texts["about"])
+        self.assertIn("| 3, with 4 s per workload |", self.texts["about"])
 
     def test_every_figure_and_chart_of_a_section_has_a_title(self):
         for section in tables.SECTIONS:
@@ -167,33 +168,32 @@ class Page(unittest.TestCase):
         with self.assertRaisesRegex(ValueError, "b"):
             page.fill(self.PAGE, {"a": ""})
 
-    def test_the_page_of_the_repository_has_a_place_for_everything(self):
+    def test_publishing_fills_the_page_and_the_readme_and_can_be_repeated_from_the_kept_results(self):
+        rows = [*ROWS, *(row("random", side, "traffic", mb_per_s=v) for side in ("baseline", "jangbu") for v in (7, 8, 9))]
         with tempfile.TemporaryDirectory() as folder:
-            raw, out = os.path.join(folder, "raw.jsonl"), os.path.join(folder, "page.md")
-            with open(raw, "w") as f:
-                f.writelines(json.dumps(r) + "\n" for r in ROWS)
-            names = page.write(raw, os.path.join(os.path.dirname(__file__), "../../docs/benchmarks.md"), out)
-            self.assertIn("produce.svg", names)
-            with open(out) as f:
-                self.assertIn("![produce](charts/produce.svg)", f.read())
-            # Made again of what lies beside it, it is the same.
-            with open(out) as f:
-                first = f.read()
-            page.write(os.path.join(folder, "charts/raw.jsonl"), out, out)
-            with open(out) as f:
-                self.assertEqual(f.read(), first)
+            root, names = Path(folder), ("README.md", "docs/benchmarks.md")
+            (root / "docs").mkdir()
+            for name in names:
+                shutil.copy(page.ROOT / name, root / name)
+            page.publish(rows, root)
+            first = [(root / name).read_text() for name in names]
+            for text in first:
+                self.assertIn("| 8 (7-9) |", text)
+                self.assertNotIn("Baseline", text)
+            self.assertIn("<!-- bench:replication -->\nNot measured in this run.", first[1])
+            page.publish(stats.parse((root / "docs/charts/raw.jsonl").read_text()), root)
+            self.assertEqual([(root / name).read_text() for name in names], first)
 
-    def test_a_page_keeps_nothing_of_an_earlier_run(self):
-        template = os.path.join(os.path.dirname(__file__), "../../docs/benchmarks.md")
+    def test_two_rounds_are_not_published(self):
+        with tempfile.TemporaryDirectory() as folder, self.assertRaisesRegex(ValueError, "need 3 rounds"):
+            page.publish([{"header": {"rounds": 2}}], Path(folder))
+
+    def test_a_report_has_only_the_sections_that_were_measured(self):
         with tempfile.TemporaryDirectory() as folder:
-            raw, out = os.path.join(folder, "raw.jsonl"), os.path.join(folder, "page.md")
-            for rows in (ROWS, [ROWS[0], row("joined", "jangbu", "groups", joined_s=1)]):
-                with open(raw, "w") as f:
-                    f.writelines(json.dumps(r) + "\n" for r in rows)
-                page.write(raw, template, out)
-            with open(out) as f:
-                self.assertIn("<!-- bench:produce -->\nNot measured in this run.", f.read())
-            self.assertEqual(os.listdir(os.path.join(folder, "charts")), ["raw.jsonl"])
+            report = page.write_report(ROWS, Path(folder, "report.md"))
+            self.assertIn("## Produce\n\n![produce](charts/produce.svg)", report)
+            self.assertNotIn("## Cluster", report)
+            self.assertTrue(Path(folder, "charts/produce.svg").exists())
 
 
 class Kafkas(unittest.TestCase):

@@ -26,7 +26,6 @@ from transaction_load import Generator
 STREAM_PARTITIONS, COMMIT_MS = 4, 100
 STREAM_BYTES_PER_MS_MAX = 1_000_000
 PRODUCERS = (1, 32)
-STREAM_TARGET, SMALL_TARGET = 0.9, 1.5
 FSYNC = "log.flush.interval.messages=1"
 KAFKAS = {
     "kafka": (),
@@ -120,25 +119,24 @@ def measure(binary: str, data: str | None, settings: Settings) -> dict[str, Any]
     return {**results, "run_s": time.monotonic() - start}
 
 
-def ratio(row: Mapping[str, Any], target: float | None) -> str:
+def ratio(row: Mapping[str, Any]) -> str:
     if "ratio" not in row:
-        return " |"
-    verdict = f"{target}: {'met' if row['ratio'] >= target else '**missed**'}" if target else ""
-    return f"{row['ratio']:.2f} ({min(row['ratios']):.2f} to {max(row['ratios']):.2f}) | {verdict}"
+        return ""
+    return f"{row['ratio']:.2f} ({min(row['ratios']):.2f} to {max(row['ratios']):.2f})"
 
 
 def report(results: Mapping[str, Any]) -> Iterator[str]:
     plain, transactional = results["stream"]["idempotent"], results["stream"]["transactional"]
-    yield f"| Idempotent | Commit every {COMMIT_MS} ms | Commits/s | Ratio | Target |"
-    yield "|--:|--:|--:|--:|---|"
+    yield f"| Idempotent | Commit every {COMMIT_MS} ms | Commits/s | Ratio |"
+    yield "|--:|--:|--:|--:|"
     figures = "{mb_per_s:.0f} MB/s | {commits_per_s:.1f}".format(**transactional)
-    yield f"| {plain['mb_per_s']:.0f} MB/s | {figures} | {ratio(plain, STREAM_TARGET)} |"
-    yield "\n| Producers | Broker | Transactions/s | p50 | p99 | jangbu / broker | Target |"
-    yield "|--:|---|--:|--:|--:|--:|---|"
+    yield f"| {plain['mb_per_s']:.0f} MB/s | {figures} | {ratio(plain)} |"
+    yield "\n| Producers | Broker | Transactions/s | p50 | p99 | jangbu / broker |"
+    yield "|--:|---|--:|--:|--:|--:|"
     for count, rows in results["small"].items():
         for name, row in rows.items():
             figures = "{per_s:,.0f} | {p50_ms:.1f} ms | {p99_ms:.1f} ms".format(**row)
-            yield f"| {count} | {name} | {figures} | {ratio(row, SMALL_TARGET if name == 'kafka-fsync' else None)} |"
+            yield f"| {count} | {name} | {figures} | {ratio(row)} |"
     yield f"\nMedians of {results['settings']['rounds']} rounds on {results['cores']} cores, in {results['run_s']:.0f} s"
     if unsteady := [name for name, outcome in results["warm_up"].items() if outcome["unsteady"]]:
         yield f"Not steady at the end of the warm-up: {', '.join(unsteady)}"

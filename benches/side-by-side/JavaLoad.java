@@ -1,0 +1,93 @@
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.List;
+import java.util.Map;
+import java.util.Scanner;
+import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.producer.KafkaProducer;
+import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.clients.producer.RecordMetadata;
+import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.serialization.ByteArrayDeserializer;
+import org.apache.kafka.common.serialization.ByteArraySerializer;
+
+/**
+ * Kafka's Java client with default settings. One JVM serves a whole run, so that it stays warm.
+ *
+ * <p>The argument is a file with one value per line. Each line of input is a command, and gets one line of JSON:
+ *
+ * <pre>
+ * produce BROKERS TOPIC SECONDS   at full speed, without keys
+ * sweep   BROKERS TOPIC SECONDS   one batch to every partition, repeatedly
+ * consume BROKERS TOPIC RECORDS   from the start
+ * </pre>
+ */
+public class JavaLoad {
+    private static List<byte[]> values;
+    private long start, records, bytes;
+
+    public static void main(String[] arguments) throws Exception {
+        values = Files.readAllLines(Path.of(arguments[0])).stream().map(String::getBytes).toList();
+        for (var input = new Scanner(System.in); input.hasNextLine(); ) {
+            String[] words = input.nextLine().split(" ");
+            Map<String, Object> config = Map.of("bootstrap.servers", words[1]);
+            double amount = Double.parseDouble(words[3]);
+            System.out.println(switch (words[0]) {
+                case "produce" -> new JavaLoad().produce(config, words[2], amount, false);
+                case "sweep" -> new JavaLoad().produce(config, words[2], amount, true);
+                case "consume" -> new JavaLoad().consume(config, words[2], (long) amount);
+                default -> throw new IllegalArgumentException("unknown command " + words[0]);
+            });
+        }
+    }
+
+    private String produce(Map<String, Object> config, String topic, double seconds, boolean sweeps) throws Exception {
+        try (var producer = new KafkaProducer<>(config, new ByteArraySerializer(), new ByteArraySerializer())) {
+            producer.send(new ProducerRecord<>(topic, values.get(0))).get(); // connects and gets a producer ID
+            int partitions = producer.partitionsFor(topic).size();
+            for (start = System.nanoTime(); elapsed() < seconds; ) {
+                for (int partition = 0; partition < partitions; partition++) {
+                    byte[] value = values.get((int) (records++ % values.size()));
+                    bytes += value.length;
+                    producer.send(new ProducerRecord<>(topic, sweeps ? partition : null, null, value), JavaLoad::check);
+                }
+                if (sweeps) producer.flush();
+            }
+            producer.flush();
+            return result();
+        }
+    }
+
+    private static void check(RecordMetadata written, Exception error) {
+        if (error != null) {
+            error.printStackTrace();
+            Runtime.getRuntime().halt(1);
+        }
+    }
+
+    private String consume(Map<String, Object> config, String topic, long count) {
+        try (var consumer = new KafkaConsumer<>(config, new ByteArrayDeserializer(), new ByteArrayDeserializer())) {
+            var partitions = consumer.partitionsFor(topic).stream().map(p -> new TopicPartition(topic, p.partition())).toList();
+            consumer.assign(partitions);
+            partitions.forEach(partition -> consumer.seek(partition, 0));
+            for (start = System.nanoTime(); records < count; ) {
+                for (var record : consumer.poll(Duration.ofSeconds(1))) {
+                    records++;
+                    bytes += record.value().length;
+                }
+            }
+            return result();
+        }
+    }
+
+    private double elapsed() {
+        return (System.nanoTime() - start) / 1e9;
+    }
+
+    private String result() {
+        double seconds = elapsed();
+        return "{\"seconds\": %s, \"records\": %s, \"records_per_s\": %s, \"mb_per_s\": %s}"
+                .formatted(seconds, records, records / seconds, bytes / seconds / 1e6);
+    }
+}

@@ -1,0 +1,245 @@
+#!/usr/bin/env python3
+"""Benchmark one node of jangbu and of Kafka with typical traffic: JSON in small batches, read by several consumers.
+
+The workloads are described in docs/benchmarks.md, and headline.py renders their results.
+"""
+
+import argparse
+import os
+import re
+import shutil
+import statistics
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing
+from functools import partial
+from http.client import HTTPConnection
+from typing import NamedTuple
+
+import disk
+import events
+from harness import Bench, Load, main
+from java_load import JavaLoad
+from sides import Jangbu, JangbuWithHttp, Kafka, Side
+from slow_sync import SlowSync
+from stats import Row, figures
+from warmup import Rates
+
+BYTES_PER_S_MAX = 600e6  # times its duration, the most that a workload produces
+BRIEF = 0.75  # of the duration, for the secondary workloads
+SYNC_DELAY_MS = 2
+GAUGE_DELAY_S = 2  # until the compression backlog includes the last write
+COMPRESSION_TIMEOUT_S = 30
+
+
+class Workload(NamedTuple):
+    name: str
+    partitions: int
+    options: str = ""  # of traffic.c
+    is_json: bool = True
+
+
+SINGLE = Workload("json-single", 48, "batch=1 linger=0")
+SMALL = Workload("json-1k", 48, "batch=1024")
+MEDIUM = Workload("json-16k", 12, "batch=16384")
+LARGE = Workload("json-1m", 12)
+REPLAYED = (SMALL, MEDIUM, LARGE)
+TAIL = Workload("tail", 48, "producers=4 consumers=3 rate=2000")
+CONNECTIONS = Workload("connections", 48, "producers=1000 rate=1000 linger=0")
+END_TO_END = Workload("end-to-end", 12, "batch=16384 consumers=1")
+LATENCY = Workload("latency", 100, "rate=2000 linger=0")
+RANDOM = Workload("random", 12, is_json=False)
+COLD = Workload("cold", 100, is_json=False)
+JAVA = Workload("java", 12)
+
+
+def is_compared(side: Side) -> bool:
+    """The baseline runs only the large random batches."""
+    return bool(side.name != "baseline")
+
+
+def step(name: str, action: Callable[[Side], None], *warmed: Workload) -> Load:
+    return Load(name, action, fits=is_compared, shapes=warmed)
+
+
+def compression_backlog(node: JangbuWithHttp) -> float:
+    with closing(HTTPConnection("127.0.0.1", node.http_port, timeout=30)) as connection:
+        connection.request("GET", "/metrics")
+        found = re.search(rb"^jangbu_compression_backlog_bytes (\S+)", connection.getresponse().read(), re.M)
+    return float(found[1]) if found else 0
+
+
+def await_compression(node: JangbuWithHttp) -> float:
+    """Returns the seconds until deferred compression ended, or 0 if there was none."""
+    start, waited = time.monotonic(), 0.0
+    time.sleep(GAUGE_DELAY_S)
+    while compression_backlog(node) and waited < COMPRESSION_TIMEOUT_S:
+        time.sleep(0.2)
+        waited = time.monotonic() - start
+    return waited
+
+
+class Traffic(Bench):
+    def __init__(self, options: argparse.Namespace, work: str) -> None:
+        super().__init__(options, work)
+        self.duration: float = options.seconds
+        self.client_timeout_s = 60 + 10 * self.duration
+        self.payload = os.path.join(work, "events.jsonl")
+        events.write(self.payload)
+        self.jvm = JavaLoad(self.payload, self.client_timeout_s)
+        self.slow_sync = SlowSync(work)
+
+    def start_sides(self, sides: list[Side]) -> list[Side]:
+        for side in sides:
+            side.environment |= self.slow_sync.environment
+        return super().start_sides(sides)
+
+    def close(self) -> None:
+        super().close()
+        self.jvm.end()
+
+    def arguments(self, side: Side, workload: Workload, share: float) -> list[object]:
+        """What follows the topic in `load traffic`, for that share of the duration."""
+        seconds = self.duration * share
+        limit = seconds * BYTES_PER_S_MAX
+        disk.await_space(self.work, limit)
+        options = [f"seconds={seconds}", f"bytes={limit / self.replicas}", f"pids={side.pids()}"]
+        payload = [f"payload={self.payload}"] if workload.is_json else []
+        return [workload.partitions, *workload.options.split(), *options, *payload]
+
+    def produce(self, side: Side, workload: Workload, share: float, rate: int = 0) -> tuple[str, Row]:
+        """Runs the workload on a new topic, and returns the topic and the result."""
+        topic = self.new_topic(side, workload.partitions)
+        arguments = self.arguments(side, workload, share)
+        self.settle()
+        if workload == JAVA:
+            return topic, self.jvm.call("produce", side, topic, self.duration * share)
+        return topic, self.call("traffic", side, topic, *arguments, *([f"rate={rate}"] if rate else []))
+
+    def replay(self, side: Side, topic: str, workload: Workload, consumers: int = 3) -> Row:
+        options = ["producers=0", f"consumers={consumers}", f"pids={side.pids()}"]
+        return self.call("traffic", side, topic, workload.partitions, *options)
+
+    def report(self, name: str, side: Side, result: Row) -> None:
+        cost = result["broker_cpu_s"] / result["records"] * 1e6
+        self.record(name, side, {**result, "broker_cpu_us": cost, "rss_mb": side.rss_mb()})
+
+    def plain(self, workload: Workload, share: float, side: Side) -> None:
+        self.report(workload.name, side, self.produce(side, workload, share)[1])
+
+    def read_back(self, side: Side, topic: str, workload: Workload, produced: Row) -> Row:
+        if workload == JAVA:
+            return self.jvm.call("consume", side, topic, produced["records"])
+        return self.replay(side, topic, workload)
+
+    def produce_and_replay(self, workload: Workload, side: Side) -> None:
+        topic, produced = self.produce(side, workload, 2 if workload == SMALL else 1)  # or there is little to replay
+        self.report(workload.name, side, produced)
+        self.settle()
+        self.report(f"replay-{workload.name}", side, self.read_back(side, topic, workload, produced))
+
+    def slow_disk(self, workload: Workload, side: Side) -> None:
+        topic = self.new_topic(side, workload.partitions)
+        arguments = self.arguments(side, workload, BRIEF)
+        self.settle()
+        with self.slow_sync.delay(SYNC_DELAY_MS):
+            result = self.call("traffic", side, topic, *arguments)
+        self.report(f"slow-{workload.name}", side, {**result, "delayed_syncs": self.slow_sync.delayed_syncs()})
+
+    def peak(self, side: Side, workload: Workload) -> float:
+        """Records per second at full speed. The first result counts, so that rounds and resumed runs use one rate."""
+        found, probe = figures(self.journal.rows), f"peak-{workload.name}"
+        for name in (probe, workload.name):
+            if rates := found.get((self.part, name), {}).get("records_per_s", {}).get(side.name):
+                return rates[0]
+        topic, result = self.produce(side, workload, BRIEF)
+        self.call("delete", side, topic)
+        self.journal.add([{"part": self.part, "load": probe, "side": side.name, **result}])
+        return float(result["records_per_s"])
+
+    def share_of_peak(self, percent: int, side: Side) -> None:
+        peak = min(self.peak(each, END_TO_END) for each in self.sides if is_compared(each))
+        rate = max(1, int(peak * percent / 100))
+        self.report(f"end-to-end-{percent}", side, {**self.produce(side, END_TO_END, BRIEF, rate)[1], "rate": rate})
+
+    def cold_reads(self, side: Side) -> None:
+        cold, _ = self.produce(side, COLD, 1)
+        hot, alone = self.produce(side, LATENCY, BRIEF)
+        self.report("latency", side, alone)
+        side.cool()
+        before = side.read_bytes()
+        writer = self.start_client("traffic", side, hot, *self.arguments(side, LATENCY, BRIEF))
+        passes = [self.replay(side, cold, COLD, consumers=1)]
+        while writer.poll() is None:
+            side.evict()
+            passes.append(self.replay(side, cold, COLD, consumers=1))
+        reads = {
+            "cold_mb_per_s": statistics.median(each["mb_per_s"] for each in passes),
+            "read_per_byte": (side.read_bytes() - before) / sum(each["bytes"] for each in passes),
+        }
+        self.report("cold-reads", side, {**self.answer(writer, side), **reads})
+
+    def stored(self, workload: Workload, side: Side) -> None:
+        rate = max(1, int(self.peak(side, workload) / 2))
+        if isinstance(side, Jangbu):
+            size, result = self.store_on_new_node(side, workload, rate)
+        else:  # Kafka stores batches as they arrive, so a short run gives the same figure
+            topic, result = self.produce(side, workload, BRIEF / 4, rate)
+            size = disk.size_of(side.directory, f"data/{topic}-*/*.log")
+        share = size / (result["bytes"] + result["primed_bytes"])
+        self.record(f"stored-{workload.name}", side, {**result, "stored_per_byte": share})
+
+    def store_on_new_node(self, side: Jangbu, workload: Workload, rate: int) -> tuple[int, Row]:
+        """Topics share jangbu's files, so the size of one is measured on a node of its own."""
+        node = JangbuWithHttp(side.name, os.path.join(self.work, "stored"), side.binary)
+        try:
+            node.start()
+            _, result = self.produce(node, workload, BRIEF, rate)
+            result["compression_wait_s"] = await_compression(node)
+            node.stop()  # flushes the memtables
+            return disk.size_of(node.directory, "data/store/*.sst", "data/payloads/*"), result
+        finally:
+            self.topics.clear()
+            node.end()
+            shutil.rmtree(node.directory)
+
+    def warm_up_limit(self, side: Side, count: int) -> float:
+        """jangbu has no JIT compiler to wait for, and gets one pass of each workload."""
+        return self.duration * count * 3.5 if side.name.startswith("kafka") else 0
+
+    def warm_up_passes(self, side: Side, shapes: Sequence[Workload]) -> dict[str, Callable[[], Rates]]:
+        def one_pass(workload: Workload) -> Rates:
+            # Compilation depends on the number of requests, so large batches add little to it.
+            topic, result = self.produce(side, workload, 0.15 if workload in (LARGE, RANDOM) else BRIEF)
+            if workload in (*REPLAYED, JAVA):
+                self.read_back(side, topic, workload, result)
+            self.call("delete", side, topic)
+            return result["records_per_s"], result["broker_cpu_s"] / result["records"]
+
+        return {workload.name: partial(one_pass, workload) for workload in shapes}
+
+    def loads(self) -> Iterator[Load]:
+        for workload in (*REPLAYED, JAVA):
+            yield step(workload.name, partial(self.produce_and_replay, workload), workload)
+        yield step("tail", partial(self.plain, TAIL, 1), TAIL)
+        yield step("connections", partial(self.plain, CONNECTIONS, BRIEF), TAIL)
+        for percent in (10, 50):
+            yield step(f"end-to-end-{percent}", partial(self.share_of_peak, percent), MEDIUM, TAIL)
+        for workload in (SMALL, MEDIUM, TAIL):
+            yield step(f"slow-{workload.name}", partial(self.slow_disk, workload), workload)
+        yield step("cold-reads", self.cold_reads, TAIL, LARGE)
+        yield Load("random", partial(self.plain, RANDOM, 1), shapes=(RANDOM,))
+        # Last, because sizes do not suffer while the gigabytes of the previous steps are reclaimed.
+        for workload in (SINGLE, *REPLAYED):
+            yield step(f"stored-{workload.name}", partial(self.stored, workload))
+
+
+SIDES: dict[str, Callable[[str, str], Side]] = {
+    "kafka": lambda directory, _: Kafka("kafka", directory),
+    "kafka-fsync": lambda directory, _: Kafka("kafka-fsync", directory, "log.flush.interval.messages=1"),
+    "baseline": partial(Jangbu, "baseline"),
+    "jangbu": partial(Jangbu, "jangbu"),
+}
+
+if __name__ == "__main__":
+    main(__doc__, Traffic, SIDES)
