@@ -47,5 +47,6 @@ pub use store::descriptors::open_files_limit;
 pub use store::hardware_crc::has_hardware_crc;
 pub use store::read_error::is_resource_shortage;
 pub use store::repairs::RepairStats;
+pub use write::plug;
 #[cfg(feature = "simulation")]
 pub use write::stepping::Stepper;

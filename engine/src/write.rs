@@ -2,6 +2,7 @@
 
 pub(crate) mod core;
 mod damage;
+pub mod plug;
 pub(crate) mod queue;
 pub(crate) mod relaxed;
 #[cfg(feature = "simulation")]

@@ -30,7 +30,7 @@ use crate::store::read_gate::ReadGate;
 use crate::store::room::Room;
 use crate::store::shared::{self, copies};
 use crate::store::starts::Starts;
-use crate::write::queue::Queue;
+use crate::write::queue::{Delay, Queue};
 use crate::write::relaxed::Unsynced;
 
 /// What a [`Share`] costs. It counts until it is taken out, so that their number is bounded too.
@@ -269,9 +269,16 @@ impl Core {
         }
         let relaxed = partition.answers.relaxed.load(Ordering::Acquire);
         let partition = Some(Arc::clone(partition));
-        self.commands
-            .push(Command { partition, seq, op, bytes, done, accepted: Instant::now(), relaxed })
-            .map_err(|_| Error::Closed)?;
+        // With a full queue the caller's next write would block, within its plug.
+        let may_wait = matches!(op, Op::Append { .. }) && self.room.taken() < self.room.bytes_max();
+        let delay = match (may_wait, relaxed) {
+            (false, _) => Delay::None,
+            (true, true) => Delay::Plug,
+            (true, false) => Delay::Group { bytes },
+        };
+        let command =
+            Command { partition, seq, op, bytes, done, accepted: Instant::now(), relaxed };
+        self.commands.push_with(command, delay).map_err(|_| Error::Closed)?;
         Ok(true)
     }
 

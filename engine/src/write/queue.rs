@@ -1,4 +1,6 @@
-//! The queue of commands to the log threads, and the bound on its bytes.
+//! The queue of commands to the log threads, and when they wake for it.
+//!
+//! A few small appends that arrive during a sync wake nobody: the thread that syncs takes them next.
 //!
 //! Invariants:
 //! - At most `bytes_max` and one command more are accepted and not yet durable, plus one small row for each abort marker applied.
@@ -6,44 +8,130 @@
 //! - One thread at a time has taken items and not yet given its turn back.
 //! - After `close` nothing gets in; what is in still comes out.
 
+mod gathering;
+
 use std::collections::VecDeque;
+use std::sync::Arc;
+use std::task::{Wake, Waker};
+use std::thread::{self, Thread};
+use std::time::{Duration, Instant};
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Mutex, MutexGuard};
 
-#[derive(Debug, Default)]
+use self::gathering::Gathering;
+use super::plug;
+
+/// A backlog of this size is worth a second thread, which writes it while the first one syncs.
+const BACKLOG_BYTES: usize = 256 << 10;
+const BACKLOG_ITEMS: usize = 64;
+
+/// What an item may wait for before it is written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Delay {
+    None,
+    /// The end of the caller's [`plug::hold`].
+    Plug,
+    /// Also the sync in progress, and the callers which that answers.
+    Group {
+        bytes: usize,
+    },
+}
+
+#[derive(Debug)]
 struct Inner<T> {
     items: VecDeque<T>,
+    /// Bytes pushed with [`Delay::Group`] since the queue was last empty.
+    delayed_bytes: usize,
+    /// Whether the items must not wait for a group.
+    is_urgent: bool,
     /// Whether somebody has taken items and not yet given the turn back.
     taken: bool,
+    /// Threads that have given the turn back, and return here after their sync.
+    syncing: usize,
+    gathering: Gathering,
+    /// The waiting threads. The last one is woken, because its caches are warm.
+    idle: Vec<Waker>,
     closed: bool,
+}
+
+impl<T> Inner<T> {
+    fn is_ready(&self) -> bool {
+        let count = self.items.len();
+        let is_gathered = self.syncing == 0 && count > 0 && self.gathering.is_complete(count);
+        !self.taken && (self.closed || self.is_urgent || is_gathered)
+    }
+
+    fn thread_to_wake(&self) -> Option<Waker> {
+        self.idle.last().filter(|_| self.is_ready()).cloned()
+    }
+
+    fn take(&mut self, count: usize) -> Vec<T> {
+        if count == self.items.len() {
+            (self.delayed_bytes, self.is_urgent) = (0, false);
+        }
+        self.items.drain(..count).collect()
+    }
+}
+
+struct Unpark(Thread);
+
+impl Wake for Unpark {
+    fn wake(self: Arc<Self>) {
+        self.0.unpark();
+    }
+}
+
+thread_local! {
+    static UNPARK: Waker = Arc::new(Unpark(thread::current())).into();
 }
 
 /// A queue that many push into, and that several threads drain in turns.
 #[derive(Debug)]
 pub(crate) struct Queue<T> {
     inner: Mutex<Inner<T>>,
-    filled: Condvar,
 }
 
 impl<T> Default for Queue<T> {
     fn default() -> Self {
-        let inner = Mutex::new(Inner { items: VecDeque::new(), taken: false, closed: false });
-        Self { inner, filled: Condvar::new() }
+        let inner = Inner {
+            items: VecDeque::new(),
+            delayed_bytes: 0,
+            is_urgent: false,
+            taken: false,
+            syncing: 0,
+            gathering: Gathering::default(),
+            idle: Vec::new(),
+            closed: false,
+        };
+        Self { inner: Mutex::new(inner) }
     }
 }
 
 impl<T> Queue<T> {
-    /// Adds `item`; gives it back when the queue is closed.
-    pub(crate) fn push(&self, item: T) -> std::result::Result<(), T> {
+    /// Adds `item`, to be written at once; gives it back when the queue is closed.
+    pub(crate) fn push(&self, item: T) -> Result<(), T> {
+        self.push_with(item, Delay::None)
+    }
+
+    /// The same with a delay.
+    pub(crate) fn push_with(&self, item: T, delay: Delay) -> Result<(), T> {
         let mut inner = self.inner.lock();
         if inner.closed {
             return Err(item);
         }
         inner.items.push_back(item);
-        let wake = !inner.taken;
+        match delay {
+            Delay::Group { bytes } => inner.delayed_bytes += bytes,
+            Delay::None | Delay::Plug => inner.is_urgent = true,
+        }
+        inner.is_urgent |= is_backlog(inner.items.len(), inner.delayed_bytes);
+        let is_large = inner.delayed_bytes >= BACKLOG_BYTES;
+        let Some(thread) = inner.thread_to_wake() else { return Ok(()) };
         drop(inner);
-        if wake {
-            self.filled.notify_one();
+        if is_large || delay == Delay::None {
+            thread.wake();
+        } else {
+            plug::wake(&thread);
         }
         Ok(())
     }
@@ -55,27 +143,40 @@ impl<T> Queue<T> {
 
     /// Lets nothing in any more.
     pub(crate) fn close(&self) {
-        self.inner.lock().closed = true;
-        self.filled.notify_all();
+        let mut inner = self.inner.lock();
+        inner.closed = true;
+        inner.idle.iter().for_each(Waker::wake_by_ref);
     }
 
     /// Waits for items and the turn, and takes from the front while `more` says so of the next one;
     /// `None` when the queue is closed and empty. The turn lasts until the result's `Turn` is dropped.
     pub(crate) fn drain(&self, mut more: impl FnMut(&T) -> bool) -> Option<(Vec<T>, Turn<'_, T>)> {
         let mut inner = self.inner.lock();
-        while inner.taken || (inner.items.is_empty() && !inner.closed) {
-            self.filled.wait(&mut inner);
+        while !inner.is_ready() {
+            let queued = inner.items.len();
+            let timeout = inner.gathering.time_left(queued, Instant::now());
+            if !inner.is_ready() {
+                park(&mut inner, timeout);
+            }
         }
-        if inner.items.is_empty() {
-            return None;
-        }
-        let mut taken = Vec::with_capacity(inner.items.len().min(512));
-        while inner.items.front().is_some_and(&mut more) {
-            taken.extend(inner.items.pop_front());
-        }
+        let queued @ 1.. = inner.items.len() else { return None };
+        inner.gathering.start_group(queued);
         inner.taken = true;
-        Some((taken, Turn { queue: self }))
+        let count = inner.items.iter().take_while(|item| more(item)).count();
+        Some((inner.take(count), Turn { queue: self }))
     }
+}
+
+fn is_backlog(count: usize, bytes: usize) -> bool {
+    count >= BACKLOG_ITEMS || bytes >= BACKLOG_BYTES
+}
+
+fn park<T>(inner: &mut MutexGuard<'_, Inner<T>>, timeout: Option<Duration>) {
+    UNPARK.with(|this| {
+        inner.idle.push(this.clone());
+        MutexGuard::unlocked(inner, || timeout.map_or_else(thread::park, thread::park_timeout));
+        inner.idle.retain(|other| other.data() != this.data());
+    });
 }
 
 /// The right to handle what was taken before anybody else takes more.
@@ -84,14 +185,18 @@ pub(crate) struct Turn<'q, T> {
     queue: &'q Queue<T>,
 }
 
-impl<T> Turn<'_, T> {
+impl<'q, T> Turn<'q, T> {
     /// Takes everything that has come since, if `fits` says so of all of it.
     pub(crate) fn take_along(&self, fits: impl FnOnce(&VecDeque<T>) -> bool) -> Vec<T> {
         let mut inner = self.queue.inner.lock();
-        if inner.items.is_empty() || !fits(&inner.items) {
-            return Vec::new();
-        }
-        inner.items.drain(..).collect()
+        let count = inner.items.len();
+        if count > 0 && fits(&inner.items) { inner.take(count) } else { Vec::new() }
+    }
+
+    /// Gives the turn back for a sync. The caller must drain or close the queue after it drops the result.
+    pub(crate) fn begin_sync(self) -> Syncing<'q, T> {
+        self.queue.inner.lock().syncing += 1;
+        Syncing { queue: self.queue }
     }
 }
 
@@ -99,14 +204,37 @@ impl<T> Drop for Turn<'_, T> {
     fn drop(&mut self) {
         let mut inner = self.queue.inner.lock();
         inner.taken = false;
-        let (more, closed) = (!inner.items.is_empty(), inner.closed);
-        drop(inner);
         // Who pushed meanwhile has woken nobody.
-        if closed {
-            self.queue.filled.notify_all();
-        } else if more {
-            self.queue.filled.notify_one();
+        if inner.closed {
+            inner.idle.iter().for_each(Waker::wake_by_ref);
+        } else if let Some(thread) = inner.thread_to_wake() {
+            drop(inner);
+            thread.wake();
         }
+    }
+}
+
+/// A group between its write and its completion.
+#[derive(Debug)]
+pub(crate) struct Syncing<'q, T> {
+    queue: &'q Queue<T>,
+}
+
+impl<T> Syncing<'_, T> {
+    /// Announces the completion of `count` items of `bytes`, which took `duration`, so that the next group can wait for their
+    /// successors.
+    pub(crate) fn expect(&self, count: usize, bytes: usize, duration: Duration) {
+        let mut inner = self.queue.inner.lock();
+        let outstanding = count + inner.items.len();
+        if inner.syncing == 1 && !inner.taken && !is_backlog(count, bytes) {
+            inner.gathering.expect(outstanding, duration);
+        }
+    }
+}
+
+impl<T> Drop for Syncing<'_, T> {
+    fn drop(&mut self) {
+        self.queue.inner.lock().syncing -= 1;
     }
 }
 
@@ -115,7 +243,7 @@ mod tests {
     use std::sync::Arc;
     use std::sync::mpsc;
 
-    use super::Queue;
+    use super::{BACKLOG_BYTES, BACKLOG_ITEMS, Delay, Queue};
     use crate::store::room::Room;
 
     #[test]
@@ -131,6 +259,27 @@ mod tests {
         thread.join().unwrap();
         room.close();
         assert!(room.take(1).is_err());
+    }
+
+    #[test]
+    fn only_a_backlog_or_an_urgent_item_is_written_during_a_sync() {
+        let (small, large) = (Delay::Group { bytes: 1 }, Delay::Group { bytes: BACKLOG_BYTES });
+        let queue = Queue::default();
+        for (count, delay, is_ready) in [
+            (BACKLOG_ITEMS, small, true),
+            (1, large, true),
+            (1, Delay::Plug, true),
+            (1, Delay::None, true),
+            (BACKLOG_ITEMS - 1, small, false),
+        ] {
+            queue.push(0).unwrap();
+            let syncing = queue.drain(|_| true).unwrap().1.begin_sync();
+            (0..count).for_each(|item| queue.push_with(item, delay).unwrap());
+            assert_eq!(queue.inner.lock().is_ready(), is_ready, "{count} with {delay:?}");
+            syncing.expect(1, 1, std::time::Duration::from_micros(1));
+            drop(syncing);
+            assert_eq!(queue.drain(|_| true).unwrap().0.len(), count);
+        }
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! The log threads: many partitions' commands, in order, into one RocksDB batch and one sync.
 //!
 //! Two threads do the same in turns: take what has queued up, write it unsynced, sync. While one
-//! syncs group *k*, the other writes group *k+1*; no delay is needed, and with little to do a group
-//! is never handed from thread to thread. If only a few commands have come until it can sync, they go along: a sync of their
+//! syncs group *k*, the other writes group *k+1*; with little to do, one thread
+//! does it all (`queue.rs`). If only a few commands have come until it can sync, they go along: a sync of their
 //! own would cost more than they do. While the memtables are over their bound the one that writes waits for a flush, and the
 //! queue in front of it holds the callers back: RocksDB itself never does.
 //!
@@ -39,7 +39,7 @@ use crate::state::partition::Partition;
 use crate::store::db::{Db, Family};
 use crate::write::core::Core;
 use crate::write::queue::Turn;
-use crate::write::sync;
+use crate::write::{plug, sync};
 
 const GROUP_BYTES_MAX: usize = 4 << 20;
 const GROUP_COMMANDS_MAX: usize = 512;
@@ -73,7 +73,7 @@ pub(crate) fn run(core: &Core, on_failure: &(dyn Fn(&Error) + Send + Sync)) {
             sync::complete(core, commands, &Err(Error::Closed));
             continue;
         };
-        let mut writer = Writer::new(core, &db, errors);
+        let (mut writer, begun) = (Writer::new(core, &db, errors), Instant::now());
         let (route, answered) = writer.take_in(&mut commands);
         errors = writer.errors;
         if commands.iter().all(|command| command.done.is_none()) {
@@ -95,7 +95,7 @@ pub(crate) fn run(core: &Core, on_failure: &(dyn Fn(&Error) + Send + Sync)) {
             writer.take_in(&mut late);
             commands.append(&mut late);
         }
-        drop(turn);
+        let group = turn.begin_sync();
         let (held, result) = match needs_sync {
             true => (core.unsynced.take(), sync::sync(core, &db)),
             false => (0, core.failure().map_or(Ok(()), Err)),
@@ -106,8 +106,12 @@ pub(crate) fn run(core: &Core, on_failure: &(dyn Fn(&Error) + Send + Sync)) {
         let completing = core.completing.lock();
         drop(syncing);
         core.room.give_back(held);
-        sync::complete(core, commands, &result);
-        drop(completing);
+        let waiting = commands.iter().filter(|command| command.done.is_some()).count();
+        group.expect(waiting, bytes_of(&commands), begun.elapsed());
+        plug::hold(|| {
+            sync::complete(core, commands, &result);
+            drop((completing, group));
+        });
     }
     drop(end);
 }
@@ -188,19 +192,22 @@ fn bytes_of<'a>(commands: impl IntoIterator<Item = &'a Command>) -> usize {
 /// which holds back what comes behind them. Called within the turn, so in the order of commands.
 fn answer_relaxed(core: &Core, commands: &mut [Command]) -> bool {
     let mut any = false;
-    for command in commands {
-        let Some(partition) = command.partition.as_ref().filter(|_| command.done.is_some()) else {
-            continue;
-        };
-        let early = !core.is_failed() && command.is_relaxed();
-        if partition.answers.now_or_wait(early)
-            && let Some(done) = command.done.take()
-        {
-            core.counters.append.observe_duration(command.accepted.elapsed());
-            sync::call(done, &Ok(()));
-            any = true;
+    plug::hold(|| {
+        for command in commands {
+            let Some(partition) = command.partition.as_ref().filter(|_| command.done.is_some())
+            else {
+                continue;
+            };
+            let early = !core.is_failed() && command.is_relaxed();
+            if partition.answers.now_or_wait(early)
+                && let Some(done) = command.done.take()
+            {
+                core.counters.append.observe_duration(command.accepted.elapsed());
+                sync::call(done, &Ok(()));
+                any = true;
+            }
         }
-    }
+    });
     any
 }
 

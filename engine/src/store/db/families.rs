@@ -3,7 +3,7 @@
 //! Creating or dropping a column family rewrites and parses the OPTIONS file, in time linear in the number of families. The
 //! `rocksdb` crate locks its own table meanwhile, which would stop every read and write.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 
 use ouroboros::self_referencing;
 use parking_lot::RwLock;
@@ -17,7 +17,7 @@ pub(super) struct Families {
     /// `None` while a family is being dropped.
     #[borrows(db)]
     #[not_covariant]
-    handles: RwLock<HashMap<String, Option<Family<'this>>>>,
+    handles: RwLock<BTreeMap<String, Option<Family<'this>>>>,
 }
 
 impl std::ops::Deref for Families {
