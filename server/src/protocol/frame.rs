@@ -98,6 +98,17 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         }
     }
 
+    /// As [`FrameReader::next_length`], if the length is valid and the whole frame has been read already.
+    pub(crate) fn buffered_length(&mut self) -> Option<usize> {
+        let length = self.buffer.first_chunk().filter(|_| self.expected.is_none())?;
+        let bytes = usize::try_from(i32::from_be_bytes(*length)).ok()?;
+        if (self.bytes_min..=self.bytes_max).contains(&bytes) && self.is_here(4 + bytes) {
+            self.buffer.advance(4);
+            self.expected = Some(bytes);
+        }
+        self.expected
+    }
+
     /// Reads what is there. A connection that waits keeps no buffer: the next one that is read gets it, from the processor's cache.
     fn read_ahead(&mut self, context: &mut Context<'_>) -> Poll<io::Result<usize>> {
         self.buffer.reserve(READ_AHEAD_BYTES);

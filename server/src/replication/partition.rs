@@ -188,7 +188,7 @@ impl<L: Log> Appending<L> {
                 return Ok(Appended { offset: applied.base_offset, known_timestamp: None });
             }
             Step::Known(seen) => seen,
-            Step::InFlight(header) => self.partition.wait_for_twin(&header).await?,
+            Step::InFlight(header) => Box::pin(self.partition.wait_for_twin(&header)).await?,
         };
         Ok(Appended { offset: seen.offset, known_timestamp: Some(seen.timestamp) })
     }
@@ -405,9 +405,10 @@ impl<L: Log> Partition<L> {
         if self.has_abdicated() {
             return Err(Error::NotLeader);
         }
+        let appending = std::pin::pin!(self.append_in_order(epoch, after, guard, batch, header));
         tokio::select! {
             biased;
-            appending = self.append_in_order(epoch, after, guard, batch, header) => appending,
+            appending = appending => appending,
             error = self.abdicated() => Err(error),
         }
     }
@@ -430,7 +431,7 @@ impl<L: Log> Partition<L> {
             return Err(Error::NoQuorum);
         }
         if self.progress.is_doubtful() {
-            self.group.settle().await.map_err(|error| self.unconfirmed(error))?;
+            Box::pin(self.group.settle()).await.map_err(|error| self.unconfirmed(error))?;
             self.begin_anew();
             *lost = Some(tokio::time::Instant::now());
         }
@@ -466,7 +467,7 @@ impl<L: Log> Partition<L> {
             Err(refused) => {
                 drop(lost);
                 // What is missing here another replica may have taken, which leads since.
-                self.group.linearize().await?;
+                Box::pin(self.group.linearize()).await?;
                 if self.follows_refused(&refused, header, round.term) {
                     return Err(Error::NotLeader);
                 }

@@ -14,8 +14,6 @@ mod rate;
 mod table;
 
 use std::collections::HashMap;
-use std::pin::pin;
-use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -137,20 +135,6 @@ impl Quotas {
         let (count, nanos) = &self.throttled[kind as usize];
         (count.get(), nanos.get())
     }
-}
-
-/// Runs a future, and tells how long it kept its thread busy.
-pub(crate) async fn timed<T>(future: impl Future<Output = T>) -> (T, Duration) {
-    let mut future = pin!(future);
-    let mut spent = Duration::ZERO;
-    let done = std::future::poll_fn(|cx| {
-        let begun = Instant::now();
-        let polled: Poll<T> = future.as_mut().poll(cx);
-        spent += begun.elapsed();
-        polled
-    });
-    let done = done.await;
-    (done, spent)
 }
 
 /// What an answer says about a pause.

@@ -97,6 +97,7 @@ pub(crate) enum Answer {
     /// The response, or none where the client expects none (acks=0).
     Now(Option<Response>),
     /// The request is taken in; the response comes when this resolves. The next one of the same API does not wait for that.
+    /// It is first polled when the earlier requests are complete, so its timeouts must count from its creation.
     Later(BoxFuture<'static, Option<Response>>),
 }
 
@@ -317,7 +318,9 @@ impl Call {
         let mut bytes = BytesMut::with_capacity(SMALL_BODY_BYTES);
         let encoded = body.encode(&mut bytes, version);
         encoded.map_err(|e| self.unencodable(e))?;
-        Ok(self.respond_raw([bytes.freeze()], version)?.with_errors_of(body))
+        // The header goes into the spare capacity.
+        let encoded = bytes.split().freeze();
+        Ok(self.frame(bytes, [encoded], version)?.with_errors_of(body))
     }
 
     /// A response whose body is already encoded in this version, in pieces, of which the first has everything before the
@@ -330,17 +333,27 @@ impl Call {
         body: impl IntoIterator<Item = Bytes>,
         version: i16,
     ) -> Result<Response, Refused> {
-        let mut head = BytesMut::with_capacity(16);
+        self.frame(BytesMut::new(), body, version)
+    }
+
+    fn frame(
+        &self,
+        mut head: BytesMut,
+        body: impl IntoIterator<Item = Bytes>,
+        version: i16,
+    ) -> Result<Response, Refused> {
+        head.reserve(16);
         head.put_i32(0);
         ResponseHeader::default()
             .with_correlation_id(self.correlation_id)
             .encode(&mut head, self.key.response_header_version(version))
             .map_err(|e| self.unencodable(e))?;
-        let body: Vec<Bytes> = body.into_iter().filter(|chunk| !chunk.is_empty()).collect();
-        let length = head.len() - 4 + body.iter().map(Bytes::len).sum::<usize>();
+        let mut chunks: VecDeque<Bytes> =
+            body.into_iter().filter(|chunk| !chunk.is_empty()).collect();
+        let length = head.len() - 4 + chunks.iter().map(Bytes::len).sum::<usize>();
         let length = i32::try_from(length).map_err(|e| self.unencodable(e))?;
         head[..4].copy_from_slice(&length.to_be_bytes());
-        let chunks = std::iter::once(head.freeze()).chain(body).collect();
+        chunks.push_front(head.freeze());
         let (errors, room) = (Vec::new(), Reserved::default());
         let format = Some((self.key, version));
         Ok(Response { chunks, format, errors, room, pause: Duration::ZERO, hangs_up: false })

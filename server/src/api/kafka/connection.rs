@@ -16,16 +16,17 @@ mod authenticate;
 mod input;
 mod metered;
 mod output;
+mod pending;
 
+use std::future::poll_fn;
 use std::ops::ControlFlow;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures_util::StreamExt;
-use futures_util::future::BoxFuture;
-use futures_util::stream::FuturesOrdered;
+use futures_util::future::poll_immediate;
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::StrBytes;
 use tokio::sync::OwnedSemaphorePermit;
@@ -46,6 +47,7 @@ use authenticate::Session;
 use metered::Metered;
 use output::Output;
 pub(crate) use output::{holds_up, progress_time};
+use pending::{Pending, Ticket};
 
 /// Requests of one connection that are on their way at the same time.
 const PIPELINE_MAX: usize = 64;
@@ -130,7 +132,7 @@ type Completed = (Option<Response>, Option<OwnedSemaphorePermit>);
 
 /// The responses of a connection, from the requests in progress to the socket.
 struct Responses {
-    pending: FuturesOrdered<BoxFuture<'static, Completed>>,
+    pending: Pending,
     output: Output,
     /// Until then nothing is read, because the client has taken more than its quota.
     rests_until: Option<Instant>,
@@ -157,6 +159,17 @@ impl Connection {
             let Responses { pending, output, rests_until: rests, .. } = &self.responses;
             let (rests, is_busy) = (*rests, !self.responses.is_empty());
             let room = pending.len() < PIPELINE_MAX && output.is_empty() && rests.is_none();
+            // Requests that were read together are submitted together.
+            if room
+                && self.last == Some(PRODUCE)
+                && let Some(bytes) = self.frames.buffered_length()
+            {
+                if self.take(bytes, clients).await?.is_break() {
+                    return Ok(());
+                }
+                asked = Instant::now();
+                continue;
+            }
             let fenced = self.fenced_until.filter(|_| room && !is_busy);
             tokio::select! {
                 biased;
@@ -234,9 +247,12 @@ impl Connection {
             self.order.set_pipelined();
         }
         let broker = Arc::clone(&self.broker);
-        let (body, permit) = {
-            let receiving = pin!(input::receive(&broker, &mut self.frames, bytes));
-            self.responses.beside(&broker, receiving).await??
+        let (body, permit) = match input::receive_now(&broker, &mut self.frames, bytes) {
+            Some(received) => received,
+            None => {
+                let receiving = pin!(input::receive(&broker, &mut self.frames, bytes));
+                self.responses.beside(&broker, receiving).await??
+            }
         };
         let mut call = self.parse(body)?;
         let (key, begun) = (call.key, Instant::now());
@@ -254,34 +270,18 @@ impl Connection {
         }
         let permit = permit.filter(|_| !call.waits_for_members());
         let metered = Metered::new(&broker, &call);
-        let Some((answer, spent)) = self.answer(call, &metered).await? else {
+        let mut ticket = Ticket { key, begun, metered, spent: Duration::ZERO, permit };
+        let Some(answer) = self.answer(call, &mut ticket).await? else {
             return Ok(ControlFlow::Break(()));
         };
         match answer? {
             Answer::Now(response) => {
-                let response = metered.charge(response, spent);
-                broker.metrics.answered(
-                    key,
-                    begun,
-                    response.as_ref().map_or(&[], Response::error_codes),
-                );
+                let completed = ticket.complete(&broker, response);
                 self.responses.complete(&broker).await?;
-                self.responses.push((response, permit));
-                self.responses.drain(&broker).await?;
+                self.responses.push(completed);
+                self.responses.output.flush(&broker).await?;
             }
-            Answer::Later(response) => {
-                let metrics = Arc::clone(&broker.metrics);
-                self.responses.pending.push_back(Box::pin(async move {
-                    let (response, more) = metered.time(response).await;
-                    let response = metered.charge(response, spent + more);
-                    metrics.answered(
-                        key,
-                        begun,
-                        response.as_ref().map_or(&[], Response::error_codes),
-                    );
-                    (response, permit)
-                }));
-            }
+            Answer::Later(response) => self.responses.pending.push(ticket, response),
         }
         Ok(ControlFlow::Continue(()))
     }
@@ -292,25 +292,32 @@ impl Connection {
         Call::parse(&self.broker, frame, format, host, origin, Arc::clone(&self.coordinators))
     }
 
-    /// Runs the handler, and tells the time it took. `None` when the client has gone, which is looked at where the answer
+    /// Runs the handler, and adds its time to `ticket`. `None` when the client has gone, which is looked at where the answer
     /// may wait.
     async fn answer(
         &mut self,
         call: Call,
-        metered: &Metered,
-    ) -> Result<Option<(Result<Answer, Refused>, Duration)>, Error> {
+        ticket: &mut Ticket,
+    ) -> Result<Option<Result<Answer, Refused>>, Error> {
         let may_wait = call.may_wait();
+        let mut handler = dispatch::begin(&self.broker, call);
+        let mut handling = poll_fn(|context| {
+            ticket.metered.add_time(&mut ticket.spent, || handler.as_mut().poll(context))
+        });
+        if !may_wait && let Some(answer) = poll_immediate(&mut handling).await {
+            return Ok(Some(answer));
+        }
         let mut answering = pin!(async {
             tokio::select! {
                 biased;
-                answer = metered.time(dispatch::begin(&self.broker, call)) => Some(answer),
+                answer = handling => Some(answer),
                 () = self.frames.lost(FINISH_MAX), if may_wait => None,
             }
         });
         let answered = self.responses.beside(&self.broker, answering.as_mut()).await;
         if answered.is_err() {
             // What is begun is not left half way: others may wait behind it.
-            self.responses.abandon_beside(answering).await;
+            self.responses.abandon_beside(&self.broker, answering).await;
         }
         answered
     }
@@ -330,17 +337,19 @@ impl Responses {
         self.output.push(response, permit);
     }
 
-    /// Queues the next response or writes all that are queued, whichever is possible first. Responses that are complete at
+    /// Queues the complete responses or writes all that are queued, whichever is possible first. Responses that are complete at
     /// the same time are written together. Can be dropped at any await; must not be called when this is empty.
     async fn step(&mut self, broker: &Broker) -> Result<(), Error> {
-        tokio::select! {
+        let mut next = tokio::select! {
             biased;
-            Some(completed) = self.pending.next(), if !self.pending.is_empty() => {
-                self.push(completed);
-                Ok(())
-            }
-            flushed = self.output.flush(broker), if !self.output.is_empty() => flushed,
+            completed = poll_fn(|context| self.pending.poll_next(broker, context)) => Poll::Ready(completed),
+            flushed = self.output.flush(broker), if !self.output.is_empty() => return flushed,
+        };
+        while let Poll::Ready(completed) = next {
+            self.push(completed);
+            next = poll_fn(|context| Poll::Ready(self.pending.poll_next(broker, context))).await;
         }
+        Ok(())
     }
 
     /// Runs `work` while responses are completed and written: neither waits for the other.
@@ -359,12 +368,12 @@ impl Responses {
     }
 
     /// Runs `work` to its end after writing has failed. It may be waiting for a pending request.
-    async fn abandon_beside(&mut self, mut work: Pin<&mut impl Future>) {
+    async fn abandon_beside(&mut self, broker: &Broker, mut work: Pin<&mut impl Future>) {
         loop {
             tokio::select! {
                 biased;
                 _ = &mut work => return,
-                _ = self.pending.next(), if !self.pending.is_empty() => {}
+                _ = poll_fn(|context| self.pending.poll_next(broker, context)) => {}
             }
         }
     }

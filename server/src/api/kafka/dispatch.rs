@@ -3,6 +3,7 @@
 //! ApiVersions' answer and the table of `docs/protocol.md` are made from it. To add an API: a file in
 //! `handlers`, a line in [`APIS`], its layout in `protocol/layouts`, a test.
 
+use std::future::ready;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -245,14 +246,18 @@ fn find(key: Key) -> Option<&'static Api> {
 ///
 /// # Errors
 /// [`Refused`] ends the connection.
-pub(crate) async fn begin(broker: &Arc<Broker>, call: Call) -> Result<Answer, Refused> {
+pub(crate) fn begin(
+    broker: &Arc<Broker>,
+    call: Call,
+) -> BoxFuture<'static, Result<Answer, Refused>> {
     let Some(api) = find(call.key) else {
-        return Err(Refused::Unsupported { key: call.key.number(), version: call.version });
+        let refused = Refused::Unsupported { key: call.key.number(), version: call.version };
+        return Box::pin(ready(Err(refused)));
     };
     if call.version < api.min || call.version > api.max {
-        return handlers::api_versions::unsupported(&call, advertised());
+        return Box::pin(ready(handlers::api_versions::unsupported(&call, advertised())));
     }
-    (api.handler)(Arc::clone(broker), call, api.rule).await
+    (api.handler)(Arc::clone(broker), call, api.rule)
 }
 
 #[cfg(test)]

@@ -9,14 +9,15 @@
 //!
 //! Not here: what a connection remembers (`order.rs`).
 
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::poll_immediate;
 use jangbu_engine::batch::Header;
 use kafka_protocol::ResponseError;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::check::Rejection;
 use super::order::{InFlight, ProduceOrder, Stage, Target};
@@ -57,6 +58,7 @@ pub(crate) struct Batch {
 /// A batch on its way into the log.
 pub(crate) struct Proposal {
     appending: Appending,
+    proposed_at: Instant,
     in_flight: Arc<InFlight>,
     previous: Option<Arc<InFlight>>,
 }
@@ -92,7 +94,7 @@ impl Context<'_> {
         }
         let appending = self.append(batch, -1, previous.as_deref()).await?;
         let in_flight = self.order.begin(batch.target, appending.round());
-        Ok(Proposal { appending, in_flight, previous })
+        Ok(Proposal { appending, proposed_at: Instant::now(), in_flight, previous })
     }
 
     /// Hands `batch` to the log so that it is stored only if `previous` is. `epoch` is the leader's, or -1 for any.
@@ -114,7 +116,7 @@ impl Context<'_> {
             match (appending, previous.zip(after)) {
                 (Ok(appending), _) => return Ok(appending),
                 (Err(Error::Interrupted), Some((previous, round))) => {
-                    self.wait(batch, previous.left(round)).await?;
+                    self.wait(batch, Instant::now(), pin!(previous.left(round))).await?;
                 }
                 (Err(Error::NoQuorum | Error::Timeout), _) if self.may_wait(batch) => {
                     sleep(RETRY_PAUSE).await;
@@ -158,10 +160,10 @@ impl Context<'_> {
         batch: &Batch,
         proposal: Proposal,
     ) -> Result<Appended, Rejection> {
-        let Proposal { mut appending, in_flight, previous } = proposal;
+        let Proposal { mut appending, proposed_at, in_flight, previous } = proposal;
         let epoch = appending.round().epoch();
         loop {
-            let error = match self.wait(batch, appending.appended()).await? {
+            let error = match self.wait(batch, proposed_at, pin!(appending.appended())).await? {
                 Ok(appended) => return Ok(appended),
                 Err(error) => error,
             };
@@ -172,19 +174,27 @@ impl Context<'_> {
                 return Err(rejection(&error));
             }
             tracing::debug!(partition = %batch.partition.id(), "retrying a dropped batch proposal");
-            appending = self.append(batch, epoch, previous.as_deref()).await?;
+            appending = Box::pin(self.append(batch, epoch, previous.as_deref())).await?;
             in_flight.set_stage(Stage::Proposed(appending.round()));
         }
     }
 
     /// Waits for `result` until the request times out or another leader may have been elected.
-    async fn wait<T>(self, batch: &Batch, result: impl Future<Output = T>) -> Result<T, Rejection> {
-        let mut result = pin!(result);
+    async fn wait<T>(
+        self,
+        batch: &Batch,
+        mut since: Instant,
+        mut result: Pin<&mut impl Future<Output = T>>,
+    ) -> Result<T, Rejection> {
+        if let Some(result) = poll_immediate(&mut result).await {
+            return Ok(result);
+        }
         loop {
-            let left = self.deadline_of(batch).saturating_duration_since(Instant::now());
-            if let Ok(result) = timeout(left.min(CHECK_INTERVAL), &mut result).await {
+            let check_at = self.deadline_of(batch).min(since + CHECK_INTERVAL);
+            if let Ok(result) = timeout_at(check_at, &mut result).await {
                 return Ok(result);
             }
+            since = Instant::now();
             if batch.partition.has_abdicated() {
                 return Err(rejection(&Error::NotLeader));
             }

@@ -5,16 +5,18 @@
 //! - Failures before that point go to the audit log, which is rate-limited.
 
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::stream::FuturesOrdered;
+use jangbu_engine::plug;
 use kafka_protocol::protocol::StrBytes;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::authenticate::NO_MECHANISM;
 use super::output::Output;
+use super::pending::Pending;
 use super::{Connection, Error, Responses, idle_max};
 use crate::api::kafka::origin::Origin;
 use crate::broker::Broker;
@@ -63,7 +65,8 @@ pub(crate) async fn serve(
         }
     }
     authenticated();
-    if let Err(error) = connection.run(&close).await {
+    let ended = plug::around(pin!(connection.run(&close))).await;
+    if let Err(error) = ended {
         connection.report(&error);
     }
 }
@@ -116,7 +119,7 @@ impl Connection {
     ) -> Self {
         let (input, output) = stream.into_split();
         let responses = Responses {
-            pending: FuturesOrdered::new(),
+            pending: Pending::default(),
             output: Output::new(output),
             rests_until: None,
             has_errors: false,

@@ -26,6 +26,16 @@ const PACE_TIME: Duration = Duration::from_secs(2);
 
 type Frames = FrameReader<ReadHalf>;
 
+/// As [`receive`], if that would not wait.
+pub(super) fn receive_now(
+    broker: &Broker,
+    frames: &mut Frames,
+    bytes: usize,
+) -> Option<(Bytes, Option<OwnedSemaphorePermit>)> {
+    let permit = frames.is_here(bytes).then(|| broker.admission.admit_now(bytes))?.ok()?;
+    Some((frames.body()?, permit))
+}
+
 /// The body of the frame of `bytes` whose length was just read, and its memory.
 pub(super) async fn receive(
     broker: &Broker,

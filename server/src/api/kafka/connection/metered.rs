@@ -1,13 +1,13 @@
 //! Counts the time that a request takes against its client's `request_percentage` quota, where quotas are set.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use kafka_protocol::protocol::StrBytes;
 
 use crate::api::kafka::call::{Call, Response};
 use crate::broker::Broker;
-use crate::resources::quotas::{self, Client, Kind, Table};
+use crate::resources::quotas::{Client, Kind, Table};
 use crate::security::principal::Principal;
 
 /// The meter of one request; empty if no quota is set.
@@ -30,11 +30,12 @@ impl Metered {
         }))
     }
 
-    pub(super) async fn time<T>(&self, work: impl Future<Output = T>) -> (T, Duration) {
-        match self.0 {
-            Some(_) => quotas::timed(work).await,
-            None => (work.await, Duration::ZERO),
-        }
+    /// Runs `work` and adds its duration to `spent`, if there is a quota.
+    pub(super) fn add_time<T>(&self, spent: &mut Duration, work: impl FnOnce() -> T) -> T {
+        let begun = self.0.as_ref().map(|_| Instant::now());
+        let result = work();
+        *spent += begun.map_or(Duration::ZERO, |begun| begun.elapsed());
+        result
     }
 
     /// The response, after which the connection rests if its client has taken too much time.

@@ -11,10 +11,12 @@
 
 mod verify;
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::{join, poll_immediate};
 use futures_util::{StreamExt, stream};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::produce_request::TopicProduceData;
@@ -86,12 +88,12 @@ pub(crate) async fn begin(broker: Arc<Broker>, mut call: Call) -> Result<Answer,
     };
     let quotas = broker.quotas_set();
     let bytes = as_number(call.body.len());
-    let topics = request.topic_data.into_iter();
-    let begun = topics.map(|data| begin_topic(context, &call, data, verdicts.as_ref()));
-    let topics: Vec<BegunTopic> = stream::iter(begun).buffered(TOGETHER_MAX).collect().await;
+    let topics =
+        together(request.topic_data, |data| begin_topic(context, &call, data, verdicts.as_ref()))
+            .await;
+    // Batches that had to wait before they were proposed still get time to commit.
+    let deadline = tokio::time::Instant::now() + timeout;
     Ok(Answer::Later(Box::pin(async move {
-        // Batches that had to wait before they were proposed still get time to commit.
-        let deadline = tokio::time::Instant::now() + timeout;
         let context = Context { broker: &broker, order: &order, acks, deadline };
         let response = finish(context, &call, topics).await;
         let pause = quotas.map_or(Duration::ZERO, |table| {
@@ -109,6 +111,24 @@ pub(crate) async fn begin(broker: Arc<Broker>, mut call: Call) -> Result<Answer,
         let encoded = call.respond(&response).inspect_err(|error| tracing::error!(%error)).ok();
         encoded.map(|response| response.resting(pause))
     })))
+}
+
+/// The results of `work` for each item, in order. Items run in place until one has to wait, and concurrently from then on.
+async fn together<T, F: Future>(items: Vec<T>, work: impl Fn(T) -> F) -> Vec<F::Output> {
+    let (mut results, mut items) = (Vec::with_capacity(items.len()), items.into_iter());
+    while let Some(item) = items.next() {
+        let mut current = pin!(work(item));
+        if let Some(result) = poll_immediate(&mut current).await {
+            results.push(result);
+            continue;
+        }
+        let rest = stream::iter(items).map(work).buffered(TOGETHER_MAX - 1).collect::<Vec<_>>();
+        let (result, rest) = join(current, rest).await;
+        results.push(result);
+        results.extend(rest);
+        break;
+    }
+    results
 }
 
 /// The request's transactional producer, if any. An error applies to every partition.
@@ -146,7 +166,7 @@ async fn begin_topic(
 ) -> BegunTopic {
     let topic = find_topic(context.broker, call, &data);
     let (found, name, id) = (topic.as_ref(), data.name.as_str(), data.topic_id);
-    let begun = data.partition_data.into_iter().map(|part| async move {
+    let partitions = together(data.partition_data, |part| async move {
         let target = Target::new(name, id, part.index);
         let outcome = match (verdicts, found) {
             (Err(refusal), _) => Err(refusal.clone().into()),
@@ -159,8 +179,8 @@ async fn begin_topic(
         };
         let outcome = outcome.inspect_err(|rejection| context.rejected(target, rejection));
         Begun { index: part.index, outcome }
-    });
-    let partitions = stream::iter(begun).buffered(TOGETHER_MAX).collect().await;
+    })
+    .await;
     let response =
         TopicProduceResponse::default().with_name(data.name).with_topic_id(data.topic_id);
     BegunTopic { topic: topic.ok(), response, partitions }
