@@ -272,6 +272,7 @@ impl Engine {
         let core = &self.handle.core;
         core.read()?.payloads.release_memory();
         core.recent_batches.clear();
+        core.read_cache.clear();
         if core.read()?.is_worth_flushing(core.small_table_bytes / 16) {
             return self.rest();
         }

@@ -34,6 +34,7 @@ pub use log::PartitionLog;
 pub use log::donate::Donation;
 pub use log::logs::Engine;
 pub use log::restore::Restored;
+pub use log::shared_read::Cached;
 pub use log::size::LogSize;
 pub use maintenance::active_segment::ActiveSegment;
 pub use maintenance::compacted::{CompactedRange, CompactedRepair};

@@ -17,6 +17,7 @@ pub(crate) mod logs;
 pub(crate) mod read;
 pub(crate) mod recovery;
 pub(crate) mod restore;
+pub(crate) mod shared_read;
 pub(crate) mod size;
 pub(crate) mod table;
 

@@ -66,7 +66,7 @@ pub struct Options {
     pub block_cache_bytes: usize,
     /// Bytes of block cache for key indexes; only look-ups and cleaning fill it. Default 16 MiB, at least 1 MiB.
     pub key_cache_bytes: usize,
-    /// Writes and reads tables past the page cache, where the file system can. Default true.
+    /// Writes SST and payload files, and reads large batches, past the page cache, where the file system can. Default true.
     pub direct_io: bool,
     /// Open a store that lost what was acknowledged, instead of refusing it. Default false.
     pub accept_loss: bool,

@@ -10,6 +10,7 @@ pub(crate) mod append_times;
 pub(crate) mod command;
 pub(crate) mod cursors;
 pub(crate) mod partition;
+pub(crate) mod read_cache;
 pub(crate) mod recent;
 pub(crate) mod reclamation;
 pub(crate) mod sparse;
@@ -136,6 +137,8 @@ pub(crate) struct State {
     pub(crate) deleted: bool,
     /// Counts the changes that can invalidate a read under way.
     pub(crate) generation: u64,
+    /// Counts the changes of compacted batches and of faults, which invalidate cached reads.
+    pub(crate) revision: u64,
     seq: u64,
     /// The command up to which RocksDB has everything.
     pub(crate) written_seq: u64,

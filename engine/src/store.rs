@@ -14,6 +14,7 @@ pub(crate) mod lost;
 pub(crate) mod payload;
 pub(crate) mod read_error;
 pub(crate) mod read_gate;
+mod read_pace;
 pub(crate) mod repairs;
 pub(crate) mod room;
 pub(crate) mod shared;

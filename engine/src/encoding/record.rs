@@ -244,7 +244,7 @@ pub(crate) fn saved_bytes(value: &[u8]) -> usize {
 }
 
 /// The size that the batch header at the start of `payload` states.
-fn stated_bytes(payload: &[u8]) -> Option<usize> {
+pub(crate) fn stated_bytes(payload: &[u8]) -> Option<usize> {
     let length = payload.first_chunk::<HEADER_BYTES>()?[8..].first_chunk()?;
     usize::try_from(i32::from_be_bytes(*length)).ok()?.checked_add(batch::LENGTH_OVERHEAD)
 }

@@ -7,7 +7,7 @@
 //!   without a segment holds no live entry of the partition and never gets a stale one back.
 
 use std::borrow::Cow;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 
@@ -18,10 +18,14 @@ use crate::ids::{Index, PartitionId};
 use crate::options::RetentionClass;
 use crate::state::State;
 
+static NEXT_SERIAL: AtomicU64 = AtomicU64::new(0);
+
 /// One partition.
 #[derive(Debug)]
 pub(crate) struct Partition {
     pub(crate) id: PartitionId,
+    /// Distinguishes this log from earlier ones with the same id.
+    pub(crate) serial: u64,
     /// The number of the replica whose log this is; changed only by `renumber.rs`.
     pub(crate) replica: AtomicU32,
     class: AtomicU8,
@@ -76,7 +80,17 @@ impl Partition {
         let answers = Answers::default();
         let (class, maintaining, indexing) =
             (AtomicU8::new(class.0), Mutex::new(()), Mutex::new(()));
-        Self { id, replica: replica.into(), class, state, segments, answers, maintaining, indexing }
+        Self {
+            id,
+            serial: NEXT_SERIAL.fetch_add(1, Ordering::Relaxed),
+            replica: replica.into(),
+            class,
+            state,
+            segments,
+            answers,
+            maintaining,
+            indexing,
+        }
     }
 
     /// The class whose buckets take its entries from now on.

@@ -23,11 +23,12 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use rustix::fs::OFlags;
 
 use self::buffer::{BLOCK_BYTES, Buffers};
 use crate::encoding::at_rest;
 use crate::encoding::keys::BucketId;
-use crate::encoding::record::Pointer;
+use crate::encoding::record::{Pointer, stated_bytes};
 use crate::error::Error;
 use crate::ids::{Index, PartitionId};
 use crate::store::direct_io::open_uncached;
@@ -38,6 +39,8 @@ const DIRECTORY: &str = "payloads";
 const REQUEST_BYTES_MAX: usize = 512 << 10;
 /// Two batches are read together if no more than this lies between them.
 const GAP_BYTES_MAX: u64 = 16 << 10;
+/// A shorter request costs less through the page cache, whose readahead also brings in the neighbors of other partitions.
+const DIRECT_BYTES_MIN: usize = 32 << 10;
 
 /// The payload files of a data directory.
 #[derive(Debug)]
@@ -125,7 +128,7 @@ impl Payloads {
     fn options(&self) -> OpenOptions {
         let mut options = File::options();
         if self.is_direct {
-            options.custom_flags(rustix::fs::OFlags::DIRECT.bits().cast_signed());
+            options.custom_flags(OFlags::DIRECT.bits().cast_signed());
         }
         options
     }
@@ -164,12 +167,16 @@ impl Payloads {
     /// Opens a bucket's file for one read of the log.
     pub(crate) fn reader(&self, bucket: BucketId) -> io::Result<Reader<'_>> {
         let file = self.options().read(true).open(self.path(bucket))?;
-        Ok(Reader { file, buffers: &self.buffers })
+        Ok(Reader { file, buffers: &self.buffers, may_switch: self.is_direct })
     }
 
     /// As [`Payloads::reader`], past the page cache even if direct I/O is off.
     pub(crate) fn uncached_reader(&self, bucket: BucketId) -> io::Result<Reader<'_>> {
-        Ok(Reader { file: open_uncached(&self.path(bucket))?, buffers: &self.buffers })
+        Ok(Reader {
+            file: open_uncached(&self.path(bucket))?,
+            buffers: &self.buffers,
+            may_switch: false,
+        })
     }
 
     /// Frees the read buffers that are not in use.
@@ -183,6 +190,8 @@ impl Payloads {
 pub(crate) struct Reader<'a> {
     file: File,
     buffers: &'a Buffers,
+    /// Whether the file is open for direct I/O, which [`Reader::batches`] may turn off.
+    may_switch: bool,
 }
 
 impl Reader<'_> {
@@ -194,25 +203,62 @@ impl Reader<'_> {
 
     /// Reads and verifies batches and passes them to `each`, in order, up to the first error. Neighbors share a request.
     pub(crate) fn batches(
-        &self,
+        self,
         mut pointers: &[Pointer],
         mut each: impl FnMut(Bytes),
     ) -> io::Result<()> {
-        while let Some(first) = pointers.first() {
+        let mut is_buffered = false;
+        while !pointers.is_empty() {
             let run;
             (run, pointers) = pointers.split_at(adjacent(pointers));
-            let offset = |position| usize::try_from(position - first.position).unwrap_or(0);
-            let bytes = run.last().map_or(0, |last| offset(last.end()));
-            // After a failure the batches are read one by one, which locates a bad sector.
-            let together = self.read(first.position, bytes).ok();
+            self.switch(&mut is_buffered, suits_page_cache(run))?;
+            let mut together = self.read_run(run, is_buffered).unwrap_or_default().into_iter();
             for pointer in run {
-                let range = offset(pointer.position)..offset(pointer.end());
-                let batch =
-                    together.as_ref().and_then(|bytes| verified(pointer, bytes.slice(range)).ok());
-                each(batch.map_or_else(|| self.batch(pointer), Ok)?);
+                if let Some(batch) = together.next().and_then(|batch| verified(pointer, batch).ok())
+                {
+                    each(batch);
+                } else {
+                    // Alone and from the disk, which locates a bad sector.
+                    self.switch(&mut is_buffered, false)?;
+                    each(self.batch(pointer)?);
+                }
             }
         }
         Ok(())
+    }
+
+    /// Switches between direct and buffered I/O, which needs no second descriptor.
+    fn switch(&self, is_buffered: &mut bool, to_buffered: bool) -> io::Result<()> {
+        if self.may_switch && *is_buffered != to_buffered {
+            let flags = if to_buffered { OFlags::empty() } else { OFlags::DIRECT };
+            rustix::fs::fcntl_setfl(&self.file, flags)?;
+            *is_buffered = to_buffered;
+        }
+        Ok(())
+    }
+
+    /// Reads adjacent batches. Each gets its own allocation, so that a cached one keeps no gap or neighbor alive.
+    fn read_run(&self, run: &[Pointer], is_buffered: bool) -> io::Result<Vec<Bytes>> {
+        let (first, last) = match run {
+            [] => return Ok(Vec::new()),
+            [only] if is_buffered => {
+                let mut batch = vec![0; only.bytes];
+                read_at_least(&self.file, &mut batch, only.position, only.bytes)?;
+                return Ok(vec![batch.into()]);
+            }
+            [only] => return Ok(vec![self.read(only.position, only.bytes)?]),
+            [first, .., last] => (first, last),
+        };
+        let start = first.position - first.position % BLOCK_BYTES as u64;
+        let offset = |position| usize::try_from(position - start).unwrap_or(0);
+        let (needed, mut batches) = (offset(last.end()), Vec::with_capacity(run.len()));
+        self.buffers.with(needed.next_multiple_of(BLOCK_BYTES), |blocks| {
+            read_at_least(&self.file, blocks, start, needed)?;
+            let stored = run.iter().map(|at| &blocks[offset(at.position)..offset(at.end())]);
+            batches.extend(stored.map(Bytes::copy_from_slice));
+            Ok(())
+        })?;
+        Ok(batches)
     }
 
     /// Reads any range of the file, in whole blocks as direct I/O requires.
@@ -259,6 +305,14 @@ fn adjacent(pointers: &[Pointer]) -> usize {
         gap.is_some_and(|gap| gap <= GAP_BYTES_MAX) && pair[1].end() <= limit
     };
     1 + pointers.windows(2).take_while(joins).count()
+}
+
+/// Filling the page cache costs several times the CPU of a large direct read. That pays for short requests, and for batches that
+/// are compressed at rest, whose decompression costs more still.
+fn suits_page_cache(run: &[Pointer]) -> bool {
+    let is_compressed =
+        |at: &Pointer| stated_bytes(&at.header).is_some_and(|bytes| bytes > at.bytes);
+    run.iter().map(|at| at.bytes).sum::<usize>() < DIRECT_BYTES_MIN || run.iter().all(is_compressed)
 }
 
 fn verified(pointer: &Pointer, stored: Bytes) -> io::Result<Bytes> {

@@ -7,6 +7,8 @@
 //! - Nobody waits while nothing is written, nobody who reads alone, and nobody who looks up one entry.
 //! - Reads begin in the order in which they came; a long one lets others go before each of its pieces.
 //! - Whoever has a place holds the database, and asks neither for it nor for another place.
+//!
+//! Not here: how long reads pause when they slow syncs down all the same (`read_pace.rs`).
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,11 +18,14 @@ use std::time::{Duration, Instant};
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::metrics::histogram::nanos;
+use crate::store::read_pace::Pace;
 
 /// While something is written, the next read begins when fewer bytes than this are being read.
 const BESIDE_WRITES_BYTES: usize = 512 << 10;
 /// What one read takes before it lets others go.
 const PIECE_BYTES: usize = 4 << 20;
+/// A read reports its progress, and may pause, after this many bytes.
+const REPORT_BYTES: usize = 32 << 10;
 /// For so long after a sync the next one is expected.
 const EXPECTED: Duration = Duration::from_millis(100);
 
@@ -30,6 +35,10 @@ struct Line {
     waiting: VecDeque<Thread>,
     /// What the disk is asked for by all who read.
     bytes: usize,
+    pace: Pace,
+    /// When a read last made progress.
+    read_at: Option<Instant>,
+    paused_until: Option<Instant>,
 }
 
 /// Lets reads of the disk begin.
@@ -49,6 +58,7 @@ pub(crate) struct Place<'a> {
     bytes: usize,
     /// What is left of the piece for which it was let in.
     left: usize,
+    unreported: usize,
 }
 
 impl Default for ReadGate {
@@ -63,15 +73,45 @@ impl Default for ReadGate {
 }
 
 impl ReadGate {
-    /// Notes that a sync has ended.
+    /// Notes that the sync of a frame has ended. Its duration depends on its size, so it says nothing about reads.
     pub(crate) fn synced(&self) {
+        self.expect_sync();
+        self.line.lock().pace.relax();
+    }
+
+    /// Notes that a sync of the WAL has ended.
+    pub(crate) fn wal_synced(&self, begun: Instant) {
+        self.expect_sync();
+        let (now, mut line) = (Instant::now(), self.line.lock());
+        // Never true on a single thread, so a simulated node does not sleep.
+        let is_reading = line.bytes > 0 && line.paused_until < Some(now);
+        let overlaps_read = is_reading || line.read_at > Some(begun);
+        line.pace.synced(now.duration_since(begun), overlaps_read);
+    }
+
+    /// Counts bytes that were read, and sleeps while reads are paused.
+    fn report(&self, bytes: usize) {
+        if !self.is_written() {
+            return;
+        }
+        let (mut line, now) = (self.line.lock(), Instant::now());
+        let until = (now + line.pace.read(bytes)).max(line.paused_until.unwrap_or(now));
+        (line.read_at, line.paused_until) = (Some(now), Some(until));
+        drop(line);
+        if until > now {
+            thread::sleep(until - now);
+            self.waited_nanos.fetch_add(nanos(until - now), Ordering::Relaxed);
+        }
+    }
+
+    fn expect_sync(&self) {
         self.synced_nanos.store(nanos(self.opened.elapsed()).max(1), Ordering::Relaxed);
     }
 
     /// Waits until a read may begin that has the disk read `bytes` at a time; 0 is a look-up of one entry.
     pub(crate) fn enter(&self, bytes: usize) -> Place<'_> {
         self.wait(bytes);
-        Place { gate: self, bytes, left: PIECE_BYTES }
+        Place { gate: self, bytes, left: PIECE_BYTES, unreported: 0 }
     }
 
     /// How long reads have waited here, all together.
@@ -124,6 +164,10 @@ impl ReadGate {
 impl Place<'_> {
     /// Counts what was read; at the end of a piece, those who wait go first.
     pub(crate) fn read(&mut self, bytes: usize) {
+        self.unreported += bytes;
+        if self.bytes > 0 && self.unreported >= REPORT_BYTES {
+            self.gate.report(std::mem::take(&mut self.unreported));
+        }
         if bytes < self.left {
             self.left -= bytes;
             return;

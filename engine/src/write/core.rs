@@ -18,6 +18,7 @@ use crate::metrics::latency::Latency;
 use crate::metrics::stats::{Counters, DiskUsage};
 use crate::state::command::{Command, Done, Op};
 use crate::state::partition::Partition;
+use crate::state::read_cache::ReadCache;
 use crate::state::recent::RecentBatches;
 use crate::state::reclamation::Reclamation;
 use crate::state::survey::Survey;
@@ -90,6 +91,7 @@ pub(crate) struct Core {
     /// What cleaning knows of the records of the log that it cleaned last.
     pub(crate) survey: Mutex<Survey>,
     pub(crate) recent_batches: RecentBatches,
+    pub(crate) read_cache: ReadCache,
     failure: Mutex<Option<Error>>,
     closed: AtomicBool,
     cache_bytes: AtomicUsize,
@@ -129,6 +131,7 @@ impl Core {
             slack_bytes: options.slack_bytes(),
             survey: Mutex::default(),
             recent_batches: RecentBatches::default(),
+            read_cache: ReadCache::default(),
             db: RwLock::new(Some(db)),
             pausing: AtomicUsize::new(0),
             shared_repairs: Mutex::default(),

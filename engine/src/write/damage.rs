@@ -56,6 +56,7 @@ impl Core {
         self.submit_now(partition, 0, |state| {
             has_changed = change(state);
             state.has_unsaved_faults |= has_changed;
+            state.revision += u64::from(has_changed);
             Ok(has_changed.then(|| Change {
                 op: Op::Faults,
                 seq: state.next_seq(),

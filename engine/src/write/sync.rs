@@ -26,7 +26,7 @@ pub(crate) fn sync(core: &Core, db: &Db) -> Result<()> {
         return Err(error);
     }
     core.counters.sync.observe_duration(begun.elapsed());
-    core.read_gate.synced();
+    core.read_gate.wal_synced(begun);
     Ok(())
 }
 

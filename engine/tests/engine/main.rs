@@ -19,6 +19,7 @@ mod logs;
 mod model;
 mod opening;
 mod payloads;
+mod read_cache;
 mod reclamation;
 mod retention;
 mod salvage;

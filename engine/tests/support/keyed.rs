@@ -103,7 +103,7 @@ pub(crate) fn read_all(log: &PartitionLog, from: i64, bytes: usize) -> Vec<Entry
 
 /// Everything a consumer is served from `from` on, in pieces of `bytes`.
 pub(crate) fn consume(log: &PartitionLog, from: i64, bytes: usize) -> Vec<Entry> {
-    read_with(log, from, |at, end| log.read_records(at, end, bytes).unwrap())
+    read_with(log, from, |at, end| log.read_shared(at, end, bytes).unwrap())
 }
 
 fn read_with(

@@ -215,7 +215,7 @@ impl Replica {
         let (log, start, stable) = (self.log(), self.log_start(), self.stable());
         let (mut at, mut found) = (start, Vec::new());
         loop {
-            let batches = log.read_records(at, stable, bytes).unwrap();
+            let batches = log.read_shared(at, stable, bytes).unwrap();
             let Some(next) = batches.last().map(Entry::next_offset) else { break };
             let (mut aborted, mut skipped) = (log.aborted(at, next).unwrap(), BTreeSet::new());
             assert!(log.aborted_cached(at, next).is_none_or(|cached| cached == aborted));

@@ -67,6 +67,7 @@ impl Step {
         fail::fail_point!("engine-table-written", |_| Err(crate::error::Error::Closed));
         let mut state = log.partition.live()?;
         if written && state.table_epoch == epoch {
+            state.revision += 1;
             publish(&mut state, &table);
             return Ok(Some(waited));
         }

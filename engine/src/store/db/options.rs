@@ -54,7 +54,8 @@ pub(super) fn database_options(
     out.set_recycle_log_file_num(wal_bytes_max / options.memtable_bytes.max(1) + 2);
     out.set_bytes_per_sync(1 << 20);
     out.set_use_direct_io_for_flush_and_compaction(direct_io);
-    out.set_use_direct_reads(direct_io);
+    // Reads use the page cache. The scrub and repair open the files themselves (`store/sst.rs`).
+    out.set_use_direct_reads(false);
     // A start replays the manifest. RocksDB raises this bound to a multiple of the manifest's compacted size.
     out.set_max_manifest_file_size(256 << 10);
     // At the info level, RocksDB logs the bounds of manual compactions, which contain record keys.
