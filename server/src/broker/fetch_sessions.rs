@@ -1,6 +1,6 @@
 //! Incremental fetch sessions (KIP-227): the broker remembers a client's partitions, so that messages name only what changed.
 //!
-//! A fetch calls [`FetchSessions::begin`], reads the planned partitions, and calls [`FetchSessions::finish`] once. No I/O and no clock.
+//! A fetch calls [`FetchSessions::begin`], reads the planned partitions, and calls [`FetchSessions::conclude`] once. No I/O and no clock.
 //!
 //! Invariants:
 //! - A session's epoch moves in `begin`, so of two racing requests one gets the epoch error.
@@ -21,7 +21,6 @@ use kafka_protocol::{
     messages::{
         FetchRequest, TopicName,
         fetch_request::{FetchPartition, FetchTopic},
-        fetch_response::FetchableTopicResponse,
     },
 };
 use parking_lot::Mutex;
@@ -93,7 +92,7 @@ impl SessionError {
 }
 
 /// A topic as the fetch names it.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Topic {
     /// Before version 13.
     Name(TopicName),
@@ -149,6 +148,20 @@ impl PartitionFetch {
     }
 }
 
+/// What a fetch has found in one partition.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Outcome<'a> {
+    pub(crate) topic: &'a Topic,
+    pub(crate) partition: i32,
+    /// The high watermark, the last stable offset and the log start offset.
+    pub(crate) offsets: [i64; 3],
+    /// An error, or a diverging epoch.
+    pub(crate) is_alarming: bool,
+    /// Whether it names a preferred read replica.
+    pub(crate) is_redirected: bool,
+    pub(crate) has_records: bool,
+}
+
 /// What one fetch reads, and how it is answered.
 #[derive(Debug)]
 pub(crate) struct Plan {
@@ -190,14 +203,19 @@ impl Plan {
 
 /// The partitions of a request in its order; of one that is named twice the later values.
 fn listed(topics: &[FetchTopic], naming: Naming) -> Vec<PartitionFetch> {
-    let mut partitions: Vec<PartitionFetch> = Vec::new();
+    let mut partitions: Vec<PartitionFetch> =
+        Vec::with_capacity(topics.iter().map(|topic| topic.partitions.len()).sum());
+    let is_distinct = is_distinct(topics, naming);
     let mut positions = HashMap::new();
     for topic in topics {
         let key = naming.topic(&topic.topic, topic.topic_id);
         for wanted in &topic.partitions {
             let fetch = PartitionFetch::new(key.clone(), wanted);
             let next = partitions.len();
-            let position = *positions.entry((key.clone(), wanted.partition)).or_insert(next);
+            let position = match is_distinct {
+                true => next,
+                false => *positions.entry((key.clone(), wanted.partition)).or_insert(next),
+            };
             match partitions.get_mut(position) {
                 Some(earlier) => *earlier = fetch,
                 None => partitions.push(fetch),
@@ -205,6 +223,22 @@ fn listed(topics: &[FetchTopic], naming: Naming) -> Vec<PartitionFetch> {
         }
     }
     partitions
+}
+
+/// Whether a request names no partition twice. Sorting nearly sorted numbers is much cheaper than hashing each name.
+fn is_distinct(topics: &[FetchTopic], naming: Naming) -> bool {
+    let key = |topic: &FetchTopic| naming.topic(&topic.topic, topic.topic_id);
+    let mut sorted: Vec<_> = topics.iter().map(|topic| (key(topic), &topic.partitions)).collect();
+    sorted.sort_unstable_by(|one, other| one.0.cmp(&other.0));
+    let mut indexes = Vec::new();
+    sorted.chunk_by(|one, next| one.0 == next.0).all(|entries| {
+        indexes.clear();
+        for (_, partitions) in entries {
+            indexes.extend(partitions.iter().map(|wanted| wanted.partition));
+        }
+        indexes.sort_unstable();
+        indexes.is_sorted_by(|one, next| one < next)
+    })
 }
 
 /// The epoch after `epoch`; 0 is never used again because it opens a session.
@@ -278,27 +312,28 @@ impl FetchSessions {
         Ok(Plan { partitions, naming, answer: Answer::Incremental { id, session, epoch } })
     }
 
-    /// Takes what the partitions of `plan` answered, in the plan's order; removes what an incremental
-    /// response need not say, and returns the response's session id.
+    /// Takes the outcomes of the partitions of `plan`, in its order. Returns the response's session id, and the positions of the
+    /// outcomes that the client has to be told.
     ///
     /// # Errors
-    /// When another request of the session came in between; `responses` is empty then.
-    pub(crate) fn finish(
+    /// When another request of the session came in between.
+    pub(crate) fn conclude<'a>(
         &self,
-        plan: Plan,
-        responses: &mut Vec<FetchableTopicResponse>,
+        plan: &Plan,
+        outcomes: impl ExactSizeIterator<Item = Outcome<'a>>,
         now_ms: i64,
-    ) -> Result<i32, SessionError> {
-        match plan.answer {
-            Answer::Sessionless => Ok(NO_SESSION),
+    ) -> Result<(i32, Vec<usize>), SessionError> {
+        let all = 0..outcomes.len();
+        match &plan.answer {
+            Answer::Sessionless => Ok((NO_SESSION, all.collect())),
             Answer::Opening(owner) => {
-                let size = plan.partitions.len();
-                let open = || Session::open(plan.partitions, plan.naming, responses);
-                Ok(self.cache.lock().create(owner, size, now_ms, open).unwrap_or(NO_SESSION))
+                let open = || Session::open(&plan.partitions, plan.naming, outcomes);
+                let id =
+                    self.cache.lock().create(owner.clone(), plan.partitions.len(), now_ms, open);
+                Ok((id.unwrap_or(NO_SESSION), all.collect()))
             }
             Answer::Incremental { id, session, epoch } => {
-                let answered = session.lock().retain_news(epoch, responses);
-                answered.map(|()| id).inspect_err(|_| responses.clear())
+                Ok((*id, session.lock().news(*epoch, outcomes)?))
             }
         }
     }

@@ -29,9 +29,7 @@ use crate::controller::{Controller, TopicPartition, replica_id};
 use crate::platform::spawn_blocking;
 use crate::protocol::version;
 use crate::replication::consensus::{self, Network, ReplicaId, repaired};
-use crate::replication::partition::{
-    DiskReads, Partition, Quick, ReadAhead, Readers, Shared, Terms,
-};
+use crate::replication::partition::{DiskReads, Partition, Quick, Readers, Shared, Terms};
 use crate::resources::journal::Cursor;
 use crate::resources::metrics::Metrics;
 
@@ -39,8 +37,6 @@ use crate::resources::metrics::Metrics;
 const PARALLEL_MAX: usize = 64;
 /// How long a start waits for the only replica of a partition to elect itself, in order to quiesce it.
 const SOLE_ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
-/// Bytes read from the disk before they are asked for, over all partitions.
-const READ_AHEAD_BYTES_MAX: usize = 16 << 20;
 
 /// The partitions of this node.
 #[derive(Debug)]
@@ -77,7 +73,7 @@ impl Replicas {
         let disk = DiskReads {
             reads: Arc::new(Semaphore::new(4 * cores)),
             readers: Arc::new(Readers::new(4 * cores)?),
-            ahead: Arc::new(ReadAhead::new(READ_AHEAD_BYTES_MAX)),
+            loads: Arc::default(),
             quick: Arc::new(Quick::new(cores)),
         };
         Ok(Self {

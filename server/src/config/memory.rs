@@ -2,7 +2,7 @@
 //!
 //! Every part is a bound that is kept under overload; beside them stand what a connection and a
 //! partition cost (`docs/operations.md`). The kernel's page cache is not counted: it holds the
-//! write-ahead log, and tables only where the file system cannot be read past it.
+//! write-ahead log, and stored data that was read.
 
 use std::fs;
 
@@ -16,6 +16,8 @@ const DEFAULT_MIN: usize = 256 * MIB;
 
 /// The most that look-ups by key fill without being told to.
 const KEY_CACHE_MAX: usize = 2 << 30;
+/// The most that the read cache takes without being told to.
+const READ_CACHE_MAX: usize = 4 << 30;
 
 /// The parts of a node's memory, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,6 +42,8 @@ pub(crate) struct Sizes {
     pub(crate) block_cache: usize,
     /// Blocks of key indexes, beside `memory`: look-ups by key alone fill it.
     pub(crate) key_cache: usize,
+    /// Batches that several consumers read, beside `memory`: it grows only while ranges are read repeatedly.
+    pub(crate) read_cache: usize,
     /// A bucket on disk: its tables are as large as a memtable, and a read looks at all of them.
     pub(crate) bucket: u64,
 }
@@ -51,6 +55,9 @@ impl Sizes {
         let mut sizes = Self::share_out(memory);
         let known = config.memory.or_else(machine_bytes).unwrap_or(memory);
         sizes.key_cache = config.key_cache_bytes.unwrap_or((known / 8).clamp(MIB, KEY_CACHE_MAX));
+        if config.memory.is_none() {
+            sizes.read_cache = (known / 16).min(READ_CACHE_MAX);
+        }
         sizes.cache = config.cache_bytes.unwrap_or(sizes.cache);
         sizes.requests = config.produce_bytes_max.unwrap_or(sizes.requests);
         sizes
@@ -77,6 +84,7 @@ impl Sizes {
             answers,
             block_cache: (blocks / 2).max(MIB),
             key_cache: (memory / 8).max(MIB),
+            read_cache: (memory / 8).max(2 * MIB),
             bucket: (64 * memtable as u64).min(4 << 30),
         }
     }
@@ -108,6 +116,7 @@ impl Sizes {
             answers = mib(self.answers),
             blocks = mib(2 * self.block_cache),
             keys = mib(self.key_cache),
+            reads = mib(self.read_cache),
             "memory budget"
         );
     }

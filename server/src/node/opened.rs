@@ -88,6 +88,7 @@ impl Opened {
             sizes.log();
             let options = parts::engine_options(&config, &sizes)?;
             let engine = parts::open_engine(&config, options.clone(), failed.clone()).await?;
+            engine.set_read_cache_limit(sizes.read_cache);
             let disk = Arc::new(parts::open_disk(&config, &options, engine.clone())?);
             let (closing, running) = (engine.clone(), (tasks.clone(), draining, failed));
             let opened =

@@ -9,11 +9,11 @@
 //! Not here: Kafka requests and answers (the handlers), which partitions exist (`replicas.rs`), the disk (`reading.rs`),
 //! markers and `read_committed` (`transactions.rs`).
 
-mod ahead;
 mod cleaning;
 mod damage;
 mod guards;
 mod keys;
+mod loads;
 mod machine;
 mod members;
 mod quick;
@@ -41,9 +41,9 @@ use crate::replication::consensus::{self, Group, Leadership, Log, Network, Propo
 pub(crate) use crate::replication::producers::OpenTransaction;
 use crate::replication::producers::{Refused, Seen};
 use crate::resources::metrics::Metrics;
-pub(crate) use ahead::ReadAhead;
 pub(crate) use guards::Guard;
 pub(crate) use keys::Wanted;
+pub(crate) use loads::Loads;
 use machine::{PartitionMachine, Progress};
 pub(crate) use quick::Quick;
 pub(crate) use readers::Readers;
@@ -201,8 +201,8 @@ pub(crate) struct DiskReads {
     pub(crate) reads: Arc<Semaphore>,
     /// What reads batches.
     pub(crate) readers: Arc<Readers>,
-    /// What is read before it is asked for.
-    pub(crate) ahead: Arc<ReadAhead>,
+    /// The reads that are filling the read cache.
+    pub(crate) loads: Arc<Loads>,
     /// Which are done on the spot.
     pub(crate) quick: Arc<Quick>,
 }

@@ -10,44 +10,35 @@
 use std::collections::{BTreeMap, HashMap};
 
 use kafka_protocol::{
-    messages::{
-        FetchRequest, TopicName,
-        fetch_response::{FetchableTopicResponse, PartitionData},
-    },
+    messages::{FetchRequest, TopicName},
     protocol::StrBytes,
 };
 
-use super::{EPOCH_INITIAL, Naming, PartitionFetch, SessionError, Topic, epoch_after};
-
-/// What Kafka calls an invalid offset: told to nobody yet, or to be told again.
-const UNTOLD: i64 = -1;
+use super::{EPOCH_INITIAL, Naming, Outcome, PartitionFetch, SessionError, Topic, epoch_after};
 
 /// A partition, and what the client knows of it.
 #[derive(Debug)]
 struct Entry {
     fetch: PartitionFetch,
-    high_watermark: i64,
-    last_stable_offset: i64,
-    log_start_offset: i64,
+    /// [`Outcome::offsets`]; `None` if they have to be told whatever they are.
+    told: Option<[i64; 3]>,
 }
 
 impl Entry {
-    /// Whether the client has to hear of `data`, after which it counts as told.
-    fn tell(&mut self, data: &PartitionData) -> bool {
-        let moved = self.high_watermark != data.high_watermark
-            || self.last_stable_offset != data.last_stable_offset
-            || self.log_start_offset != data.log_start_offset;
-        let alarming = data.error_code != 0 || data.diverging_epoch.epoch >= 0;
-        self.last_stable_offset = data.last_stable_offset;
-        self.log_start_offset = data.log_start_offset;
-        // An error is told until it is gone, and then its end has to be told as well.
-        self.high_watermark = if alarming { UNTOLD } else { data.high_watermark };
-        moved || alarming || has_records(data) || data.preferred_read_replica.0 >= 0
+    fn is_news(&self, outcome: &Outcome<'_>) -> bool {
+        self.told != Some(outcome.offsets)
+            || outcome.is_alarming
+            || outcome.is_redirected
+            || outcome.has_records
     }
-}
 
-fn has_records(data: &PartitionData) -> bool {
-    data.records.as_ref().is_some_and(|records| !records.is_empty())
+    /// Whether the client has to hear of `outcome`, after which it counts as told.
+    fn tell(&mut self, outcome: &Outcome<'_>) -> bool {
+        let is_news = self.is_news(outcome);
+        // An error is told until it is gone, and then its end has to be told as well.
+        self.told = (!outcome.is_alarming).then_some(outcome.offsets);
+        is_news
+    }
 }
 
 /// A copy of the topic that keeps no request alive.
@@ -74,24 +65,21 @@ pub(super) struct Session {
 }
 
 impl Session {
-    /// The session that a full fetch begins, after which its client knows `responses`.
-    pub(super) fn open(
-        partitions: Vec<PartitionFetch>,
+    /// The session that a full fetch begins, after which its client knows `outcomes`.
+    pub(super) fn open<'a>(
+        partitions: &[PartitionFetch],
         naming: Naming,
-        responses: &[FetchableTopicResponse],
+        outcomes: impl Iterator<Item = Outcome<'a>>,
     ) -> Self {
         let epoch = epoch_after(EPOCH_INITIAL);
         let (order, index) = (BTreeMap::new(), HashMap::new());
         let mut session = Self { epoch, naming, order, index, end: 0 };
         for fetch in partitions {
-            session.upsert(fetch);
+            session.upsert(fetch.clone());
         }
-        for response in responses {
-            let topic = naming.topic(&response.topic, response.topic_id);
-            for data in &response.partitions {
-                if let Some(entry) = session.entry(&topic, data.partition_index) {
-                    entry.tell(data);
-                }
+        for outcome in outcomes {
+            if let Some(entry) = session.entry(outcome.topic, outcome.partition) {
+                entry.tell(&outcome);
             }
         }
         session
@@ -144,31 +132,35 @@ impl Session {
         self.epoch
     }
 
-    /// Keeps of `responses` what the client does not know, and puts partitions that were given
+    /// Returns the positions of the `outcomes` that the client does not know, and puts partitions that were given
     /// records behind the others, so that they do not starve them next time.
     ///
     /// # Errors
     /// When the session has moved on from `epoch`.
-    pub(super) fn retain_news(
+    pub(super) fn news<'a>(
         &mut self,
         epoch: i32,
-        responses: &mut Vec<FetchableTopicResponse>,
-    ) -> Result<(), SessionError> {
+        outcomes: impl Iterator<Item = Outcome<'a>>,
+    ) -> Result<Vec<usize>, SessionError> {
         self.expect_epoch(epoch)?;
-        responses.retain_mut(|response| {
-            let topic = self.naming.topic(&response.topic, response.topic_id);
-            response.partitions.retain(|data| self.observe(&topic, data));
-            !response.partitions.is_empty()
-        });
-        Ok(())
+        // The outcomes are in the session's order, so those without news need no lookup.
+        let mut entries = self.order.values();
+        let mut is_known = |outcome: &Outcome<'_>| {
+            entries.next().is_some_and(|entry| {
+                (entry.fetch.partition, &entry.fetch.topic) == (outcome.partition, outcome.topic)
+                    && !entry.is_news(outcome)
+            })
+        };
+        let rest: Vec<_> = outcomes.enumerate().filter(|(_, outcome)| !is_known(outcome)).collect();
+        Ok(rest.iter().filter(|(_, outcome)| self.observe(outcome)).map(|(at, _)| *at).collect())
     }
 
-    fn observe(&mut self, topic: &Topic, data: &PartitionData) -> bool {
+    fn observe(&mut self, outcome: &Outcome<'_>) -> bool {
         // What the session does not know it cannot call known to the client.
-        let Some(entry) = self.entry(topic, data.partition_index) else { return true };
-        let news = entry.tell(data);
-        if has_records(data) {
-            self.move_to_end(topic, data.partition_index);
+        let Some(entry) = self.entry(outcome.topic, outcome.partition) else { return true };
+        let news = entry.tell(outcome);
+        if outcome.has_records {
+            self.move_to_end(outcome.topic, outcome.partition);
         }
         news
     }
@@ -195,12 +187,7 @@ impl Session {
             return;
         }
         self.index.entry(fetch.topic.clone()).or_default().insert(fetch.partition, self.end);
-        let entry = Entry {
-            fetch,
-            high_watermark: UNTOLD,
-            last_stable_offset: UNTOLD,
-            log_start_offset: UNTOLD,
-        };
+        let entry = Entry { fetch, told: None };
         self.order.insert(self.end, entry);
         self.end += 1;
     }

@@ -15,12 +15,44 @@ use kafka_protocol::{
 };
 use uuid::Uuid;
 
-use super::{FetchSessions, Limits, NO_SESSION, Plan, SessionError, Stats, Topic};
+use super::{FetchSessions, Limits, NO_SESSION, Outcome, Plan, SessionError, Stats, Topic};
 use crate::security::principal::Principal;
 
 const BY_NAME: i16 = 12;
 const BY_ID: i16 = 13;
 const MINUTE_MS: i64 = 60_000;
+
+impl FetchSessions {
+    /// Concludes a fetch that has found `responses`, and leaves of them what the client gets.
+    fn finish(
+        &self,
+        plan: Plan,
+        responses: &mut Vec<FetchableTopicResponse>,
+        now_ms: i64,
+    ) -> Result<i32, SessionError> {
+        let found = std::mem::take(responses);
+        let topics: Vec<_> =
+            found.iter().map(|of| plan.naming.topic(&of.topic, of.topic_id)).collect();
+        let outcomes = found.iter().zip(&topics).flat_map(|(response, topic)| {
+            response.partitions.iter().map(move |data| Outcome {
+                topic,
+                partition: data.partition_index,
+                offsets: [data.high_watermark, data.last_stable_offset, data.log_start_offset],
+                is_alarming: data.error_code != 0 || data.diverging_epoch.epoch >= 0,
+                is_redirected: data.preferred_read_replica.0 >= 0,
+                has_records: data.records.as_ref().is_some_and(|records| !records.is_empty()),
+            })
+        });
+        let (id, news) = self.conclude(&plan, Vec::from_iter(outcomes).into_iter(), now_ms)?;
+        let mut positions = 0..;
+        *responses = found;
+        responses.retain_mut(|response| {
+            response.partitions.retain(|_| news.binary_search(&positions.next().unwrap()).is_ok());
+            !response.partitions.is_empty()
+        });
+        Ok(id)
+    }
+}
 
 fn owner() -> Principal {
     Principal::user("alice")

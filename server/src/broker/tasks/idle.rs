@@ -18,6 +18,8 @@ const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// How often is looked for producers that have been silent for long, as in Kafka.
 const PRODUCERS_EVERY: Duration = Duration::from_secs(600);
+/// How often the read cache shrinks to what its readers need.
+const READ_CACHE_EVERY: Duration = Duration::from_secs(10);
 /// Partitions make checkpoints each time this much was appended over all of them: what a restart applies
 /// again, at most, beside what one second brings.
 const CHECKPOINT_BYTES: u64 = 256 << 20;
@@ -36,6 +38,7 @@ pub(crate) async fn run(broker: Arc<Broker>) {
     let pause = (idle / LOOKS).clamp(PAUSE_MIN, PAUSE_MAX);
     let since = Instant::now();
     let mut looked = clock::monotonic();
+    let mut aged = since;
     let mut seen = Seen { appended_bytes: 0, changes: 0, since, rested: true };
     loop {
         tokio::select! {
@@ -47,6 +50,11 @@ pub(crate) async fn run(broker: Arc<Broker>) {
             partition.rest(idle).await;
         }
         rest(&broker, &mut seen, idle).await;
+        if aged.elapsed() >= READ_CACHE_EVERY {
+            aged = Instant::now();
+            let engine = broker.engine.clone();
+            spawn_blocking(move || engine.age_read_cache());
+        }
         if clock::monotonic() >= looked + PRODUCERS_EVERY {
             looked = clock::monotonic();
             forget_silent_producers(&broker);

@@ -3,10 +3,8 @@
 
 use std::io;
 
-use jangbu_engine::{Entry, PartitionLog, Result};
 use tokio::task::JoinHandle;
 
-use super::Error;
 use crate::resources::background;
 use crate::resources::pool::Pool;
 
@@ -28,11 +26,10 @@ impl Readers {
     }
 
     /// Reads on one of them; a read that has not begun can be taken back by aborting its task.
-    pub(super) fn read(
+    pub(super) fn spawn<T: Send + 'static>(
         &self,
-        log: PartitionLog,
-        read: impl FnOnce(PartitionLog) -> Result<Vec<Entry>> + Send + 'static,
-    ) -> JoinHandle<std::result::Result<Vec<Entry>, Error>> {
-        self.0.spawn(move || Ok(read(log)?))
+        read: impl FnOnce() -> T + Send + 'static,
+    ) -> JoinHandle<T> {
+        self.0.spawn(read)
     }
 }

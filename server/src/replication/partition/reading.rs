@@ -1,10 +1,10 @@
-//! Reading what is committed: from the tail cache, else from the disk, on a bounded number of threads for blocking work.
+//! Reading what is committed: from the caches, else from the disk, on a bounded number of threads for blocking work.
 //!
-//! Not here: what may be read ([`Partition::bounds`]), what is read before it is asked for (`ahead.rs`).
+//! Not here: what may be read ([`Partition::bounds`]), which reads are in progress (`loads.rs`).
 
 use std::sync::Arc;
 
-use jangbu_engine::{Entry, KeyIndex, LogSize, Offset, PartitionLog, RetentionClass};
+use jangbu_engine::{Cached, Entry, KeyIndex, LogSize, Offset, PartitionLog, RetentionClass};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{Bounds, Error, Partition};
@@ -12,8 +12,10 @@ use crate::config::kafka::Durability;
 use crate::platform::spawn_blocking;
 use crate::replication::retention::Limits;
 
-/// The least that room is set aside for when something is read ahead.
-const AHEAD_BYTES_MIN: usize = 16 << 10;
+/// The bytes that are prefetched and not yet served, over all partitions.
+const AHEAD_BYTES_MAX: usize = 16 << 20;
+/// How many loads of others a read waits for. They may fail, or be too short for it.
+const WAITS_MAX: usize = 2;
 
 impl Partition {
     /// Says when batches that are appended from now on are acknowledged.
@@ -84,58 +86,63 @@ impl Partition {
     /// # Errors
     /// [`Error::Log`].
     pub(crate) async fn read(&self, from: Offset, bytes_max: usize) -> Result<Vec<Entry>, Error> {
-        self.read_below(from, self.bounds().high_watermark, bytes_max, true).await
+        self.read_below(from, self.bounds().high_watermark, bytes_max).await
     }
 
-    /// The same below `until`, which is at most the high watermark. What was read ahead is used only if `may_be_stale`.
-    pub(super) async fn read_below(
+    /// The same below `until`, which is at most the high watermark.
+    pub(crate) async fn read_below(
         &self,
         from: Offset,
         until: Offset,
         bytes_max: usize,
-        may_be_stale: bool,
     ) -> Result<Vec<Entry>, Error> {
-        if from == until || self.log.is_cached(from) {
-            self.metrics.cached_reads.add(1);
-            if from == until || self.log.is_quick_to_read(from, bytes_max) {
-                return Ok(self.log.read_records(from, until, bytes_max)?);
+        let is_recent = from == until || self.log.is_cached(from);
+        let reads = if is_recent { &self.metrics.cached_reads } else { &self.metrics.disk_reads };
+        reads.add(1);
+        let mut waits = 0;
+        let load = loop {
+            let missing = match self.log.read_cached(from, until, bytes_max)? {
+                Cached::Hit(batches) => return Ok(batches),
+                Cached::Miss(offset) => offset,
+            };
+            match self.disk.loads.begin((self.id, missing), 0) {
+                Err(end) if waits < WAITS_MAX => end.cancelled().await,
+                load => break load.ok(),
             }
-            // Not on the readers, which may all be waiting for the disk.
-            return self.on_disk(move |log| log.read_records(from, until, bytes_max)).await;
-        }
-        self.metrics.disk_reads.add(1);
-        let ahead = &self.disk.ahead;
-        let Some(reading) = may_be_stale.then(|| ahead.take(self.id, from)).flatten() else {
-            let read = move |log: PartitionLog| log.read_records(from, until, bytes_max);
-            let reading = self.disk.readers.read(self.log.clone(), read);
-            return AbortOnDropHandle::new(reading).await.map_err(|_| Error::Stopped)?;
+            waits += 1;
         };
-        let mut found = reading.await.map_err(|_| Error::Stopped)??;
-        ahead.keep_rest(self.id, &mut found, bytes_max);
-        found.retain(|batch| batch.base_offset < until);
-        Ok(found)
+        let read = move |log: PartitionLog| {
+            let _load = load;
+            log.read_shared(from, until, bytes_max)
+        };
+        if is_recent {
+            // Not on the readers, which may all be waiting for the disk.
+            return self.on_disk(read).await;
+        }
+        let log = self.log.clone();
+        let reading = AbortOnDropHandle::new(self.disk.readers.spawn(move || read(log)));
+        Ok(reading.await.map_err(|_| Error::Stopped)??)
     }
 
-    /// Begins to read what somebody is likely to ask for next, at most `bytes_max` from `from` on, if that is on the
-    /// disk; a record has about `record_bytes`. False when there is no room for it.
-    pub(crate) fn read_ahead(&self, from: Offset, bytes_max: usize, record_bytes: usize) -> bool {
-        let Some(from) = self.disk.ahead.behind(self.id, from) else { return true };
+    /// Prefetches up to `bytes_max` unless `enough` bytes from `from` on are cached.
+    /// False when the prefetch budget is used up.
+    pub(crate) fn read_ahead(&self, from: Offset, enough: usize, bytes_max: usize) -> bool {
+        let Some(from) = self.log.first_uncached(from, enough) else { return true };
         let Bounds { log_start, high_watermark: until } = self.bounds();
         if from >= until || from < log_start || self.log.is_cached(from) {
             return true;
         }
-        // A `read_committed` fetch could not use it.
-        if self.is_settled_transactional(from) {
-            return true;
+        let Ok(load) = self.disk.loads.begin((self.id, from), bytes_max) else { return true };
+        if self.disk.loads.prefetch_bytes() + self.log.prefetched_bytes() > AHEAD_BYTES_MAX {
+            return false;
         }
-        // Room is set aside for what there can be.
-        let records = usize::try_from(until.0.saturating_sub(from.0)).unwrap_or(usize::MAX);
-        let left = records.saturating_mul(record_bytes).saturating_add(AHEAD_BYTES_MIN);
-        let bytes_max = bytes_max.min(left.saturating_add(left / 4));
-        self.disk.ahead.keep(self.id, from, bytes_max, || {
-            let read = move |log: PartitionLog| log.read_records(from, until, bytes_max);
-            self.disk.readers.read(self.log.clone(), read)
-        })
+        let log = self.log.clone();
+        self.disk.readers.spawn(move || {
+            // The fetch that needs these batches meets the error again.
+            let _ = log.prefetch(from, until, bytes_max);
+            drop(load);
+        });
+        true
     }
 
     /// The first committed batch with a record at `timestamp` or later, among the one that holds `from` and those behind

@@ -137,20 +137,15 @@ impl<L: Log> Partition<L> {
         Ok(Some(Appending { partition: Arc::clone(self), step, round }))
     }
 
-    /// Whether the batch at `offset` may be a settled transactional one, or precede one.
-    pub(super) fn is_settled_transactional(&self, offset: Offset) -> bool {
-        offset < self.progress.transactional_end() && offset < self.log.aborted_floor()
-    }
-
-    /// [`Partition::read_committed`] over two functions. `read(until, may_be_stale)` gives batches from `from` on, which may
-    /// have been read earlier only if `may_be_stale`. `list(end)` gives the aborted transactions that overlap `from..end`.
+    /// [`Partition::read_committed`] over two functions. `read(until)` gives batches from `from` on.
+    /// `list(end)` gives the aborted transactions that overlap `from..end`.
     ///
     /// Settling drops an aborted transaction from the log and from the index. Batches that were read before that must not be
     /// paired with a list from after it.
     pub(crate) async fn read_committed_with<R, A>(
         &self,
         from: Offset,
-        read: impl Fn(Offset, bool) -> R,
+        read: impl Fn(Offset) -> R,
         list: impl Fn(Offset) -> A,
     ) -> Result<(Vec<Entry>, Vec<Aborted>), Error>
     where
@@ -165,10 +160,10 @@ impl<L: Log> Partition<L> {
             }
             // Read after `until`, so that it covers every transactional batch below that.
             if self.progress.transactional_end() <= from {
-                return Ok((read(until, true).await?, Vec::new()));
+                return Ok((read(until).await?, Vec::new()));
             }
             let floor = self.log.aborted_floor();
-            let batches = read(until, floor <= from).await?;
+            let batches = read(until).await?;
             let end = batches.last().map_or(from, Entry::next_offset);
             if end <= floor || !batches.iter().any(is_transactional) {
                 return Ok((batches, Vec::new()));
@@ -197,7 +192,7 @@ impl Partition {
         from: Offset,
         bytes_max: usize,
     ) -> Result<(Vec<Entry>, Vec<Aborted>), Error> {
-        let read = move |until, may_be_stale| self.read_below(from, until, bytes_max, may_be_stale);
+        let read = move |until| self.read_below(from, until, bytes_max);
         let list = move |end| async move {
             match self.log.aborted_cached(from, end) {
                 Some(aborted) => Ok(aborted),

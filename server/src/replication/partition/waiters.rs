@@ -4,25 +4,22 @@
 //! under a short lock and costs an append nothing while nobody waits.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::machine::Progress;
 
-static NEXT_ID: AtomicU64 = AtomicU64::new(0);
-
 /// The waiters of one partition.
 #[derive(Debug, Default)]
 pub(super) struct Waiters {
-    list: Mutex<Vec<(u64, Arc<Notify>)>>,
+    list: Mutex<Vec<Arc<Notify>>>,
 }
 
 impl Waiters {
     /// Wakes everybody. `notify_one` keeps a permit for a waiter that is about to wait.
     pub(super) fn notify_all(&self) {
-        for (_, notify) in self.list.lock().iter() {
+        for notify in self.list.lock().iter() {
             notify.notify_one();
         }
     }
@@ -32,19 +29,23 @@ impl Waiters {
 #[derive(Debug)]
 pub(crate) struct Waiting {
     progress: Arc<Progress>,
-    id: u64,
+    /// The address of its [`Notify`], which the list keeps alive.
+    id: usize,
 }
 
 impl Waiting {
     pub(super) fn new(progress: Arc<Progress>, notify: &Arc<Notify>) -> Self {
-        let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
-        progress.waiters.list.lock().push((id, Arc::clone(notify)));
+        let id = Arc::as_ptr(notify).addr();
+        progress.waiters.list.lock().push(Arc::clone(notify));
         Self { progress, id }
     }
 }
 
 impl Drop for Waiting {
     fn drop(&mut self) {
-        self.progress.waiters.list.lock().retain(|(id, _)| *id != self.id);
+        let mut list = self.progress.waiters.list.lock();
+        if let Some(at) = list.iter().position(|notify| Arc::as_ptr(notify).addr() == self.id) {
+            list.remove(at);
+        }
     }
 }

@@ -454,6 +454,11 @@ static FAMILIES: &[Family] = &[
         |from, page| page.value(from.engine.cache_bytes_max as u64),
     ),
     gauge(
+        "jangbu_engine_read_cache_bytes",
+        "Bytes of decompressed batches that are cached or prefetched for consumers.",
+        |from, page| page.value(from.broker.engine.read_cache_bytes() as u64),
+    ),
+    gauge(
         "jangbu_log_bytes",
         "Bytes of readable record batches in all partitions on this node.",
         |from, page| page.value(from.space.live_bytes),

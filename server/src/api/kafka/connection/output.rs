@@ -29,6 +29,8 @@ use crate::security::stream::WriteHalf;
 
 /// Chunks of one system call; Linux takes no more. Each batch of a fetch response is one.
 const SLICES_MAX: usize = 1024;
+/// Bytes of one system call. The kernel would copy megabytes, while the worker serves no other connection.
+const WRITE_BYTES_MAX: usize = 256 << 10;
 
 /// A client whose response cannot be spilled must read so many bytes in so much time, while others wait for memory.
 const PROGRESS_BYTES: usize = 1 << 20;
@@ -166,6 +168,10 @@ impl Large {
                 written = socket.write_some(broker, &mut self.chunks) => {
                     let written = written?;
                     self.watched = watched.map(|(due, taken)| (due, taken + written));
+                    if !self.chunks.is_empty() {
+                        // Also makes the worker poll its sockets.
+                        tokio::task::yield_now().await;
+                    }
                 }
                 () = pressure => if let Some(spilled) = self.release(broker).await? {
                     return Ok(Some(spilled));
@@ -223,7 +229,7 @@ impl Socket {
         chunks: &mut VecDeque<Bytes>,
     ) -> Result<usize, Error> {
         self.send_unsent(broker).await?;
-        let slices: Vec<_> = chunks.iter().take(SLICES_MAX).map(|c| IoSlice::new(c)).collect();
+        let slices = next_slices(chunks);
         let (slices, idle_at) = (&slices[..], self.active + idle_max(broker));
         let written = match timeout_at(idle_at.into(), self.half.write_vectored(slices)).await {
             Ok(written) => written?,
@@ -265,6 +271,20 @@ impl Socket {
         }
         Ok(written)
     }
+}
+
+/// What the next system call writes.
+fn next_slices(chunks: &VecDeque<Bytes>) -> Vec<IoSlice<'_>> {
+    let (mut slices, mut left) =
+        (Vec::with_capacity(chunks.len().min(SLICES_MAX)), WRITE_BYTES_MAX);
+    for chunk in chunks.iter().take(SLICES_MAX) {
+        slices.push(IoSlice::new(&chunk[..chunk.len().min(left)]));
+        left = left.saturating_sub(chunk.len());
+        if left == 0 {
+            break;
+        }
+    }
+    slices
 }
 
 /// The error of a forced write to a socket that has not become writable for the idle time.

@@ -255,7 +255,7 @@ pub(super) async fn fetch(
     delay: Duration,
 ) -> Result<Vec<i64>, Error> {
     let disk = &world.disk_of(replica.replica()).ok_or(Error::Stopped)?;
-    let read = move |until, _| async move {
+    let read = move |until| async move {
         let found = disk.memory(|image| {
             let batches = image.batches(from, until).take(FETCH_BATCHES);
             (from >= image.log_start).then(|| batches.cloned().collect::<Vec<_>>())

@@ -20,7 +20,7 @@ use super::random::Random;
 use crate::replication::consensus::transport::Transport;
 use crate::replication::consensus::types::Membership;
 use crate::replication::consensus::{Network, ReplicaId, begin};
-use crate::replication::partition::{DiskReads, Partition, Quick, ReadAhead, Readers, Shared};
+use crate::replication::partition::{DiskReads, Partition, Quick, Readers, Shared};
 use crate::resources::metrics::Metrics;
 
 /// How a line of the trace begins that tells of what must not happen.
@@ -263,7 +263,7 @@ impl World {
             disk: DiskReads {
                 reads: Arc::new(Semaphore::new(1)),
                 readers: Arc::new(Readers::new(1).expect("no thread is started for it")),
-                ahead: Arc::new(ReadAhead::new(0)),
+                loads: Arc::default(),
                 quick: Arc::new(Quick::new(1)),
             },
             metrics: Arc::new(Metrics::new([])),

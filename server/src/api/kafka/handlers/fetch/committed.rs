@@ -3,7 +3,6 @@
 //! Invariant: the list of aborted transactions counts against the same byte limits as the batches.
 
 use jangbu_engine::{Aborted, Entry, Offset};
-use kafka_protocol::messages::fetch_response::AbortedTransaction;
 
 use crate::replication::partition::{Error, Partition};
 
@@ -15,7 +14,7 @@ pub(super) async fn read(
     partition: &Partition,
     from: Offset,
     bytes_max: usize,
-) -> Result<(Vec<Entry>, Vec<AbortedTransaction>), Error> {
+) -> Result<(Vec<Entry>, Vec<Aborted>), Error> {
     let (mut entries, mut aborted) = partition.read_committed(from, bytes_max).await?;
     if !aborted.is_empty() {
         aborted.sort_unstable_by_key(|txn| txn.first);
@@ -24,12 +23,7 @@ pub(super) async fn read(
         entries.truncate(batch_count);
         aborted.truncate(aborted_count);
     }
-    let listed = |txn: Aborted| {
-        AbortedTransaction::default()
-            .with_producer_id(txn.producer_id.into())
-            .with_first_offset(txn.first.0)
-    };
-    Ok((entries, aborted.into_iter().map(listed).collect()))
+    Ok((entries, aborted))
 }
 
 /// How many `batches` (end offset and size) fit, and how many of `aborted`, sorted by first offset, begin before their end.

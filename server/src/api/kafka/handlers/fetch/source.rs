@@ -6,31 +6,74 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-use jangbu_engine::{Entry, Error as LogError, Offset};
+use jangbu_engine::{Error as LogError, Offset};
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::fetch_response::{EpochEndOffset, PartitionData};
 
-use super::{Found, Plan, committed, failed, failed_here, partition_bytes_max};
+use super::committed;
+use super::read::Records;
+use crate::broker::error_codes::partition_code;
 use crate::broker::fetch_sessions::PartitionFetch;
 use crate::broker::isolation::Isolation;
 use crate::broker::{Broker, Lookup};
 use crate::controller::Topic;
 use crate::replication::consensus::ReplicaId;
-use crate::replication::partition::{Bounds, Error, Partition};
+use crate::replication::partition::{EpochEnd, Error, Partition};
 
 /// A replica that lacks more entries than this is not read from: its reader would wait for it.
 const LAG_MAX: u64 = 1000;
 
-/// Where one partition of the fetch is read from.
-pub(super) enum Source {
-    Here(Arc<Partition>, Role, Isolation),
+/// One partition of the fetch.
+pub(super) struct Source<'a> {
+    pub(super) fetch: &'a PartitionFetch,
+    replica: Result<(Arc<Partition>, Role), ResponseError>,
+    isolation: Isolation,
+    /// As of the last [`Source::inspect`] or read.
+    pub(super) status: Status,
+}
+
+/// What the response says about a partition, apart from its records.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Status {
+    pub(super) high_watermark: i64,
+    pub(super) last_stable: i64,
+    pub(super) log_start: i64,
+    pub(super) notice: Option<Notice>,
+}
+
+/// Why a partition is not read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Notice {
     Error(ResponseError),
+    /// The client should read from this broker.
+    Preferred(i32),
+    Diverging(EpochEnd),
+    /// The client gets no records and no error.
+    Repairing,
+}
+
+impl Status {
+    const UNKNOWN: Self = Self { high_watermark: -1, last_stable: -1, log_start: -1, notice: None };
+
+    fn failed(code: ResponseError) -> Self {
+        Self { notice: Some(Notice::Error(code)), ..Self::UNKNOWN }
+    }
+
+    /// The last stable offset is read second, so that it never trails the high watermark unless a transaction is open.
+    fn of(partition: &Partition, notice: Option<Notice>) -> Self {
+        let bounds = partition.bounds();
+        let last_stable = partition.last_stable().min(bounds.high_watermark).0;
+        Self {
+            high_watermark: bounds.high_watermark.0,
+            last_stable,
+            log_start: bounds.log_start.0,
+            notice,
+        }
+    }
 }
 
 /// As what this replica answers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Role {
+enum Role {
     Leader,
     /// For a client in this node's rack.
     Follower,
@@ -38,43 +81,96 @@ pub(super) enum Role {
     Guide(i32),
 }
 
-impl Source {
+impl<'a> Source<'a> {
     pub(super) fn find(
         broker: &Broker,
-        topic: &Topic,
-        wanted: &PartitionFetch,
+        topic: Result<&Topic, ResponseError>,
+        fetch: &'a PartitionFetch,
         rack: &str,
         isolation: Isolation,
     ) -> Self {
-        match broker.partition(topic, wanted.partition) {
+        let replica = topic.and_then(|topic| match broker.partition(topic, fetch.partition) {
             Lookup::Here(partition) if !broker.hears_majority(&partition) && partition.leads() => {
-                Self::Error(ResponseError::NotLeaderOrFollower)
+                Err(ResponseError::NotLeaderOrFollower)
             }
             Lookup::Here(partition) => {
-                let role = role(broker, &partition, wanted, rack);
-                Self::Here(partition, role, isolation)
+                let role = role(broker, &partition, fetch, rack);
+                Ok((partition, role))
             }
-            Lookup::Fenced => Self::Error(ResponseError::KafkaStorageError),
-            Lookup::Elsewhere => Self::Error(ResponseError::NotLeaderOrFollower),
-            Lookup::Unknown => Self::Error(ResponseError::UnknownTopicOrPartition),
+            Lookup::Fenced => Err(ResponseError::KafkaStorageError),
+            Lookup::Elsewhere => Err(ResponseError::NotLeaderOrFollower),
+            Lookup::Unknown => Err(ResponseError::UnknownTopicOrPartition),
+        });
+        Self { fetch, replica, isolation, status: Status::UNKNOWN }
+    }
+
+    pub(super) fn partition(&self) -> Option<&Arc<Partition>> {
+        self.replica.as_ref().ok().map(|(partition, _)| partition)
+    }
+
+    pub(super) fn bytes_max(&self) -> usize {
+        usize::try_from(self.fetch.partition_max_bytes).unwrap_or(0)
+    }
+
+    /// The offset up to which the client may read, by the status.
+    pub(super) fn end(&self) -> Offset {
+        match self.isolation {
+            Isolation::ReadUncommitted => Offset(self.status.high_watermark),
+            Isolation::ReadCommitted => Offset(self.status.last_stable),
         }
     }
 
-    pub(super) async fn read(&self, fetch: &PartitionFetch, plan: Plan) -> Found {
-        match self {
-            Self::Error(code) => failed(fetch, *code).into(),
-            Self::Here(partition, role, isolation) => {
-                match read(partition, *role, *isolation, fetch, plan).await {
-                    Ok(found) => found,
-                    Err(error)
-                        if partition.is_repairing(&error, Some(Offset(fetch.fetch_offset))) =>
-                    {
-                        awaiting_repair(partition, *role, fetch)
-                    }
-                    Err(error) => failed_here(fetch, partition, &error).into(),
-                }
+    /// Whether there are records to read, by the status.
+    pub(super) fn is_ready(&self) -> bool {
+        self.status.notice.is_none() && self.fetch.fetch_offset < self.end().0
+    }
+
+    /// Whether there are records to read now. Takes no lock.
+    pub(super) fn has_records(&self) -> bool {
+        let from = Offset(self.fetch.fetch_offset);
+        self.partition().is_some_and(|partition| self.isolation.has_after(partition, from))
+    }
+
+    /// Checks the leadership and the fetch offset, and updates the status.
+    pub(super) fn inspect(&mut self) {
+        self.status = match &self.replica {
+            Ok((partition, role)) => status(partition, *role, self.fetch)
+                .unwrap_or_else(|error| failed(partition, &error)),
+            Err(code) => Status::failed(*code),
+        };
+    }
+
+    /// Reads up to `left` bytes of a partition that is ready; at least one batch unless the response has `begun`. An error goes into
+    /// the status.
+    pub(super) async fn read(&mut self, left: usize, begun: bool) -> Records {
+        let (from, bytes_max) = (Offset(self.fetch.fetch_offset), self.bytes_max().min(left));
+        let Some((partition, role)) =
+            self.replica.as_ref().ok().filter(|_| bytes_max > 0 || !begun)
+        else {
+            return Records::default();
+        };
+        let read = if self.isolation == Isolation::ReadCommitted {
+            let read = committed::read(partition, from, bytes_max).await;
+            // The batches may reach beyond the offsets from before the read.
+            self.status =
+                Status { log_start: self.status.log_start, ..Status::of(partition, None) };
+            read
+        } else {
+            partition
+                .read_below(from, self.end(), bytes_max)
+                .await
+                .map(|batches| (batches, Vec::new()))
+        };
+        self.status = match read {
+            Ok((batches, aborted)) => return Records::new(batches, aborted),
+            Err(error) if !partition.is_repairing(&error, Some(from)) => failed(partition, &error),
+            // A follower that cannot repair the records sends the client back to the leader.
+            Err(_) if *role == Role::Follower && partition.is_better_elsewhere() => {
+                Status::failed(ResponseError::NotLeaderOrFollower)
             }
-        }
+            Err(_) => Status::of(partition, Some(Notice::Repairing)),
+        };
+        Records::default()
     }
 }
 
@@ -124,93 +220,51 @@ fn nearer(
     near.min().map(|(_, broker)| broker)
 }
 
-async fn read(
-    partition: &Partition,
-    role: Role,
-    isolation: Isolation,
-    fetch: &PartitionFetch,
-    plan: Plan,
-) -> Result<Found, Error> {
+fn status(partition: &Partition, role: Role, fetch: &PartitionFetch) -> Result<Status, Error> {
     match role {
         Role::Leader | Role::Guide(_) => partition.check_leader(fetch.current_leader_epoch)?,
         Role::Follower => partition.check_follower(fetch.current_leader_epoch)?,
     }
-    let (bounds, stable) = offsets(partition);
-    let data = without_records(fetch, (bounds, stable));
-    if let Role::Guide(broker) = role {
-        return Ok(data.with_preferred_read_replica(broker.into()).into());
-    }
-    // A follower may not have the leader's latest epochs yet.
-    if role == Role::Leader
-        && let Some(diverging) = diverging(partition, fetch)
-    {
-        return Ok(data.with_diverging_epoch(diverging).into());
-    }
-    let from = Offset(fetch.fetch_offset);
-    // What a follower has not yet heard to be committed may have been read from the leader.
-    let end = if role == Role::Follower { partition.end() } else { bounds.high_watermark };
-    if from < bounds.log_start || from > end.max(bounds.high_watermark) {
-        let (start, end) = (bounds.log_start, bounds.high_watermark);
-        let partition = partition.id();
-        return Err(LogError::OffsetOutOfRange { partition, requested: from, start, end }.into());
-    }
-    let bytes_max = partition_bytes_max(fetch).min(plan.left);
-    let is_committed = isolation == Isolation::ReadCommitted;
-    let until = if is_committed { stable } else { bounds.high_watermark };
-    if from >= until || (bytes_max == 0 && plan.begun) {
-        return Ok(data.into());
-    }
-    let (entries, data) = if is_committed {
-        let (entries, aborted) = committed::read(partition, from, bytes_max).await?;
-        // The batches may reach beyond the offsets from before the read.
-        let (bounds, stable) = offsets(partition);
-        let data = data.with_high_watermark(bounds.high_watermark.0);
-        (entries, data.with_last_stable_offset(stable.0).with_aborted_transactions(Some(aborted)))
-    } else {
-        (partition.read(from, bytes_max).await?, data)
+    let notice = match role {
+        Role::Leader => diverging(partition, fetch).map(Notice::Diverging),
+        Role::Guide(broker) => Some(Notice::Preferred(broker)),
+        // A follower may not have the leader's latest epochs yet.
+        Role::Follower => None,
     };
-    let end = entries.last().map(Entry::next_offset);
-    Ok(Found {
-        data,
-        batches: entries.into_iter().map(|entry| entry.payload).collect(),
-        end,
-        is_repairing: false,
-    })
-}
-
-fn without_records(fetch: &PartitionFetch, (bounds, stable): (Bounds, Offset)) -> PartitionData {
-    PartitionData::default()
-        .with_partition_index(fetch.partition)
-        .with_high_watermark(bounds.high_watermark.0)
-        .with_last_stable_offset(stable.0)
-        .with_log_start_offset(bounds.log_start.0)
-        .with_aborted_transactions(None)
-        .with_records(Some(Bytes::new()))
-}
-
-/// No records and no error. A follower that cannot repair them sends the client back to the leader.
-fn awaiting_repair(partition: &Partition, role: Role, fetch: &PartitionFetch) -> Found {
-    if role == Role::Follower && partition.is_better_elsewhere() {
-        return failed(fetch, ResponseError::NotLeaderOrFollower).into();
+    let status = Status::of(partition, notice);
+    let [requested, start, end] =
+        [fetch.fetch_offset, status.log_start, status.high_watermark].map(Offset);
+    // What a follower has not yet heard to be committed may have been read from the leader.
+    let last = if role == Role::Follower { end.max(partition.end()) } else { end };
+    if notice.is_none() && !(start..=last).contains(&requested) {
+        return Err(LogError::OffsetOutOfRange {
+            partition: partition.id(),
+            requested,
+            start,
+            end,
+        }
+        .into());
     }
-    Found { is_repairing: true, ..without_records(fetch, offsets(partition)).into() }
+    Ok(status)
 }
 
-/// The bounds and a last stable offset within them. It is read second, so that it never trails the high watermark unless a
-/// transaction is open.
-fn offsets(partition: &Partition) -> (Bounds, Offset) {
-    let bounds = partition.bounds();
-    (bounds, partition.last_stable().min(bounds.high_watermark))
+fn failed(partition: &Partition, error: &Error) -> Status {
+    // The engine logs damage, once for each place: a consumer asks again and again.
+    if let Error::Log(error) = error
+        && !matches!(error, LogError::OffsetOutOfRange { .. } | LogError::Corrupt { .. })
+    {
+        tracing::error!(%error, partition = %partition.id(), "fetch failed");
+    }
+    Status::failed(partition_code(error))
 }
 
 /// Whether what the client read last was replaced by another leader's records (KIP-320): then where its
 /// log and ours part.
-fn diverging(partition: &Partition, fetch: &PartitionFetch) -> Option<EpochEndOffset> {
+fn diverging(partition: &Partition, fetch: &PartitionFetch) -> Option<EpochEnd> {
     if fetch.last_fetched_epoch < 0 {
         return None;
     }
     let end = partition.epoch_end(fetch.last_fetched_epoch)?;
     let parted = end.epoch < fetch.last_fetched_epoch || end.end_offset.0 < fetch.fetch_offset;
-    parted
-        .then(|| EpochEndOffset::default().with_epoch(end.epoch).with_end_offset(end.end_offset.0))
+    parted.then_some(end)
 }
