@@ -21,6 +21,7 @@ mod trash;
 pub(crate) mod wal;
 pub(crate) mod wal_files;
 mod wal_gaps;
+pub(crate) mod wal_prefill;
 
 use std::collections::HashSet;
 use std::sync::Arc;

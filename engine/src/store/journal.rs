@@ -9,6 +9,7 @@ use crate::encoding::keys::BucketId;
 use crate::encoding::rows::GroupRow;
 use crate::error::Result;
 use crate::store::db::Db;
+use crate::store::db::wal_prefill::Prefill;
 use crate::store::format;
 use crate::store::payload::buffer::Buffer;
 use crate::store::payload::recovery;
@@ -25,6 +26,7 @@ pub(crate) struct Journal {
     pub(crate) buffer: Option<Buffer>,
     /// Until then, batches of relaxed logs stay inline, because the sync of a frame was slow.
     pub(crate) relaxed_inline_until: Option<Instant>,
+    pub(crate) prefill: Prefill,
 }
 
 impl Journal {

@@ -272,11 +272,9 @@ impl Core {
         }
         let relaxed = partition.answers.relaxed.load(Ordering::Acquire);
         let partition = Some(Arc::clone(partition));
-        // With a full queue the caller's next write would block, within its plug.
-        let may_wait = matches!(op, Op::Append { .. }) && self.room.taken() < self.room.bytes_max();
-        let delay = match (may_wait, relaxed) {
+        let delay = match (matches!(op, Op::Append { .. }), relaxed) {
             (false, _) => Delay::None,
-            (true, true) => Delay::Plug,
+            (true, true) => Delay::Plug { bytes },
             (true, false) => Delay::Group { bytes },
         };
         let command =

@@ -21,7 +21,8 @@ use parking_lot::{Mutex, MutexGuard};
 use self::gathering::Gathering;
 use super::plug;
 
-/// A backlog of this size is worth a second thread, which writes it while the first one syncs.
+/// A backlog of this size is worth a second thread, which writes it while the first one syncs. It is far below the smallest bound
+/// of the queue, so a caller never waits for room behind its own plug.
 const BACKLOG_BYTES: usize = 256 << 10;
 const BACKLOG_ITEMS: usize = 64;
 
@@ -30,7 +31,9 @@ const BACKLOG_ITEMS: usize = 64;
 pub(crate) enum Delay {
     None,
     /// The end of the caller's [`plug::hold`].
-    Plug,
+    Plug {
+        bytes: usize,
+    },
     /// Also the sync in progress, and the callers which that answers.
     Group {
         bytes: usize,
@@ -40,7 +43,7 @@ pub(crate) enum Delay {
 #[derive(Debug)]
 struct Inner<T> {
     items: VecDeque<T>,
-    /// Bytes pushed with [`Delay::Group`] since the queue was last empty.
+    /// Bytes pushed with a delay since the queue was last empty.
     delayed_bytes: usize,
     /// Whether the items must not wait for a group.
     is_urgent: bool,
@@ -120,10 +123,10 @@ impl<T> Queue<T> {
             return Err(item);
         }
         inner.items.push_back(item);
-        match delay {
-            Delay::Group { bytes } => inner.delayed_bytes += bytes,
-            Delay::None | Delay::Plug => inner.is_urgent = true,
+        if let Delay::Plug { bytes } | Delay::Group { bytes } = delay {
+            inner.delayed_bytes += bytes;
         }
+        inner.is_urgent |= !matches!(delay, Delay::Group { .. });
         inner.is_urgent |= is_backlog(inner.items.len(), inner.delayed_bytes);
         let is_large = inner.delayed_bytes >= BACKLOG_BYTES;
         let Some(thread) = inner.thread_to_wake() else { return Ok(()) };
@@ -268,7 +271,7 @@ mod tests {
         for (count, delay, is_ready) in [
             (BACKLOG_ITEMS, small, true),
             (1, large, true),
-            (1, Delay::Plug, true),
+            (1, Delay::Plug { bytes: 1 }, true),
             (1, Delay::None, true),
             (BACKLOG_ITEMS - 1, small, false),
         ] {

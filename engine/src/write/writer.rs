@@ -336,6 +336,13 @@ impl<'db> Writer<'db> {
         counters.changes.fetch_add(u64::from(!batch.is_empty()), Ordering::Relaxed);
         counters.group_bytes.observe((batch.size_in_bytes() + framed_bytes) as u64);
         counters.group_commands.observe(commands.len() as u64);
+        if framed_bytes == 0 && commands.iter().any(|it| it.done.is_some() && !it.relaxed) {
+            self.core
+                .journal
+                .lock()
+                .prefill
+                .before_write(self.db.raw().path(), batch.size_in_bytes());
+        }
         let route = self.commit(batch, || before_sync(commands))?;
         counters.group_write.observe_duration(begun.elapsed());
         // A family that is held keeps the tables of its bucket from going.

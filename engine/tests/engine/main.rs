@@ -14,6 +14,7 @@ mod crash;
 mod damage;
 mod faults;
 mod files;
+mod group_commit;
 mod inspect;
 mod logs;
 mod model;

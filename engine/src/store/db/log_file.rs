@@ -12,7 +12,7 @@ use std::path::Path;
 
 use crate::store::read_error::is_file_damage;
 
-const BLOCK_BYTES: usize = 32 << 10;
+pub(super) const BLOCK_BYTES: usize = 32 << 10;
 const PAGE_BYTES: usize = 4 << 10;
 const HEADER_BYTES: usize = 7;
 const RECYCLABLE_HEADER_BYTES: usize = 11;
@@ -130,6 +130,15 @@ fn header_bytes(number: Option<[u8; 4]>) -> usize {
 
 fn stated_end(rest: &[u8], number: Option<[u8; 4]>) -> Option<usize> {
     Some(header_bytes(number) + usize::from(u16::from_le_bytes(*rest.get(4..)?.first_chunk()?)))
+}
+
+/// The length of the intact fragments at the start of a block.
+pub(super) fn intact_bytes(block: &[u8], number: Option<[u8; 4]>) -> usize {
+    let mut at = 0;
+    while let Some((_, bytes)) = fragment(&block[at..], number) {
+        at += header_bytes(number) + bytes.len();
+    }
+    at
 }
 
 /// The type and the contents of the intact fragment at the start of `rest`.

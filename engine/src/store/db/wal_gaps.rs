@@ -11,6 +11,7 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::Path;
 
+use super::wal_prefill;
 use crate::error::{Error, Result};
 use crate::store::format;
 use crate::store::watermark::{self, Stated};
@@ -32,7 +33,12 @@ pub(super) fn guard(dir: &Path) -> Result<()> {
     };
     let store = format::store(dir);
     let path = |number: u64| store.join(format!("{number:06}.log"));
-    for pair in numbers(&store).windows(2) {
+    let numbers = numbers(&store);
+    for number in &numbers {
+        // Recovery reports a file that cannot be read.
+        let _ = wal_prefill::trim(&path(*number));
+    }
+    for pair in numbers.windows(2) {
         let first = first_sequence(&path(pair[1]), pair[1]);
         if first.is_some_and(|first| first > synced.saturating_add(1)) {
             end_with_incomplete_record(&path(pair[0])).map_err(failed)?;
@@ -54,7 +60,7 @@ pub(super) fn oldest_sequence(store: &Path) -> Option<u64> {
 }
 
 /// The numbers of the WAL files, ascending.
-fn numbers(store: &Path) -> Vec<u64> {
+pub(super) fn numbers(store: &Path) -> Vec<u64> {
     let names = fs::read_dir(store).into_iter().flatten().flatten().map(|file| file.file_name());
     let mut numbers: Vec<u64> =
         names.filter_map(|name| name.to_str()?.strip_suffix(".log")?.parse().ok()).collect();
