@@ -43,7 +43,7 @@ fn the_help_states_the_exit_codes() {
 
 #[test]
 fn a_wrong_command_line_is_refused_with_2_and_names_what_is_wrong() {
-    let cases: [(&[&str], &str); 26] = [
+    let cases: [(&[&str], &str); 27] = [
         (&["prodce", "t"], "produce"),
         (&["topic", "create"], "<NAME>"),
         (&["topic", "create", "t", "--partitions", "0"], "--partitions"),
