@@ -7,6 +7,7 @@
 //! Not here: reading the disk (`read.rs`), sizes and retention (`size.rs`), the state itself (`state.rs`), writing (`writer.rs`).
 
 pub(crate) mod aborted;
+mod block_savings;
 pub(crate) mod cursor;
 pub(crate) mod donate;
 mod faults;

@@ -4,6 +4,7 @@ pub(crate) mod active_segment;
 pub(crate) mod build;
 pub(crate) mod clean;
 pub(crate) mod compacted;
+pub(crate) mod compression;
 pub(crate) mod expiry;
 pub(crate) mod scrub;
 mod shared;

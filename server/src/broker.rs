@@ -53,6 +53,7 @@ use crate::replication::repair::Repairs;
 use crate::resources::admission::Admission;
 use crate::resources::answers::AnswerRoom;
 use crate::resources::disk::Disk;
+use crate::resources::effort::Effort;
 use crate::resources::metrics::Metrics;
 use crate::resources::pool::Pool;
 use crate::resources::quotas::{Quotas, Table};
@@ -113,6 +114,8 @@ pub(crate) struct Broker {
     pub(crate) quotas: Quotas,
     /// Bounds how many batches are decompressed at a time.
     pub(crate) recoding: Semaphore,
+    /// How much is compressed at rest now.
+    pub(crate) effort: parking_lot::Mutex<Effort>,
     /// Validates record payloads. These threads are few and long-lived because each caches compiled XML schemas.
     pub(crate) validators: Pool,
     pub(crate) surveys: survey::Surveys,

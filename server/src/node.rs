@@ -34,7 +34,9 @@ use crate::api::kafka::listener;
 use crate::api::kafka::starting::Starting;
 use crate::broker::fetch_sessions::{FetchSessions, Limits};
 use crate::broker::replicas::Replicas;
-use crate::broker::tasks::{compaction, health, housekeeping, idle, scrub, shared_files};
+use crate::broker::tasks::{
+    compaction, compression, health, housekeeping, idle, scrub, shared_files,
+};
 use crate::broker::{Broker, leadership};
 use crate::config::http::HttpConfig;
 use crate::config::security::{Protocol, SecurityConfig};
@@ -218,6 +220,7 @@ impl Node {
             disk: ports.disk,
             sessions: FetchSessions::new(Limits::default()),
             recoding: Semaphore::new(cores),
+            effort: Default::default(),
             validators: validators.map_err(|error| Error::Start(error.to_string()))?,
             surveys: Default::default(),
             sizer: Default::default(),
@@ -269,6 +272,7 @@ impl Node {
         self.tasks.spawn(idle::run(Arc::clone(broker)));
         self.tasks.spawn(housekeeping::run(Arc::clone(broker)));
         self.tasks.spawn(compaction::background::run(Arc::clone(broker)));
+        self.tasks.spawn(compression::run(Arc::clone(broker)));
         self.tasks.spawn(scrub::run(Arc::clone(broker)));
         self.tasks.spawn(health::run(Arc::clone(broker)));
         self.tasks.spawn(async move { coordinators.run().await });

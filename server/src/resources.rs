@@ -5,9 +5,11 @@
 pub(crate) mod admission;
 pub(crate) mod answers;
 pub(crate) mod background;
+pub(crate) mod cpu;
 pub(crate) mod demand;
 pub(crate) mod descriptors;
 pub(crate) mod disk;
+pub(crate) mod effort;
 pub(crate) mod journal;
 pub(crate) mod metrics;
 pub(crate) mod pool;

@@ -11,7 +11,7 @@
 
 use std::cell::RefCell;
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use bytes::Bytes;
 use zstd::zstd_safe::{self, CCtx, DCtx};
@@ -25,14 +25,18 @@ const FRAME_AT: usize = CRC_AT + 4;
 
 /// Smaller batches are not compressed: they hold a record or two, and would shrink little.
 const BATCH_BYTES_MIN: usize = 512;
+/// From this size on, a batch shrinks about as well by itself as together with its neighbors in an SST block.
+pub const LARGE_BATCH_BYTES: usize = 8 << 10;
 /// Larger batches are not compressed. This bounds the memory that a stored batch can claim.
 const BATCH_BYTES_MAX: usize = 64 << 20;
 /// A batch is stored compressed if that saves at least one part in this many.
 const SAVING_PART: usize = 8;
 /// The bytes of a batch that are tried before all of it is compressed.
-const SAMPLE_BYTES: usize = 16 << 10;
-/// Negative levels skip entropy coding, so they pass over data without repetition at memory speed.
+pub(crate) const SAMPLE_BYTES: usize = 16 << 10;
+/// Negative levels skip entropy coding, so only repetition counts.
 const SAMPLE_LEVEL: i32 = -1;
+/// After this many failed samples in a row, one batch in this many is sampled.
+const MISSES_MAX: u32 = 16;
 /// Higher levels need contexts of many megabytes, which threads do not keep.
 const KEPT_LEVEL_MAX: i32 = 3;
 
@@ -46,6 +50,8 @@ thread_local! {
 pub struct Compressor {
     /// Whether the last batch shrank so well that the next one needs no sample.
     is_compressible: AtomicBool,
+    /// Batches since the last sample that shrank.
+    misses: AtomicU32,
 }
 
 impl Compressor {
@@ -61,8 +67,25 @@ impl Compressor {
         let records = &batch[HEADER_BYTES..];
         let length = records.len().min(SAMPLE_BYTES);
         let sample = &records[(records.len() - length) / 2..][..length];
-        let mut out = Vec::with_capacity(zstd_safe::compress_bound(length));
-        compress_into(&mut out, sample, SAMPLE_LEVEL) && is_saving(out.len(), length)
+        let is_promising = has_repetition(sample);
+        if is_promising {
+            self.misses.store(0, Ordering::Relaxed);
+        } else {
+            self.misses.fetch_add(1, Ordering::Relaxed);
+        }
+        is_promising
+    }
+
+    /// Whether the next batch is not worth a sample, because so many before it have failed theirs.
+    #[must_use]
+    pub fn skips_next(&self) -> bool {
+        let skip = |misses: u32| {
+            (misses > MISSES_MAX && !misses.is_multiple_of(MISSES_MAX))
+                .then(|| misses.wrapping_add(1))
+        };
+        skip(self.misses.load(Ordering::Relaxed))
+            .inspect(|misses| self.misses.store(*misses, Ordering::Relaxed))
+            .is_some()
     }
 
     /// The stored form of `batch` at a zstd `level`. `None` if the batch is to be stored as it is: it is already compressed, tiny,
@@ -93,8 +116,24 @@ impl Compressor {
 }
 
 fn is_eligible(batch: &[u8]) -> bool {
-    (BATCH_BYTES_MIN..=BATCH_BYTES_MAX).contains(&batch.len())
-        && Header::parse(batch).is_ok_and(|header| header.codec() == 0 && !header.is_control())
+    (BATCH_BYTES_MIN..=BATCH_BYTES_MAX).contains(&batch.len()) && is_plain(batch)
+}
+
+/// Whether `stored` is a batch of records that neither its producer nor a broker has compressed.
+pub(crate) fn is_plain(stored: &[u8]) -> bool {
+    Header::parse(stored).is_ok_and(|header| header.codec() == 0 && !header.is_control())
+}
+
+fn has_repetition(sample: &[u8]) -> bool {
+    let mut out = Vec::with_capacity(zstd_safe::compress_bound(sample.len()));
+    compress_into(&mut out, sample, SAMPLE_LEVEL) && is_saving(out.len(), sample.len())
+}
+
+/// The bytes that level 1 saves of `sample`; 0 if it has too little repetition.
+pub(crate) fn saving(sample: &[u8]) -> usize {
+    let mut out = Vec::with_capacity(zstd_safe::compress_bound(sample.len()));
+    let is_done = has_repetition(sample) && compress_into(&mut out, sample, 1);
+    if is_done { sample.len().saturating_sub(out.len()) } else { 0 }
 }
 
 fn is_saving(after: usize, before: usize) -> bool {

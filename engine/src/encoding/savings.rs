@@ -26,6 +26,16 @@ impl Savings {
         let from = if kept == 0 { position } else { self.from.max(log_start) };
         *self = Self { from, until: position + batch_bytes, bytes: kept + saved };
     }
+
+    /// Adds what was saved later in batches between two positions.
+    pub(crate) fn include(&mut self, from: u64, until: u64, saved: u64) {
+        let old = if self.bytes == 0 { Self { from, until, bytes: 0 } } else { *self };
+        *self = Self {
+            from: old.from.min(from),
+            until: old.until.max(until),
+            bytes: old.bytes + saved,
+        };
+    }
 }
 
 #[cfg(test)]

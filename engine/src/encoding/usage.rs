@@ -8,6 +8,8 @@ use super::rows::{join, words};
 
 /// What an SST file adds to a value, with its prefix-compressed key.
 const ROW_OVERHEAD: u64 = 16;
+/// The bits of the last word below `saving_bytes`.
+const FLAG_BITS: u32 = 16;
 
 /// The weight of `entries` entries whose batches have `batch_bytes` before compression at rest.
 pub(crate) fn weight(entries: u64, batch_bytes: u64) -> u64 {
@@ -24,12 +26,14 @@ pub(crate) fn share(value: u64, part: u64, whole: u64) -> u64 {
 pub(crate) struct UsageRow {
     /// The weight of the entries that were written, or that the last sweep found.
     pub(crate) weight: u64,
-    /// Their stored size.
+    /// Their stored size: before block compression as the writer counts it, and after it once the bucket is swept.
     pub(crate) stored_bytes: u64,
     /// All rows written to the column family, dead or not.
     pub(crate) row_bytes: u64,
     /// The batches inside those rows; `u64::MAX` if unknown.
     pub(crate) inline_bytes: u64,
+    /// An estimate of what compression saves of the batches that were written uncompressed, whether or not it has yet.
+    pub(crate) saving_bytes: u64,
     pub(crate) is_swept: bool,
     /// Whether the bucket may hold records that `weight` does not cover: dead ones, or a frame's copy of other buckets' rows.
     pub(crate) has_residue: bool,
@@ -70,7 +74,8 @@ impl UsageRow {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let flags = u64::from(self.is_swept)
             | u64::from(self.has_residue) << 1
-            | u64::from(self.is_damaged) << 2;
+            | u64::from(self.is_damaged) << 2
+            | self.saving_bytes << FLAG_BITS;
         join([self.weight, self.stored_bytes, self.row_bytes, self.inline_bytes, flags])
     }
 
@@ -82,6 +87,7 @@ impl UsageRow {
             stored_bytes,
             row_bytes,
             inline_bytes,
+            saving_bytes: flags >> FLAG_BITS,
             is_swept,
             has_residue,
             is_damaged: flags & 4 != 0,

@@ -64,14 +64,15 @@ impl PartitionLog {
     }
 
     /// As [`PartitionLog::size`], after compression at rest. The saving is an average over the log, so this is an estimate once
-    /// retention has removed batches. Compacted batches count in full.
+    /// retention has removed batches. So is its share of compressed SST files. Compacted batches count in full.
     ///
     /// # Errors
     /// As [`PartitionLog::size`].
     pub fn compressed_size(&self) -> Result<LogSize> {
-        let (size, Extent { start, end, stored }) = (self.size()?, self.extent()?);
+        let (size, extent @ Extent { start, end, stored }) = (self.size()?, self.extent()?);
         let savings = self.partition.live()?.savings;
-        let live_bytes = size.live_bytes.saturating_sub(savings.between(start, end));
+        let saved = savings.between(start, end) + self.block_savings(extent)?;
+        let live_bytes = size.live_bytes.saturating_sub(saved);
         // The saving forgets what is below the log start, so that part is taken to be like the rest.
         let waiting = size.stored_bytes - size.live_bytes;
         let saved = match u128::from(size.live_bytes) {

@@ -163,6 +163,8 @@ impl Engine {
         has_more |= step.reclaim_leveled(leveled)?;
         step.deadline = Some(Instant::now() + SLICE);
         has_more |= step.erase(rules)?;
+        step.deadline = Some(Instant::now() + SLICE);
+        has_more = has_more || step.catch_up()?;
         // What was freed may make room for more, and changes the figures.
         Ok(has_more || self.disk_usage().reclaimed_bytes > before.reclaimed_bytes)
     }
@@ -203,6 +205,8 @@ impl Engine {
         core.bucket_rows_bytes_max.store(largest.unwrap_or(0), Ordering::Relaxed);
         let mut usage = core.disk_usage.lock();
         usage.retained_bytes = live + leveled.bytes - leveled.dead_bytes;
+        usage.compressible_bytes =
+            buckets.values().map(|bucket| bucket.compressible_bytes(core.small_table_bytes)).sum();
         usage.reclaimable_bytes = stored - live + leveled.dead_bytes;
         // The slack of the closed buckets, and half as much each for the active ones and for the leveled column families.
         usage.allowance_bytes =

@@ -165,6 +165,8 @@ pub struct DiskUsage {
     pub retained_bytes: u64,
     /// Space that deleted, expired and superseded records still occupy.
     pub reclaimable_bytes: u64,
+    /// What compressing the buckets that were left uncompressed would save of `retained_bytes`; an estimate.
+    pub compressible_bytes: u64,
     /// What the engine may use beyond 1.25 times `retained_bytes`.
     pub allowance_bytes: u64,
     /// Bytes freed since the start.

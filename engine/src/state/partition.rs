@@ -37,6 +37,10 @@ pub(crate) struct Partition {
     pub(crate) maintaining: Mutex<()>,
     /// Held while committed transactional batches are entered into the key index.
     pub(crate) indexing: Mutex<()>,
+    /// The zstd level, if the engine may compress its batches.
+    pub(crate) compression_level: Mutex<Option<i32>>,
+    /// What block compression has saved in large segments, by their first index and the size of their bucket's SST files.
+    pub(crate) block_savings: Mutex<Vec<((Index, u64), u64)>>,
 }
 
 /// When the partition's appends are answered.
@@ -90,6 +94,8 @@ impl Partition {
             answers,
             maintaining,
             indexing,
+            compression_level: Mutex::default(),
+            block_savings: Mutex::default(),
         }
     }
 

@@ -82,7 +82,10 @@ impl Buckets {
                 BucketState::Active | BucketState::Closed if !exists => {
                     return Err(unusable(dir, format!("{} is missing", id.family())));
                 }
-                BucketState::Active => row.bytes = db.bucket_bytes(id),
+                BucketState::Active => {
+                    let saved = db.block_saving(id, &read_usage(db, id));
+                    row.bytes = db.bucket_bytes(id) + saved.map_or(0, |saved| saved.bytes);
+                }
                 BucketState::Closed => {}
             }
             if row.state != BucketState::Dropping {
@@ -186,6 +189,16 @@ impl Buckets {
     /// Those that take appends.
     pub(crate) fn active(&self) -> impl Iterator<Item = BucketId> {
         self.active.values().copied()
+    }
+
+    /// Those that take appends, or will next.
+    pub(crate) fn active_and_spare(&self) -> Vec<BucketId> {
+        self.active().chain(self.spares.by_class.values().flatten().copied()).collect()
+    }
+
+    /// Adds to what compression would save in a bucket. It is stored with the next change of its usage.
+    pub(crate) fn add_saving(&mut self, id: BucketId, bytes: u64) {
+        self.usage.entry(id).and_modify(|usage| usage.saving_bytes += bytes);
     }
 
     /// Whether `class` needs a new bucket and its spare is not ready.
@@ -293,7 +306,7 @@ impl Buckets {
         }
         row.state = to;
         batch.put_cf(&db.meta(), keys::bucket(id), rows::bucket(row));
-        if self.usage(id).is_damaged {
+        if self.usage(id).is_damaged || self.usage(id).saving_bytes > 0 {
             batch.put_cf(&db.meta(), keys::usage(id), self.usage(id).encode());
         }
         let was_active = self.active.get(&id.class) == Some(&id);

@@ -4,7 +4,8 @@
 //! row: shared key bytes u8 | other key bytes u8 | value bytes varint | rest of the 20-byte internal key | value
 //! ```
 //!
-//! Buckets are not compressed, and an entry's CRC covers its key, so rows can be found and verified one by one.
+//! An entry's CRC covers its key, so rows can be found and verified one by one. A compressed block is a zstd frame, which is found
+//! by its magic number and searched if it still decodes.
 //!
 //! Deletions are ignored and batches are not verified: the caller checks each row's term and batch CRC.
 //!
@@ -19,6 +20,7 @@ use std::{fs, io};
 
 use parking_lot::Mutex;
 use rocksdb::{ReadOptions, ReadTier};
+use zstd::zstd_safe;
 
 use super::db::log_file::varint;
 use super::db::{BLOCK_BYTES, Db, failed};
@@ -43,6 +45,8 @@ const WINDOW_BYTES: usize = 1 << 20;
 const CHUNKS_MAX: usize = 128 << 10;
 /// Files are indexed again after this time, because a read error may have gone away.
 const INDEX_AGE_MAX: Duration = Duration::from_secs(30);
+
+const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 
 type Key = [u8; DATA_KEY_BYTES];
 
@@ -84,11 +88,38 @@ fn parse(bytes: &[u8], mut key: Key) -> Option<(Key, &[u8], usize)> {
     Some((key, value, bytes.len() - rest.len()))
 }
 
+/// The contents and the size of the zstd frame at the start of `bytes`.
+fn decompress(bytes: &[u8]) -> Option<(Vec<u8>, usize)> {
+    if !bytes.starts_with(&ZSTD_MAGIC) {
+        return None;
+    }
+    let frame = bytes.get(..zstd_safe::find_frame_compressed_size(bytes).ok()?)?;
+    let size =
+        zstd_safe::get_frame_content_size(frame).ok()?.filter(|size| *size <= SEARCH_BYTES)?;
+    Some((zstd::bulk::decompress(frame, usize::try_from(size).ok()?).ok()?, frame.len()))
+}
+
 /// Passes on every entry in `bytes` whose header CRC holds, with its place. `verified` is the first key, or the one before it.
-fn search(bytes: &[u8], mut verified: Key, mut each: impl FnMut(Key, Range<u64>, &[u8])) {
+///
+/// The place of a row in a compressed block is that of the block.
+fn search(bytes: &[u8], verified: Key, mut each: impl FnMut(Key, Range<u64>, &[u8])) {
+    search_rows(bytes, verified, true, &mut each);
+}
+
+type Each<'a> = dyn FnMut(Key, Range<u64>, &[u8]) + 'a;
+
+fn search_rows(bytes: &[u8], mut verified: Key, has_frames: bool, each: &mut Each<'_>) {
     // Deletions and damaged rows cannot be verified, but later keys may share a prefix with theirs.
     let (mut at, mut chained, mut chain_end) = (0, verified, 0);
     while at < bytes.len() {
+        if has_frames && let Some((block, size)) = decompress(&bytes[at..]) {
+            let place = at as u64..(at + size) as u64;
+            search_rows(&block, verified, false, &mut |key, _, value| {
+                each(key, place.clone(), value)
+            });
+            at += size;
+            continue;
+        }
         let Some(row) = parse(&bytes[at..], chained) else {
             at += 1;
             continue;

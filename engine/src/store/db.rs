@@ -6,6 +6,7 @@
 //! writes no inode; recovery stops at the first torn record of the WAL's unsynced end.
 
 mod backlog;
+mod blocks;
 mod families;
 pub(crate) mod log_file;
 pub(crate) mod manifest;
@@ -74,6 +75,8 @@ pub(crate) struct Db {
     reading: Room,
     /// Buckets created since the start; RocksDB keeps a directory open for each.
     created: Mutex<HashSet<BucketId>>,
+    /// Buckets whose flushes compress their blocks.
+    compressing: Mutex<HashSet<BucketId>>,
     pub(crate) backlog: Backlog,
     pub(crate) corrupt_reads: Arc<CorruptReads>,
     /// Column families that must not be compacted, because they have a damaged file.
@@ -130,6 +133,7 @@ impl Db {
             budget,
             reading: Room::new(budget.reading()),
             created: Mutex::default(),
+            compressing: Mutex::default(),
             backlog: Backlog::default(),
             corrupt_reads: Arc::default(),
             uncompacted: Mutex::default(),
@@ -189,10 +193,7 @@ impl Db {
     pub(crate) fn drop_bucket(&self, id: BucketId) -> Result<()> {
         fail::fail_point!("engine-drop-before", |_| Err(injected("dropping a bucket")));
         // A flush that the drop interrupts leaves its SST file behind for hours.
-        if let Some(family) = self.bucket(id).filter(|family| self.is_unflushed(family)) {
-            self.backlog.partial_flush();
-            self.inner.flush_cf(&family).map_err(failed("flushing a bucket"))?;
-        }
+        self.finish_flush(id)?;
         let family = id.family();
         if let Some(trash) = &self.trash {
             let tables = self.inner.live_files().map_err(failed("listing SST files"))?;
@@ -201,6 +202,7 @@ impl Db {
             }
         }
         self.created.lock().remove(&id);
+        self.compressing.lock().remove(&id);
         self.inner.remove(&family).map_err(failed("dropping a bucket"))?;
         fail::fail_point!("engine-drop-before-payloads", |_| Err(Error::Closed));
         if let Some(trash) = self.trash.as_ref().filter(|_| self.payloads.size(id).is_some()) {

@@ -24,6 +24,7 @@ use crate::state::reclamation::Reclamation;
 use crate::state::survey::Survey;
 use crate::state::{Change, State};
 use crate::store::bucket::Buckets;
+use crate::store::compression::Compression;
 use crate::store::corrupt::CorruptReads;
 use crate::store::db::Db;
 use crate::store::journal::Journal;
@@ -88,6 +89,7 @@ pub(crate) struct Core {
     /// The most live bytes that any bucket has in SST files, as of the last step.
     pub(crate) bucket_rows_bytes_max: AtomicU64,
     pub(crate) slack_bytes: u64,
+    pub(crate) compression: Compression,
     /// What cleaning knows of the records of the log that it cleaned last.
     pub(crate) survey: Mutex<Survey>,
     pub(crate) recent_batches: RecentBatches,
@@ -129,6 +131,7 @@ impl Core {
             disk_usage: Mutex::default(),
             bucket_rows_bytes_max: AtomicU64::new(0),
             slack_bytes: options.slack_bytes(),
+            compression: Compression::default(),
             survey: Mutex::default(),
             recent_batches: RecentBatches::default(),
             read_cache: ReadCache::default(),

@@ -9,6 +9,7 @@ mod keyed;
 mod replica;
 
 mod at_rest;
+mod compression;
 mod corruption;
 mod crash;
 mod damage;

@@ -240,6 +240,7 @@ impl Replicas {
             self.classify(*id, wanted.partition.brokers == [self.broker], wanted.keyed);
             let Some(partition) = self.get(*id) else { continue };
             partition.set_durability(wanted.durability);
+            partition.set_compression(wanted.at_rest_level);
             partition.set_placed(wanted.partition.members().map(|(_, replica)| replica));
             if let Err(error) = partition.set_keyed(wanted.keyed).await {
                 tracing::debug!(%error, partition = %id, "failed to enable or disable the key index");
@@ -301,6 +302,7 @@ impl Replicas {
         let partition = Partition::start(wanted.replica, log, &self.shared).await;
         let partition = partition.map_err(failed)?;
         partition.set_durability(wanted.durability);
+        partition.set_compression(wanted.at_rest_level);
         partition.set_placed(wanted.partition.members().map(|(_, replica)| replica));
         self.running.write().insert(id, Arc::new(partition));
         Ok(())

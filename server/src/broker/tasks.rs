@@ -3,6 +3,7 @@
 //! They depend on `Broker`, never the reverse.
 
 pub(crate) mod compaction;
+pub(crate) mod compression;
 pub(crate) mod health;
 pub(crate) mod housekeeping;
 pub(crate) mod idle;

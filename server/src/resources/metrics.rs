@@ -134,6 +134,8 @@ pub(crate) struct Metrics {
     /// Bytes of batches before and after their compression at rest.
     pub(crate) compression_input_bytes: Counter,
     pub(crate) compression_output_bytes: Counter,
+    /// The time for which they waited for it.
+    pub(crate) compression_nanos: Counter,
     /// Batches that schema validation rejected.
     pub(crate) schema_rejected_batches: Counter,
     /// Reads of a partition served from memory.
@@ -184,6 +186,7 @@ impl Metrics {
             fetched_bytes: Counter::default(),
             compression_input_bytes: Counter::default(),
             compression_output_bytes: Counter::default(),
+            compression_nanos: Counter::default(),
             schema_rejected_batches: Counter::default(),
             cached_reads: Counter::default(),
             disk_reads: Counter::default(),

@@ -97,6 +97,7 @@ impl Engine {
         self.handle.core.disk_usage.lock().reclaimed_bytes += bytes;
         fail::fail_point!("engine-drop-after-family", |_| Err(Error::Closed));
         self.change_bucket(id, None)?;
+        self.handle.core.compression.windows.lock().remove(&id);
         tracing::info!(bucket = id.family(), "dropped a bucket");
         Ok(())
     }

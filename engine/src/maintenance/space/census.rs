@@ -104,19 +104,21 @@ impl Engine {
                 is_packed: id.class == id.class.relocated(),
                 is_fragmented: !is_active && self.has_small_tables(&db, *id, row),
                 usage: *usage,
+                unflushed_bytes: if usage.saving_bytes > 0 { db.unflushed_bytes(*id) } else { 0 },
+                saved_bytes: db.block_saving(*id, usage).map_or(0, |saved| saved.bytes),
                 payload_bytes: db.payloads.allocated(*id),
                 weight: match census.pinned.contains(id) {
                     true => usage.weight,
                     false => census.weights.get(id).map_or(0, &weight),
                 },
             };
-            if !is_active && bucket.disk_bytes() < small_bytes {
+            if !is_active && bucket.written_bytes() < small_bytes {
                 small.entry(id.class).or_default().push(*id);
             }
             buckets.insert(*id, bucket);
         }
         small.retain(|_, ids| {
-            let bytes = ids.iter().map(|id| buckets[id].disk_bytes()).sum();
+            let bytes = ids.iter().map(|id| buckets[id].written_bytes()).sum();
             ids.len() > SMALL_BUCKETS_MAX || self.surplus_tables(&db, ids, bytes) > SMALL_TABLES_MAX
         });
         for id in small.into_values().flatten() {

@@ -18,6 +18,10 @@ const PRESSED_SWEEP_PART: u64 = 64;
 const NEARLY_EMPTY_PART: u64 = 32;
 /// An active bucket is closed for reclamation only if its dead bytes reach this part of the slack.
 const ACTIVE_SLACK_PART: u64 = 16;
+/// A bucket is worth compressing if that saves this part of it, ...
+const COMPRESSIBLE_PART: u64 = 4;
+/// ... and this part of what was saved already, by which the samples may be wrong.
+const ESTIMATE_ERROR_PART: u64 = 8;
 
 /// The disk use of one bucket.
 #[derive(Debug, Clone, Copy)]
@@ -29,6 +33,10 @@ pub(super) struct Bucket {
     pub(super) is_fragmented: bool,
     pub(super) usage: UsageRow,
     pub(super) payload_bytes: u64,
+    /// What block compression has saved of its rows.
+    pub(super) saved_bytes: u64,
+    /// Its memtables, which a flush may yet compress.
+    pub(super) unflushed_bytes: u64,
     /// The weight of the entries that count as live.
     pub(super) weight: u64,
 }
@@ -43,14 +51,41 @@ pub(super) enum Action {
 
 impl Bucket {
     pub(super) fn disk_bytes(&self) -> u64 {
+        self.written_bytes().saturating_sub(self.saved_bytes)
+    }
+
+    /// Its size before block compression, by which buckets are closed.
+    pub(super) fn written_bytes(&self) -> u64 {
         self.usage.row_bytes + self.payload_bytes
+    }
+
+    /// What the entries of the last count take on disk.
+    pub(super) fn stored_bytes(&self) -> u64 {
+        self.usage.stored_bytes.saturating_sub(if self.usage.is_swept {
+            0
+        } else {
+            self.saved_bytes
+        })
+    }
+
+    /// What relocating its live entries would save by compressing them; 0 unless that is worth the copy. An active bucket needs
+    /// `active_bytes_min`, because closing it for less would leave many small ones.
+    pub(super) fn compressible_bytes(&self, active_bytes_min: u64) -> u64 {
+        let left = self.usage.saving_bytes.saturating_sub(self.saved_bytes + self.unflushed_bytes);
+        let needed =
+            (self.stored_bytes() / COMPRESSIBLE_PART).max(self.saved_bytes / ESTIMATE_ERROR_PART);
+        if self.is_packed || left < needed || (self.is_active && left < active_bytes_min) {
+            0
+        } else {
+            share(left, self.weight, self.usage.weight)
+        }
     }
 
     /// The live bytes, if the entries that died since the last count were as compressible as the rest.
     pub(super) fn live_bytes(&self) -> u64 {
         let live = match self.usage.is_unknown() || self.weight == 0 {
             true => self.weight,
-            false => share(self.usage.stored_bytes, self.weight, self.usage.weight),
+            false => share(self.stored_bytes(), self.weight, self.usage.weight),
         };
         live.min(self.disk_bytes())
     }
@@ -58,12 +93,14 @@ impl Bucket {
     /// The live bytes, if those entries were incompressible.
     fn live_bytes_min(&self) -> u64 {
         let lost = self.usage.weight.saturating_sub(self.weight);
-        self.usage.stored_bytes.saturating_sub(lost).min(self.live_bytes())
+        self.stored_bytes().saturating_sub(lost).min(self.live_bytes())
     }
 
     /// The free space that emptying it takes. SST files are freed only with the bucket, but a payload file as it is copied.
     pub(super) fn copy_bytes(&self) -> u64 {
-        self.live_bytes().min(self.usage.row_bytes)
+        // Rows pass through the WAL without block compression.
+        (self.live_bytes() + self.saved_bytes.min(self.weight.saturating_sub(self.live_bytes())))
+            .min(self.usage.row_bytes)
     }
 
     fn dead_bytes_max(&self) -> u64 {
@@ -77,7 +114,7 @@ impl Bucket {
 
     /// Whether much of what seems dead has not been seen by a sweep.
     fn needs_sweep(&self) -> bool {
-        let unseen = self.usage.stored_bytes.min(self.disk_bytes()) - self.live_bytes_min();
+        let unseen = self.stored_bytes().min(self.disk_bytes()) - self.live_bytes_min();
         !self.usage.is_swept || unseen > self.dead_bytes_max() / 4
     }
 }
@@ -156,6 +193,8 @@ mod tests {
             is_fragmented: false,
             usage,
             payload_bytes: 0,
+            saved_bytes: 0,
+            unflushed_bytes: 0,
             weight,
         }
     }

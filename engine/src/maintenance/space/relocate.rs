@@ -14,13 +14,15 @@ use std::time::Duration;
 
 use super::step::{Outcome, Step};
 use super::sweep::Run;
-use crate::encoding::keys::BucketId;
-use crate::encoding::record;
+use crate::encoding::at_rest::{Compressor, LARGE_BATCH_BYTES};
+use crate::encoding::keys::{self, BucketId, Tag};
+use crate::encoding::record::{self, RECORD_HEADER_BYTES};
+use crate::encoding::rows;
 use crate::error::{Error, Result};
 use crate::log::PartitionLog;
 use crate::log::locate::{Met, proceed};
 use crate::state::Change;
-use crate::state::command::{Op, Piece};
+use crate::state::command::{Home, Op, Piece, RowChange};
 use crate::store::payload::holes::Precision;
 
 /// Bytes copied in one batch.
@@ -98,7 +100,8 @@ impl Step<'_> {
                 run.log.check_open()?;
                 std::thread::sleep(SPARE_POLL);
             }
-            let bytes = match run.log.relocate_piece(run, (self.room)()) {
+            let bytes = match run.log.relocate_piece(run, (self.room)(), self.is_compressible(run))
+            {
                 Ok(Some(bytes)) => bytes,
                 Ok(None) => {
                     outcome = Outcome::Blocked;
@@ -113,24 +116,41 @@ impl Step<'_> {
             core.disk_usage.lock().relocated_bytes += bytes;
             unsynced += bytes.max(PIECE_COST_MIN);
             if unsynced >= PIECE_BYTES as u64 {
-                self.engine.through_writer(Op::Barrier, 0)?;
+                self.sync_pieces(run)?;
                 self.pace()?;
                 unsynced = 0;
             }
         }
-        if unsynced > 0 {
-            self.engine.through_writer(Op::Barrier, 0)?;
+        if let Some(run) = runs.first().filter(|_| unsynced > 0) {
+            self.sync_pieces(run)?;
         }
         Ok(outcome)
+    }
+
+    /// Whether the bucket of `run` is known to have batches that shrink.
+    fn is_compressible(&self, run: &Run) -> bool {
+        self.plan
+            .buckets
+            .get(&run.segment.bucket)
+            .is_some_and(|bucket| bucket.usage.saving_bytes > 0)
+    }
+
+    /// Makes the queued pieces durable, and has their new bucket compress its blocks before they are flushed.
+    fn sync_pieces(&self, run: &Run) -> Result<()> {
+        self.engine.through_writer(Op::Barrier, 0)?;
+        if self.is_compressible(run) { self.engine.evaluate_samples() } else { Ok(()) }
     }
 }
 
 impl PartitionLog {
     /// Queues the first piece of `run` for the writer and returns its size; `None` if it does not fit in `room`.
-    fn relocate_piece(&self, run: &Run, room: u64) -> Result<Option<u64>> {
+    fn relocate_piece(&self, run: &Run, room: u64, compresses: bool) -> Result<Option<u64>> {
         // Inline entries are written twice.
         let room = usize::try_from(room / 2).unwrap_or(usize::MAX);
-        let Some(mut piece) = self.read_piece(run, (room / 2).clamp(1, PIECE_BYTES))? else {
+        let level = self.partition.compression_level.lock().filter(|_| compresses);
+        let Some((mut piece, saved)) =
+            self.read_piece(run, (room / 2).clamp(1, PIECE_BYTES), level)?
+        else {
             return Ok(Some(0));
         };
         let bytes = piece.bytes();
@@ -142,6 +162,12 @@ impl PartitionLog {
                 return Ok(None);
             }
             piece.held = state.first..state.next_index();
+            if saved > 0 {
+                state.savings.include(piece.records[0].position, piece.end_position, saved);
+                let (key, value) =
+                    (keys::one(Tag::Savings, self.id()), rows::savings(state.savings));
+                piece.rows.push(RowChange::Put { home: Home::Meta, key, value: value.into() });
+            }
             let seq = state.next_seq();
             Ok(Some(Change { op: Op::Relocate(piece), seq, cached: 0, freed: 0 }))
         })?;
@@ -149,13 +175,26 @@ impl PartitionLog {
     }
 
     /// The first entries of `run`, up to any damage. `None` if it starts with damage, which is then a fault.
-    fn read_piece(&self, run: &Run, bytes_max: usize) -> Result<Option<Piece>> {
+    ///
+    /// With a `level`, large batches are compressed; the second value is what that has saved.
+    fn read_piece(
+        &self,
+        run: &Run,
+        bytes_max: usize,
+        level: Option<i32>,
+    ) -> Result<Option<(Piece, u64)>> {
+        let (compressor, mut saved) = (Compressor::default(), 0);
         let (walk, mut piece, mut bytes) = (self.walk(run.generation, PIECE_BYTES), None, 0);
         walk.scan(run.range.clone(), |met, position| {
             let Met::Row(head, rows) = met else { return Ok(proceed(false)) };
             let Some(payload) = rows.intact_payload(&head)? else { return Ok(proceed(false)) };
-            let value = record::inline(self.id(), &head, &payload);
-            bytes += value.len();
+            let is_large = head.batch_bytes() >= LARGE_BATCH_BYTES as u64;
+            let level = level.filter(|_| is_large && compressor.is_promising(&payload));
+            let compressed = level.and_then(|level| compressor.compress(&payload, level));
+            let stored = compressed.as_ref().unwrap_or(&payload);
+            saved += (payload.len() - stored.len()) as u64;
+            bytes += RECORD_HEADER_BYTES + payload.len();
+            let value = record::inline(self.id(), &head, stored);
             piece
                 .get_or_insert_with(|| Piece::new(Some(run.segment.bucket), position))
                 .push(&head, value);
@@ -166,6 +205,6 @@ impl PartitionLog {
                 .partition
                 .corrupt(run.range.start, "entry (intermittently unreadable)"));
         }
-        Ok(piece)
+        Ok(piece.map(|piece| (piece, saved)))
     }
 }

@@ -1,6 +1,7 @@
 //! One step of reclamation: follows the plan within the caller's limits of time and space.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use super::census::Census;
@@ -118,6 +119,30 @@ impl<'a> Step<'a> {
             }
         }
         Ok(false)
+    }
+
+    /// Compresses the oldest bucket that is worth it, if CPU time can be spared. Returns whether more can be done at once.
+    pub(super) fn catch_up(&mut self) -> Result<bool> {
+        let core = &self.engine.handle.core;
+        if !core.compression.catches_up.load(Ordering::Relaxed) {
+            return Ok(false);
+        }
+        let due = self.plan.buckets.iter().find(|(id, bucket)| {
+            bucket.compressible_bytes(core.small_table_bytes) > 0
+                && self.is_available(**id)
+                && !self.state.emptying.contains(id)
+                && !bucket.usage.is_damaged
+                && bucket.copy_bytes() <= (self.room)()
+        });
+        let Some((&id, _)) = due else {
+            return Ok(false);
+        };
+        let outcome = self.work_on(id, |step| step.empty(id));
+        // Unlike reclamation, this pauses when the load returns.
+        self.state.emptying.remove(&id);
+        let outcome = outcome?;
+        self.drop_emptied()?;
+        Ok(outcome != Outcome::Blocked)
     }
 
     fn next(&self, blocked: &BTreeSet<BucketId>) -> Option<(BucketId, Action)> {

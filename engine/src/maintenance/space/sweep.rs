@@ -8,18 +8,20 @@
 use std::io;
 use std::ops::Range;
 
+use super::plan::Bucket;
 use super::step::{Outcome, Step};
 use crate::encoding::keys::BucketId;
 use crate::encoding::record::{self, Body};
 use crate::encoding::rows::Segment;
-use crate::encoding::usage::UsageRow;
+use crate::encoding::usage::{UsageRow, share};
 use crate::error::Result;
-use crate::ids::Index;
+use crate::ids::{Index, PartitionId};
 use crate::log::PartitionLog;
 use crate::log::cursor::Rows;
 use crate::log::logs::live;
 use crate::log::read::{READ_AT_ONCE_MAX, Walk};
 use crate::state::command::Op;
+use crate::store::db::Db;
 use crate::store::payload::holes::Precision;
 
 /// Bytes of rows that one iterator reads.
@@ -77,7 +79,9 @@ impl Step<'_> {
         };
         assert!(!bucket.is_active, "only a closed bucket is swept");
         let mut found = Found::default();
-        for mut run in self.runs(&self.census.logs, id)? {
+        let runs = self.runs(&self.census.logs, id)?;
+        let ranges: Vec<_> = runs.iter().map(|run| (run.log.id(), run.range.clone())).collect();
+        for mut run in runs {
             while !run.range.is_empty() {
                 if !read_chunk(&mut run, &mut found)? {
                     // The lost row may point to a batch that can still be salvaged.
@@ -104,9 +108,10 @@ impl Step<'_> {
         let is_erased = precision == Precision::Bytes
             && punched.is_ok()
             && found.usage.inline_bytes == bucket.usage.inline_bytes;
+        let stored_bytes = measure_blocks(&db, (id, &mut bucket), &found.usage, &ranges)?;
         bucket.usage = UsageRow {
             weight: bucket.weight,
-            stored_bytes: found.usage.stored_bytes,
+            stored_bytes,
             is_swept: true,
             has_residue: bucket.has_residue() && !is_erased,
             ..bucket.usage
@@ -118,6 +123,33 @@ impl Step<'_> {
         self.plan.buckets.insert(id, bucket);
         Ok(Outcome::Done)
     }
+}
+
+/// What the `held` entries, which are those of `ranges`, take after block compression. Updates the bucket's savings.
+fn measure_blocks(
+    db: &Db,
+    (id, bucket): (BucketId, &mut Bucket),
+    held: &UsageRow,
+    ranges: &[(PartitionId, Range<Index>)],
+) -> Result<u64> {
+    let usage = &mut bucket.usage;
+    // A usage row that was lost starts from the size of the files.
+    if usage.is_unknown() && held.row_bytes > usage.row_bytes + usage.row_bytes / 8 {
+        (usage.saving_bytes, usage.row_bytes) = (held.row_bytes - usage.row_bytes, held.row_bytes);
+    }
+    if usage.saving_bytes == 0 {
+        return Ok(held.stored_bytes);
+    }
+    db.finish_flush(id)?;
+    let saved = db.block_saving(id, usage).map_or(0, |saved| saved.bytes);
+    usage.saving_bytes =
+        saved + share(usage.saving_bytes.saturating_sub(saved), bucket.weight, usage.weight);
+    (bucket.saved_bytes, bucket.unflushed_bytes) = (saved, 0);
+    if saved == 0 {
+        return Ok(held.stored_bytes);
+    }
+    let rows: u64 = ranges.iter().map(|(log, range)| db.flushed_bytes(id, *log, range)).sum();
+    Ok(held.stored_bytes - held.row_bytes.saturating_sub(rows))
 }
 
 /// Adds the first rows of `run` to `found`, and removes them from its range. False if it stops at a lost row.

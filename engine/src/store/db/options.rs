@@ -75,10 +75,10 @@ fn bucket_options(options: &Options) -> std::result::Result<rocksdb::Options, ro
     // cache is for index blocks, without which a read begins with one from each table of its bucket; few
     // shards, so that a block with a large batch in it drives out no index.
     let mut out = rocksdb::Options::default().get_options_from_string(format!(
-        "memtable_insert_with_hint_prefix_extractor=rocksdb.FixedPrefix.4;\
+        "memtable_insert_with_hint_prefix_extractor=rocksdb.FixedPrefix.4;compression_opts={{level=1}};\
          block_based_table_factory={{index_type=kBinarySearchWithFirstKey;\
          index_shortening=kNoShortening;block_size={BLOCK_BYTES};filter_policy=bloomfilter:10:false;\
-         whole_key_filtering=false;num_file_reads_for_auto_readahead=2;\
+         whole_key_filtering=false;enable_index_compression=false;num_file_reads_for_auto_readahead=2;\
          initial_auto_readahead_size=262144;max_auto_readahead_size=1048576;cache_index_and_filter_blocks=true;\
          cache_index_and_filter_blocks_with_high_priority=true;\
          block_cache={{capacity={};num_shard_bits=2;high_pri_pool_ratio=0.8}}}}",
@@ -89,6 +89,7 @@ fn bucket_options(options: &Options) -> std::result::Result<rocksdb::Options, ro
     out.set_level_zero_slowdown_writes_trigger(NEVER);
     out.set_level_zero_stop_writes_trigger(NEVER);
     out.set_num_levels(2);
+    // `blocks.rs` switches it for data blocks.
     out.set_compression_type(rocksdb::DBCompressionType::None);
     out.set_write_buffer_size(options.memtable_bytes);
     out.set_max_write_buffer_number(NEVER);

@@ -169,6 +169,9 @@ impl Writer<'_> {
         let row = pointer.as_ref().map_or(&record.value[..], |pointer| pointer);
         batch.put_cf(family, key, row);
         self.placement.count(bucket, record, row);
+        let allows = partition.compression_level.lock().is_some();
+        let mut windows = self.core.compression.windows.lock();
+        windows.entry(bucket).or_default().add(&record.value, pointer.is_none(), allows);
         Ok(())
     }
 

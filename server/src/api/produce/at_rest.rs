@@ -1,22 +1,27 @@
 //! Compresses a validated batch once, on the leader, so that the log and the followers get it compressed.
 //!
+//! What is left uncompressed here, the engine compresses after the sync.
+//!
 //! Not here: the stored form (the engine's `at_rest.rs`), Kafka's `compression.type` (`admit.rs`).
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
+use jangbu_engine::at_rest::LARGE_BATCH_BYTES;
 
 use crate::broker::Broker;
 use crate::controller::Topic;
 use crate::platform::spawn_blocking;
 use crate::protocol::version;
 use crate::replication::partition::Partition;
+use crate::resources::effort::Effort;
 
 /// Up to this size and level, a batch is compressed on the connection's thread, in about 0.1 ms.
 const INLINE_BYTES_MAX: usize = 64 << 10;
 const INLINE_LEVEL_MAX: i32 = 3;
 
-/// `batch` as it is to be stored: compressed if the topic allows it, every broker can read it, and it shrinks.
+/// `batch` as it is to be stored: compressed if the topic and the effort allow it, every broker can read it, and it shrinks.
 pub(super) async fn stored_form(
     broker: &Broker,
     topic: &Topic,
@@ -24,11 +29,18 @@ pub(super) async fn stored_form(
     batch: Bytes,
 ) -> Bytes {
     let Some(level) = topic.extra.at_rest_level else { return batch };
-    if !partition.compressor.is_promising(&batch)
+    let is_wanted = match *broker.effort.lock() {
+        Effort::Deferred => false,
+        Effort::Normal => batch.len() >= LARGE_BATCH_BYTES && !partition.compressor.skips_next(),
+        Effort::Full => true,
+    };
+    if !is_wanted
+        || !partition.compressor.is_promising(&batch)
         || broker.controller.image().metadata_version < version::STORAGE
     {
         return batch;
     }
+    let begun = Instant::now();
     let compressed = if batch.len() <= INLINE_BYTES_MAX && level <= INLINE_LEVEL_MAX {
         // A request with many partitions must not keep other connections off this thread.
         tokio::task::consume_budget().await;
@@ -39,6 +51,7 @@ pub(super) async fn stored_form(
         let compress = move || partition.compressor.compress(&batch, level);
         spawn_blocking(compress).await.ok().flatten()
     };
+    broker.metrics.compression_nanos.add(u64::try_from(begun.elapsed().as_nanos()).unwrap_or(0));
     let Some(compressed) = compressed else { return batch };
     broker.metrics.compression_input_bytes.add(batch.len() as u64);
     broker.metrics.compression_output_bytes.add(compressed.len() as u64);

@@ -37,6 +37,7 @@ pub(crate) struct Wanted {
     pub(crate) replica: ReplicaId,
     pub(crate) class: RetentionClass,
     pub(crate) durability: Durability,
+    pub(crate) at_rest_level: Option<i32>,
     pub(crate) keyed: bool,
 }
 
@@ -116,6 +117,7 @@ fn wanted(image: &Data, broker: i32, id: PartitionId) -> Option<Wanted> {
         partition: partition.clone(),
         class: retention::class(&topic.settings),
         durability: topic.settings.durability,
+        at_rest_level: topic.extra.at_rest_level,
         keyed: topic.settings.keyed(),
     })
 }

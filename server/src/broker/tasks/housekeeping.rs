@@ -88,7 +88,7 @@ async fn run_passes(broker: &Arc<Broker>) {
             || reclamation.is_next_due(
                 RECLAIM_PERIOD_MAX,
                 pressed,
-                stats.changes != reclamation.count,
+                stats.changes != reclamation.count || usage.compressible_bytes > 0,
             )
         {
             let begun = Instant::now();

@@ -59,6 +59,11 @@ impl Partition {
         .await
     }
 
+    /// Allows the engine to compress the log at a zstd `level`, or forbids it.
+    pub(crate) fn set_compression(&self, level: Option<i32>) {
+        self.log.set_compression(level);
+    }
+
     /// Lets new batches go to the buckets of `class`.
     pub(crate) fn set_class(&self, class: RetentionClass) {
         if let Err(error) = self.log.set_class(class) {

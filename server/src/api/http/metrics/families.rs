@@ -476,13 +476,23 @@ static FAMILIES: &[Family] = &[
     ),
     counter(
         "jangbu_compression_input_bytes_total",
-        "Bytes of produced batches that this node compressed at rest.",
+        "Bytes of produced batches that this node compressed at rest before their sync.",
         |from, page| page.value(from.metrics.compression_input_bytes.get()),
     ),
     counter(
         "jangbu_compression_output_bytes_total",
         "Bytes of those batches after compression.",
         |from, page| page.value(from.metrics.compression_output_bytes.get()),
+    ),
+    gauge(
+        "jangbu_compression_effort",
+        "0 while compression at rest is deferred, 1 normally, 2 while the disk is slow or nearly full.",
+        |from, page| page.value(*from.broker.effort.lock() as u64),
+    ),
+    gauge(
+        "jangbu_compression_backlog_bytes",
+        "Estimated disk space that deferred compression will free.",
+        |from, page| page.value(from.broker.engine.disk_usage().compressible_bytes),
     ),
     counter(
         "jangbu_schema_rejected_batches_total",

@@ -1,0 +1,88 @@
+//! Switches the block compression of buckets, and measures its effect.
+//!
+//! Every block states its own codec, so the setting matters only to the next flush. It is off after opening.
+
+use std::ops::Range;
+
+use rocksdb::{ReadOptions, ReadTier};
+
+use super::{Db, failed};
+use crate::encoding::keys::{self, BucketId};
+use crate::encoding::usage::UsageRow;
+use crate::error::Result;
+use crate::ids::{Index, PartitionId};
+use crate::store::compression::BlockSaving;
+
+impl Db {
+    /// Sets whether flushes of a bucket compress its blocks. A change rewrites the OPTIONS file.
+    pub(crate) fn compress_blocks(&self, id: BucketId, is_on: bool) {
+        let Some(family) = self.bucket(id) else { return };
+        let (is_change, codec) = match is_on {
+            true => (self.compressing.lock().insert(id), "kZSTD"),
+            false => (self.compressing.lock().remove(&id), "kNoCompression"),
+        };
+        // RocksDB applies the option even if it cannot write the file.
+        if is_change
+            && let Err(error) = self.inner.set_options_cf(&family, &[("compression", codec)])
+        {
+            tracing::debug!(bucket = id.family(), %error, "failed to set RocksDB options");
+        }
+    }
+
+    /// `None` unless the rows of a bucket take noticeably less than their size.
+    pub(crate) fn block_saving(&self, id: BucketId, usage: &UsageRow) -> Option<BlockSaving> {
+        if usage.saving_bytes == 0 {
+            return None;
+        }
+        // In this order, so that a flush in between is counted twice rather than missed.
+        let unflushed = self.unflushed_bytes(id);
+        let file_bytes = self.property(&self.bucket(id)?, "rocksdb.total-sst-files-size");
+        let (bytes, row_bytes) =
+            (usage.row_bytes.saturating_sub(file_bytes + unflushed), usage.row_bytes);
+        (bytes > row_bytes / 16).then_some(BlockSaving { bytes, row_bytes, file_bytes })
+    }
+
+    /// The size of a bucket's memtables.
+    pub(crate) fn unflushed_bytes(&self, id: BucketId) -> u64 {
+        self.bucket(id)
+            .map_or(0, |family| self.property(&family, "rocksdb.cur-size-all-mem-tables"))
+    }
+
+    /// Flushes a bucket's memtables, and waits for that.
+    pub(crate) fn finish_flush(&self, id: BucketId) -> Result<()> {
+        let Some(family) = self.bucket(id).filter(|family| self.is_unflushed(family)) else {
+            return Ok(());
+        };
+        self.backlog.partial_flush();
+        self.inner.flush_cf(&family).map_err(failed("flushing a bucket"))
+    }
+
+    /// What entries of a log take in a bucket's SST files, give or take a block in each. Reads the files' indexes.
+    pub(crate) fn flushed_bytes(
+        &self,
+        bucket: BucketId,
+        id: PartitionId,
+        range: &Range<Index>,
+    ) -> u64 {
+        let (start, end) = (keys::data(id, range.start), keys::data(id, range.end));
+        self.bucket(bucket).filter(|_| start < end).map_or(0, |family| {
+            self.inner.get_approximate_sizes_cf(&family, &[rocksdb::Range::new(&start, &end)])[0]
+        })
+    }
+
+    /// The first entry of `range` in a bucket's memtables.
+    pub(crate) fn first_unflushed(
+        &self,
+        bucket: BucketId,
+        id: PartitionId,
+        range: &Range<Index>,
+    ) -> Option<Index> {
+        let (family, mut options) = (self.bucket(bucket)?, ReadOptions::default());
+        options.set_read_tier(ReadTier::Memtable);
+        options.set_total_order_seek(true);
+        options.set_iterate_upper_bound(keys::data(id, range.end));
+        let mut rows = self.inner.raw_iterator_cf_opt(&family, options);
+        rows.seek(keys::data(id, range.start));
+        keys::data_index(id, rows.key()?)
+    }
+}
