@@ -8,6 +8,8 @@ use std::sync::atomic::Ordering;
 use crate::error::Result;
 use crate::log::PartitionLog;
 use crate::log::logs::Engine;
+use crate::options::RetentionClass;
+use crate::store::compression::Trend;
 
 /// What the engine compresses of the logs that [allow it](PartitionLog::set_compression).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,6 +51,15 @@ impl Engine {
         Ok(())
     }
 
+    /// Turns block compression on for rows that are about to be written to `class`, which could be flushed before their samples
+    /// are evaluated.
+    pub(crate) fn expect_compressible(&self, class: RetentionClass) -> Result<()> {
+        let core = &self.handle.core;
+        let old =
+            core.compression.trends.lock().insert(class, Trend::shrinking(core.memtable_bytes));
+        if old.is_some_and(|old| old.shrinks) { Ok(()) } else { self.evaluate_samples() }
+    }
+
     /// Records what compression would save in each bucket, and switches block compression where new entries go.
     pub(crate) fn evaluate_samples(&self) -> Result<()> {
         let (core, shared) = (&self.handle.core, &self.handle.core.compression);
@@ -63,11 +74,10 @@ impl Engine {
             let bytes = window.evaluate(trends.entry(id.class).or_default(), core.memtable_bytes);
             core.buckets.lock().add_saving(id, bytes);
         }
-        for id in open {
+        for (class, trend) in &*trends {
             let is_deferred =
-                shared.is_deferred.load(Ordering::Relaxed) && id.class != id.class.relocated();
-            let shrinks = trends.get(&id.class).is_some_and(|trend| trend.shrinks);
-            db.compress_blocks(id, shrinks && !is_deferred);
+                shared.is_deferred.load(Ordering::Relaxed) && *class != class.relocated();
+            db.compress_blocks(*class, &open, trend.shrinks && !is_deferred);
         }
         Ok(())
     }

@@ -108,3 +108,10 @@ pub(crate) struct Trend {
     /// Whether block compression pays.
     pub(crate) shrinks: bool,
 }
+
+impl Trend {
+    /// As after `row_bytes` that shrink by half.
+    pub(crate) fn shrinking(row_bytes: u64) -> Self {
+        Self { row_bytes, saving_bytes: row_bytes / 2, shrinks: true }
+    }
+}

@@ -75,8 +75,7 @@ pub(crate) struct Db {
     reading: Room,
     /// Buckets created since the start; RocksDB keeps a directory open for each.
     created: Mutex<HashSet<BucketId>>,
-    /// Buckets whose flushes compress their blocks.
-    compressing: Mutex<HashSet<BucketId>>,
+    compressing: Mutex<blocks::Compressing>,
     pub(crate) backlog: Backlog,
     pub(crate) corrupt_reads: Arc<CorruptReads>,
     /// Column families that must not be compacted, because they have a damaged file.
@@ -186,7 +185,9 @@ impl Db {
     pub(crate) fn create_bucket(&self, id: BucketId) -> Result<()> {
         fail::fail_point!("engine-roll-before-create", |_| Err(Error::Closed));
         self.created.lock().insert(id);
-        self.inner.create(&id.family(), &self.bucket_options).map_err(failed("creating a bucket"))
+        self.inner
+            .create(&id.family(), &self.new_bucket_options(id))
+            .map_err(failed("creating a bucket"))
     }
 
     /// Drops a bucket's family and payload file. Its space comes back a little later.
@@ -202,7 +203,7 @@ impl Db {
             }
         }
         self.created.lock().remove(&id);
-        self.compressing.lock().remove(&id);
+        self.compressing.lock().buckets.remove(&id);
         self.inner.remove(&family).map_err(failed("dropping a bucket"))?;
         fail::fail_point!("engine-drop-before-payloads", |_| Err(Error::Closed));
         if let Some(trash) = self.trash.as_ref().filter(|_| self.payloads.size(id).is_some()) {

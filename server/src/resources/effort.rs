@@ -108,7 +108,11 @@ impl Controller {
 
     fn choose(&mut self, load: &Load) -> Effort {
         let rate = load.append_rate.midpoint(self.last.append_rate);
-        let cpu = load.cpu_percent.midpoint(self.last.cpu_percent);
+        // The first window of a burst has no measurement.
+        let cpu = match self.last.cpu_percent {
+            0 => load.cpu_percent,
+            last => load.cpu_percent.midpoint(last),
+        };
         if load.is_space_short {
             return Effort::Full;
         }

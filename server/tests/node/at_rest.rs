@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use jangbu_server::Node;
+use jangbu_server::{Config, Node};
 use tempfile::tempdir;
 
 use crate::configs::{BROKER, TOPIC, set};
 use crate::forming::{Plan, stop_all};
-use crate::harness::{Client, NO_SEQUENCE, batch, record_bytes, start};
+use crate::harness::{Client, NO_SEQUENCE, batch, config, record_bytes, start};
 use crate::keys::{compacted, http, keyed};
 use crate::metrics::whole_samples;
 use crate::replication::{create, leader, topic, until};
@@ -46,7 +46,7 @@ async fn json_is_compressed_by_default_and_served_as_produced_also_after_a_resta
     upgraded(&node).await;
     let mut client = Client::connect(&node).await;
     client.create_topic("t", 1).await;
-    let sent = [(0, json_batch(30)), (30, json_batch(10_000))];
+    let sent = [(0, json_batch(300)), (300, json_batch(10_000))];
     for (offset, batch) in &sent {
         assert_eq!(client.produce("t", 0, batch.clone()).await.base_offset, *offset);
         assert!(is_served(&mut client, *offset, batch).await);
@@ -63,6 +63,24 @@ async fn json_is_compressed_by_default_and_served_as_produced_also_after_a_resta
         assert!(is_served(&mut client, *offset, batch).await);
     }
     assert_eq!((metric(&node, SIZE).await, metric(&node, COMPRESSED).await), (size, compressed));
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn small_batches_are_compressed_together_when_an_idle_node_flushes_them() {
+    let dir = tempdir().unwrap();
+    let node = Node::start(Config { idle_ms: 2_000, ..config(dir.path()) }).await.unwrap();
+    upgraded(&node).await;
+    let mut client = Client::connect(&node).await;
+    client.create_topic("t", 1).await;
+    let sent = json_batch(100);
+    for _ in 0..100 {
+        assert_eq!(client.produce("t", 0, sent.clone()).await.error_code, 0);
+    }
+    let size = metric(&node, SIZE).await;
+    until("the flush", async || (metric(&node, COMPRESSED).await * 10 <= size * 4).then_some(()))
+        .await;
+    assert!(is_served(&mut client, 5_000, &sent).await);
     node.shutdown().await;
 }
 
@@ -118,7 +136,7 @@ async fn keys_in_a_batch_that_is_compressed_at_rest_are_indexed() {
     let node = start(dir.path()).await;
     upgraded(&node).await;
     assert_eq!(create(&node, compacted("t", 1, 1)).await.0, 0);
-    let value = "value ".repeat(500);
+    let value = "value ".repeat(5_000);
     let sent = keyed(&[(Some("k"), Some(&value), 1)], kafka_protocol::records::Compression::None);
     assert_eq!(Client::connect(&node).await.produce("t", 0, sent).await.error_code, 0);
     assert!(metric(&node, COMPRESSED).await < 500);

@@ -87,3 +87,16 @@ proptest! {
         prop_assert!(expand(&stored.into()).ok().is_none_or(|batch| batch.len() == original.len()));
     }
 }
+
+#[test]
+fn after_many_failed_samples_few_are_taken_until_one_shrinks() {
+    let compressor = Compressor::default();
+    let sampled = |batch: &[u8]| {
+        (0..160)
+            .filter(|_| !compressor.skips_next())
+            .inspect(|_| _ = compressor.is_promising(batch))
+            .count()
+    };
+    assert_eq!(sampled(&batch_of(&noise(9_000), 0)), 25);
+    assert_eq!(sampled(&batch_of(&text(9_000), 0)), 160);
+}

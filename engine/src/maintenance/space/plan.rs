@@ -68,6 +68,13 @@ impl Bucket {
         })
     }
 
+    /// Whether its rows need block compression wherever they are copied.
+    pub(super) fn has_compressible_rows(&self) -> bool {
+        self.saved_bytes > 0
+            || self.usage.saving_bytes
+                > self.payload_bytes + self.usage.row_bytes / COMPRESSIBLE_PART
+    }
+
     /// What relocating its live entries would save by compressing them; 0 unless that is worth the copy. An active bucket needs
     /// `active_bytes_min`, because closing it for less would leave many small ones.
     pub(super) fn compressible_bytes(&self, active_bytes_min: u64) -> u64 {

@@ -12,6 +12,7 @@
 
 use std::time::Duration;
 
+use super::plan::Bucket;
 use super::step::{Outcome, Step};
 use super::sweep::Run;
 use crate::encoding::at_rest::{Compressor, LARGE_BATCH_BYTES};
@@ -96,7 +97,13 @@ impl Step<'_> {
                 outcome = Outcome::Unfinished;
                 break;
             }
-            while core.buckets.lock().awaits_spare(run.log.partition.class().relocated()) {
+            let class = run.log.partition.class().relocated();
+            if self.plan.buckets.get(&run.segment.bucket).is_some_and(Bucket::has_compressible_rows)
+                && run.log.partition.compression_level.lock().is_some()
+            {
+                self.engine.expect_compressible(class)?;
+            }
+            while core.buckets.lock().awaits_spare(class) {
                 run.log.check_open()?;
                 std::thread::sleep(SPARE_POLL);
             }
@@ -135,7 +142,7 @@ impl Step<'_> {
             .is_some_and(|bucket| bucket.usage.saving_bytes > 0)
     }
 
-    /// Makes the queued pieces durable, and has their new bucket compress its blocks before they are flushed.
+    /// Makes the queued pieces durable, and counts what compression saves in their new bucket.
     fn sync_pieces(&self, run: &Run) -> Result<()> {
         self.engine.through_writer(Op::Barrier, 0)?;
         if self.is_compressible(run) { self.engine.evaluate_samples() } else { Ok(()) }

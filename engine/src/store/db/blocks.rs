@@ -2,6 +2,7 @@
 //!
 //! Every block states its own codec, so the setting matters only to the next flush. It is off after opening.
 
+use std::collections::HashSet;
 use std::ops::Range;
 
 use rocksdb::{ReadOptions, ReadTier};
@@ -11,15 +12,42 @@ use crate::encoding::keys::{self, BucketId};
 use crate::encoding::usage::UsageRow;
 use crate::error::Result;
 use crate::ids::{Index, PartitionId};
+use crate::options::RetentionClass;
 use crate::store::compression::BlockSaving;
 
+/// Where flushes compress blocks.
+#[derive(Debug, Default)]
+pub(super) struct Compressing {
+    pub(super) buckets: HashSet<BucketId>,
+    /// New buckets of these classes do from the start.
+    classes: HashSet<RetentionClass>,
+}
+
 impl Db {
-    /// Sets whether flushes of a bucket compress its blocks. A change rewrites the OPTIONS file.
-    pub(crate) fn compress_blocks(&self, id: BucketId, is_on: bool) {
+    /// Sets whether flushes compress blocks in the `open` and the future buckets of a class. A change rewrites the OPTIONS file.
+    pub(crate) fn compress_blocks(&self, class: RetentionClass, open: &[BucketId], is_on: bool) {
+        match is_on {
+            true => self.compressing.lock().classes.insert(class),
+            false => self.compressing.lock().classes.remove(&class),
+        };
+        open.iter().filter(|id| id.class == class).for_each(|id| self.set_codec(*id, is_on));
+    }
+
+    /// The options for a bucket that is about to be created.
+    pub(super) fn new_bucket_options(&self, id: BucketId) -> rocksdb::Options {
+        let (mut options, mut compressing) = (self.bucket_options.clone(), self.compressing.lock());
+        if compressing.classes.contains(&id.class) {
+            compressing.buckets.insert(id);
+            options.set_compression_type(rocksdb::DBCompressionType::Zstd);
+        }
+        options
+    }
+
+    fn set_codec(&self, id: BucketId, is_on: bool) {
         let Some(family) = self.bucket(id) else { return };
         let (is_change, codec) = match is_on {
-            true => (self.compressing.lock().insert(id), "kZSTD"),
-            false => (self.compressing.lock().remove(&id), "kNoCompression"),
+            true => (self.compressing.lock().buckets.insert(id), "kZSTD"),
+            false => (self.compressing.lock().buckets.remove(&id), "kNoCompression"),
         };
         // RocksDB applies the option even if it cannot write the file.
         if is_change

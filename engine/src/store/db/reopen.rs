@@ -76,7 +76,7 @@ impl Db {
         self.bucket_options = kinds.bucket;
         self.uncompacted.lock().extend(SHARED.map(str::to_owned));
         self.created.lock().clear();
-        self.compressing.lock().clear();
+        self.compressing.lock().buckets.clear();
         self.backlog.clear();
         Ok(self)
     }

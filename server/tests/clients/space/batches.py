@@ -1,5 +1,6 @@
 """Record batches of drawn shapes, their stored size, and the needles by which their records are found in files."""
 
+import contextlib
 import functools
 import random
 import re
@@ -70,7 +71,7 @@ class Batch:
 
     @functools.cached_property
     def log_bytes(self) -> int:
-        """The stored size in a topic that is not compacted."""
+        """The stored size in a topic that is not compacted, on a disk so small that compression is never deferred."""
         size, has_codec = len(self.data), self.data[22] & 7
         if not has_codec and size >= AT_REST_BYTES_MIN:
             at_rest = HEADER_BYTES + 12 + len(zstandard.compress(self.data[HEADER_BYTES:], 1))
@@ -88,6 +89,16 @@ class Batch:
 def needle(draw: random.Random) -> bytes:
     """Has no zero bytes, which the key index escapes."""
     return MARK + draw.randbytes(10).replace(b"\0", b"\1")
+
+
+def needles_in(data: bytes) -> list[bytes]:
+    """Also those in zstd frames: SST blocks, and batches that are compressed at rest."""
+    found: list[bytes] = NEEDLE.findall(data)
+    decompressor = zstandard.ZstdDecompressor()
+    for frame in re.finditer(re.escape(zstandard.FRAME_HEADER), data):
+        with contextlib.suppress(zstandard.ZstdError):
+            found += needles_in(decompressor.decompress(memoryview(data)[frame.start() :], allow_extra_data=True))
+    return found
 
 
 def new_key(draw: random.Random) -> bytes:

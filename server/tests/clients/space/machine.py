@@ -16,7 +16,7 @@ from cluster.network import Place, run
 from cluster.nodes import Node
 from cluster.rig import Server
 
-from space.batches import NEEDLE
+from space.batches import needles_in
 
 MIB = 1 << 20
 
@@ -112,7 +112,7 @@ class Machine(Node):
             for path in set(self.files()) - done:
                 done.add(path)
                 with contextlib.suppress(FileNotFoundError):
-                    found.update(dict.fromkeys(NEEDLE.findall(path.read_bytes()), path.name))
+                    found.update(dict.fromkeys(needles_in(path.read_bytes()), path.name))
         return found
 
     def remove(self) -> None:
