@@ -234,6 +234,24 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn only_a_whole_valid_frame_counts_as_buffered() {
+        let cases: [(&[u8], _); 4] = [
+            (b"\0\0\0\x08bbbbbbbb", Some(8)),
+            (b"\0\0\0\x08bbbbbbb", None),
+            (b"\0\0\0\x01b", None),
+            (b"\0\0", None),
+        ];
+        for (second, length) in cases {
+            let stream = [&b"\0\0\0\x08aaaaaaaa"[..], second].concat();
+            let mut reader = FrameReader::new(&stream[..], 1 << 20);
+            reader.next_length().await.unwrap();
+            reader.body().unwrap();
+            assert_eq!(reader.buffered_length(), length);
+            assert_eq!(reader.here(), length.unwrap_or(second.len()));
+        }
+    }
+
+    #[tokio::test]
     async fn a_body_can_be_taken_in_parts() {
         let stream = AsyncReadExt::chain(&b"\0\0\0\x08aaa"[..], &b"bbbbb\0\0\0\x09"[..]);
         let mut reader = FrameReader::new(stream, 1 << 20);

@@ -45,6 +45,9 @@ def draw_position(draw: random.Random, size: int) -> int:
 
 def damage_file(node: Server, path: Path, damage: str, draw: random.Random, undo: contextlib.ExitStack) -> str:
     size = path.stat().st_size
+    if path.match(PATTERNS["wal"]):
+        # Damage to the filler behind the last record would test nothing.
+        size = len(path.read_bytes().rstrip(b"\xff")) or size
     position = draw_position(draw, size)
     with path.open("r+b") as file:
         match damage:
