@@ -39,6 +39,8 @@ pub(crate) trait Input {
     fn has_input(&self) -> bool;
     /// Asks for the rest of a frame, if its sender may be holding it back.
     fn expect_more(&self);
+    /// Has TCP acknowledge what has arrived, without its usual delay.
+    fn acknowledge(&self);
     /// Waits until bytes arrive or the stream ends, and returns whether it has ended. Cancel safe.
     fn is_closed_next(&mut self) -> impl Future<Output = bool> + Send;
 }
@@ -181,6 +183,11 @@ impl<R: Input> FrameReader<R> {
     /// To be called before waiting for the rest of a frame; see [`Input::expect_more`].
     pub(crate) fn expect_more(&self) {
         self.stream.expect_more();
+    }
+
+    /// See [`Input::acknowledge`].
+    pub(crate) fn acknowledge(&self) {
+        self.stream.acknowledge();
     }
 
     /// Waits until the peer has ended the stream, and then for `grace`: it may have only said all it had to say. Never returns when

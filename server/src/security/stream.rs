@@ -146,10 +146,14 @@ impl Input for ReadHalf {
     /// With TLS, librdkafka writes a request in pieces, and Nagle's algorithm holds back all but the first until that is
     /// acknowledged. The kernel would delay the acknowledgement by 40 ms.
     fn expect_more(&self) {
+        if self.tls.is_some() {
+            self.acknowledge();
+        }
+    }
+
+    fn acknowledge(&self) {
         #[cfg(target_os = "linux")]
-        if self.tls.is_some()
-            && let Some(socket) = net::socket_of(&self.socket)
-        {
+        if let Some(socket) = net::socket_of(&self.socket) {
             // A socket that fails here also fails the next read.
             let _ = socket.set_quickack(true);
         }

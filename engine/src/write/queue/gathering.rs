@@ -2,11 +2,13 @@
 //!
 //! Producers with few requests in flight send again as soon as they are answered. If the next sync starts without them, they settle
 //! into two groups that take turns, and each request waits for two syncs. So the next group waits for as many commands as were
-//! outstanding, at most for the duration of the last group. Callers that do not return in that time make the wait back off.
+//! outstanding, for about the duration of the last group. Callers that do not return in that time make the wait back off.
 
 use std::time::{Duration, Instant};
 
 const WAIT_MAX: Duration = Duration::from_millis(5);
+/// Added to the wait, because a second group would cost these wake-ups too.
+const WAKE_UP_TIME: Duration = Duration::from_micros(200);
 /// The most groups that start without a wait after one has timed out.
 const BACKOFF_MAX: u32 = 255;
 
@@ -26,7 +28,8 @@ impl Gathering {
         if self.skips_left > 0 {
             self.skips_left -= 1;
         } else if outstanding > 1 {
-            (self.wanted, self.timeout) = (outstanding, duration.min(WAIT_MAX));
+            let timeout = duration + (duration / 2).min(WAKE_UP_TIME);
+            (self.wanted, self.timeout) = (outstanding, timeout.min(WAIT_MAX));
         }
     }
 

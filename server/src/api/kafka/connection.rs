@@ -17,6 +17,7 @@ mod input;
 mod metered;
 mod output;
 mod pending;
+mod quick_ack;
 
 use std::future::poll_fn;
 use std::ops::ControlFlow;
@@ -48,6 +49,7 @@ use metered::Metered;
 use output::Output;
 pub(crate) use output::{holds_up, progress_time};
 use pending::{Pending, Ticket};
+use quick_ack::QuickAck;
 
 /// Requests of one connection that are on their way at the same time.
 const PIPELINE_MAX: usize = 64;
@@ -138,6 +140,7 @@ struct Responses {
     rests_until: Option<Instant>,
     /// Whether a response with an error code was queued since this was last reset.
     has_errors: bool,
+    quick_ack: QuickAck,
 }
 
 impl Connection {
@@ -245,6 +248,10 @@ impl Connection {
     ) -> Result<ControlFlow<()>, Error> {
         if self.last == Some(PRODUCE) && !self.responses.is_empty() {
             self.order.set_pipelined();
+            self.responses.quick_ack.pipelined();
+        }
+        if self.responses.quick_ack.take() {
+            self.frames.acknowledge();
         }
         let broker = Arc::clone(&self.broker);
         let (body, permit) = match input::receive_now(&broker, &mut self.frames, bytes) {
@@ -330,6 +337,7 @@ impl Responses {
 
     fn push(&mut self, (response, permit): Completed) {
         let Some(response) = response else { return };
+        self.quick_ack.responded();
         self.has_errors |= !response.error_codes().is_empty();
         if !response.pause().is_zero() {
             self.rests_until = self.rests_until.max(Some(Instant::now() + response.pause()));

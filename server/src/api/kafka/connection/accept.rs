@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::authenticate::NO_MECHANISM;
 use super::output::Output;
 use super::pending::Pending;
+use super::quick_ack::QuickAck;
 use super::{Connection, Error, Responses, idle_max};
 use crate::api::kafka::origin::Origin;
 use crate::broker::Broker;
@@ -123,6 +124,7 @@ impl Connection {
             output: Output::new(output),
             rests_until: None,
             has_errors: false,
+            quick_ack: QuickAck::default(),
         };
         Self {
             frames: FrameReader::new(input, broker.config.request_bytes_max),
