@@ -298,10 +298,10 @@ static int consume(const char *broker, const char *name, int partitions, long co
         return got < count;
 }
 
-static int leaders(rd_kafka_t *rk, rd_kafka_topic_t *topic) {
+static int leaders(rd_kafka_t *rk, rd_kafka_topic_t *topic, int timeout_ms) {
         const struct rd_kafka_metadata *m;
         int with = 0;
-        if (rd_kafka_metadata(rk, 0, topic, &m, 1000))
+        if (rd_kafka_metadata(rk, 0, topic, &m, timeout_ms))
                 return 0;
         for (int p = 0; m->topic_cnt == 1 && p < m->topics[0].partition_cnt; p++)
                 with += m->topics[0].partitions[p].leader >= 0 && !m->topics[0].partitions[p].err;
@@ -314,7 +314,7 @@ static int ready(const char *broker, const char *name, int partitions, double si
                                   "reconnect.backoff.max.ms", "20", NULL};
         rd_kafka_t *rk = client(RD_KAFKA_CONSUMER, broker, settings);
         rd_kafka_topic_t *topic = rd_kafka_topic_new(rk, name, NULL);
-        while (leaders(rk, topic) < partitions)
+        while (leaders(rk, topic, 1000) < partitions)
                 usleep(10000);
         double metadata = now() - since;
         /* A little of each, and no more of what has been seen: librdkafka asks for the same partitions first again
@@ -378,8 +378,8 @@ static void create(rd_kafka_t *rk, rd_kafka_AdminOptions_t *options, rd_kafka_qu
         done(queue, name);
         rd_kafka_topic_t *it = rd_kafka_topic_new(rk, name, NULL);
         for (;;) {
-                while (leaders(rk, it) < made)
-                        usleep(10000);
+                while (leaders(rk, it, 10000) < made)
+                        usleep(10000 + 50 * made); /* large metadata responses would slow the elections down */
                 if (made == partitions)
                         return;
                 made = made + step < partitions ? made + step : partitions;

@@ -27,9 +27,11 @@ class Replicated(Traffic, Cluster):
         nodes = jangbu_cluster(directory, os.path.abspath(self.options.jangbu))
         try:
             nodes.start()
+            start = time.monotonic()
             topic = self.new_topic(nodes, PARTITIONS)
+            values = {"create_s": time.monotonic() - start}
             time.sleep(self.duration)
-            values = {"rss_created_mb": nodes.rss_mb()}
+            values["rss_created_mb"] = nodes.rss_mb()
             # The Java client puts many partitions into one request, and librdkafka only one.
             batches = self.jvm.call("sweep", nodes, topic, 4 * self.duration)["records"] / PARTITIONS
             self.record("memory", side, {**values, "rss_written_mb": nodes.rss_mb(), "batches_each": batches})

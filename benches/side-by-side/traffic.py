@@ -83,7 +83,7 @@ class Traffic(Bench):
     def __init__(self, options: argparse.Namespace, work: str) -> None:
         super().__init__(options, work)
         self.duration: float = options.seconds
-        self.client_timeout_s = 60 + 10 * self.duration
+        self.client_timeout_s = 140 + 10 * self.duration
         self.payload = os.path.join(work, "events.jsonl")
         events.write(self.payload)
         self.jvm = JavaLoad(self.payload, self.client_timeout_s)
