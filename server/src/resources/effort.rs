@@ -20,7 +20,7 @@ const SYNCING_PERCENT: u64 = 70;
 const SYNC_BYTES_MIN: u64 = 256 << 10;
 const SLOW_DISK_RATE: u64 = 120_000_000;
 /// Compression before the sync may set the pace once it takes this share of the time.
-const SUSPECT_PERCENT: u64 = 20;
+const SUSPECT_PERCENT: u64 = 12;
 /// It does if the rate without it is higher by this part.
 const GAIN_PART: u64 = 8;
 /// The bounds of the time between two trials.
