@@ -41,6 +41,8 @@ pub(crate) trait Input {
     fn expect_more(&self);
     /// Has TCP acknowledge what has arrived, without its usual delay.
     fn acknowledge(&self);
+    /// Reads without waiting for the runtime to report input. May read nothing although there is some.
+    fn read_arrived(&mut self, buffer: &mut [u8]) -> io::Result<usize>;
     /// Waits until bytes arrive or the stream ends, and returns whether it has ended. Cancel safe.
     fn is_closed_next(&mut self) -> impl Future<Output = bool> + Send;
 }
@@ -188,6 +190,19 @@ impl<R: Input> FrameReader<R> {
     /// See [`Input::acknowledge`].
     pub(crate) fn acknowledge(&self) {
         self.stream.acknowledge();
+    }
+
+    /// Refills an empty buffer without waiting; see [`Input::read_arrived`].
+    ///
+    /// # Errors
+    /// [`Error::Io`].
+    pub(crate) fn read_arrived(&mut self) -> Result<(), Error> {
+        if self.buffer.is_empty() {
+            let mut arrived = [0; READ_AHEAD_BYTES];
+            let bytes = self.stream.read_arrived(&mut arrived)?;
+            self.buffer.extend_from_slice(&arrived[..bytes]);
+        }
+        Ok(())
     }
 
     /// Waits until the peer has ended the stream, and then for `grace`: it may have only said all it had to say. Never returns when

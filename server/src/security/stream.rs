@@ -159,6 +159,16 @@ impl Input for ReadHalf {
         }
     }
 
+    fn read_arrived(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let Some(socket) = net::socket_of(&self.socket).filter(|_| self.tls.is_none()) else {
+            return Ok(0);
+        };
+        match rustix::io::read(socket, buffer) {
+            Err(rustix::io::Errno::AGAIN) => Ok(0),
+            read => Ok(read?),
+        }
+    }
+
     async fn is_closed_next(&mut self) -> bool {
         let Self { socket, tls } = self;
         // `close_notify` arrives as data, so only decrypting tells it from a request.

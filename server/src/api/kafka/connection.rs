@@ -250,7 +250,8 @@ impl Connection {
             self.order.set_pipelined();
             self.responses.quick_ack.pipelined();
         }
-        if self.responses.quick_ack.take() {
+        let is_acknowledged = self.responses.quick_ack.take();
+        if is_acknowledged {
             self.frames.acknowledge();
         }
         let broker = Arc::clone(&self.broker);
@@ -288,7 +289,13 @@ impl Connection {
                 self.responses.push(completed);
                 self.responses.output.flush(&broker).await?;
             }
-            Answer::Later(response) => self.responses.pending.push(ticket, response),
+            Answer::Later(response) => {
+                self.responses.pending.push(ticket, response);
+                if is_acknowledged {
+                    // What the ACK has released joins this request before the engine wakes.
+                    self.frames.read_arrived()?;
+                }
+            }
         }
         Ok(ControlFlow::Continue(()))
     }
