@@ -263,6 +263,12 @@ impl Engine {
         self.handle.core.read().map_or(0, |db| db.descriptors())
     }
 
+    /// Whether anything was synced in the last 100 ms, so that bulk reads should make way for writers.
+    #[must_use]
+    pub fn has_recent_writes(&self) -> bool {
+        self.handle.core.read_gate.is_written()
+    }
+
     /// As [`Engine::rest`], but keeps memtables that hold little: a flush in every idle period would leave a table file for
     /// each.
     ///

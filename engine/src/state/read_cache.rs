@@ -17,7 +17,8 @@ use crate::encoding::entry::Entry;
 use crate::ids::Offset;
 
 /// The capacity without reuse, unless the limit is lower.
-const CAPACITY_MIN: usize = 16 << 20;
+const CAPACITY_MIN: usize = 4 << 20;
+const DEFAULT_LIMIT: usize = 16 << 20;
 /// What a batch and a run cost beside the payloads.
 const BATCH_BYTES: usize = 128;
 const RUN_BYTES: usize = 384;
@@ -152,7 +153,7 @@ pub(crate) struct ReadCache(Mutex<Runs>);
 
 impl Default for ReadCache {
     fn default() -> Self {
-        Self(Mutex::new(Runs { bytes_max: CAPACITY_MIN, ..Runs::default() }))
+        Self(Mutex::new(Runs { bytes_max: DEFAULT_LIMIT, ..Runs::default() }))
     }
 }
 

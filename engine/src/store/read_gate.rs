@@ -156,7 +156,8 @@ impl ReadGate {
         }
     }
 
-    fn is_written(&self) -> bool {
+    /// Whether a sync is expected.
+    pub(crate) fn is_written(&self) -> bool {
         is_written(self.synced_nanos.load(Ordering::Relaxed), nanos(self.opened.elapsed()))
     }
 }

@@ -53,13 +53,13 @@ fn the_cache_grows_only_with_reuse_and_shrinks_without_it() {
         offsets.for_each(|at| drop(log.read_shared(Offset(at), END, 1).unwrap()));
         engine.read_cache_bytes().div_ceil(MIB)
     };
-    assert_eq!(mib_after(0..20), 16);
+    assert_eq!(mib_after(0..20), 4);
     assert_eq!(mib_after(0..20), 21);
     assert_eq!(mib_after(20..60), 30);
     engine.age_read_cache();
     assert_eq!(mib_after(59..60), 30);
     engine.age_read_cache();
-    assert_eq!(mib_after(0..0), 16);
+    assert_eq!(mib_after(0..0), 4);
     engine.age_read_cache();
     assert_eq!(mib_after(0..0), 0);
 

@@ -29,7 +29,7 @@ use crate::security::stream::WriteHalf;
 
 /// Chunks of one system call; Linux takes no more. Each batch of a fetch response is one.
 const SLICES_MAX: usize = 1024;
-/// Bytes of one system call. The kernel would copy megabytes, while the worker serves no other connection.
+/// Bytes of one system call while there are producers. The kernel would copy megabytes, while the worker serves no other connection.
 const WRITE_BYTES_MAX: usize = 256 << 10;
 
 /// A client whose response cannot be spilled must read so many bytes in so much time, while others wait for memory.
@@ -168,7 +168,7 @@ impl Large {
                 written = socket.write_some(broker, &mut self.chunks) => {
                     let written = written?;
                     self.watched = watched.map(|(due, taken)| (due, taken + written));
-                    if !self.chunks.is_empty() {
+                    if !self.chunks.is_empty() && broker.engine.has_recent_writes() {
                         // Also makes the worker poll its sockets.
                         tokio::task::yield_now().await;
                     }
@@ -229,7 +229,9 @@ impl Socket {
         chunks: &mut VecDeque<Bytes>,
     ) -> Result<usize, Error> {
         self.send_unsent(broker).await?;
-        let slices = next_slices(chunks);
+        let bytes_max =
+            if broker.engine.has_recent_writes() { WRITE_BYTES_MAX } else { usize::MAX };
+        let slices = next_slices(chunks, bytes_max);
         let (slices, idle_at) = (&slices[..], self.active + idle_max(broker));
         let written = match timeout_at(idle_at.into(), self.half.write_vectored(slices)).await {
             Ok(written) => written?,
@@ -274,9 +276,8 @@ impl Socket {
 }
 
 /// What the next system call writes.
-fn next_slices(chunks: &VecDeque<Bytes>) -> Vec<IoSlice<'_>> {
-    let (mut slices, mut left) =
-        (Vec::with_capacity(chunks.len().min(SLICES_MAX)), WRITE_BYTES_MAX);
+fn next_slices(chunks: &VecDeque<Bytes>, bytes_max: usize) -> Vec<IoSlice<'_>> {
+    let (mut slices, mut left) = (Vec::with_capacity(chunks.len().min(SLICES_MAX)), bytes_max);
     for chunk in chunks.iter().take(SLICES_MAX) {
         slices.push(IoSlice::new(&chunk[..chunk.len().min(left)]));
         left = left.saturating_sub(chunk.len());
