@@ -97,6 +97,7 @@ impl Supervisor {
     async fn supervise(self: &Arc<Self>) {
         let (mut states, claims) = (self.peers.states(), self.peers.changed_claims());
         let (mut timers, mut swept) = (BTreeMap::<u32, Instant>::new(), Instant::now());
+        let mut ticked = swept;
         loop {
             states.mark_unchanged();
             self.refresh_view();
@@ -105,6 +106,10 @@ impl Supervisor {
                 self.state.lock().groups.entry(*group).and_modify(|history| history.tries = 0);
             }
             groups.extend(self.router.dirty.take());
+            if now >= ticked + TICK {
+                ticked = now;
+                groups.extend(self.router.written.take());
+            }
             groups.extend(timers.extract_if(.., |_, due| *due <= now).map(|(group, _)| group));
             if now >= swept + SWEEP {
                 swept = now;

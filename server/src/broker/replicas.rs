@@ -47,8 +47,6 @@ pub(crate) struct Replicas {
     running: RwLock<HashMap<PartitionId, Arc<Partition>>>,
     /// What belongs here and cannot run, because what is stored of it is damaged.
     fenced: RwLock<HashMap<PartitionId, ReplicaId>>,
-    /// The partitions that have no other replica.
-    sole: RwLock<BTreeSet<PartitionId>>,
     /// The partitions whose topic has a key index.
     keyed: RwLock<BTreeSet<PartitionId>>,
     tracker: tokio::sync::Mutex<Tracker>,
@@ -82,7 +80,6 @@ impl Replicas {
             controller,
             running: RwLock::default(),
             fenced: RwLock::default(),
-            sole: RwLock::default(),
             keyed: RwLock::default(),
             tracker: tokio::sync::Mutex::default(),
             renewals: parking_lot::Mutex::default(),
@@ -119,11 +116,6 @@ impl Replicas {
     /// The partitions that have started or entered a new term since `cursor`; all of them for a new cursor.
     pub(crate) fn with_new_terms(&self, cursor: &mut Cursor) -> Vec<Arc<Partition>> {
         self.terms().since(cursor).map_or_else(|| self.all(), |ids| self.among(&ids))
-    }
-
-    /// The running partitions that have no other replica.
-    pub(crate) fn sole(&self) -> Vec<Arc<Partition>> {
-        self.among(&self.sole.read())
     }
 
     /// The running partitions whose topic has a key index.
@@ -237,7 +229,7 @@ impl Replicas {
     async fn follow_settings(&self, wanted: &BTreeMap<PartitionId, Wanted>) -> Vec<PartitionId> {
         let mut failed = Vec::new();
         for (id, wanted) in wanted {
-            self.classify(*id, wanted.partition.brokers == [self.broker], wanted.keyed);
+            self.classify(*id, wanted.keyed);
             let Some(partition) = self.get(*id) else { continue };
             partition.set_durability(wanted.durability);
             partition.set_compression(wanted.at_rest_level);
@@ -250,13 +242,11 @@ impl Replicas {
         failed
     }
 
-    fn classify(&self, id: PartitionId, is_sole: bool, is_keyed: bool) {
-        for (ids, is_member) in [(&self.sole, is_sole), (&self.keyed, is_keyed)] {
-            if is_member {
-                ids.write().insert(id);
-            } else {
-                ids.write().remove(&id);
-            }
+    fn classify(&self, id: PartitionId, is_keyed: bool) {
+        if is_keyed {
+            self.keyed.write().insert(id);
+        } else {
+            self.keyed.write().remove(&id);
         }
     }
 
@@ -332,7 +322,7 @@ impl Replicas {
     }
 
     async fn stop(&self, id: PartitionId) {
-        self.classify(id, false, false);
+        self.classify(id, false);
         self.network().repairs.release(id);
         self.fenced.write().remove(&id);
         let stopped = self.running.write().remove(&id);
@@ -378,13 +368,13 @@ impl Replicas {
 }
 
 /// Stops the Raft instance of a sole replica once it has elected itself, so that thousands of new partitions do not hold one each.
-/// After one election that is not prompt, the rest are left to the idle task.
+/// After one election that is not prompt, the rest quiesce by themselves.
 async fn quiesce(partition: &Partition, is_prompt: &AtomicBool) {
     if !is_prompt.load(Ordering::Relaxed) {
         return;
     }
     match partition.wait_for_leader(SOLE_ELECTION_TIMEOUT).await {
-        true => partition.rest(Duration::ZERO).await,
+        true => partition.quiesce().await,
         false => is_prompt.store(false, Ordering::Relaxed),
     }
 }

@@ -45,6 +45,8 @@ pub(crate) const DETOURS: u32 = 8;
 pub(crate) const REPAIR: u32 = 8;
 /// The first version whose health reports say which leaders a node names to clients.
 pub(crate) const ROUTING_REPORTS: u32 = 8;
+/// The first version that takes the appends of many groups in one frame.
+pub(crate) const SHARED_FRAMES: u32 = 8;
 
 /// The version in a protobuf field that version 1 does not set.
 pub(crate) fn decode(field: u32) -> u32 {

@@ -10,7 +10,6 @@
 //! Not here: what is proposed and what applying does (`partition.rs`, `controller`), bytes on disk
 //! (the engine), frames between nodes.
 
-mod alone;
 mod appends;
 mod beats;
 mod begin;
@@ -31,9 +30,11 @@ mod log;
 mod log_store;
 mod members;
 mod network;
+mod outbox;
 mod purge;
 pub(crate) mod repaired;
 mod replica;
+mod responder;
 mod retired;
 mod router;
 mod runtime;
@@ -42,6 +43,7 @@ mod simulation;
 mod space;
 mod staging;
 mod state_machine;
+mod steady;
 #[cfg(test)]
 mod suite;
 mod tail;
@@ -152,6 +154,9 @@ pub(crate) trait StateMachine: std::fmt::Debug + Send + Sync + 'static {
     /// where its log was purged up to, and their state may be newer than that, so that a follower gets all
     /// entries from there. Snapshots of another machine stand at the entry applied last.
     const IDEMPOTENT: bool = false;
+
+    /// Whether a replica stops its Raft instance while the group is stable (`steady.rs`).
+    const QUIESCES: bool = false;
 
     /// Applies one entry and returns the reply for its proposer. Must not fail: an entry it does not
     /// understand is answered, not refused.

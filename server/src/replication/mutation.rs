@@ -18,6 +18,8 @@ pub(crate) enum Mutation {
     NoAbortedAfterSnapshot,
     /// Transactional writes are accepted with a stale epoch and without verification.
     NoFencing,
+    /// A quiesced follower confirms entries before their sync.
+    ConfirmUnsynced,
 }
 
 static SELECTED: LazyLock<Option<Mutation>> = LazyLock::new(|| {

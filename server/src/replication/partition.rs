@@ -26,13 +26,13 @@ mod waiters;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use jangbu_engine::at_rest::Compressor;
 use jangbu_engine::{
-    CleanRules, CleanStep, EntryKind, Epoch, Error as EngineError, Index, LogId, Offset,
-    PartitionId, PartitionLog, Term, batch::Header,
+    CleanRules, CleanStep, EntryKind, Epoch, Error as EngineError, Index, Offset, PartitionId,
+    PartitionLog, Term, batch::Header,
 };
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
@@ -234,8 +234,6 @@ pub(crate) struct Partition<L: Log = PartitionLog> {
     quorum_failures: AtomicU64,
     disk: DiskReads,
     metrics: Arc<Metrics>,
-    /// The end of the log and when it was first seen there, by [`Partition::rest`].
-    quiet: Mutex<(Option<LogId>, Instant)>,
     /// The newest term in which a batch was out of order, and since when.
     begun: Mutex<(Term, tokio::time::Instant)>,
     pub(crate) compressor: Compressor,
@@ -263,7 +261,6 @@ impl<L: Log> Partition<L> {
             PartitionMachine::new(Arc::clone(&progress), log.clone(), Arc::clone(&shared.terms));
         let group = Group::start(replica, log.clone(), machine, &shared.network).await?;
         let order = tokio::sync::Mutex::default();
-        let quiet = Mutex::new((None, Instant::now()));
         let begun = Mutex::new((Term(0), tokio::time::Instant::now()));
         let (disk, metrics) = (shared.disk.clone(), Arc::clone(&shared.metrics));
         Ok(Self {
@@ -277,7 +274,6 @@ impl<L: Log> Partition<L> {
             quorum_failures: AtomicU64::new(0),
             disk,
             metrics,
-            quiet,
             begun,
             compressor: Compressor::default(),
         })
@@ -288,22 +284,9 @@ impl<L: Log> Partition<L> {
         self.progress.forget_silent_producers(since_ms);
     }
 
-    /// Lets the group sleep when nothing was written for `idle`; everything is answered meanwhile. To be called now and
-    /// then.
-    pub(crate) async fn rest(&self, idle: Duration) {
-        let end = self.log.state().last;
-        {
-            let mut quiet = self.quiet.lock();
-            if quiet.0 != end {
-                *quiet = (end, Instant::now());
-            }
-            if quiet.1.elapsed() < idle || self.is_asleep() {
-                return;
-            }
-        }
-        // Whoever holds it is about to write.
-        let Ok(_order) = self.order.try_lock() else { return };
-        self.sleep().await;
+    /// Stops the Raft instance now if the group is stable, instead of a moment later.
+    pub(crate) async fn quiesce(&self) {
+        self.group.sleep().await;
     }
 
     /// Forgets what was in flight when nothing is any more. The caller holds the order.
@@ -311,14 +294,6 @@ impl<L: Log> Partition<L> {
         self.progress.forget_in_flight();
         self.group.begin_turns();
         self.round.fetch_add(1, Ordering::Relaxed);
-    }
-
-    /// Lets the group sleep if it can. The caller holds the order.
-    async fn sleep(&self) {
-        if self.group.sleep().await {
-            self.begin_anew();
-            tracing::debug!(partition = %self.id, "Raft group quiesced");
-        }
     }
 
     /// Stores what a restart would otherwise have to apply again.
@@ -434,9 +409,6 @@ impl<L: Log> Partition<L> {
             Box::pin(self.group.settle()).await.map_err(|error| self.unconfirmed(error))?;
             self.begin_anew();
             *lost = Some(tokio::time::Instant::now());
-        }
-        if self.group.is_busy_alone() && self.group.settle().await.is_ok() {
-            self.sleep().await;
         }
         self.group.wait_for_disk().await;
         // What is judged is in flight from then on, so nothing may be in the way of proposing it.

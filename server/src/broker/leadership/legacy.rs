@@ -44,7 +44,9 @@ impl Supervisor {
     pub(crate) fn led(&self, mut groups: Vec<u32>) -> Vec<u32> {
         groups.retain(|group| match self.decision(*group) {
             Some(decision) => decision.claim.role == Role::Leads,
-            None => self.partition(*group).is_some_and(|partition| partition.is_asleep()),
+            None => self
+                .partition(*group)
+                .is_some_and(|partition| partition.is_asleep() && partition.leads()),
         });
         groups
     }

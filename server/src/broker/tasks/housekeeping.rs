@@ -135,8 +135,6 @@ async fn expire_partition(partition: &Partition, limits: Limits, slack_ms: i64) 
     match moved {
         Ok(Some(start)) => {
             tracing::debug!(partition = %partition.id(), %start, "retention advanced the log start offset");
-            // The command has started a Raft instance for a sole replica.
-            partition.rest(Duration::ZERO).await;
         }
         Ok(None) => {}
         Err(error) => {
@@ -179,7 +177,6 @@ async fn purge(broker: &Broker, logs: Vec<(PartitionId, Index)>, is_urgent: bool
             if let Err(error) = partition.forget(upto, is_urgent).await {
                 tracing::debug!(partition = %id, %error, "log purge failed; will retry");
             }
-            partition.rest(Duration::ZERO).await;
         });
     }
     tasks.join_all().await;

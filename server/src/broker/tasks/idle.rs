@@ -1,5 +1,5 @@
 //! What a node does beside its requests: checkpoints for all partitions, and giving back what a quiet node
-//! holds: groups go to sleep, memtables are flushed, the newest batches leave memory, silent producers are forgotten.
+//! holds: memtables are flushed, the newest batches leave memory, silent producers are forgotten.
 //!
 //! Nothing here is needed for correctness: whoever writes or reads finds everything as it was. Without the
 //! checkpoints a restart would read all that was written to partitions that are too small to make their own.
@@ -46,9 +46,6 @@ pub(crate) async fn run(broker: Arc<Broker>) {
             () = tokio::time::sleep(pause) => {}
         }
         save_checkpoints(&broker, &mut seen).await;
-        for partition in broker.replicas.sole() {
-            partition.rest(idle).await;
-        }
         rest(&broker, &mut seen, idle).await;
         if aged.elapsed() >= READ_CACHE_EVERY {
             aged = Instant::now();

@@ -1,6 +1,7 @@
 //! What leaders send to one replica, in the order in which it came.
 //!
-//! A task per group feeds openraft's pipeline. The pipeline ends with the first append that cannot be taken in; then
+//! A quiesced replica takes an append on the spot. Otherwise a task per group feeds openraft's pipeline.
+//! The pipeline ends with the first append that cannot be taken in; then
 //! whatever is in it is answered with an error, its leader sends it again from where the logs match, and a new
 //! pipeline begins.
 //!
@@ -10,50 +11,60 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures_util::StreamExt;
 use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
 use tokio::sync::mpsc;
 
+use super::responder::Responder;
 use super::router::{Answers, Remote};
 use super::types::Types;
-use super::wire;
-use crate::replication::peer::{Reply, Response};
-use crate::resources::disk::Grant;
 
 /// Appends that wait for one replica.
 const WAITING_MAX: usize = 64;
 /// Appends in openraft's pipeline.
 const PIPELINE_MAX: usize = 64;
 
-type Append = (AppendEntriesRequest<Types>, Reply, Option<Grant>);
+#[derive(Debug)]
+pub(super) struct Append {
+    pub(super) request: AppendEntriesRequest<Types>,
+    pub(super) responder: Responder,
+}
 
-/// The queue of one replica. Clones share it; its task ends with the last one.
-#[derive(Debug, Clone)]
+/// The queue of one replica. Its task ends with it.
+#[derive(Debug)]
 pub(super) struct Appends {
     /// Boxed, as in `runtime.rs`.
     queue: mpsc::Sender<Box<Append>>,
+    /// Appends that the task has not handed to the replica yet.
+    queued: Arc<AtomicUsize>,
 }
 
 impl Appends {
     /// Begins to feed `remote`.
-    pub(super) fn start(group: u32, remote: Arc<dyn Remote>) -> Self {
-        let (queue, appends) = mpsc::channel(WAITING_MAX);
-        tokio::spawn(run(group, remote, appends));
-        Self { queue }
+    pub(super) fn start(remote: Arc<dyn Remote>) -> Self {
+        let ((queue, appends), queued) = (mpsc::channel(WAITING_MAX), Arc::default());
+        tokio::spawn(run(remote, appends, Arc::clone(&queued)));
+        Self { queue, queued }
     }
 
-    /// Queues an append. Its `grant` is held until it is answered.
-    pub(super) fn put(
-        &self,
-        request: AppendEntriesRequest<Types>,
-        reply: Reply,
-        grant: Option<Grant>,
-    ) {
-        if let Err(error) = self.queue.try_send(Box::new((request, reply, grant))) {
-            let (_, reply, _) = *error.into_inner();
-            reply.send(Err("the append queue of this replica is full; retry".to_owned()));
+    /// Hands an append to `remote`, and returns whether it had to be queued.
+    pub(super) fn put(&self, remote: &dyn Remote, append: Append) -> bool {
+        let is_next = self.queued.load(Ordering::Acquire) == 0;
+        let Some(append) = (if is_next { remote.try_append(append) } else { Some(append) }) else {
+            return false;
+        };
+        match self.queue.try_reserve() {
+            Ok(room) => {
+                self.queued.fetch_add(1, Ordering::AcqRel);
+                room.send(Box::new(append));
+            }
+            Err(_) => append
+                .responder
+                .send(Err("the append queue of this replica is full; retry".to_owned())),
         }
+        true
     }
 }
 
@@ -61,29 +72,33 @@ impl Appends {
 struct Pipeline {
     requests: mpsc::Sender<Box<AppendEntriesRequest<Types>>>,
     answers: Answers,
-    waiting: VecDeque<(Reply, Option<Grant>)>,
+    waiting: VecDeque<Responder>,
 }
 
 impl Pipeline {
-    fn begin(remote: Arc<dyn Remote>) -> Option<Self> {
+    /// `None` if `first` was handled without an instance.
+    async fn begin(remote: Arc<dyn Remote>, first: Box<Append>) -> Option<Self> {
         let (requests, mut input) = mpsc::channel::<Box<_>>(PIPELINE_MAX);
         let input = futures_util::stream::poll_fn(move |cx| input.poll_recv(cx));
-        let answers = remote.appends(Box::pin(input.map(|request| *request)))?;
-        Some(Self { requests, answers, waiting: VecDeque::new() })
+        let (first, answers) =
+            remote.appends(*first, Box::pin(input.map(|request| *request))).await?;
+        let mut pipeline = Self { requests, answers, waiting: VecDeque::new() };
+        pipeline.put(first);
+        Some(pipeline)
     }
 
-    fn put(&mut self, (request, reply, grant): Append) {
+    fn put(&mut self, Append { request, responder }: Append) {
         match self.requests.try_send(Box::new(request)) {
-            Ok(()) => self.waiting.push_back((reply, grant)),
-            Err(_) => reply.send(Err("the replica has stopped".to_owned())),
+            Ok(()) => self.waiting.push_back(responder),
+            Err(_) => responder.send(Err("the replica has stopped".to_owned())),
         }
     }
 
     /// Hands an answer on; whether more can come.
     fn answered(&mut self, result: StreamAppendResult<Types>) -> bool {
         let goes_on = result.is_ok();
-        if let Some((reply, _)) = self.waiting.pop_front() {
-            reply.send(Ok(Response::Appended(wire::to_appended(result))));
+        if let Some(responder) = self.waiting.pop_front() {
+            responder.send(Ok(result));
         }
         goes_on
     }
@@ -91,31 +106,43 @@ impl Pipeline {
 
 impl Drop for Pipeline {
     fn drop(&mut self) {
-        for (reply, _) in self.waiting.drain(..) {
-            reply.send(Err("a preceding append was not accepted; retry".to_owned()));
+        for responder in self.waiting.drain(..) {
+            responder.send(Err("a preceding append was not accepted; retry".to_owned()));
         }
     }
 }
 
-async fn run(group: u32, remote: Arc<dyn Remote>, mut appends: mpsc::Receiver<Box<Append>>) {
+async fn run(
+    remote: Arc<dyn Remote>,
+    mut appends: mpsc::Receiver<Box<Append>>,
+    queued: Arc<AtomicUsize>,
+) {
     while let Some(first) = appends.recv().await {
-        match Pipeline::begin(Arc::clone(&remote)) {
-            Some(pipeline) => feed(pipeline, *first, &mut appends).await,
-            None => first.1.send(Err(format!("Raft group {group} is not running on this node"))),
+        let pipeline = Pipeline::begin(Arc::clone(&remote), first).await;
+        queued.fetch_sub(1, Ordering::AcqRel);
+        if let Some(pipeline) = pipeline {
+            feed(pipeline, &*remote, &mut appends, &queued).await;
         }
     }
 }
 
-/// Feeds a pipeline until it ends or nothing more comes.
-async fn feed(mut pipeline: Pipeline, first: Append, appends: &mut mpsc::Receiver<Box<Append>>) {
-    pipeline.put(first);
-    loop {
+/// Feeds a pipeline until it ends, the replica quiesces or nothing more comes.
+async fn feed(
+    mut pipeline: Pipeline,
+    remote: &dyn Remote,
+    appends: &mut mpsc::Receiver<Box<Append>>,
+    queued: &AtomicUsize,
+) {
+    let mut is_open = true;
+    while is_open || !pipeline.waiting.is_empty() {
         tokio::select! {
             biased;
-            next = appends.recv(), if pipeline.waiting.len() < PIPELINE_MAX => match next {
-                Some(append) => pipeline.put(*append),
-                None => return,
-            },
+            () = remote.quiescing().notified(), if is_open => is_open = false,
+            next = appends.recv(), if is_open && pipeline.waiting.len() < PIPELINE_MAX => {
+                let Some(append) = next else { return };
+                pipeline.put(*append);
+                queued.fetch_sub(1, Ordering::AcqRel);
+            }
             answer = pipeline.answers.next() => {
                 let Some(Ok(result)) = answer else { return };
                 if !pipeline.answered(result) {

@@ -15,8 +15,9 @@ use openraft::raft::TransferLeaderRequest;
 
 use super::instance::Instance;
 use super::log::Log;
-use super::replica::{Replica, stored_vote};
+use super::replica::{Replica, Seat, stored_vote};
 use super::router::Router;
+use super::types::{LogId, StoredMembership, Vote};
 use super::{ReplicaId, StateMachine};
 use crate::replication::peer::NO_NODE;
 
@@ -62,7 +63,7 @@ pub(crate) struct Observation {
 
 /// A replica, whatever its state machine. No method waits.
 pub(crate) trait Control: Send + Sync {
-    /// `None` unless a Raft instance runs.
+    /// `None` if it does not run, and for a quiesced sole voter, which needs no supervision.
     fn observe(&self) -> Option<Observation>;
 
     /// See [`super::Group::has_quorum`] and [`super::Group::has_abdicated`].
@@ -79,15 +80,13 @@ pub(crate) trait Control: Send + Sync {
 
 impl<M: StateMachine> Control for Replica<M> {
     fn observe(&self) -> Option<Observation> {
-        let (metrics, latency) = (self.running()?.metrics(), self.sync_latency());
+        let (view, latency) = (self.view()?, self.sync_latency());
         let (vote, last) = (stored_vote(self.applier.log()), self.applier.log().state().last);
         let (last, applied) = (last.map(|id| id.index), self.applier.applied_index());
-        let metrics = metrics.borrow_watched();
-        metrics.running_state.as_ref().ok()?;
         let node = |id: &u64| ReplicaId(*id).broker();
         let phase = match vote.map(|vote| (vote, vote.leader_id().voted_for)) {
-            Some((vote, _)) if vote != metrics.vote => Phase::Syncing,
-            _ if metrics.state == ServerState::Leader => Phase::Leading,
+            Some((vote, _)) if vote != view.vote => Phase::Syncing,
+            _ if view.leads => Phase::Leading,
             Some((vote, id))
                 if vote.is_committed()
                     && node(&id) != self.id.broker()
@@ -106,11 +105,10 @@ impl<M: StateMachine> Control for Replica<M> {
             }
             _ => latency,
         };
-        let lag = |id| {
-            Some(last?.0.saturating_sub(metrics.replication.as_ref()?.get(id)?.as_ref()?.index))
+        let lag = |id: &u64| {
+            Some(last?.0.saturating_sub(view.progress.get(&ReplicaId(*id))?.as_ref()?.index))
         };
-        let (effective, committed) =
-            (&metrics.membership_config, &metrics.committed_membership_config);
+        let (effective, committed) = (&view.effective, &view.committed);
         let (configs, retired) = (effective.membership().get_joint_config(), &self.flags.retired);
         let voter = |id: &u64| match ReplicaId(*id) {
             id if !retired.contains(id) => id.broker(),
@@ -146,15 +144,52 @@ impl<M: StateMachine> Control for Replica<M> {
     }
 
     fn send_heartbeat(self: Arc<Self>) {
+        if let Some(steady) = self.quiesced() {
+            return steady.send_heartbeat();
+        }
         let Ok(permit) = Arc::clone(&self.waiting).try_acquire_owned() else { return };
         let Some(raft) = self.running() else { return };
         tokio::spawn(raft.call(|core| async move { (core.trigger().heartbeat().await, permit) }));
     }
 }
 
+/// What an instance and a quiesced replica both know.
+struct View {
+    vote: Vote,
+    leads: bool,
+    progress: BTreeMap<ReplicaId, Option<LogId>>,
+    effective: Arc<StoredMembership>,
+    committed: Arc<StoredMembership>,
+}
+
 impl<M: StateMachine> Replica<M> {
+    fn view(&self) -> Option<View> {
+        match &*self.seat.read() {
+            Seat::Awake(raft) => {
+                let (progress, metrics) = (raft.progress(), raft.metrics());
+                let metrics = metrics.borrow_watched();
+                metrics.running_state.as_ref().ok()?;
+                Some(View {
+                    vote: metrics.vote,
+                    leads: metrics.state == ServerState::Leader,
+                    progress,
+                    effective: Arc::clone(&metrics.membership_config),
+                    committed: Arc::clone(&metrics.committed_membership_config),
+                })
+            }
+            Seat::Asleep(steady) if steady.observe() => Some(View {
+                vote: steady.vote,
+                leads: steady.leads(),
+                progress: steady.progress(),
+                effective: Arc::clone(&steady.members),
+                committed: Arc::clone(&steady.members),
+            }),
+            Seat::Asleep(_) | Seat::Stopped => None,
+        }
+    }
+
     pub(super) async fn elect(&self) {
-        let Some(raft) = self.running() else { return };
+        let Ok(raft) = self.awake().await else { return };
         self.release_lease(&raft).await;
         // It fails only if the replica has stopped.
         let _ = raft.call(|core| async move { core.trigger().elect(true).await }).await;

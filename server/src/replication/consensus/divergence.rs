@@ -18,6 +18,7 @@ use openraft::raft::AppendEntriesRequest;
 use super::instance::Instance;
 use super::log::{self, Log};
 use super::replica::Replica;
+use super::steady::is_plain;
 use super::types::{LogId, Types, Vote};
 use super::{StateMachine, codec};
 
@@ -35,6 +36,9 @@ pub(super) fn guard<M: StateMachine>(
     let start = (replica, raft, requests, Inherited::None);
     stream::unfold(start, async |(replica, raft, mut requests, mut inherited)| {
         let request = requests.next().await?;
+        if !request.entries.iter().all(is_plain) {
+            replica.pace.lock().need();
+        }
         if inherited.is_none_or(|(vote, _)| vote != request.vote) {
             let _staging = replica.staging.lock().await;
             inherited = accept(&raft, request.vote).await;

@@ -1,13 +1,15 @@
 //! Settings of a running replica that its broker changes and that its requests to other replicas depend on.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::ReplicaId;
 use super::log::Log;
 use super::retired::Retired;
-use super::types::Vote;
+use super::types::{LogId, Vote};
 
 /// Shared by a replica and its connections.
 #[derive(Debug, Default)]
@@ -16,6 +18,7 @@ pub(super) struct Flags {
     lacks_quorum: AtomicBool,
     heard: Mutex<Option<(Vote, Instant)>>,
     durability: Mutex<Durability>,
+    inherited: Mutex<BTreeMap<ReplicaId, (Vote, LogId)>>,
     pub(super) retired: Retired,
 }
 
@@ -55,6 +58,17 @@ impl Flags {
     /// The newest leader that has sent a request since the replica started, and the time of its last one.
     pub(super) fn heard(&self) -> Option<(Vote, Instant)> {
         *self.heard.lock()
+    }
+
+    /// Keeps what the followers of a quiesced leader have confirmed. Its new instance would find that by a binary search, with a disk
+    /// read and a round trip for each step, so the response to its first probe reports it instead. Debug builds of openraft reject that.
+    pub(super) fn set_inherited(&self, vote: Vote, progress: BTreeMap<ReplicaId, Option<LogId>>) {
+        let known = progress.into_iter().filter_map(|(id, matched)| Some((id, (vote, matched?))));
+        *self.inherited.lock() = known.filter(|_| !cfg!(debug_assertions)).collect();
+    }
+
+    pub(super) fn take_inherited(&self, vote: Vote, follower: ReplicaId) -> Option<LogId> {
+        self.inherited.lock().remove(&follower).filter(|(of, _)| *of == vote).map(|(_, id)| id)
     }
 
     /// Whether the topic is relaxed according to this broker's metadata.

@@ -1,13 +1,9 @@
 //! The handle of one Raft group: start, propose, who leads, sleep, stop.
 //!
-//! A group of one may sleep: its Raft instance is stopped, which gives back most of its memory. Batches are written all
-//! the same (`alone.rs`); anything else starts another instance on the same log and the same applied state.
+//! While a group is stable its replicas are quiesced: they work without a Raft instance (`steady.rs`), which saves most of their
+//! memory and CPU time. Neither transition changes the leader or the term.
 //!
 //! Not here: how instances are started and stopped (`group/switch.rs`).
-//!
-//! Invariants:
-//! - Only a sole voter that leads and has applied all of its log sleeps: nobody else can lead meanwhile, and
-//!   who leads in which term is the same before, in and after its sleep.
 
 mod applied;
 mod memory;
@@ -16,7 +12,7 @@ mod switch;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -31,8 +27,7 @@ use openraft::type_config::alias::OneshotReceiverOf;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Semaphore, oneshot};
 
-pub(super) use self::switch::Switch;
-use super::alone::Alone;
+pub(super) use self::switch::{Pace, Switch};
 use super::config::METADATA;
 use super::flags::Flags;
 use super::instance::{Instance, to_the_end};
@@ -40,7 +35,7 @@ use super::lease::has_sole_voter;
 use super::log::Log;
 use super::network::Network;
 use super::purge::Held;
-use super::replica::{Replica, Seat, WAITING_MAX, stored_vote};
+use super::replica::{Replica, Runner, Seat, WAITING_MAX, stored_vote};
 use super::staging::Staging;
 use super::state_machine::Applier;
 use super::transfer::Transfers;
@@ -49,9 +44,6 @@ use super::types::{Payload, Types};
 use super::{Applied, Error, Leadership, ReplicaId, StateMachine};
 use crate::replication::repair::Repairs;
 use crate::resources::disk::Disk;
-
-/// So many batches go by a Raft instance until a group of one does without it.
-const BUSY: u32 = 16;
 
 /// One replica of one group.
 #[derive(Debug)]
@@ -63,8 +55,6 @@ pub(crate) struct Group<M: StateMachine> {
     pub(super) held: Mutex<Option<Held>>,
     /// Held for writing while it hands over its leadership.
     pub(super) handing: tokio::sync::RwLock<()>,
-    /// Batches that went by an instance since [`Group::is_busy_alone`] said yes.
-    by_instance: AtomicU32,
 }
 
 /// A proposal on its way: resolves once it is durable on a majority and applied here.
@@ -74,8 +64,8 @@ pub(crate) struct Proposal(Answer);
 #[derive(Debug)]
 enum Answer {
     Raft(OneshotReceiverOf<Types, ClientWriteResult<Types>>),
-    /// Of a group that sleeps.
-    Alone(oneshot::Receiver<Applied>),
+    /// Of a quiesced leader.
+    Steady(oneshot::Receiver<Applied>),
 }
 
 impl Future for Proposal {
@@ -87,7 +77,7 @@ impl Future for Proposal {
                 Ok(answer) => answer.map(|response| response.data).map_err(|_| Error::NotLeader),
                 Err(_) => Err(Error::Stopped),
             },
-            Answer::Alone(answer) => ready!(Pin::new(answer).poll(cx)).map_err(|_| Error::Stopped),
+            Answer::Steady(answer) => ready!(Pin::new(answer).poll(cx)).map_err(|_| Error::Stopped),
         };
         Poll::Ready(match applied {
             // It came to the log out of turn.
@@ -126,7 +116,8 @@ impl<M: StateMachine> Group<M> {
             id: replica,
             applier,
             seat: RwLock::new(Seat::Awake(raft.clone())),
-            alone: Alone::default(),
+            pace: Mutex::default(),
+            quiescing: Default::default(),
             staging: Staging::default(),
             flags,
             first_vote,
@@ -150,9 +141,9 @@ impl<M: StateMachine> Group<M> {
             purging: tokio::sync::Mutex::default(),
             held: Mutex::default(),
             handing: tokio::sync::RwLock::default(),
-            by_instance: AtomicU32::new(0),
         };
         group.elect_if_sole_voter(&raft).await?;
+        group.switch.quiesce_when_stable();
         Ok(group)
     }
 
@@ -213,18 +204,12 @@ impl<M: StateMachine> Group<M> {
 
     /// The running instance; a group that sleeps is woken.
     pub(super) async fn awake(&self) -> Result<Instance<M>, Error> {
-        if let Some(raft) = self.running() {
-            return Ok(raft);
-        }
-        to_the_end(Arc::clone(&self.switch).awake()).await
+        self.replica.awake().await
     }
 
-    /// Stops the Raft instance until one is needed, if nothing is under way and no other replica could
-    /// be waiting for this one. The caller lets no proposal in meanwhile. Whether the group sleeps now.
+    /// Quiesces the replica now, if its group is stable. Returns whether it is quiesced.
     pub(crate) async fn sleep(&self) -> bool {
-        // It would lose its instance half way.
-        let Ok(_purging) = self.purging.try_lock() else { return false };
-        to_the_end(Arc::clone(&self.switch).sleep()).await
+        to_the_end(Arc::clone(&self.switch).sleep(None)).await
     }
 
     /// Gives a new group its first voters. Does nothing when the group has any already.
@@ -232,6 +217,9 @@ impl<M: StateMachine> Group<M> {
     /// # Errors
     /// [`Error::Stopped`].
     pub(crate) async fn initialize(&self, voters: &[ReplicaId]) -> Result<(), Error> {
+        if self.is_asleep() {
+            return Ok(());
+        }
         let members: std::collections::BTreeSet<u64> = voters.iter().map(|r| r.0).collect();
         let raft = self.awake().await?;
         match raft.call(|core| async move { core.is_initialized().await }).await {
@@ -277,16 +265,6 @@ impl<M: StateMachine> Group<M> {
         self.write(Payload { turn, ..Payload::new(EntryKind::Batch, batch) }).await
     }
 
-    /// Whether this is a group of one that is written to again and again by way of a Raft instance: [`Group::sleep`] would
-    /// make each write cheaper. Now and then only, since that may be refused.
-    pub(crate) fn is_busy_alone(&self) -> bool {
-        if self.by_instance.load(Ordering::Relaxed) < BUSY {
-            return false;
-        }
-        self.by_instance.store(0, Ordering::Relaxed);
-        self.running().is_some() && self.switch.is_all_of(&self.members())
-    }
-
     /// Lets batches in again behind one that came to nothing. None may be on its way: see [`Group::settle`].
     pub(crate) fn begin_turns(&self) {
         self.switch.turns.begin_anew();
@@ -304,25 +282,22 @@ impl<M: StateMachine> Group<M> {
 
     async fn write(&self, write: Payload) -> Result<Proposal, Error> {
         self.switch.network.router().check_disk();
-        loop {
-            if self.is_asleep()
-                && let Some(applied) = self.replica.write_alone(&self.switch.turns, &write).await?
-            {
-                return Ok(Proposal(Answer::Alone(applied)));
+        let raft = loop {
+            match self.replica.runner().await? {
+                Runner::Instance(raft) => break raft,
+                Runner::Steady(steady) => {
+                    if let Some(applied) = steady.propose(&self.switch.turns, &write).await? {
+                        return Ok(Proposal(Answer::Steady(applied)));
+                    }
+                }
             }
-            let raft = self.awake().await?;
-            self.by_instance.fetch_add(1, Ordering::Relaxed);
-            let (responder, answer) = ProgressResponder::complete_only();
-            let write = write.clone();
-            let written =
-                raft.call(|core| async move { core.client_write_ff(write, Some(responder)).await });
-            match written.await {
-                Ok(()) => return Ok(Proposal(Answer::Raft(answer))),
-                // It fell asleep since.
-                Err(_) if self.is_asleep() => {}
-                Err(_) => return Err(Error::Stopped),
-            }
-        }
+        };
+        // The instance may be newer than the caller's check.
+        self.renew_lease_of(&raft).await?;
+        let (responder, answer) = ProgressResponder::complete_only();
+        let written =
+            raft.call(|core| async move { core.client_write_ff(write, Some(responder)).await });
+        written.await.map(|()| Proposal(Answer::Raft(answer))).map_err(|_| Error::Stopped)
     }
 
     /// Who leads. `local` only once this replica has applied an entry of its own term, since only
@@ -348,9 +323,8 @@ impl<M: StateMachine> Group<M> {
             leadership.local || leadership.leader.is_some_and(|leader| leader != self.replica.id)
         };
         let changed = async {
-            let Some(raft) = self.running() else { return ready() };
-            let mut server = raft.server_metrics();
-            let mut data = raft.data_metrics();
+            let metrics = self.running().map(|raft| (raft.server_metrics(), raft.data_metrics()));
+            let Some((mut server, mut data)) = metrics else { return ready() };
             while !ready() {
                 let stopped = tokio::select! {
                     biased;

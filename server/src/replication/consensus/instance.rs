@@ -7,42 +7,57 @@
 //!
 //! Not here: which instance runs (`group/switch.rs`).
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use futures_util::{Stream, StreamExt};
+use futures_util::{FutureExt, Stream, StreamExt};
 use openraft::Raft;
+use openraft::async_runtime::watch::WatchReceiver;
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::metrics::{RaftDataMetrics, RaftMetrics, RaftServerMetrics};
 use openraft::raft::AppendEntriesRequest;
 use openraft::type_config::alias::WatchReceiverOf;
 use tokio::runtime::Handle;
 
-use super::StateMachine;
 use super::faults::Patience;
 use super::router::Answers;
 use super::state_machine::Applier;
-use super::types::Types;
+use super::types::{LogId, Types};
+use super::{ReplicaId, StateMachine};
 
 /// What openraft calls an instance.
 pub(super) type Core<M> = Raft<Types, Applier<M>>;
 
-/// A Raft instance. Clones share it.
+/// A Raft instance. Clones share it, and are counted along with the calls in progress.
 #[derive(Debug)]
-pub(super) struct Instance<M: StateMachine>(Core<M>, Arc<Patience>);
+pub(super) struct Instance<M: StateMachine>(Core<M>, Arc<Patience>, Arc<()>);
 
 impl<M: StateMachine> Clone for Instance<M> {
     fn clone(&self) -> Self {
-        Self(self.0.clone(), Arc::clone(&self.1))
+        Self(self.0.clone(), Arc::clone(&self.1), Arc::clone(&self.2))
     }
 }
 
 impl<M: StateMachine> Instance<M> {
     pub(super) fn new(core: Core<M>, patience: Arc<Patience>) -> Self {
-        Self(core, patience)
+        Self(core, patience, Arc::default())
+    }
+
+    /// Whether there is another clone, or a call in progress.
+    pub(super) fn is_in_use(&self) -> bool {
+        Arc::strong_count(&self.2) > 1
+    }
+
+    /// On the leader, how far the log of each other replica is known to match.
+    pub(super) fn progress(&self) -> BTreeMap<ReplicaId, Option<LogId>> {
+        let data = self.data_metrics();
+        let data = data.borrow_watched();
+        let others = data.replication.iter().flatten().filter(|(id, _)| **id != self.id());
+        others.map(|(id, matched)| (ReplicaId(*id), *matched)).collect()
     }
 
     /// Whether it was shut down. That fails the storage calls that wait for a repair.
@@ -56,7 +71,8 @@ impl<M: StateMachine> Instance<M> {
         T: Send + 'static,
         F: Future<Output = T> + Send + 'static,
     {
-        to_the_end(call(self.0.clone()))
+        let used = Arc::clone(&self.2);
+        to_the_end(call(self.0.clone()).inspect(|_| drop(used)))
     }
 
     /// The answers to appends, in their order, until the first that is not taken in.

@@ -12,7 +12,9 @@ use openraft::raft::linearizable_read::Linearizer;
 use openraft::{LinearizerOption, ReadPolicy};
 
 use super::instance::Instance;
-use super::types::{StoredMembership, Types};
+use super::log::Log;
+use super::replica::Runner;
+use super::types::{StoredMembership, Types, log_id};
 use super::{Error, Group, StateMachine};
 
 /// How long everything proposed so far may take to be applied, plus two syncs.
@@ -27,12 +29,34 @@ impl<M: StateMachine> Group<M> {
     /// # Errors
     /// [`Error::NotLeader`], also without a quorum; [`Error::Stopped`].
     pub(crate) async fn renew_lease(&self) -> Result<(), Error> {
-        let Some(raft) = self.running() else { return Ok(()) };
+        match self.running() {
+            Some(raft) => self.renew_lease_of(&raft).await,
+            None if self.has_quorum() => Ok(()),
+            None => Err(Error::NotLeader),
+        }
+    }
+
+    pub(super) async fn renew_lease_of(&self, raft: &Instance<M>) -> Result<(), Error> {
         let is_acknowledged = raft.data_metrics().borrow_watched().last_quorum_acked.is_some();
-        if (is_acknowledged && self.has_quorum()) || is_sole_voter(&raft) {
+        if (is_acknowledged && self.has_quorum()) || is_sole_voter(raft) {
             return Ok(());
         }
-        self.read_index(&raft).await.map(drop)
+        Box::pin(self.read_index(raft)).await.map(drop)
+    }
+
+    /// The instance that has to confirm the leadership; `None` if a quiesced leader has done so itself.
+    async fn confirm_or_wake(&self) -> Result<Option<Instance<M>>, Error> {
+        let steady = match self.replica.runner().await? {
+            Runner::Instance(raft) => return Ok(Some(raft)),
+            Runner::Steady(steady) if steady.is_sole() => return Ok(None),
+            Runner::Steady(steady) => steady,
+        };
+        let may_lead = || steady.leads() && self.has_quorum() && !self.has_abdicated();
+        let limit = BARRIER_TIMEOUT + 3 * self.sync_latency();
+        if may_lead() && tokio::time::timeout(limit, steady.is_confirmed()).await == Ok(true) {
+            return Ok(None);
+        }
+        if may_lead() { self.awake().await.map(Some) } else { Err(Error::NotLeader) }
     }
 
     /// Confirms the leadership with a majority. openraft does not repeat a lost heartbeat, so this does.
@@ -55,24 +79,14 @@ impl<M: StateMachine> Group<M> {
     /// # Errors
     /// [`Error::NotLeader`], [`Error::Stopped`], [`Error::Timeout`].
     pub(crate) async fn settle(&self) -> Result<(), Error> {
-        let raft = match self.running() {
-            Some(raft) => raft,
-            None if self.replica.settle_alone().await.map_err(|_| Error::Stopped)? => return Ok(()),
-            None => self.awake().await?,
-        };
-        // It goes to openraft behind the proposals: when it is answered, those are in the log or refused.
-        let _ = self.read_index(&raft).await?;
-        let end = self.last_index();
-        let mut data = raft.data_metrics();
-        let applied = async {
-            while self.replica.applier.applied_index() < end {
-                data.changed().await.map_err(|_| Error::Stopped)?;
-            }
-            Ok::<_, Error>(())
-        };
-        tokio::time::timeout(BARRIER_TIMEOUT + 2 * self.sync_latency(), applied)
-            .await
-            .map_err(|_| Error::Timeout)?
+        if let Some(raft) = self.confirm_or_wake().await? {
+            // It goes to openraft behind the proposals: when it is answered, those are in the log or refused.
+            let _ = self.read_index(&raft).await?;
+        }
+        let Some(last) = self.log().state().last else { return Ok(()) };
+        let applied = self.replica.applier.when_applied(log_id(last));
+        let applied = tokio::time::timeout(BARRIER_TIMEOUT + 2 * self.sync_latency(), applied);
+        applied.await.map_err(|_| Error::Timeout)?.map(drop).map_err(|_| Error::Stopped)
     }
 
     /// Confirms with a majority that this replica still leads and has applied everything acknowledged
@@ -85,23 +99,13 @@ impl<M: StateMachine> Group<M> {
     /// # Errors
     /// [`Error::NotLeader`], [`Error::Stopped`].
     pub(crate) async fn linearize(&self) -> Result<(), Error> {
-        // A group that sleeps has one voter, which leads and has applied all there is.
-        let Some(raft) = self.running() else {
-            return if self.is_asleep() { Ok(()) } else { Err(Error::Stopped) };
-        };
+        let Some(raft) = self.confirm_or_wake().await? else { return Ok(()) };
         if is_sole_voter(&raft) && self.leadership().local {
             return Ok(());
         }
-        let read = async {
-            let linearizer = self.read_index(&raft).await?;
-            let applied = raft.call(|core| async move { linearizer.await_ready(&core).await });
-            applied.await.map_err(|_| Error::Stopped)
-        };
-        match read.await {
-            Ok(_) => Ok(()),
-            Err(_) if self.is_asleep() => Ok(()),
-            Err(error) => Err(error),
-        }
+        let linearizer = self.read_index(&raft).await?;
+        let applied = raft.call(|core| async move { linearizer.await_ready(&core).await });
+        applied.await.map(drop).map_err(|_| Error::Stopped)
     }
 }
 

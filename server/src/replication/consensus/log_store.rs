@@ -41,11 +41,13 @@ pub(crate) struct LogStore<L> {
     turns: Arc<Turns>,
     gate: Arc<WriteGate>,
     patience: Arc<Patience>,
+    /// Whether it has read for a follower. The first read is a probe, for which one entry is enough.
+    has_probed: bool,
 }
 
 impl<L: Log> LogStore<L> {
     pub(super) fn new(log: L, turns: Arc<Turns>, gate: Arc<WriteGate>) -> Self {
-        Self { log, turns, gate, patience: Arc::default() }
+        Self { log, turns, gate, patience: Arc::default(), has_probed: false }
     }
 
     pub(super) fn with_patience(self, patience: Arc<Patience>) -> Self {
@@ -235,12 +237,12 @@ impl<L: Log> RaftLogReader<Types> for LogStore<L> {
         range: RB,
     ) -> Result<Vec<Entry>, io::Error> {
         let (start, end) = self.clamp(&range);
+        // Of the applied entries it reads only the log's first, for its id.
+        if start + 1 == end && Some(Index(start)) <= self.patience.applied {
+            return Ok(Vec::from_iter(stand_in(&self.log, Index(start))));
+        }
         match self.read(start, end, PayloadPart::Header).await {
             Err(error) if corrupt_index(&error).is_some() => {
-                // Of the applied entries it reads only the log's first, for its id.
-                if Some(Index(start)) <= self.patience.applied {
-                    return Ok(Vec::from_iter(stand_in(&self.log, Index(start))));
-                }
                 self.patience.met_damage.store(true, Ordering::Release);
                 Err(error)
             }
@@ -275,6 +277,9 @@ impl<L: Log> RaftLogReader<Types> for LogStore<L> {
         start: u64,
         mut end: u64,
     ) -> Result<Vec<Entry>, io::Error> {
+        if !std::mem::replace(&mut self.has_probed, true) {
+            end = end.min(start + 1);
+        }
         loop {
             match self.read_some(start, end, REPLICATION_BYTES_MAX, PayloadPart::Full).await {
                 Err(error) => match corrupt_index(&error) {

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::control::TICK;
 use super::instance::{Instance, to_the_end};
 use super::log::Log;
-use super::replica::Replica;
+use super::replica::{Replica, Seat};
 use super::types::{Payload, StoredMembership, Types};
 use super::{Error, Group, Members, ReplicaId, StateMachine};
 
@@ -206,12 +206,12 @@ impl<M: StateMachine> Group<M> {
 
     /// On the leader, how far the log of each other replica is known to match; empty elsewhere.
     pub(crate) fn replication(&self) -> BTreeMap<ReplicaId, Option<Index>> {
-        let Some(raft) = self.running() else { return BTreeMap::new() };
-        let data = raft.data_metrics();
-        let data = data.borrow_watched();
-        let matching = data.replication.iter().flatten();
-        let others = matching.filter(|(id, _)| **id != self.replica.id.0);
-        others.map(|(id, at)| (ReplicaId(*id), at.map(|at| Index(at.index)))).collect()
+        let progress = match &*self.replica.seat.read() {
+            Seat::Awake(raft) => raft.progress(),
+            Seat::Asleep(steady) => steady.progress(),
+            Seat::Stopped => BTreeMap::new(),
+        };
+        progress.into_iter().map(|(id, at)| (id, at.map(|at| Index(at.index)))).collect()
     }
 
     /// On the leader, how long ago each other replica last answered; empty elsewhere.

@@ -37,6 +37,7 @@ use super::config::METADATA;
 use super::disks::Disks;
 use super::faults::is_stand_in;
 use super::flags::Flags;
+use super::outbox::Outboxes;
 use super::router::Router;
 use super::space::{PAUSE_STEP, Refusals};
 use super::throttle::Throttle;
@@ -64,7 +65,8 @@ type Refused = RPCError<Types>;
 pub(crate) struct Network {
     pub(super) transport: Transport,
     router: Arc<Router>,
-    beats: Arc<Beats>,
+    pub(super) beats: Arc<Beats>,
+    pub(super) outboxes: Arc<Outboxes>,
     throttle: Arc<Throttle>,
     /// Counts the streams of settled batches that are sent from here.
     streams: Arc<AtomicU64>,
@@ -86,10 +88,12 @@ impl Network {
         let beats = Arc::new(Beats::new(transport.clone()));
         let (router, throttle, streams, settled_bytes, write_gate, disks, repairs) =
             Default::default();
+        let outboxes = Arc::new(Outboxes::new(transport.clone(), Arc::clone(&disks)));
         Self {
             transport,
             router,
             beats,
+            outboxes,
             throttle,
             streams,
             settled_bytes,
@@ -251,11 +255,18 @@ impl Way {
         request: AppendEntriesRequest<Types>,
     ) -> Result<StreamAppendResult<Types>, Refused> {
         let (to, network, bytes) = (self.to, self.network.clone(), payload_bytes(&request));
-        let timeout = APPEND_TIMEOUT + APPEND_SYNCS * network.disks.of(to.replica.broker());
+        let timeout = append_timeout(network.disks.of(to.replica.broker()));
         if has_stand_in(&request) {
             return Box::pin(self.pass_fault(request, timeout)).await;
         }
-        let answer = self.append(request, timeout).await;
+        let (vote, flags) = (request.vote, (!self.beats).then(|| Arc::clone(&self.flags)));
+        let mut answer = self.append(request, timeout).await;
+        if let Ok(result) = &mut answer
+            && let Some(known) = flags.and_then(|flags| flags.take_inherited(vote, to.replica))
+            && let Ok(matching) = result
+        {
+            *matching = Some(known).max(*matching);
+        }
         if matches!(answer, Err(RPCError::Unreachable(_))) {
             network.throttle.give_back(to.group, to.replica, bytes);
         }
@@ -346,6 +357,11 @@ impl Way {
             answer.map_err(|error| self.refused(&error, RPCTypes::AppendEntries, timeout))?;
         read(answer, |appended| wire::appended(appended, previous, last))
     }
+}
+
+/// How long an append to a node with this latency may take.
+pub(super) fn append_timeout(latency: Duration) -> Duration {
+    APPEND_TIMEOUT + APPEND_SYNCS * latency
 }
 
 fn has_stand_in(request: &AppendEntriesRequest<Types>) -> bool {

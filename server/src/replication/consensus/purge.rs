@@ -14,9 +14,12 @@ use tokio::time::Instant;
 
 use jangbu_engine::Index;
 use openraft::async_runtime::watch::WatchReceiver;
+use openraft::storage::{RaftLogStorage, RaftSnapshotBuilder};
 
+use super::faults::id_at;
 use super::log::Log;
-use super::types::LogId;
+use super::log_store::LogStore;
+use super::types::{LogId, log_id};
 use super::{Error, Group, StateMachine};
 use crate::platform::spawn_blocking;
 
@@ -60,10 +63,19 @@ impl<M: StateMachine> Group<M> {
             }
             let upto = if is_settled { self.hold_back(upto) } else { Some(upto) };
             let Some(upto) = upto else { return Ok(()) };
-            let raft = self.awake().await?;
-            let mut data = raft.data_metrics();
             let Some(applied) = self.replica.applier.applied_index() else { return Ok(()) };
             let upto = upto.min(applied);
+            let raft = match self.running() {
+                Some(raft) => raft,
+                None => {
+                    let _changing = self.switch.changing.lock().await;
+                    if self.is_asleep() {
+                        return self.purge_quiesced(upto).await;
+                    }
+                    self.running().ok_or(Error::Stopped)?
+                }
+            };
+            let mut data = raft.data_metrics();
             let is_behind = |id: Option<LogId>| id.is_none_or(|id| Index(id.index) < upto);
             if !is_behind(data.borrow_watched().purged) {
                 return Ok(());
@@ -85,6 +97,17 @@ impl<M: StateMachine> Group<M> {
             Ok(())
         };
         tokio::time::timeout(PURGE_TIMEOUT, purging).await.map_err(|_| Error::Stopped)?
+    }
+
+    /// Takes the steps that an instance would. None may start meanwhile.
+    async fn purge_quiesced(&self, upto: Index) -> Result<(), Error> {
+        let is_due = self.log().state().purged.is_none_or(|purged| purged.index < upto);
+        let Some(id) = id_at(self.log(), upto).filter(|_| is_due) else { return Ok(()) };
+        self.move_boundary(upto).await?;
+        self.wait_for_disk().await;
+        self.replica.applier.clone().build_snapshot().await.map_err(|_| Error::Stopped)?;
+        let mut store = LogStore::new(self.log().clone(), Arc::default(), Arc::default());
+        store.purge(log_id(id)).await.map_err(|_| Error::Stopped)
     }
 
     /// Purges the entries that a snapshot replaces at less cost (`tail.rs`).

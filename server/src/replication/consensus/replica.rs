@@ -1,6 +1,5 @@
 //! What runs a replica, and what it does for the other replicas of its group.
 
-use std::io;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -15,21 +14,22 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::storage::Snapshot;
-use parking_lot::RwLock;
-use tokio::sync::Semaphore;
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::{Notify, Semaphore, oneshot};
 
-use super::alone::Alone;
+use super::appends::Append;
 use super::disks::Disks;
 use super::flags::Flags;
-use super::group::Switch;
+use super::group::{Pace, Switch};
 use super::instance::{Instance, to_the_end};
 use super::log::{self, Log};
-use super::members::members;
+use super::responder::{Destination, Responder};
 use super::router::{Answers, Remote};
 use super::staging::{self, Piece, StageAnswer, Staging};
 use super::state_machine::{Applier, check_snapshot};
-use super::types::{LogId, SnapshotMeta, Types, Vote, log_id};
-use super::{Leadership, ReplicaId, StateMachine};
+use super::steady::Steady;
+use super::types::{LogId, SnapshotMeta, StoredMembership, Types, Vote, log_id};
+use super::{Error, Leadership, ReplicaId, StateMachine};
 use super::{codec, divergence};
 
 /// See [`Replica::waiting`].
@@ -44,9 +44,14 @@ pub(super) fn stored_vote(log: &impl Log) -> Option<Vote> {
 #[derive(Debug)]
 pub(super) enum Seat<M: StateMachine> {
     Awake(Instance<M>),
-    /// Nothing; this replica leads in this term, and writes batches by itself (`alone.rs`).
-    Asleep(Leadership),
+    Asleep(Arc<Steady<M>>),
     Stopped,
+}
+
+/// What takes work for a replica.
+pub(super) enum Runner<M: StateMachine> {
+    Instance(Instance<M>),
+    Steady(Arc<Steady<M>>),
 }
 
 /// One replica of one group, as its owner and the other replicas share it.
@@ -55,7 +60,9 @@ pub(super) struct Replica<M: StateMachine> {
     pub(super) id: ReplicaId,
     pub(super) applier: Applier<M>,
     pub(super) seat: RwLock<Seat<M>>,
-    pub(super) alone: Alone,
+    pub(super) pace: Mutex<Pace>,
+    /// Ends the pipeline of appends, which keeps the instance in use.
+    pub(super) quiescing: Notify,
     /// What it is sent before a snapshot.
     pub(super) staging: Staging,
     pub(super) flags: Arc<Flags>,
@@ -79,10 +86,50 @@ impl<M: StateMachine> Replica<M> {
         }
     }
 
+    pub(super) fn quiesced(&self) -> Option<Arc<Steady<M>>> {
+        match &*self.seat.read() {
+            Seat::Asleep(steady) => Some(Arc::clone(steady)),
+            Seat::Awake(_) | Seat::Stopped => None,
+        }
+    }
+
+    fn switch(&self) -> Result<Arc<Switch<M>>, Error> {
+        self.switch.get().and_then(Weak::upgrade).ok_or(Error::Stopped)
+    }
+
+    /// Waits for the end of a transition, but starts none.
+    pub(super) async fn runner(&self) -> Result<Runner<M>, Error> {
+        loop {
+            match &*self.seat.read() {
+                Seat::Awake(raft) => return Ok(Runner::Instance(raft.clone())),
+                Seat::Asleep(steady) if steady.is_open() => {
+                    return Ok(Runner::Steady(Arc::clone(steady)));
+                }
+                Seat::Asleep(_) => {}
+                Seat::Stopped => return Err(Error::Stopped),
+            }
+            drop(self.switch()?.changing.lock().await);
+        }
+    }
+
+    /// The running instance, which then stays for a while. A quiesced replica is woken.
+    pub(super) async fn awake(&self) -> Result<Instance<M>, Error> {
+        self.pace.lock().need();
+        match self.running() {
+            Some(raft) => Ok(raft),
+            None => to_the_end(self.switch()?.awake()).await,
+        }
+    }
+
     /// See [`super::Group::sync_latency`].
     pub(super) fn sync_latency(&self) -> Duration {
-        let Some(raft) = self.running() else { return Duration::ZERO };
-        let voters = members(&raft.server_metrics().borrow_watched().membership_config).voters;
+        let voters =
+            |members: &StoredMembership| Vec::from_iter(members.voter_ids().map(ReplicaId));
+        let voters = match &*self.seat.read() {
+            Seat::Awake(raft) => voters(&raft.server_metrics().borrow_watched().membership_config),
+            Seat::Asleep(steady) => voters(&steady.members),
+            Seat::Stopped => return Duration::ZERO,
+        };
         self.disks.of_majority(self.id, &voters)
     }
 
@@ -93,13 +140,18 @@ impl<M: StateMachine> Replica<M> {
 
     /// See [`super::Group::leadership`].
     pub(super) fn leadership(&self) -> Leadership {
-        let metrics = match &*self.seat.read() {
-            Seat::Awake(raft) => raft.server_metrics(),
-            Seat::Asleep(leadership) => return *leadership,
+        let (vote, leader, leads, is_ready) = match &*self.seat.read() {
+            Seat::Awake(raft) => {
+                let metrics = raft.server_metrics();
+                let metrics = metrics.borrow_watched();
+                (metrics.vote, metrics.current_leader, metrics.state == ServerState::Leader, false)
+            }
+            Seat::Asleep(steady) => {
+                (steady.vote, Some(steady.vote.leader_id().voted_for), steady.leads(), true)
+            }
             Seat::Stopped => return Leadership::default(),
         };
-        let metrics = metrics.borrow_watched();
-        let term = metrics.vote.leader_id().term;
+        let term = vote.leader_id().term;
         let abdicated = self.flags.has_abdicated();
         // With a hung disk, openraft cannot take in a new term.
         if abdicated
@@ -109,47 +161,73 @@ impl<M: StateMachine> Replica<M> {
             let (term, leader) = (newer.leader_id().term, ReplicaId(newer.leader_id().voted_for));
             return Leadership { term: Term(term), leader: Some(leader), local: false };
         }
-        let leads = metrics.state == ServerState::Leader && !abdicated;
+        let leads = leads && !abdicated;
         Leadership {
             term: Term(term),
             // What it led before it was stopped it does not lead now.
-            leader: metrics
-                .current_leader
-                .map(ReplicaId)
-                .filter(|leader| leads || *leader != self.id),
-            local: leads && self.applier.applied_term() == Some(Term(term)),
+            leader: leader.map(ReplicaId).filter(|leader| leads || *leader != self.id),
+            local: leads && (is_ready || self.applier.applied_term() == Some(Term(term))),
         }
     }
 
     /// Stores a checkpoint if anything was applied since the last.
     pub(super) fn save_checkpoint(&self) {
-        tell(self.applier.save_checkpoint());
+        if let Err(error) = self.applier.save_checkpoint() {
+            tracing::debug!(%error, "failed to save a checkpoint; the next startup will replay more entries");
+        }
     }
 
-    /// Stores a checkpoint if enough was applied since the last.
-    pub(super) fn save_due_checkpoint(&self) {
-        tell(self.applier.save_due_checkpoint());
+    /// The instance, for a request of another replica. None has anything to ask of a quiesced sole voter.
+    async fn asked(&self) -> Result<Instance<M>, String> {
+        let stopped = || format!("replica {:#x} is not running", self.id.0);
+        if self.quiesced().is_some_and(|steady| steady.is_sole()) {
+            return Err(stopped());
+        }
+        self.awake().await.map_err(|_| stopped())
     }
 
-    /// A replica that sleeps is the only voter of its group: nobody has anything to ask of it.
-    pub(super) fn asked(&self) -> Result<Instance<M>, String> {
-        self.running().ok_or_else(|| format!("replica {:#x} is not running", self.id.0))
-    }
-}
-
-fn tell(saved: io::Result<()>) {
-    if let Err(error) = saved {
-        tracing::debug!(%error, "failed to save a checkpoint; the next startup will replay more entries");
+    /// Hands an append to the quiesced replica, or returns it with the instance that must take it.
+    async fn offer(&self, mut append: Append) -> Option<(Append, Instance<M>)> {
+        match self.runner().await {
+            Ok(Runner::Instance(raft)) => return Some((append, raft)),
+            Ok(Runner::Steady(steady)) => append = steady.follow(append).await?,
+            Err(_) => {}
+        }
+        match self.asked().await {
+            Ok(raft) => Some((append, raft)),
+            Err(reason) => {
+                append.responder.send(Err(reason));
+                None
+            }
+        }
     }
 }
 
 impl<M: StateMachine> Remote for Replica<M> {
+    fn try_append(&self, append: Append) -> Option<Append> {
+        match self.quiesced() {
+            Some(steady) => steady.try_follow(append),
+            None => Some(append),
+        }
+    }
+
     fn appends(
         self: Arc<Self>,
+        first: Append,
         requests: BoxStream<'static, AppendEntriesRequest<Types>>,
-    ) -> Option<Answers> {
-        let raft = self.running()?;
-        Some(raft.appends(divergence::guard(self, raft.clone(), requests)))
+    ) -> BoxFuture<'static, Option<(Append, Answers)>> {
+        Box::pin(async move {
+            let (first, raft) = self.offer(first).await?;
+            Some((first, raft.appends(divergence::guard(self, raft.clone(), requests))))
+        })
+    }
+
+    fn quiescing(&self) -> &Notify {
+        &self.quiescing
+    }
+
+    fn latency(&self) -> Duration {
+        self.sync_latency()
     }
 
     fn arrived(&self, leader: Vote, strict: bool) {
@@ -169,15 +247,25 @@ impl<M: StateMachine> Remote for Replica<M> {
         request: AppendEntriesRequest<Types>,
     ) -> BoxFuture<'static, Result<StreamAppendResult<Types>, String>> {
         Box::pin(async move {
-            let (matching, raft) = (request.prev_log_id, self.asked()?);
             self.flags.hear(request.vote);
-            let busy = "the replica is waiting for its disk";
-            let permit = Arc::clone(&self.waiting).try_acquire_owned().map_err(|_| busy)?;
-            let asked =
-                raft.call(|core| async move { (core.append_entries(request).await, permit) });
-            let (response, _) =
-                tokio::time::timeout(super::beats::TIMEOUT, asked).await.map_err(|_| busy)?;
-            Ok(response.map_err(|e| e.to_string())?.into_stream_result(matching, matching))
+            let (matching, busy) = (request.prev_log_id, "the replica is waiting for its disk");
+            let (caller, outcome) = oneshot::channel();
+            let append =
+                Append { request, responder: Responder::new(Destination::Caller(caller), None) };
+            let taken = async {
+                if let Some(append) = self.try_append(append) {
+                    let permit = Arc::clone(&self.waiting).try_acquire_owned().map_err(|_| busy)?;
+                    if let Some((Append { request, .. }, raft)) = self.offer(append).await {
+                        let asked = raft.call(|core| async move {
+                            (core.append_entries(request).await, permit)
+                        });
+                        let response = asked.await.0.map_err(|e| e.to_string())?;
+                        return Ok(response.into_stream_result(matching, matching));
+                    }
+                }
+                outcome.await.map_err(|_| busy)?
+            };
+            tokio::time::timeout(super::beats::TIMEOUT, taken).await.map_err(|_| busy)?
         })
     }
 
@@ -187,6 +275,7 @@ impl<M: StateMachine> Remote for Replica<M> {
         pre: bool,
     ) -> BoxFuture<'static, Result<VoteResponse<Types>, String>> {
         Box::pin(async move {
+            self.asked().await?;
             // An openraft leader grants no vote, but a candidate may need that of a leader that has lost its majority.
             if !self.flags.has_quorum()
                 && self.leadership().leader == Some(self.id)
@@ -195,8 +284,8 @@ impl<M: StateMachine> Remote for Replica<M> {
             {
                 to_the_end(switch.begin_anew()).await.map_err(|e| e.to_string())?;
             }
-            self.release_lease(&self.asked()?).await;
-            let asked = self.asked()?.call(|core| async move {
+            self.release_lease(&self.asked().await?).await;
+            let asked = self.asked().await?.call(|core| async move {
                 if pre { core.pre_vote(request).await } else { core.vote(request).await }
             });
             asked.await.map_err(|e| e.to_string())
@@ -207,7 +296,7 @@ impl<M: StateMachine> Remote for Replica<M> {
     fn stage(self: Arc<Self>, piece: Piece) -> BoxFuture<'static, Result<StageAnswer, String>> {
         Box::pin(to_the_end(async move {
             let staging = Arc::clone(&self.staging).lock_owned().await;
-            let known = self.asked()?.server_metrics().borrow_watched().vote;
+            let known = self.asked().await?.server_metrics().borrow_watched().vote;
             let vote = if known > piece.vote { known } else { piece.vote };
             let held = log::holds(self.applier.log(), codec::engine_log_id(&piece.last));
             if vote == piece.vote && !held {
@@ -227,7 +316,7 @@ impl<M: StateMachine> Remote for Replica<M> {
         Box::pin(async move {
             let next_offset = check_snapshot(&meta, &data)?;
             let staging = Arc::clone(&self.staging).lock_owned().await;
-            let inherited = divergence::accept(&self.asked()?, vote).await;
+            let inherited = divergence::accept(&self.asked().await?, vote).await;
             if self.rolls_back_for(meta.last_log_id.into_iter(), inherited) {
                 return Err("the replica is rolling back lost entries; retry".to_owned());
             }
@@ -240,7 +329,7 @@ impl<M: StateMachine> Remote for Replica<M> {
                 ));
             }
             let snapshot = Snapshot { meta, snapshot: data };
-            let raft = self.asked()?;
+            let raft = self.asked().await?;
             let installed = raft.call(|core| async move {
                 let installed = core.install_full_snapshot(vote, snapshot).await;
                 drop(staging);
@@ -255,7 +344,7 @@ impl<M: StateMachine> Remote for Replica<M> {
         request: TransferLeaderRequest<Types>,
     ) -> BoxFuture<'static, Result<TransferLeaderResponse<Types>, String>> {
         Box::pin(async move {
-            let raft = self.asked()?;
+            let raft = self.asked().await?;
             let handed =
                 raft.call(|core| async move { core.handle_transfer_leader(request).await });
             handed.await.map_err(|e| e.to_string())

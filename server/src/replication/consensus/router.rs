@@ -13,6 +13,7 @@ use std::fmt;
 use std::future::Future;
 use std::ptr;
 use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -25,11 +26,13 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use parking_lot::{Mutex, RwLock};
+use tokio::sync::Notify;
 
 use super::ReplicaId;
-use super::appends::Appends;
+use super::appends::{Append, Appends};
 use super::chunks::Assembly;
 use super::control::Control;
+use super::responder::{self, Destination, Responder, SharedResponse};
 use super::space::{self, ReplicaBudget};
 use super::staging::{Piece, StageAnswer};
 use super::types::{LogId, SnapshotMeta, Types, Vote};
@@ -37,6 +40,9 @@ use super::wire;
 use crate::protocol::proto::peer as proto;
 use crate::replication::peer::{Dirty, Incoming, Reply, Request, Response};
 use crate::resources::disk::{Disk, Grant};
+
+/// How long the other groups of a frame wait for one that is not quiesced, plus four syncs.
+const STRAGGLER: Duration = Duration::from_secs(1);
 
 /// The answers of a replica to appends, in their order.
 pub(super) type Answers = BoxStream<'static, Result<StreamAppendResult<Types>, Fatal<Types>>>;
@@ -46,11 +52,21 @@ type Outcome<T> = Result<T, String>;
 
 /// What a replica does for the others of its group.
 pub(super) trait Remote: Control + fmt::Debug {
-    /// Takes in what a leader sends, until the first that cannot be taken in; `None` while nothing runs.
+    /// Takes an append if it is quiesced and need not wait, and otherwise returns it.
+    fn try_append(&self, append: Append) -> Option<Append>;
+
+    /// Handles `first` without an instance, or returns it with a pipeline that takes `requests` until one is not accepted.
     fn appends(
         self: Arc<Self>,
+        first: Append,
         requests: BoxStream<'static, AppendEntriesRequest<Types>>,
-    ) -> Option<Answers>;
+    ) -> BoxFuture<'static, Option<(Append, Answers)>>;
+
+    /// Notified when its pipeline is to end.
+    fn quiescing(&self) -> &Notify;
+
+    /// See [`super::Group::sync_latency`].
+    fn latency(&self) -> Duration;
 
     /// Notes that a leader's append has arrived, before it is queued. `strict` is the leader's durability.
     fn arrived(&self, leader: Vote, strict: bool);
@@ -91,7 +107,7 @@ pub(super) trait Remote: Control + fmt::Debug {
 }
 
 /// A replica that takes requests.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 struct Running {
     replica: ReplicaId,
     remote: Arc<dyn Remote>,
@@ -101,9 +117,11 @@ struct Running {
 /// The replicas that run on this node, by group.
 #[derive(Debug, Default)]
 pub(crate) struct Router {
-    running: RwLock<HashMap<u32, Running>>,
+    running: RwLock<HashMap<u32, Arc<Running>>>,
     /// The groups whose local replica has changed.
     pub(crate) dirty: Arc<Dirty>,
+    /// The quiesced groups whose log has grown. They need no prompt decision.
+    pub(crate) written: Dirty,
     snapshots: Mutex<Assembly>,
     space: OnceLock<(Arc<Disk>, Weak<dyn ReplicaBudget>)>,
 }
@@ -132,8 +150,14 @@ impl Router {
         budget.map(|budget| budget.admit(PartitionId(group), batches, committed)).transpose()
     }
 
-    /// Queues an append if there is space for it.
-    fn queue(&self, group: u32, to: Running, request: AppendEntriesRequest<Types>, reply: Reply) {
+    /// Hands on an append if there is space for it. Returns whether it may wait for more than a sync.
+    fn queue(
+        &self,
+        group: u32,
+        to: &Running,
+        request: AppendEntriesRequest<Types>,
+        reply: Destination,
+    ) -> bool {
         // A new leader sends entries that the replica has, to find out where their logs match.
         let held = request.entries.iter().take_while(|entry| to.remote.holds(&entry.log_id));
         let new = &request.entries[held.count()..];
@@ -141,7 +165,9 @@ impl Router {
             new.first().is_some_and(|first| Some(first.log_id) <= request.leader_commit);
         let batches: Vec<_> = new.iter().filter_map(space::data_batch).collect();
         match self.admit(group, &batches, committed) {
-            Ok(grant) => to.appends.put(request, reply, grant),
+            Ok(grant) => to
+                .appends
+                .put(&*to.remote, Append { request, responder: Responder::new(reply, grant) }),
             Err(why) => {
                 // The replica must still learn who leads, or it would start elections.
                 let beat = AppendEntriesRequest {
@@ -150,9 +176,9 @@ impl Router {
                     entries: Vec::new(),
                     leader_commit: None,
                 };
-                tokio::spawn(
-                    async move { reply.send(to.remote.heartbeat(beat).await.and(Err(why))) },
-                );
+                let heard = Arc::clone(&to.remote).heartbeat(beat);
+                tokio::spawn(async move { reply.send(heard.await.and(Err(why))) });
+                true
             }
         }
     }
@@ -165,8 +191,8 @@ impl Router {
         remote: Arc<R>,
     ) {
         let remote: Arc<dyn Remote> = remote;
-        let appends = Appends::start(group, Arc::clone(&remote));
-        self.running.write().insert(group, Running { replica, remote, appends });
+        let appends = Appends::start(Arc::clone(&remote));
+        self.running.write().insert(group, Arc::new(Running { replica, remote, appends }));
         self.dirty.mark([group]);
     }
 
@@ -185,9 +211,9 @@ impl Router {
         }
     }
 
-    fn find(&self, group: u32, replica: u64) -> Result<Running, String> {
+    fn find(&self, group: u32, replica: u64) -> Result<Arc<Running>, String> {
         match self.running.read().get(&group) {
-            Some(running) if running.replica == ReplicaId(replica) => Ok(running.clone()),
+            Some(running) if running.replica == ReplicaId(replica) => Ok(Arc::clone(running)),
             Some(running) => {
                 let own = running.replica.0;
                 Err(format!(
@@ -198,12 +224,13 @@ impl Router {
         }
     }
 
-    /// Answers Append, Heartbeats, Vote, PreVote, Stage, Snapshot, Transfer and Behind. Never waits.
+    /// Answers Append, Appends, Heartbeats, Vote, PreVote, Stage, Snapshot, Transfer and Behind. Never waits.
     pub(crate) fn serve(&self, incoming: Incoming) {
         let Incoming { request, payloads, reply, .. } = incoming;
         self.check_disk();
         match request {
-            Request::Append(append) => self.append(append, payloads, reply),
+            Request::Append(append) => drop(self.append(append, payloads, Destination::Own(reply))),
+            Request::Appends(all) => self.appends(all.appends, payloads, reply),
             Request::Heartbeats(beats) => self.heartbeats(beats, reply),
             Request::Vote(vote) => self.vote(vote, false, reply),
             Request::PreVote(vote) => self.vote(vote, true, reply),
@@ -215,7 +242,27 @@ impl Router {
         }
     }
 
-    fn append(&self, append: proto::Append, payloads: Vec<Bytes>, reply: Reply) {
+    fn appends(&self, appends: Vec<proto::Append>, payloads: Vec<Bytes>, reply: Reply) {
+        let (response, mut payloads) =
+            (SharedResponse::new(reply, appends.len()), payloads.into_iter());
+        let mut straggler = None;
+        for (at, append) in appends.into_iter().enumerate() {
+            let payloads = payloads.by_ref().take(append.entries.len()).collect();
+            let reply = Destination::Shared(Arc::clone(&response), at);
+            straggler = self.append(append, payloads, reply).or(straggler);
+        }
+        if let Some(straggler) = straggler {
+            response.expire(STRAGGLER + 4 * straggler.remote.latency());
+        }
+    }
+
+    /// Returns the replica if its response may wait for more than a sync.
+    fn append(
+        &self,
+        append: proto::Append,
+        payloads: Vec<Bytes>,
+        reply: Destination,
+    ) -> Option<Arc<Running>> {
         let (group, strict) = (append.group, append.strict);
         let found = self.find(group, append.replica);
         let understood = found
@@ -223,9 +270,12 @@ impl Router {
         match understood {
             Ok((running, request)) => {
                 running.remote.arrived(request.vote, strict);
-                self.queue(group, running, request, reply);
+                self.queue(group, &running, request, reply).then_some(running)
             }
-            Err(why) => reply.send(Err(why)),
+            Err(why) => {
+                reply.send(Err(why));
+                None
+            }
         }
     }
 
@@ -247,27 +297,21 @@ impl Router {
             if !beat.entries.is_empty() {
                 return Err("a heartbeat must not contain entries".to_owned());
             }
-            wire::append(beat, Vec::new()).map(|request| (running.remote, request))
+            wire::append(beat, Vec::new()).map(|request| (Arc::clone(&running.remote), request))
         });
         async move {
             let result = match understood {
                 Ok((remote, request)) => remote.heartbeat(request).await,
                 Err(why) => Err(why),
             };
-            match result {
-                Ok(result) => {
-                    let appended = Some(wire::to_appended(result));
-                    proto::heartbeat_results::Result { error: String::new(), appended }
-                }
-                Err(error) => proto::heartbeat_results::Result { error, appended: None },
-            }
+            responder::to_result(result)
         }
     }
 
     fn vote(&self, vote: proto::Vote, pre: bool, reply: Reply) {
-        let asked = self
-            .find(vote.group, vote.replica)
-            .and_then(|running| Ok(running.remote.vote(wire::vote_request(vote)?, pre)));
+        let asked = self.find(vote.group, vote.replica).and_then(|running| {
+            Ok(Arc::clone(&running.remote).vote(wire::vote_request(vote)?, pre))
+        });
         answer(asked, reply, |response| Response::Voted(wire::to_voted(&response)));
     }
 
@@ -275,7 +319,7 @@ impl Router {
         let asked = self.find(stage.group, stage.replica).and_then(|running| {
             let piece = wire::piece(&stage, payloads)?;
             let grant = self.admit(stage.group, &Vec::from_iter(&piece.batches), true)?;
-            Ok(running.remote.stage(piece).inspect(|_| drop(grant)).boxed())
+            Ok(Arc::clone(&running.remote).stage(piece).inspect(|_| drop(grant)).boxed())
         });
         answer(asked, reply, |answer| Response::Staged(wire::to_staged(&answer)));
     }
@@ -291,7 +335,7 @@ impl Router {
         let asked = complete.and_then(|(running, snapshot)| {
             let staged = snapshot.staged;
             let (vote, meta, data) = wire::snapshot(snapshot)?;
-            Ok(running.remote.snapshot(vote, meta, data, staged))
+            Ok(Arc::clone(&running.remote).snapshot(vote, meta, data, staged))
         });
         answer(asked, reply, |response| {
             let vote = Some(wire::to_vote(&response.vote));
@@ -300,9 +344,9 @@ impl Router {
     }
 
     fn transfer(&self, transfer: proto::Transfer, reply: Reply) {
-        let asked = self
-            .find(transfer.group, transfer.replica)
-            .and_then(|running| Ok(running.remote.transfer(wire::transfer(transfer)?)));
+        let asked = self.find(transfer.group, transfer.replica).and_then(|running| {
+            Ok(Arc::clone(&running.remote).transfer(wire::transfer(transfer)?))
+        });
         answer(asked, reply, |response| {
             Response::Transferred(proto::Transferred { accepted: response.is_ok() })
         });

@@ -8,6 +8,7 @@
 //!   [`CHECKPOINT_BYTES_MAX`], or by the size of a larger checkpoint, never by the length of the log.
 
 mod held;
+mod proposals;
 
 use std::io;
 use std::sync::Arc;
@@ -19,6 +20,7 @@ use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
 use parking_lot::Mutex;
 
+use self::proposals::Proposals;
 use super::boundary::{Boundary, Memberships};
 use super::codec::{self, Checkpoint};
 use super::log::{self, Log};
@@ -74,6 +76,7 @@ struct State<M> {
     boundary: Option<Boundary>,
     /// Whether a snapshot is stored that this state does not hold yet.
     installing: bool,
+    proposals: Proposals,
     /// The last snapshot of another machine.
     snapshot: Option<(SnapshotMeta, Bytes)>,
 }
@@ -91,6 +94,7 @@ impl<M: StateMachine> State<M> {
             tail: Tail::default(),
             boundary: None,
             installing: false,
+            proposals: Proposals::default(),
             snapshot: None,
         }
     }
@@ -101,6 +105,7 @@ impl<M: StateMachine> State<M> {
             .restore(&checkpoint.machine, next_offset)
             .map_err(|why| codec::invalid("checkpoint", why))?;
         self.applied = checkpoint.applied;
+        self.proposals = Proposals::default();
         let mut memberships = checkpoint.memberships;
         if memberships.last() != Some(&checkpoint.membership) {
             memberships.push(checkpoint.membership);
@@ -311,7 +316,10 @@ impl<M: StateMachine> Applier<M> {
 
     /// Applies the next entry, which is committed.
     pub(super) fn apply_committed(&self, entry: Entry) -> Applied {
-        self.shared.lock().apply(entry)
+        let (id, mut state) = (entry.log_id, self.shared.lock());
+        let applied = state.apply(entry);
+        state.proposals.complete(id, &applied);
+        applied
     }
 
     /// What other replicas are being sent of the settled part of the log.

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod power_cut;
+mod quiesced;
 
 use std::time::Duration;
 
@@ -273,24 +274,4 @@ async fn a_message_to_another_replica_is_refused() {
         let refused = ask(group, replica).await;
         assert!(matches!(refused, Err(peer::Error::Refused { .. })), "{refused:?}");
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn only_a_sole_voter_sleeps() {
-    let cluster = Cluster::new(2).await;
-    cluster.form(&[1]).await;
-    cluster.write(1, 1).await;
-    let group = cluster.node(1).group();
-    assert!(group.sleep().await);
-    group.add_learner(replica(2)).await.unwrap();
-    assert!(!group.sleep().await, "a learner needs its leader");
-    cluster.write(1, 1).await;
-    cluster.level(1, &[2]).await;
-    group.change_members(&[replica(1), replica(2)]).await.unwrap();
-    assert!(!group.sleep().await, "the other voter may have to elect");
-    group.change_members(&[replica(1)]).await.unwrap();
-    while !group.sleep().await {
-        tokio::task::yield_now().await;
-    }
-    cluster.write(1, 1).await;
 }

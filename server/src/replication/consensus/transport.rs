@@ -30,6 +30,15 @@ impl Transport {
         }
     }
 
+    /// Whether entries can be sent to node `to`.
+    pub(super) fn is_open(&self, to: i32) -> bool {
+        match self {
+            Self::Peers(peers) => peers.is_open(to, Lane::Append),
+            #[cfg(test)]
+            Self::Simulated(_) => true,
+        }
+    }
+
     /// Waits until entries can be sent to node `to`.
     pub(super) async fn until_open(&self, to: i32) {
         match self {

@@ -10,9 +10,18 @@ use prost::encoding::{WireType, decode_key, decode_varint};
 pub(super) const ELEMENTS_MAX: usize = 1 << 16;
 
 /// The repeated messages of a `Request`, as field numbers from the outside in: entries of an append, appends of
-/// heartbeats, entries in those, partitions of a verification, and markers, the last two also in a detour.
-pub(super) const OF_REQUEST: &[&[u32]] =
-    &[&[3, 6], &[4, 1], &[4, 1, 6], &[70, 4], &[71, 1], &[72, 3, 4], &[72, 4, 1]];
+/// heartbeats and of a shared frame, entries in those, partitions of a verification, and markers, the last two also in a detour.
+pub(super) const OF_REQUEST: &[&[u32]] = &[
+    &[3, 6],
+    &[4, 1],
+    &[4, 1, 6],
+    &[18, 1],
+    &[18, 1, 6],
+    &[70, 4],
+    &[71, 1],
+    &[72, 3, 4],
+    &[72, 4, 1],
+];
 /// Those of a `Response`: results of heartbeats, addresses of peers and copies for a repair.
 pub(super) const OF_RESPONSE: &[&[u32]] = &[&[5, 1], &[10, 4], &[30, 1], &[61, 1]];
 

@@ -25,7 +25,7 @@ use prost::Message;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 use super::elements::{self, ELEMENTS_MAX};
-use crate::protocol::proto::peer::{Append, Request, Response, Stage, request, response};
+use crate::protocol::proto::peer::{Append, Entry, Request, Response, Stage, request, response};
 use crate::protocol::version;
 
 /// The largest record batch that is replicated: the upper bound of `request_bytes_max`, which may differ
@@ -147,26 +147,28 @@ pub(super) fn encode_request_in(
     body: request::Body,
     payloads: Vec<Bytes>,
 ) -> Result<Frame, String> {
-    let (entries, elements) = match &body {
-        request::Body::Append(append) => (append.entries.as_slice(), append.entries.len()),
-        request::Body::Heartbeats(all) if has_entries(&all.appends) => {
-            return Err("heartbeats must not contain entries; use an append request".to_owned());
-        }
-        request::Body::Heartbeats(all) => (&[][..], all.appends.len()),
-        _ => (&[][..], 0),
-    };
+    let elements = entries(&body).count()
+        + match &body {
+            request::Body::Appends(all) => all.appends.len(),
+            request::Body::Heartbeats(all) if has_entries(&all.appends) => {
+                return Err("heartbeats must not contain entries; use an append request".to_owned());
+            }
+            request::Body::Heartbeats(all) => all.appends.len(),
+            _ => 0,
+        };
     if elements > ELEMENTS_MAX {
         return Err(format!(
             "{elements} elements exceed the limit of {ELEMENTS_MAX}; split the request"
         ));
     }
-    let lengths = entries.iter().map(|entry| entry.payload_bytes as usize);
     let fits = match &body {
         request::Body::Stage(stage) => {
             payloads.iter().map(|payload| payload.len() as u64).sum::<u64>()
                 == u64::from(stage.payload_bytes)
         }
-        _ => lengths.eq(payloads.iter().map(Bytes::len)),
+        _ => entries(&body)
+            .map(|entry| entry.payload_bytes as usize)
+            .eq(payloads.iter().map(Bytes::len)),
     };
     if !fits {
         return Err("the payloads do not match the entries".to_owned());
@@ -175,9 +177,18 @@ pub(super) fn encode_request_in(
     encode_covering(&Request { sequence, body: Some(body) }, payloads, covers_payloads)
 }
 
+/// The entries of a request, in the order of their payloads.
+fn entries(body: &request::Body) -> impl Iterator<Item = &Entry> {
+    let appends = match body {
+        request::Body::Append(append) => std::slice::from_ref(append),
+        request::Body::Appends(all) => &all.appends,
+        _ => &[],
+    };
+    appends.iter().flat_map(|append| &append.entries)
+}
+
 fn has_only_batches(body: &request::Body) -> bool {
-    let request::Body::Append(append) = body else { return false };
-    !append.entries.is_empty() && append.entries.iter().all(|entry| entry.kind == BATCH_KIND)
+    entries(body).next().is_some() && entries(body).all(|entry| entry.kind == BATCH_KIND)
 }
 
 /// Cuts a stream into frames.
@@ -296,7 +307,7 @@ pub(super) fn decode_request(
         return Err(Error::malformed("the payloads have no checksum"));
     }
     let payloads = match &request.body {
-        Some(request::Body::Append(append)) => cut(append, payloads)?,
+        Some(body @ (request::Body::Append(_) | request::Body::Appends(_))) => cut(body, payloads)?,
         Some(request::Body::Stage(stage)) => whole(stage, payloads)?,
         Some(request::Body::Heartbeats(all)) if has_entries(&all.appends) => {
             return Err(Error::malformed("heartbeats contain entries"));
@@ -312,8 +323,8 @@ fn has_entries(appends: &[Append]) -> bool {
 }
 
 /// The payloads of an append's entries.
-fn cut(append: &Append, mut payloads: Bytes) -> Result<Vec<Bytes>, Error> {
-    let claimed: u64 = append.entries.iter().map(|entry| u64::from(entry.payload_bytes)).sum();
+fn cut(body: &request::Body, mut payloads: Bytes) -> Result<Vec<Bytes>, Error> {
+    let claimed: u64 = entries(body).map(|entry| u64::from(entry.payload_bytes)).sum();
     if claimed != payloads.len() as u64 {
         let reason = format!(
             "the payloads total {} bytes, but the entries declare {claimed}",
@@ -321,8 +332,7 @@ fn cut(append: &Append, mut payloads: Bytes) -> Result<Vec<Bytes>, Error> {
         );
         return Err(Error::Malformed(reason));
     }
-    let entries = append.entries.iter();
-    Ok(entries.map(|entry| payloads.split_to(entry.payload_bytes as usize)).collect())
+    Ok(entries(body).map(|entry| payloads.split_to(entry.payload_bytes as usize)).collect())
 }
 
 /// The batches that are staged, in one piece.

@@ -5,27 +5,28 @@
 //! - What is begun here is done to the end, even when whoever asked for it is gone: else an instance could be left
 //!   behind that nobody knows, and another one be started on its log.
 
+mod quiesce;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use jangbu_engine::{Index, Term};
+use jangbu_engine::Index;
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::{Raft, RaftState, ServerState};
+use openraft::{Raft, ServerState};
 
+pub(in crate::replication::consensus) use self::quiesce::Pace;
 use super::super::faults::{self, Patience};
 use super::super::flags::Flags;
 use super::super::instance::Instance;
 use super::super::log::Log;
 use super::super::log_store::{LogStore, durably};
-use super::super::members::members;
 use super::super::network::Network;
 use super::super::replica::{Replica, Seat};
 use super::super::state_machine::Applier;
 use super::super::transfer::Settled;
 use super::super::turns::Turns;
-use super::super::types::Types;
-use super::super::{Error, Members, ReplicaId, StateMachine};
+use super::super::{Error, ReplicaId, StateMachine};
 use super::super::{config, control};
 use super::memory::untouched;
 use crate::platform::spawn_blocking;
@@ -40,7 +41,7 @@ const START_TRIES_MAX: u32 = 8;
 pub(in crate::replication::consensus) struct Switch<M: StateMachine> {
     pub(super) replica: Arc<Replica<M>>,
     /// Held while the group falls asleep, wakes, begins anew or stops.
-    pub(super) changing: tokio::sync::Mutex<()>,
+    pub(in crate::replication::consensus) changing: tokio::sync::Mutex<()>,
     pub(super) network: Network,
     pub(super) turns: Arc<Turns>,
     /// Set when the replica is to stop for good.
@@ -57,43 +58,20 @@ impl<M: StateMachine> Switch<M> {
         Error::Stopped
     }
 
-    async fn instance(&self, same_leader: bool) -> Result<Instance<M>, String> {
+    async fn instance(&self, mut same_leader: bool) -> Result<Instance<M>, String> {
         let Replica { id, applier, flags, .. } = &*self.replica;
         let repairs = &self.network.repairs;
         let waits = || repairs.is_held(self.log().id()) && !self.is_closing.load(Ordering::Acquire);
         loop {
             match instance(*id, applier, (&self.turns, flags), &self.network, same_leader).await {
-                Err(_) if waits() => repairs.progress().await,
+                Err(_) if waits() => {
+                    same_leader = false;
+                    self.network.router().dirty.mark([self.log().id().0]);
+                    repairs.progress().await;
+                }
                 started => return started,
             }
         }
-    }
-
-    /// The running instance; a group that sleeps is woken.
-    pub(super) async fn awake(self: Arc<Self>) -> Result<Instance<M>, Error> {
-        let _changing = self.changing.lock().await;
-        let before = match &*self.replica.seat.read() {
-            Seat::Awake(raft) => return Ok(raft.clone()),
-            Seat::Stopped => return Err(Error::Stopped),
-            Seat::Asleep(before) => *before,
-        };
-        let failed = |reason: &str| self.failed("failed to resume a quiesced Raft group", reason);
-        self.replica.end_alone().await.map_err(|error| failed(&error.to_string()))?;
-        let raft = self.instance(true).await.map_err(|e| failed(&e))?;
-        // Only a sole voter sleeps. Where it leads already this does nothing.
-        let elected = raft.call(|core| async move { core.trigger().elect(false).await });
-        elected.await.map_err(|e| failed(&e.to_string()))?;
-        if !leads(&raft, WAKE_TIMEOUT).await {
-            // It must not stay behind: the next proposal starts another one on the log.
-            raft.shutdown().await;
-            return Err(failed("the replica did not become leader"));
-        }
-        let term = raft.server_metrics().borrow_watched().vote.leader_id().term;
-        if before.term != Term(term) {
-            tracing::warn!(log = %self.log().id(), term, "quiesced Raft group resumed in a different term");
-        }
-        *self.replica.seat.write() = Seat::Awake(raft.clone());
-        Ok(raft)
     }
 
     /// Stops the instance and starts another one, which leads only once it was elected anew.
@@ -109,6 +87,12 @@ impl<M: StateMachine> Switch<M> {
 
     /// Restarts the replica without the faulty entries that can never be committed, if it has any.
     pub(in crate::replication::consensus) async fn discard_uncommitted(self: Arc<Self>) {
+        if self.replica.quiesced().is_some_and(|steady| steady.is_open())
+            && faults::discardable(&self.replica.applier, &self.network.repairs).is_some()
+        {
+            // Every start discards them.
+            return drop(self.awake().await);
+        }
         let Ok(_changing) = self.changing.try_lock() else { return };
         if faults::discardable(&self.replica.applier, &self.network.repairs).is_some()
             && let Some(before) = self.replica.running()
@@ -122,18 +106,17 @@ impl<M: StateMachine> Switch<M> {
     /// Starts another instance after the last one was shut down.
     async fn restart(&self) -> Result<(), Error> {
         let failed = |reason: &str| self.failed("failed to restart a Raft group", reason);
+        self.replica.applier.abandon_proposals();
         // The new one takes all of the log for durable.
         if let Some(vote) = self.log().vote() {
             let synced = durably(|done| self.log().save_vote(vote, done)).await;
             synced.map_err(|error| failed(&error.to_string()))?;
         }
         let raft = self.instance(false).await.map_err(|reason| {
-            self.replica.diverged.store(true, Ordering::Release);
-            *self.replica.seat.write() = Seat::Stopped;
+            self.break_down();
             failed(&reason)
         })?;
-        *self.replica.seat.write() = Seat::Awake(raft);
-        self.network.router().dirty.mark([self.log().id().0]);
+        self.seat(raft);
         Ok(())
     }
 
@@ -162,44 +145,7 @@ impl<M: StateMachine> Switch<M> {
                 "this replica differs from its leader and cannot be truncated; it must be rebuilt"
             ),
         }
-        self.replica.diverged.store(true, Ordering::Release);
-        *self.replica.seat.write() = Seat::Stopped;
-    }
-
-    /// Stops the instance until one is needed, if nothing is under way and no other replica could be waiting for
-    /// this one. Whether the group sleeps now.
-    pub(super) async fn sleep(self: Arc<Self>) -> bool {
-        let _changing = self.changing.lock().await;
-        let Some(raft) = self.replica.running() else { return self.replica.is_asleep() };
-        let leadership = self.replica.leadership();
-        let known = members(&raft.server_metrics().borrow_watched().membership_config);
-        if !leadership.local || !self.replica.is_level() || !self.is_all_of(&known) {
-            return false;
-        }
-        // A proposal may still be in the instance's queue, and would be lost. This request is queued behind it.
-        let last = |state: &RaftState<Types>| state.log_ids.last().map(|id| Index(id.index));
-        let last = raft.call(move |core| async move { core.with_raft_state(last).await }).await;
-        if last.is_ok_and(|last| last != self.replica.applier.applied_index()) {
-            return false;
-        }
-        *self.replica.seat.write() = Seat::Asleep(leadership);
-        self.replica.flags.retired.watch(None);
-        if !raft.shutdown().await {
-            // The instance has ended by an error of its own, which waking would only hide.
-            *self.replica.seat.write() = Seat::Stopped;
-            return false;
-        }
-        self.replica.save_checkpoint();
-        // Somebody may have changed the members at the last moment. Then the next write starts an instance.
-        if self.replica.is_level() && self.is_all_of(&members(&self.replica.applier.membership())) {
-            self.replica.begin_alone(leadership.term).await;
-        }
-        true
-    }
-
-    /// Whether nobody else votes or learns.
-    pub(super) fn is_all_of(&self, members: &Members) -> bool {
-        members.voters == [self.replica.id] && members.learners.is_empty() && !members.joint
+        self.break_down();
     }
 
     /// Stops the replica after storing a checkpoint, so that a restart has nothing to apply again.
@@ -207,9 +153,11 @@ impl<M: StateMachine> Switch<M> {
         self.is_closing.store(true, Ordering::Release);
         let _changing = self.changing.lock().await;
         self.network.router().remove(self.log().id().0, &self.replica);
-        let running = self.replica.running();
+        let (running, steady) = (self.replica.running(), self.replica.quiesced());
         *self.replica.seat.write() = Seat::Stopped;
-        if let Err(error) = self.replica.end_alone().await {
+        if let Some(steady) = steady
+            && let Err(error) = steady.close().await
+        {
             tracing::debug!(%error, "failed to apply the last writes; they will be applied at the next startup");
         }
         if let Some(raft) = running
@@ -217,6 +165,7 @@ impl<M: StateMachine> Switch<M> {
         {
             tracing::debug!(replica = self.replica.id.0, "Raft task had already stopped");
         }
+        self.replica.applier.abandon_proposals();
         self.replica.save_checkpoint();
     }
 }
@@ -233,10 +182,12 @@ pub(super) async fn instance<M: StateMachine>(
     if faults::stays_held(applier, repairs) {
         return Err("it waits for the repair of corrupt entries".to_owned());
     }
+    let last = log.state().last;
     if let Err(error) = faults::discard(applier, repairs).await {
         tracing::debug!(%error, log = %log.id(), "failed to truncate corrupt entries; will retry");
     }
-    let config = config::config(log.id(), same_leader);
+    // A leader must not write other entries in place of those that it has discarded.
+    let config = config::config(log.id(), same_leader && log.state().last == last);
     let config = Arc::new(config.validate().map_err(|e| e.to_string())?);
     let mut tries = 0;
     let started = loop {

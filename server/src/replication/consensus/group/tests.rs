@@ -132,7 +132,8 @@ async fn what_was_written_asleep_is_applied_in_order_before_an_instance_starts()
         }
         assert!(alone.group.is_asleep(), "batches need no instance");
         if round % 2 == 0 {
-            // Needs one, and does not wait for what is on its way.
+            // It does not wait for what is on its way.
+            alone.group.awake().await.unwrap();
             alone.write().await;
             assert!(!alone.group.is_asleep());
         }
@@ -147,12 +148,13 @@ async fn what_was_written_asleep_is_applied_in_order_before_an_instance_starts()
 }
 
 #[tokio::test]
-async fn a_group_that_is_purged_stays_awake_until_that_is_done() {
+async fn an_instance_stays_while_it_is_in_use() {
     let alone = Alone::new().await;
     alone.write().await;
-    let purging = alone.group.purging.lock().await;
+    let used = alone.group.awake().await.unwrap();
     assert!(!alone.group.sleep().await);
-    drop(purging);
+    alone.write().await;
+    drop(used);
     while !alone.group.sleep().await {
         tokio::task::yield_now().await;
     }
@@ -174,7 +176,7 @@ async fn whoever_asks_an_instance_whose_end_somebody_gave_up_waiting_for_is_refu
 }
 
 #[tokio::test]
-async fn a_sleep_that_nobody_waits_for_any_more_is_slept_and_ends_with_the_next_command() {
+async fn a_sleep_that_nobody_waits_for_any_more_is_slept() {
     let alone = Alone::new().await;
     alone.write().await;
     while !alone.group.is_asleep() {
@@ -183,6 +185,6 @@ async fn a_sleep_that_nobody_waits_for_any_more_is_slept_and_ends_with_the_next_
         tokio::task::yield_now().await;
     }
     alone.write().await;
-    assert!(!alone.group.is_asleep());
+    assert!(alone.group.is_asleep(), "commands need no instance");
     assert_eq!(alone.group.applied_index(), alone.log.state().last.map(|last| last.index));
 }

@@ -49,7 +49,7 @@ const WEIGHTS: [(Incident, u64); 17] = [
     (Incident::FastDisk, 4),
     (Incident::ChangeMembers, 8),
     (Incident::Replace, 6),
-    (Incident::Rest, 8),
+    (Incident::Rest, 40),
 ];
 
 /// Makes things happen, one after the other.
@@ -108,7 +108,15 @@ impl Incidents {
             Incident::FastDisk => self.with_node(true, |node| world.set_slow(node, false)),
             Incident::ChangeMembers => self.change_members(),
             Incident::Replace => self.replace().await,
-            Incident::Rest => self.on_leader(rest),
+            Incident::Rest => {
+                for (_, replica, dead) in world.running() {
+                    if world.draw(|random| random.chance(800)) {
+                        tokio::spawn(
+                            dead.run_until_cancelled_owned(rest(Arc::clone(world), replica)),
+                        );
+                    }
+                }
+            }
         }
     }
 
@@ -272,11 +280,11 @@ async fn transfer(world: Arc<World>, leader: Arc<Replica>) {
     world.note(format_args!("{:#x} handed over: {handed:?}", leader.replica().0));
 }
 
-/// Lets a group sleep that nobody else has a part in.
-async fn rest(world: Arc<World>, leader: Arc<Replica>) {
-    leader.rest(Duration::ZERO).await;
-    if leader.is_asleep() {
-        world.note(format_args!("{:#x} sleeps", leader.replica().0));
+/// Quiesces a replica in the middle of whatever it does.
+async fn rest(world: Arc<World>, replica: Arc<Replica>) {
+    replica.quiesce().await;
+    if replica.is_asleep() {
+        world.note(format_args!("{:#x} is quiesced", replica.replica().0));
     }
 }
 

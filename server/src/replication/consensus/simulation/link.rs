@@ -154,6 +154,7 @@ impl Link {
     fn notice(&self, request: &Request) {
         let vote = match request {
             Request::Append(append) => append.vote,
+            Request::Appends(all) => all.appends.first().and_then(|append| append.vote),
             Request::Heartbeats(beats) => beats.appends.first().and_then(|append| append.vote),
             Request::Snapshot(snapshot) => snapshot.vote,
             Request::Stage(stage) => stage.vote,
