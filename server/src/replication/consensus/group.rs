@@ -293,7 +293,7 @@ impl<M: StateMachine> Group<M> {
             }
         };
         // The instance may be newer than the caller's check.
-        self.renew_lease_of(&raft).await?;
+        Box::pin(self.renew_lease_of(&raft)).await?;
         let (responder, answer) = ProgressResponder::complete_only();
         let written =
             raft.call(|core| async move { core.client_write_ff(write, Some(responder)).await });

@@ -13,6 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
+use jangbu_engine::plug;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
@@ -163,7 +164,9 @@ impl Outboxes {
         let start = || {
             let (transport, disks) = (self.transport.clone(), Arc::clone(&self.disks));
             let sender = Sender { node, outbox: Arc::default(), transport, disks };
-            (Arc::clone(&sender.outbox), AbortOnDropHandle::new(tokio::spawn(sender.run())))
+            let outbox = Arc::clone(&sender.outbox);
+            let task = tokio::spawn(async move { plug::around(pin!(sender.run())).await });
+            (outbox, AbortOnDropHandle::new(task))
         };
         Arc::clone(&self.nodes.lock().entry(node).or_insert_with(start).0)
     }

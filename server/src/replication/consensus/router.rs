@@ -18,7 +18,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
-use jangbu_engine::PartitionId;
+use jangbu_engine::{PartitionId, plug};
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::Fatal;
 use openraft::raft::{
@@ -230,7 +230,7 @@ impl Router {
         self.check_disk();
         match request {
             Request::Append(append) => drop(self.append(append, payloads, Destination::Own(reply))),
-            Request::Appends(all) => self.appends(all.appends, payloads, reply),
+            Request::Appends(all) => plug::hold(|| self.appends(all.appends, payloads, reply)),
             Request::Heartbeats(beats) => self.heartbeats(beats, reply),
             Request::Vote(vote) => self.vote(vote, false, reply),
             Request::PreVote(vote) => self.vote(vote, true, reply),
