@@ -80,8 +80,7 @@ pub struct Config {
     /// Default 30,000.
     #[serde(deserialize_with = "units::duration_ms")]
     pub request_arrival_ms: u64,
-    /// A partition that nobody writes to for this long goes to sleep, and a node that nobody writes to gives
-    /// back its memory, in ms. Default 60,000.
+    /// Time without writes after which a node releases memory, in ms. Default 60,000.
     #[serde(deserialize_with = "units::duration_ms")]
     pub idle_ms: u64,
     /// Partitions of a topic that is created without saying how many. Default 1.

@@ -284,7 +284,7 @@ static FAMILIES: &[Family] = &[
     gauge(
         "jangbu_groups",
         "Partition Raft groups on this node, by state: awake or asleep (a quiesced \
-         single-replica group, which needs no Raft instance).",
+         replica, which needs no Raft instance).",
         |from, page| {
             let all = from.broker.replicas.all();
             let asleep = all.iter().filter(|partition| partition.is_asleep()).count();
