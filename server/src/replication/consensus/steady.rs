@@ -245,6 +245,7 @@ impl<M: StateMachine> Steady<M> {
     }
 
     fn apply(self: &Arc<Self>, mut state: MutexGuard<'_, State>, may_block: bool) {
+        let mut saved = state.applied;
         while state.applied < state.committed
             && let Some(entry) = state.unapplied.pop_front()
         {
@@ -260,8 +261,9 @@ impl<M: StateMachine> Steady<M> {
             }
             let (id, end) = (entry.log_id, state.committed.min(state.last));
             MutexGuard::unlocked(&mut state, || {
-                if id.index == end
-                    && let Err(error) = self.log().save_committed(codec::encode_log_id(&id))
+                if std::mem::replace(&mut saved, end) < end
+                    && let Err(error) =
+                        self.log().save_committed(codec::encode_log_id(&self.log_id(end)))
                 {
                     tracing::debug!(%error, "failed to save the commit index");
                 }

@@ -302,7 +302,10 @@ impl World {
     /// Lets go of everything that knows this world: it would keep itself alive for ever.
     pub(super) fn end(&self) {
         let nodes = std::mem::take(&mut *self.nodes.lock());
-        drop(nodes);
+        // A change that waits for its sync holds its replica.
+        for node in nodes.into_values() {
+            node.disk.crash(&mut Random::new(0));
+        }
         self.lanes.close();
     }
 
