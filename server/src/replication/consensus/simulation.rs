@@ -312,7 +312,7 @@ fn the_oracle_finds_each_mutation() {
         (Mutation::SkipMarker, &["torn transaction", "hanging transaction"][..]),
         (Mutation::NoAbortedAfterSnapshot, &["aborted read"]),
         (Mutation::NoFencing, &["hanging transaction"]),
-        (Mutation::ConfirmUnsynced, &["leader completeness", "state machine safety"]),
+        (Mutation::ConfirmUnsynced, &["not durable on a majority"]),
     ] {
         mutation::SIMULATED.set(Some(mutation));
         let mut violations = (0..300).filter_map(|seed| simulate(seed).violation);
