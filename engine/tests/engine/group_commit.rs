@@ -114,7 +114,13 @@ fn a_prefilled_wal_survives_a_power_cut_and_still_shows_lost_writes() {
 
 /// RocksDB does not sync the truncation of a WAL file that it closes.
 #[test]
-fn filler_may_come_back_behind_the_last_record_of_a_flushed_bucket() {
+fn old_contents_may_come_back_behind_the_last_record_of_a_flushed_bucket() {
+    reopen_with_wal_tail(&vec![0xff; 100_000]);
+    reopen_with_wal_tail(&b"the contents of a recycled file".repeat(3000));
+    reopen_with_wal_tail(b"short");
+}
+
+fn reopen_with_wal_tail(tail: &[u8]) {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path(), Options { bucket_bytes_max: 64 << 10, ..Options::default() });
     let log = log(&engine, 1);
@@ -126,7 +132,7 @@ fn filler_may_come_back_behind_the_last_record_of_a_flushed_bucket() {
     engine.close().unwrap();
     for file in fs::read_dir(dir.path().join("store")).unwrap().map(|file| file.unwrap().path()) {
         if file.extension().is_some_and(|it| it == "log") && file.metadata().unwrap().len() > 0 {
-            fs::write(&file, [fs::read(&file).unwrap(), vec![0xff; 100_000]].concat()).unwrap();
+            fs::write(&file, [fs::read(&file).unwrap(), tail.to_vec()].concat()).unwrap();
         }
     }
     assert_whole(dir.path());

@@ -12,7 +12,7 @@ use std::path::Path;
 
 use crate::store::read_error::is_file_damage;
 
-pub(super) const BLOCK_BYTES: usize = 32 << 10;
+const BLOCK_BYTES: usize = 32 << 10;
 const PAGE_BYTES: usize = 4 << 10;
 const HEADER_BYTES: usize = 7;
 const RECYCLABLE_HEADER_BYTES: usize = 11;
@@ -132,13 +132,15 @@ fn stated_end(rest: &[u8], number: Option<[u8; 4]>) -> Option<usize> {
     Some(header_bytes(number) + usize::from(u16::from_le_bytes(*rest.get(4..)?.first_chunk()?)))
 }
 
-/// The length of the intact fragments at the start of a block.
-pub(super) fn intact_bytes(block: &[u8], number: Option<[u8; 4]>) -> usize {
-    let mut at = 0;
-    while let Some((_, bytes)) = fragment(&block[at..], number) {
-        at += header_bytes(number) + bytes.len();
+/// Whether a WAL file has a fragment of its own, intact or not, behind the one that ends at `end`.
+pub(super) fn continues(path: &Path, end: u64) -> io::Result<bool> {
+    let mut header = [0; RECYCLABLE_HEADER_BYTES];
+    let next_block = end.next_multiple_of(BLOCK_BYTES as u64);
+    let at = if next_block - end < header.len() as u64 { next_block } else { end };
+    match File::open(path)?.read_exact_at(&mut header, at) {
+        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(false),
+        read => read.map(|()| number(path).is_some_and(|number| header.ends_with(&number))),
     }
-    at
 }
 
 /// The type and the contents of the intact fragment at the start of `rest`.

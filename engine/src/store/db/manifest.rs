@@ -23,6 +23,9 @@ const DROP_FAMILY: u64 = 202;
 const MAX_FAMILY: u64 = 203;
 const STORE_ID: u64 = 8193;
 const WAL_DELETION: u64 = 8197;
+const WAL_ADDITION: u64 = 8199;
+/// A tag within a WAL addition.
+const SYNCED_SIZE: u64 = 2;
 
 /// The MANIFEST that `CURRENT` names.
 #[derive(Debug, Default)]
@@ -32,6 +35,8 @@ pub(crate) struct Manifest {
     pub(crate) last_sequence: u64,
     /// WAL files with a lower number are obsolete.
     pub(crate) oldest_log: u64,
+    /// The synced size of WAL files that have a successor, by number.
+    pub(super) wal_sizes: BTreeMap<u64, u64>,
     /// Column family names by id.
     families: BTreeMap<u64, String>,
     next_file: u64,
@@ -61,6 +66,14 @@ impl Manifest {
                 LOG_NUMBER | PREVIOUS_LOG | MAX_FAMILY => _ = varint(rest)?,
                 LAST_SEQUENCE => self.last_sequence = self.last_sequence.max(varint(rest)?),
                 OLDEST_LOG => self.oldest_log = self.oldest_log.max(varint(rest)?),
+                WAL_ADDITION => {
+                    let addition = &mut prefixed(rest)?;
+                    if let (number, SYNCED_SIZE) = (varint(addition)?, varint(addition)?) {
+                        let size = self.wal_sizes.entry(number).or_default();
+                        *size = varint(addition)?.max(*size);
+                    }
+                }
+                WAL_DELETION => self.wal_sizes = self.wal_sizes.split_off(&varint(rest)?),
                 FAMILY => family = varint(rest)?,
                 ADD_FAMILY => {
                     self.families.insert(family, String::from_utf8_lossy(prefixed(rest)?).into());

@@ -1,9 +1,13 @@
-//! Makes RocksDB's recovery stop at a gap between two WAL files.
+//! Makes RocksDB's recovery stop at a gap between two WAL files, and only there.
 //!
 //! A power cut can lose the unsynced end of one file and keep the start of the next. If the first file then ends on a record
 //! boundary, RocksDB replays both, although frames of payload files can only be replayed on top of a prefix. After an incomplete
 //! record, however, it continues only with the next sequence number (`MaybeReviseStopReplayForCorruption`). So a file whose end may
 //! be missing is given an incomplete record. RocksDB's own `track_and_verify_wals` is experimental, and incompatible with its repair.
+//!
+//! A power cut can also undo the truncation of a closed file, which RocksDB does not sync. RocksDB then takes filler, or the old
+//! contents of a recycled file, for corruption, and refuses to open if a column family was flushed afterwards. So the truncation is
+//! repeated.
 //!
 //! Invariant: no record is changed, and nothing is lost if there is no gap.
 
@@ -11,7 +15,8 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::Path;
 
-use super::wal_prefill;
+use super::log_file;
+use super::manifest::Manifest;
 use crate::error::{Error, Result};
 use crate::store::format;
 use crate::store::watermark::{self, Stated};
@@ -33,16 +38,23 @@ pub(super) fn guard(dir: &Path) -> Result<()> {
     };
     let store = format::store(dir);
     let path = |number: u64| store.join(format!("{number:06}.log"));
-    let numbers = numbers(&store);
-    for number in &numbers {
-        // Recovery reports a file that cannot be read.
-        let _ = wal_prefill::trim(&path(*number));
+    // Recovery reports a file that is missing or cannot be read.
+    for (number, size) in Manifest::read(&store).unwrap_or_default().wal_sizes {
+        let _ = repeat_truncation(&path(number), size);
     }
-    for pair in numbers.windows(2) {
+    for pair in numbers(&store).windows(2) {
         let first = first_sequence(&path(pair[1]), pair[1]);
         if first.is_some_and(|first| first > synced.saturating_add(1)) {
             end_with_incomplete_record(&path(pair[0])).map_err(failed)?;
         }
+    }
+    Ok(())
+}
+
+fn repeat_truncation(path: &Path, synced_size: u64) -> io::Result<()> {
+    // The size is not the final one if the file got its successor during a sync.
+    if path.metadata()?.len() > synced_size && !log_file::continues(path, synced_size)? {
+        File::options().write(true).open(path)?.set_len(synced_size)?;
     }
     Ok(())
 }
@@ -76,4 +88,28 @@ fn first_sequence(path: &Path, number: u64) -> Option<u64> {
     let is_own =
         FIRST_FRAGMENT_TYPES.contains(&start[6]) && start[7..11] == number.to_le_bytes()[..4];
     start.last_chunk().filter(|_| is_own).map(|sequence| u64::from_le_bytes(*sequence))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn truncation_removes_old_contents_and_keeps_later_records() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("000007.log");
+        // Records that end on each side of a block's trailer.
+        for length in (32_740..32_770).chain([1]) {
+            for (number, is_kept) in [(7_u32, true), (3, false)] {
+                let mut bytes = Vec::new();
+                log_file::append(&mut bytes, log_file::number(&path), &vec![1; length]);
+                let synced = bytes.len();
+                log_file::append(&mut bytes, Some(number.to_le_bytes()), b"next");
+                fs::write(&path, &bytes).unwrap();
+                repeat_truncation(&path, synced as u64).unwrap();
+                let expected = if is_kept { bytes.len() } else { synced };
+                assert_eq!(fs::read(&path).unwrap().len(), expected, "{length} {number}");
+            }
+        }
+    }
 }

@@ -3,16 +3,13 @@
 //!
 //! To a reader, filler is like the old contents of a recycled file. RocksDB truncates a file when it closes it.
 //!
-//! Invariants:
-//! - Filler is only appended, while nothing writes to RocksDB, so it never replaces a record.
-//! - Only filler that directly follows an intact fragment is trimmed.
+//! Invariant: filler is only appended, while nothing writes to RocksDB, so it never replaces a record.
 
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use super::log_file::{self, BLOCK_BYTES};
 use super::wal_gaps;
 
 /// Not zero: recovery skips zeros, and would continue behind a write that a power cut has lost.
@@ -80,22 +77,4 @@ fn is_filler_before(file: &File, end: u64) -> bool {
     let mut probe = [0; 32];
     end.checked_sub(32).is_some_and(|at| file.read_exact_at(&mut probe, at).is_ok())
         && probe == [FILLER; 32]
-}
-
-/// Removes the filler from a WAL file of a stopped store. RocksDB takes it for corruption, and refuses to open if a column family
-/// was flushed after the last record.
-pub(super) fn trim(path: &Path) -> io::Result<()> {
-    let (file, size) = open(path)?;
-    for number in (0..size.div_ceil(BLOCK_BYTES as u64)).rev() {
-        let start = number * BLOCK_BYTES as u64;
-        let mut block =
-            vec![0; usize::try_from(size - start).unwrap_or(BLOCK_BYTES).min(BLOCK_BYTES)];
-        file.read_exact_at(&mut block, start)?;
-        if let Some(last) = block.iter().rposition(|byte| *byte != FILLER) {
-            let intact = log_file::intact_bytes(&block, log_file::number(path));
-            let end = start + intact as u64;
-            return if last < intact && end < size { file.set_len(end) } else { Ok(()) };
-        }
-    }
-    Ok(())
 }
