@@ -177,7 +177,9 @@ class Round:
         if not paths:
             raise Failed(f"{self.victim} has no data in {pattern}")
         path = paths[int(self.rng.random() * len(paths))]
-        return path, int(self.rng.random() * path.stat().st_size)
+        # Damage to the filler behind the last WAL record would test nothing.
+        size = len(path.read_bytes().rstrip(b"\xff")) if path.suffix == ".log" else path.stat().st_size
+        return path, int(self.rng.random() * size)
 
     @contextlib.contextmanager
     def frozen(self) -> Iterator[None]:
