@@ -41,6 +41,15 @@ const BATCH: (usize, Duration) = (512, Duration::from_millis(5));
 struct State {
     view: view::View,
     groups: BTreeMap<u32, History>,
+    /// The groups that are about to elect a leader, or at it.
+    electing: BTreeSet<u32>,
+}
+
+impl State {
+    /// The metadata group does not wait for the partitions.
+    fn backlog(&self, group: u32) -> Duration {
+        decide::backlog(if group == METADATA.0 { 0 } else { self.electing.len() })
+    }
 }
 
 /// One per node. It starts with the metadata group, before there is a broker.
@@ -144,17 +153,24 @@ impl Supervisor {
         let replica = self.router.control(group);
         let Some((replica, raft)) = replica.as_ref().and_then(|it| Some((it, it.observe()?)))
         else {
+            state.electing.remove(&group);
             let audience = state.groups.remove(&group)?.audience;
             audience.into_iter().for_each(|node| self.peers.publish(node, group, None));
             replica?.restrict(true, false);
             return None;
         };
         let (mut situation, audience) = self.situation(&state.view, group, raft);
+        situation.backlog = state.backlog(group);
         let history = state.groups.entry(group).or_default();
         let before = history.summary();
         let (decision, from) = history.decide(&mut situation, Instant::now());
         if history.summary() != before {
             tracing::debug!(group, phase = ?history.phase, ?decision, "leadership decision");
+        }
+        if decision.turn.is_some() {
+            state.electing.insert(group);
+        } else if history.phase != Phase::Syncing {
+            state.electing.remove(&group);
         }
         replica.restrict(decision.claim.handicap & NO_QUORUM == 0, decision.abdicate);
         for node in history.audience.iter().filter(|node| !audience.contains(node)) {
@@ -173,11 +189,12 @@ impl Supervisor {
     fn visit(self: &Arc<Self>, group: u32) -> Option<Instant> {
         let mut state = self.state.lock();
         let (decision, from, raft) = self.evaluate(&mut state, group)?;
+        let latency = raft.latency + state.backlog(group);
         let (history, replica) = (state.groups.get_mut(&group)?, self.router.control(group)?);
         let (now, is_metadata) = (Instant::now(), group == METADATA.0 && raft.members.len() > 1);
         let mut due = now + TICK;
         if let Some(turn) = decision.turn {
-            due = due.min(history.retry(from + turn, raft.latency, || {
+            due = due.min(history.retry(from + turn, latency, || {
                 self.broker().filter(|_| !is_metadata).inspect(|it| it.metrics.elections.add(1));
                 replica.stand();
             }));

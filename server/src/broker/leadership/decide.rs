@@ -36,6 +36,11 @@ const STAGGER: Duration = Duration::from_millis(150);
 const FIRST_STAGGER: Duration = Duration::from_secs(3);
 /// How long an election is left undisturbed. It doubles with each failed one, up to 16 times.
 const ELECTION: Duration = Duration::from_millis(250);
+/// The CPU time of one election, with the start of its Raft instances.
+const ELECTION_COST: Duration = Duration::from_millis(1);
+/// The waits above cover this many elections at once.
+const ELECTIONS_COVERED: usize = 32;
+const BACKLOG_MAX: Duration = Duration::from_secs(3);
 /// A log that lacks at most this many entries is level.
 pub(super) const LAG_MAX: u64 = 64;
 
@@ -71,6 +76,8 @@ pub(super) struct Situation {
     pub(super) stuck: Duration,
     /// Terms that have ended without a leader, in a row.
     pub(super) failed_elections: u32,
+    /// See [`backlog`].
+    pub(super) backlog: Duration,
 }
 
 /// Why a replica wants another leader.
@@ -106,6 +113,12 @@ pub(super) struct Decision {
     pub(super) heartbeat: bool,
     /// The replica stops serving without waiting for its disk.
     pub(super) abdicate: bool,
+}
+
+/// How long an election may queue behind the node's other `elections`. Retrying it, or standing against it, would only add work.
+pub(super) fn backlog(elections: usize) -> Duration {
+    let queued = u32::try_from(elections.saturating_sub(ELECTIONS_COVERED)).unwrap_or(u32::MAX);
+    (ELECTION_COST * queued).min(BACKLOG_MAX)
 }
 
 pub(super) fn decide(situation: &Situation) -> Decision {
@@ -180,7 +193,8 @@ fn follow(situation: &Situation, decision: &mut Decision) {
             (Cause::LeaderUnconfirmed, CLAIM_DELAY)
         }
         None if candidate.is_some() => {
-            (Cause::ElectionFailed, ELECTION * (1 << situation.failed_elections.min(4)))
+            let patience = ELECTION * (1 << situation.failed_elections.min(4));
+            (Cause::ElectionFailed, patience + situation.backlog)
         }
         // A sole voter elects itself when it starts.
         None if raft.configs == [[*node]] => (Cause::ElectionFailed, SETTLE),
@@ -239,6 +253,7 @@ impl Situation {
         let mut candidates: Vec<_> = self.reachable.iter().filter(stands).collect();
         candidates.sort_by_key(|member| member.unfit || member.dead);
         let (_, rank) = candidates.iter().zip(0..).find(|(member, _)| member.node == self.node)?;
-        Some((if is_new { FIRST_STAGGER } else { STAGGER } + 2 * self.raft.latency) * rank)
+        let stagger = if is_new { FIRST_STAGGER } else { STAGGER };
+        Some((stagger + 2 * self.raft.latency + self.backlog) * rank)
     }
 }

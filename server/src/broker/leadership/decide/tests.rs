@@ -130,3 +130,18 @@ proptest! {
         prop_assert_eq!(next(next(first)), next(first));
     }
 }
+
+#[test]
+fn a_mass_failover_delays_only_the_later_candidates() {
+    let turn = |node, elections| {
+        let decision = after(node, |it| {
+            it.reachable.remove(0);
+            it.backlog = backlog(elections);
+        });
+        decision.delay + decision.turn.unwrap()
+    };
+    assert_eq!(turn(2, 1_000_000), Duration::ZERO);
+    assert_eq!(turn(3, ELECTIONS_COVERED), STAGGER);
+    assert_eq!(turn(3, ELECTIONS_COVERED + 500), STAGGER + 500 * ELECTION_COST);
+    assert_eq!(turn(3, 1_000_000), STAGGER + BACKLOG_MAX);
+}
