@@ -214,6 +214,8 @@ fn rewrite_wal(
         }
         Some(_) if damage.is_unknown => {}
         None if damage.reasons.last().is_some_and(names_wal) => {}
+        // RocksDB reports a damaged SST file first, but does not list its files until the WAL is repaired.
+        None if Manifest::read(&format::store(dir)).is_ok_and(|it| it.has_short_wal()) => {}
         _ => return Ok(false),
     }
     wal::rewrite(dir, damage)?;

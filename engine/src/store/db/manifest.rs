@@ -116,6 +116,14 @@ impl Manifest {
         Ok(())
     }
 
+    /// Whether a live WAL file is missing or shorter than it was.
+    pub(crate) fn has_short_wal(&self) -> bool {
+        self.wal_sizes.range(self.oldest_log..).any(|(number, size)| {
+            let path = self.path.with_file_name(format!("{number:06}.log"));
+            !path.metadata().is_ok_and(|found| found.len() >= *size)
+        })
+    }
+
     /// Lets RocksDB open although WAL files are missing or shorter than they were.
     pub(crate) fn forget_wal_sizes(&mut self) {
         self.edit(&[WAL_DELETION, self.next_file], "");
