@@ -65,7 +65,11 @@ async fn a_quiet_producer_is_answered_in_turn_beside_a_flood() {
         tokio::task::yield_now().await;
     }
     // Both sizes: what is counted against the room for requests, and what is not.
-    for size in [20_000, 10].into_iter().cycle().take(30) {
+    for (count, size) in [20_000, 10].into_iter().cycle().enumerate() {
+        if count >= 30 && end.load(Ordering::Acquire) > 100 + i64::try_from(count).unwrap() {
+            break;
+        }
+        assert!(!flooding.is_finished(), "the flood goes on");
         let mine = batch(&[&"y".repeat(size)], NO_SEQUENCE);
         let before = end.load(Ordering::Acquire);
         let answer = quiet.produce("t", 0, mine).await;
@@ -73,10 +77,8 @@ async fn a_quiet_producer_is_answered_in_turn_beside_a_flood() {
         let in_between = answer.base_offset - before;
         assert!(in_between <= IN_BETWEEN_MAX, "{in_between} batches of the flood came before one");
     }
-    assert!(!flooding.is_finished(), "the flood goes on");
     done.store(true, Ordering::Release);
     flooding.await.unwrap();
-    assert!(end.load(Ordering::Acquire) > 100, "a flood");
     node.shutdown().await;
 }
 
