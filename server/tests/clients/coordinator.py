@@ -187,7 +187,11 @@ def run(binary, rounds, protocol, home):
 
         def delivered(error, message):
             if error is None:
-                produced.append((message.partition(), message.offset()))
+                # librdkafka reports no offset for a batch whose success it infers from a later one.
+                offset = int(message.value()) // PARTITIONS
+                if message.offset() not in (None, offset):
+                    seen.failure = f"partition {message.partition()}: {offset} was acknowledged as {message.offset()}"
+                produced.append((message.partition(), offset))
 
         def produce():
             number = 0
