@@ -230,12 +230,7 @@ impl Node {
             stopping: AtomicBool::new(false),
             draining: opened.draining.clone(),
         });
-        let router = opened.cluster.network.router();
-        router.set_budget(Arc::clone(&broker.disk), Arc::downgrade(&broker));
-        broker.supervisor.set_broker(&broker);
-        broker.replicas.reconcile().await.map_err(Error::Start)?;
-        opened.status.set_broker(Arc::clone(&broker));
-        opened.cluster.set_broker(&broker);
+        Self::start_replicas(opened, &broker).await?;
         let node = Self {
             broker,
             tasks: opened.tasks.clone(),
@@ -246,6 +241,17 @@ impl Node {
         node.spawn(kafka, opened);
         node.spawn_cluster(&controller, opened);
         Ok(node)
+    }
+
+    /// Starts the broker's replicas, and then lets clients and peers reach it.
+    async fn start_replicas(opened: &Opened, broker: &Arc<Broker>) -> Result<(), Error> {
+        let router = opened.cluster.network.router();
+        router.set_budget(Arc::clone(&broker.disk), Arc::downgrade(broker));
+        broker.supervisor.set_broker(broker);
+        broker.replicas.reconcile().await.map_err(Error::Start)?;
+        opened.status.set_broker(Arc::clone(broker));
+        opened.cluster.set_broker(broker);
+        Ok(())
     }
 
     /// These start first, because any replica may need a repair in order to start.
