@@ -42,7 +42,8 @@ fn an_interrupted_salvage_is_completed_by_the_next_start() {
         let engine = start(true).unwrap();
         assert_eq!(engine.forgotten().unwrap(), Some(Forgotten::All), "{point}");
         let note = engine.rebuilt(PartitionId(1)).unwrap().unwrap();
-        assert_eq!(note.unproven_from, Some(Index(3)), "{point}");
+        // A resumed repair doubts the whole WAL, and whether the flush has retired its first file depends on RocksDB's threads.
+        assert!(matches!(note.unproven_from, Some(Index(0 | 3))), "{point}: {note:?}");
         let readable = (0..5).filter(|at| log(&engine, 1).read(Offset(*at), Offset(5), 1).is_ok());
         assert_eq!(Vec::from_iter(readable), [0, 1, 2, 4], "{point}");
     }
