@@ -44,8 +44,11 @@ public class JavaLoad {
 
     private String produce(Map<String, Object> config, String topic, double seconds, boolean sweeps) throws Exception {
         try (var producer = new KafkaProducer<>(config, new ByteArraySerializer(), new ByteArraySerializer())) {
-            producer.send(new ProducerRecord<>(topic, values.get(0))).get(); // connects and gets a producer ID
             int partitions = producer.partitionsFor(topic).size();
+            // Waits for the leaders of a new topic: once Kafka has refused a first batch and taken the second, the first never succeeds.
+            for (int partition = 0; partition < (sweeps ? 1 : partitions); partition++) {
+                producer.send(new ProducerRecord<>(topic, partition, null, values.get(0))).get();
+            }
             for (start = System.nanoTime(); elapsed() < seconds; ) {
                 for (int partition = 0; partition < partitions; partition++) {
                     byte[] value = values.get((int) (records++ % values.size()));

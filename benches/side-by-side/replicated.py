@@ -16,11 +16,6 @@ PARTITIONS = 10_000
 
 
 class Replicated(Traffic, Cluster):
-    warm_up_factor = 2
-
-    def warm_up_limit(self, side: Side, count: int) -> float:
-        return super().warm_up_limit(side, count) * self.warm_up_factor
-
     def memory(self, side: Side) -> None:
         """Runs on a new cluster, which holds no memory from other workloads."""
         directory = os.path.join(self.work, "memory")

@@ -205,7 +205,7 @@ class Traffic(Bench):
 
     def warm_up_limit(self, side: Side, count: int) -> float:
         """jangbu has no JIT compiler to wait for, and gets one pass of each workload."""
-        return self.duration * count * 3.5 if side.name.startswith("kafka") else 0
+        return self.duration * max(count, 4) * 3.5 if side.name.startswith("kafka") else 0
 
     def warm_up_passes(self, side: Side, shapes: Sequence[Workload]) -> dict[str, Callable[[], Rates]]:
         def one_pass(workload: Workload) -> Rates:
