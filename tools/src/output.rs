@@ -8,9 +8,6 @@ use tracing_subscriber::EnvFilter;
 use crate::cli::{Command, LogStyle};
 use crate::log_filter;
 
-/// Its only error is a heartbeat response that outlives its Raft instance, which is normal when a group is quiesced.
-const MUTED: &str = "openraft::core::heartbeat::worker=off";
-
 /// Starts the log on standard error. A node logs as its flags say, other commands only warnings.
 pub(crate) fn log_to_stderr(command: &Command) {
     let (style, filter) = match command {
@@ -19,9 +16,8 @@ pub(crate) fn log_to_stderr(command: &Command) {
     };
     let filter = EnvFilter::builder().parse(log_filter::expand(filter)).unwrap_or_else(|error| {
         note(&format!("warning: invalid log filter {filter:?} ({error}); using info"));
-        EnvFilter::new("info,openraft=error")
+        EnvFilter::new(log_filter::DEFAULT)
     });
-    let filter = MUTED.parse().into_iter().fold(filter, EnvFilter::add_directive);
     let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr);
     match style {
         LogStyle::Human => log.with_ansi(io::stderr().is_terminal()).init(),

@@ -104,7 +104,7 @@ pub(crate) struct ServeArgs {
     #[arg(
         long,
         env = "JANGBU_LOG_FILTER",
-        default_value = "info,openraft=error",
+        default_value = crate::log_filter::DEFAULT,
         value_name = "FILTER"
     )]
     pub log_filter: String,
