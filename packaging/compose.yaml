@@ -1,4 +1,4 @@
-# A three-node cluster on one machine, without authentication. See docs/operations.md.
+# A three-node cluster on one machine, without authentication. See docs/guides/deploy.md.
 #     docker compose -f packaging/compose.yaml up --wait
 #
 # Clients on the host use 127.0.0.1:9092. Containers on this network use jangbu-1:9092.

@@ -1,4 +1,4 @@
-# A three-node cluster for Kubernetes 1.28 or newer, without authentication. See docs/operations.md.
+# A three-node cluster for Kubernetes 1.28 or newer, without authentication. See docs/guides/deploy.md.
 # Set `image` and the storage size, then:
 #     kubectl apply -f packaging/kubernetes.yaml
 #

@@ -115,7 +115,7 @@ def run(trio, path):
 def main():
     if not play(Trio, run):
         return 1
-    print(f"The data is in ./{HOME}/node1, node2 and node3. See docs/cluster.md to run a cluster.")
+    print(f"The data is in ./{HOME}/node1, node2 and node3. See docs/guides/cluster.md to run a cluster.")
     return 0
 
 

@@ -274,7 +274,7 @@ mod tests {
     fn the_docs_tell_how_long_a_stop_may_take() {
         let told = format!("{} seconds", STOP_TIMEOUT.as_secs());
         for page in
-            [include_str!("../../ARCHITECTURE.md"), include_str!("../../docs/operations.md")]
+            [include_str!("../../ARCHITECTURE.md"), include_str!("../../docs/guides/deploy.md")]
         {
             assert!(page.contains(&told), "{told}");
         }

@@ -1,4 +1,4 @@
-//! Keeps disk use in proportion to the retained records (`docs/disk-space.md`).
+//! Keeps disk use in proportion to the retained records (`docs/reference/disk-space.md`).
 //!
 //! A census adds up what the logs hold in each bucket, and a plan picks the emptiest buckets. These are swept, which frees the dead
 //! parts of payload files in place, and relocated if too much is still dead. The leveled column families are rewritten.

@@ -1,4 +1,4 @@
-// The time from opening each page until its data is shown, in a large cluster. See docs/console.md.
+// The time from opening each page until its data is shown, in a large cluster. See docs/reference/console.md.
 import type { Page } from '@playwright/test';
 import type * as Api from '../src/api/types';
 import type { Cluster } from './support/cluster';

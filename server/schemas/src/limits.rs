@@ -1,4 +1,4 @@
-//! The bounds on schemas and payloads. `docs/schemas.md` lists them.
+//! The bounds on schemas and payloads. `docs/reference/schemas.md` lists them.
 
 /// The size of one schema's text.
 pub const SCHEMA_BYTES_MAX: usize = 1_000_000;

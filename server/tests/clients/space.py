@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Property test of disk space: drawn workloads on small disks keep the guarantees of docs/disk-space.md. Needs root.
+"""Property test of disk space: drawn workloads on small disks keep the guarantees of docs/reference/disk-space.md. Needs root.
 
 A seed draws the disk size, the settings, the topics and the order of the steps, but does not fix the timing.
 Multiples of 3 run three nodes. Even seeds have an erasure deadline of seconds; odd ones keep the default, so that

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Finds out which client asks for which API in which versions, and writes the last column of the table in docs/protocol.md.
+"""Finds out which client asks for which API in which versions, and writes the last column of the table in docs/reference/protocol.md.
 
 Usage: who_asks.py JANGBU [--write] [SUITE...]
 
@@ -23,7 +23,7 @@ from ports import free_port
 
 HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
-PAGE = ROOT / "docs/protocol.md"
+PAGE = ROOT / "docs/reference/protocol.md"
 TABLE = re.compile(r"(?<=<!-- apis:start -->\n).*?(?=<!-- apis:end -->)", re.S)
 SUITES = ["kcat", "librdkafka", "kafka-python", "kafka-python-old", "java", "tools", "franz-go", "sarama", "kafka-go", "kafkajs", "aiokafka",
           "streams", "connect", "jangbu-client"]

@@ -1,6 +1,6 @@
 //! Nodes that restart with new peer addresses find each other and keep their records.
 //!
-//! These tests follow "Changing a peer address" in `docs/cluster.md`.
+//! These tests follow "Changing a peer address" in `docs/guides/cluster.md`.
 
 use std::net::SocketAddr;
 

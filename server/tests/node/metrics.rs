@@ -133,7 +133,7 @@ async fn the_page_has_every_documented_metric_and_no_other() {
     let dir = tempdir().unwrap();
     let node = start(dir.path()).await;
     let (_, page) = http_get(&node, "/metrics").await;
-    let documented: BTreeSet<&str> = include_str!("../../../docs/metrics.md")
+    let documented: BTreeSet<&str> = include_str!("../../../docs/reference/metrics.md")
         .lines()
         .filter_map(|line| line.strip_prefix("| `")?.split('`').next())
         .filter(|name| !name.contains('{') && name.contains('_'))
@@ -143,8 +143,10 @@ async fn the_page_has_every_documented_metric_and_no_other() {
     let told: BTreeSet<&str> = typed.iter().map(String::as_str).collect();
     assert_eq!(told.len(), typed.len(), "a metric is told once");
     assert!(told.is_subset(&documented), "{:?}", told.difference(&documented));
-    let table =
-        include_str!("../../../docs/metrics.md").split("<!-- metrics:end -->").next().unwrap();
+    let table = include_str!("../../../docs/reference/metrics.md")
+        .split("<!-- metrics:end -->")
+        .next()
+        .unwrap();
     for name in &documented {
         if table.contains(&format!("| `{name}` |")) {
             assert!(told.contains(name), "{name} is documented and not shown");

@@ -4,7 +4,7 @@ use clap::{Args, Subcommand, ValueEnum};
 
 use super::{Brokers, key_value};
 
-/// Show and change topic, broker and group configs. See docs/configuration.md for the reference.
+/// Show and change topic, broker and group configs. See docs/reference/configuration.md for the reference.
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 Examples:

@@ -8,7 +8,7 @@ use jangbu_client::schema::{Compatibility, Mode, SchemaType};
 use super::Brokers;
 use crate::registry::RegistryArgs;
 
-/// Manage the schema registry. See docs/schemas.md for the reference.
+/// Manage the schema registry. See docs/reference/schemas.md for the reference.
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 Examples:

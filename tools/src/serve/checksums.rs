@@ -37,7 +37,7 @@ mod tests {
     #[test]
     fn the_remedy_has_the_flags_of_the_documented_install_command() {
         for (architecture, flags) in [("x86_64", X86_64), ("aarch64", AARCH64)] {
-            assert!(include_str!("../../../docs/operations.md").contains(flags), "{flags}");
+            assert!(include_str!("../../../docs/guides/deploy.md").contains(flags), "{flags}");
             assert!(remedy(architecture, false).unwrap().contains(flags));
             assert!(remedy(architecture, true).unwrap().contains("prebuilt"));
         }

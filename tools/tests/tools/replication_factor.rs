@@ -1,4 +1,4 @@
-//! The procedure "Changing the replication factor" of docs/cluster.md, its errors, and the warning for two replicas.
+//! The procedure "Changing the replication factor" of docs/guides/cluster.md, its errors, and the warning for two replicas.
 
 use std::io::Write;
 

@@ -1,6 +1,6 @@
 //! The one table of what this node answers: API key, versions, authorization rule, handler.
 //!
-//! ApiVersions' answer and the table of `docs/protocol.md` are made from it. To add an API: a file in
+//! ApiVersions' answer and the table of `docs/reference/protocol.md` are made from it. To add an API: a file in
 //! `handlers`, a line in [`APIS`], its layout in `protocol/layouts`, a test.
 
 use std::future::ready;
@@ -265,7 +265,7 @@ mod tests {
     use super::*;
     use crate::protocol::layouts;
 
-    /// The table of `docs/protocol.md`, made from [`APIS`].
+    /// The table of `docs/reference/protocol.md`, made from [`APIS`].
     fn table() -> String {
         let mut table =
             String::from("| Key | API | Supported versions | Advertised |\n|--:|---|---|---|\n");
@@ -290,13 +290,13 @@ mod tests {
 
     #[test]
     fn the_protocol_page_shows_this_table() {
-        let page = include_str!("../../../../docs/protocol.md");
+        let page = include_str!("../../../../docs/reference/protocol.md");
         let (_, rest) = page.split_once("<!-- apis:start -->\n").expect("the start marker");
         let (shown, _) = rest.split_once("<!-- apis:end -->").expect("the end marker");
         assert_eq!(
             cells(shown),
             cells(&table()),
-            "the right side belongs between the markers of docs/protocol.md"
+            "the right side belongs between the markers of docs/reference/protocol.md"
         );
     }
 

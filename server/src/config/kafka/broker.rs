@@ -1,6 +1,6 @@
 //! Every broker config, and the values that are set for this node: before its start and while it runs.
 //!
-//! Defaults are Kafka's except where they would be untrue here; `docs/configuration.md` and the test
+//! Defaults are Kafka's except where they would be untrue here; `docs/reference/configuration.md` and the test
 //! `broker_defaults_are_kafkas_except_where_jangbu_differs` list those.
 //!
 //! Not here: reading flags, environment and files (the caller fills [`BrokerValues`]).

@@ -1,4 +1,4 @@
-//! The tables agree with themselves, with Apache Kafka 4.3.0 and with `docs/configuration.md`.
+//! The tables agree with themselves, with Apache Kafka 4.3.0 and with `docs/reference/configuration.md`.
 //!
 //! The `.tsv` files beside this one were extracted from Kafka's own definitions and compared with
 //! what a started Kafka 4.3.0 broker answers to DescribeConfigs.
@@ -18,7 +18,7 @@ use super::{
 
 const KAFKA_TOPIC: &str = include_str!("kafka-4.3-topic-defaults.tsv");
 const KAFKA_BROKER: &str = include_str!("kafka-4.3-broker-defaults.tsv");
-const DOCS: &str = include_str!("../../../../docs/configuration.md");
+const DOCS: &str = include_str!("../../../../docs/reference/configuration.md");
 
 /// Kafka's default would be slower for the first, and untrue for the others: no JMX, no Java classes, no such groups.
 const BROKER_DIFFERS: [&str; 8] = [
@@ -177,10 +177,13 @@ fn every_topic_config_has_a_policy_and_is_in_the_docs_under_its_standing() {
         let section = DOCS.split(heading).nth(1).expect(heading);
         let section = section.split("\n## ").next().unwrap();
         let cell = format!("`{}`", policy.name);
-        assert!(section.contains(&cell), "docs/configuration.md: {cell} is not under {heading}");
+        assert!(
+            section.contains(&cell),
+            "docs/reference/configuration.md: {cell} is not under {heading}"
+        );
     }
     for name in BROKER_DIFFERS.iter().chain(&BROKER_MORE) {
-        assert!(DOCS.contains(&format!("`{name}`")), "docs/configuration.md: {name}");
+        assert!(DOCS.contains(&format!("`{name}`")), "docs/reference/configuration.md: {name}");
     }
 }
 

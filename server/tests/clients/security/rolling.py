@@ -1,4 +1,4 @@
-"""Secures a plaintext cluster by the steps of docs/security.md while a producer writes to it."""
+"""Secures a plaintext cluster by the steps of docs/guides/security.md while a producer writes to it."""
 
 import subprocess
 import threading

@@ -1,6 +1,6 @@
 //! Every metric: its name, its type, what it means, and where its number comes from.
 //!
-//! The table of `docs/metrics.md` is made from this one, and the dashboard and the alert rules may name
+//! The table of `docs/reference/metrics.md` is made from this one, and the dashboard and the alert rules may name
 //! nothing else. To add a metric: a line here, and what the test then asks for in the page.
 
 use super::page::{Kind, Page, plain, seconds};
@@ -694,7 +694,7 @@ mod tests {
     use super::all;
     use crate::api::http::metrics::page::Kind;
 
-    /// The table of `docs/metrics.md`, made from [`all`].
+    /// The table of `docs/reference/metrics.md`, made from [`all`].
     fn table() -> String {
         let mut table = String::from("| Metric | Type | Meaning |\n|---|---|---|\n");
         for family in all() {
@@ -706,10 +706,14 @@ mod tests {
 
     #[test]
     fn the_page_of_the_metrics_shows_this_table() {
-        let page = include_str!("../../../../../docs/metrics.md");
+        let page = include_str!("../../../../../docs/reference/metrics.md");
         let (_, rest) = page.split_once("<!-- metrics:start -->\n").expect("the start marker");
         let (shown, _) = rest.split_once("<!-- metrics:end -->").expect("the end marker");
-        assert_eq!(shown, table(), "put the right side between the markers of docs/metrics.md");
+        assert_eq!(
+            shown,
+            table(),
+            "put the right side between the markers of docs/reference/metrics.md"
+        );
     }
 
     #[test]
@@ -763,10 +767,13 @@ mod tests {
     fn every_alert_uses_metrics_that_exist_and_is_documented_and_tested() {
         let rules = include_str!("../../../../../docs/prometheus/alerts.yml");
         let tests = include_str!("../../../../../docs/prometheus/alerts.test.yml");
-        let page = include_str!("../../../../../docs/metrics.md");
+        let page = include_str!("../../../../../docs/reference/metrics.md");
         assert!(assert_exist(rules) >= 20 && assert_exist(tests) >= 20);
         for alert in rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")) {
-            assert!(page.contains(&format!("`{alert}`")), "{alert} is not in docs/metrics.md");
+            assert!(
+                page.contains(&format!("`{alert}`")),
+                "{alert} is not in docs/reference/metrics.md"
+            );
             assert!(tests.contains(&format!("\"{alert}\"")), "{alert} has no test");
         }
     }
