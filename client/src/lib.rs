@@ -55,6 +55,7 @@
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 #[doc = include_str!("../doctests/key-lookups")]
+#[doc = include_str!("../doctests/readme")]
 struct Pages;
 
 mod admin;
