@@ -1,4 +1,4 @@
-# Prometheus alert rules for jangbu. docs/reference/metrics.md describes them; scripts/check-alerts tests them.
+# Prometheus alert rules for jangbu. docs/guides/alerts.md says what to do; scripts/check-alerts tests them.
 groups:
   - name: jangbu-availability
     rules:

@@ -1,7 +1,7 @@
 //! How a node's memory is shared out: from `--memory`, or from what the machine has.
 //!
 //! Every part is a bound that is kept under overload; beside them stand what a connection and a
-//! partition cost (`docs/guides/deploy.md`). The kernel's page cache is not counted: it holds the
+//! partition cost (`docs/reference/resources.md`). The kernel's page cache is not counted: it holds the
 //! write-ahead log, and stored data that was read.
 
 use std::fs;

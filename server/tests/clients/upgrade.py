@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A rolling upgrade under load, as docs/guides/cluster.md describes it, loses, duplicates and reorders nothing.
+"""A rolling upgrade under load, as docs/guides/upgrade.md describes it, loses, duplicates and reorders nothing.
 
 Three nodes of an earlier release are replaced one by one, and one is rolled back before the last is upgraded. While
 versions are mixed, topics and configs are changed through each node and a consumer group commits. Needs root.

@@ -1,6 +1,6 @@
 //! The scrub finds damage that no client reads, and the cluster repairs it, also in the metadata log.
 //!
-//! The scrub is sped up through its broker configs, as `docs/guides/cluster.md` describes.
+//! The scrub is sped up through its broker configs, as `docs/reference/repair.md` describes.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Runs the procedures of "A majority is lost" in docs/guides/cluster.md on broker processes that are killed for good.
+//! Runs the procedures of "A majority is lost" in docs/guides/recovery.md on broker processes that are killed for good.
 
 mod site;
 

@@ -1,4 +1,4 @@
-"""Three nodes, each with its own network namespace and disk, and the operator's procedures of docs/guides/cluster.md."""
+"""Three nodes, each with its own network namespace and disk, and the operator's procedures of docs/guides."""
 
 import contextlib
 import json
