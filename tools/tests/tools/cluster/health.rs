@@ -1,5 +1,5 @@
 //! `jangbu cluster health` against real processes, with the commands of "Checking health" and "Rolling restart and upgrade"
-//! in `docs/guides/upgrade.md`.
+//! in the manual.
 
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};
