@@ -8,11 +8,12 @@
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::store::read_error::is_file_damage;
 
-const BLOCK_BYTES: usize = 32 << 10;
+/// A reader skips zeros up to the end of a block.
+pub(super) const BLOCK_BYTES: usize = 32 << 10;
 const PAGE_BYTES: usize = 4 << 10;
 const HEADER_BYTES: usize = 7;
 const RECYCLABLE_HEADER_BYTES: usize = 11;
@@ -36,9 +37,19 @@ pub(crate) struct Record {
     pub(crate) corrections: Vec<(u64, u8)>,
 }
 
+/// The path of the WAL file with this number.
+pub(super) fn wal_path(store: &Path, number: u64) -> PathBuf {
+    store.join(format!("{number:06}.log"))
+}
+
+/// The inverse of [`wal_path`]; `None` for any other file.
+pub(super) fn wal_number(path: &Path) -> Option<u64> {
+    path.file_name()?.to_str()?.strip_suffix(".log")?.parse().ok()
+}
+
 /// The number of a WAL file, as its fragments have it; `None` for a MANIFEST.
 pub(crate) fn number(path: &Path) -> Option<[u8; 4]> {
-    path.file_stem()?.to_str()?.parse::<u64>().ok()?.to_le_bytes().first_chunk().copied()
+    wal_number(path)?.to_le_bytes().first_chunk().copied()
 }
 
 /// Passes every intact record to `each`, and skips damage and the earlier contents of a recycled file.

@@ -119,7 +119,7 @@ impl Manifest {
     /// Whether a live WAL file is missing or shorter than it was.
     pub(crate) fn has_short_wal(&self) -> bool {
         self.wal_sizes.range(self.oldest_log..).any(|(number, size)| {
-            let path = self.path.with_file_name(format!("{number:06}.log"));
+            let path = log_file::wal_path(&self.path.with_file_name(""), *number);
             !path.metadata().is_ok_and(|found| found.len() >= *size)
         })
     }

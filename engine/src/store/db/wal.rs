@@ -28,7 +28,7 @@ pub(crate) struct Survey {
 pub(crate) fn live_files(dir: &Path) -> Result<Vec<PathBuf>> {
     let store = format::store(dir);
     let oldest = Manifest::read(&store).map_err(unusable(dir, &store))?.oldest_log;
-    let number = |file: &PathBuf| file.file_stem()?.to_str()?.parse::<u64>().ok();
+    let number = |file: &PathBuf| log_file::wal_number(file);
     let mut files = format::files(dir, "log")?;
     files.retain(|file| number(file) >= Some(oldest));
     files.sort_by_key(number);

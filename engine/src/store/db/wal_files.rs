@@ -5,7 +5,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
-use super::Db;
+use super::{Db, log_file};
 
 /// A WAL file. Reuse changes its path, but not its inode.
 #[derive(Debug)]
@@ -39,9 +39,7 @@ impl Db {
             let mut files = Vec::new();
             for entry in fs::read_dir(self.inner.path())? {
                 let entry = entry?;
-                let name = entry.file_name();
-                let number = name.to_str().and_then(|name| name.strip_suffix(".log"));
-                let Some(Ok(number)) = number.map(str::parse::<u64>) else { continue };
+                let Some(number) = log_file::wal_number(&entry.path()) else { continue };
                 let (found, is_obsolete) = (entry.metadata()?, number < first_live);
                 let (inode, bytes) = (found.ino(), found.len());
                 files.push(WalFile { path: entry.path(), inode, bytes, is_obsolete });

@@ -15,14 +15,12 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::Path;
 
-use super::log_file;
+use super::log_file::{self, BLOCK_BYTES, wal_number, wal_path};
 use super::manifest::Manifest;
 use crate::error::{Error, Result};
 use crate::store::format;
 use crate::store::watermark::{self, Stated};
 
-/// Of the WAL. A reader skips zeros up to the end of a block.
-const BLOCK_BYTES: u64 = 32 << 10;
 /// `kRecyclableFullType` and `kRecyclableFirstType`.
 const FIRST_FRAGMENT_TYPES: [u8; 2] = [5, 6];
 
@@ -37,7 +35,7 @@ pub(super) fn guard(dir: &Path) -> Result<()> {
         reason: format!("preparing the write-ahead log failed: {error}"),
     };
     let store = format::store(dir);
-    let path = |number: u64| store.join(format!("{number:06}.log"));
+    let path = |number| wal_path(&store, number);
     // Recovery reports a file that is missing or cannot be read.
     for (number, size) in Manifest::read(&store).unwrap_or_default().wal_sizes {
         let _ = repeat_truncation(&path(number), size);
@@ -62,20 +60,19 @@ fn repeat_truncation(path: &Path, synced_size: u64) -> io::Result<()> {
 fn end_with_incomplete_record(path: &Path) -> io::Result<()> {
     let file = File::options().write(true).open(path)?;
     // One byte into a block. A hole needs no space, and repeating this changes nothing.
-    file.set_len(file.metadata()?.len().saturating_sub(1).next_multiple_of(BLOCK_BYTES) + 1)
+    file.set_len(file.metadata()?.len().saturating_sub(1).next_multiple_of(BLOCK_BYTES as u64) + 1)
 }
 
 /// The lowest sequence number in any WAL file.
 pub(super) fn oldest_sequence(store: &Path) -> Option<u64> {
-    let first = |number| first_sequence(&store.join(format!("{number:06}.log")), number);
+    let first = |number| first_sequence(&wal_path(store, number), number);
     numbers(store).into_iter().filter_map(first).min()
 }
 
 /// The numbers of the WAL files, ascending.
 pub(super) fn numbers(store: &Path) -> Vec<u64> {
-    let names = fs::read_dir(store).into_iter().flatten().flatten().map(|file| file.file_name());
-    let mut numbers: Vec<u64> =
-        names.filter_map(|name| name.to_str()?.strip_suffix(".log")?.parse().ok()).collect();
+    let files = fs::read_dir(store).into_iter().flatten().flatten();
+    let mut numbers: Vec<_> = files.filter_map(|file| wal_number(&file.path())).collect();
     numbers.sort_unstable();
     numbers
 }

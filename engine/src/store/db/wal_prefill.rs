@@ -10,7 +10,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use super::wal_gaps;
+use super::{log_file, wal_gaps};
 
 /// Not zero: recovery skips zeros, and would continue behind a write that a power cut has lost.
 const FILLER: u8 = 0xff;
@@ -56,7 +56,7 @@ impl Prefill {
             Some(known) => known,
             None => {
                 let number = wal_gaps::numbers(store).pop().unwrap_or_default();
-                self.path = store.join(format!("{number:06}.log"));
+                self.path = log_file::wal_path(store, number);
                 open(&self.path)?
             }
         };

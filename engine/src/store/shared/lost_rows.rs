@@ -6,8 +6,8 @@
 //!
 //! Invariant: a file that cannot be read means that everything may be lost.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
+use std::fs;
+use std::io;
 use std::ops::{Range, RangeInclusive};
 use std::path::Path;
 
@@ -94,15 +94,8 @@ pub(crate) fn add(dir: &Path, lost: &[LostRows]) -> Result<()> {
         bytes.extend(range.keys.end().to_be_bytes());
     }
     bytes.extend(crc32c::crc32c(&bytes).to_be_bytes());
-    let new = dir.join(FILE).with_extension("new");
-    let write = || {
-        let mut file = File::create(&new)?;
-        file.write_all(&bytes)?;
-        file.sync_all()?;
-        fs::rename(&new, dir.join(FILE))?;
-        File::open(dir)?.sync_all()
-    };
-    write().map_err(unusable(dir, &new))
+    let path = dir.join(FILE);
+    format::replace(&path, &bytes).map_err(unusable(dir, &path))
 }
 
 pub(crate) fn clear(dir: &Path) -> Result<()> {
