@@ -15,6 +15,7 @@ mod buckets;
 mod compacted;
 mod copies;
 mod damage;
+mod families;
 mod holes;
 mod logs;
 mod manifest;

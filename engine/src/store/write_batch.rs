@@ -54,8 +54,8 @@ pub(crate) fn is_sound(batch: &[u8]) -> bool {
     batch.get(8..HEADER_BYTES) == Some(&count) && puts(batch).all(is_intact)
 }
 
-/// The encoded puts of the intact entries anywhere in the remains of a batch.
-pub(crate) fn carve(mut remains: &[u8]) -> impl Iterator<Item = &[u8]> {
+/// The puts of the intact entries anywhere in the remains of a batch, encoded and decoded.
+pub(crate) fn carve(mut remains: &[u8]) -> impl Iterator<Item = (&[u8], Put<'_>)> {
     std::iter::from_fn(move || {
         loop {
             let mut rest = remains;
@@ -63,7 +63,7 @@ pub(crate) fn carve(mut remains: &[u8]) -> impl Iterator<Item = &[u8]> {
                 && put.family > 0
                 && intact_entry(put.key, put.value).is_some()
             {
-                return remains.split_off(..remains.len() - rest.len());
+                return remains.split_off(..remains.len() - rest.len()).zip(Some(put));
             }
             remains.split_off_first()?;
         }

@@ -15,7 +15,9 @@ use jangbu_engine::{
 use proptest::prelude::{Rng, RngExt};
 
 use crate::damage::{Files, directory, files, is_of, maintain, rng, seeds, served, write};
-use crate::fixture::{PowerCut, append, batch_entry, durable, log, open, payload_files, small};
+use crate::fixture::{
+    PowerCut, append, batch_entry, durable, indexes, log, open, payload_files, small,
+};
 use crate::keyed::Read;
 
 const TRUNCATED: u32 = 1;
@@ -176,7 +178,11 @@ fn killed(terms: &[u64]) -> (Files, Vec<u8>) {
 }
 
 fn spoil(files: &mut Files, index: u64) {
-    let label = format!("<log-1-{index:04}>").into_bytes();
+    overwrite(files, format!("<log-1-{index:04}>").as_bytes());
+}
+
+/// Zeroes the start of `label` in the newest WAL file.
+fn overwrite(files: &mut Files, label: &[u8]) {
     let wal = files.iter_mut().rfind(|(path, bytes)| is_of(".log", (path, bytes))).unwrap().1;
     let at = wal.windows(label.len()).position(|bytes| bytes == label).unwrap();
     wal[at..at + 8].fill(0);
@@ -224,6 +230,51 @@ fn a_repair_keeps_the_records_behind_damage_in_the_wal_and_names_the_lost_offset
     let log = log(&open(dir.path(), Options { accept_loss: true, ..options() }), 1);
     assert!(log.give_up(&log.faults().entries[0]).unwrap());
     assert!((0..6).all(|index| entry(&log, index).is_some()));
+}
+
+#[test]
+fn a_bucket_that_only_the_wal_knows_survives_the_loss_of_its_first_record() {
+    // Entries behind the damage in its block, in later blocks, and in a payload file.
+    for sizes in [[100; 7], [7000; 7], [100, 100, 40_000, 100, 40_000, 100, 100]] {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = open(dir.path(), options());
+        sizes.iter().for_each(|bytes| write(&engine, 1, 1, *bytes));
+        let readable = |of: &Engine| Vec::from_iter((0..7).filter_map(|at| entry(&log(of, 1), at)));
+        let mut files = files(dir.path());
+        assert!(!files.iter().any(|file| is_of("family bucket", file)));
+        files.retain(|path, bytes| !is_of("MANIFEST", (path, bytes)));
+        spoil(&mut files, 0);
+        // Without its header, the first frame has no second copy of its rows.
+        let payloads = files.iter_mut().filter(|(path, _)| path.starts_with("payloads"));
+        payloads.for_each(|(_, bytes)| bytes[..8].fill(0));
+        let (salvaged, repaired) = (directory(&files), directory(&files));
+        repair(repaired.path()).unwrap();
+        let accepted = open(repaired.path(), Options { accept_loss: true, ..options() });
+        for found in [start(salvaged.path(), true).unwrap(), accepted] {
+            assert_eq!(indexes(&readable(&found)), [1, 2, 3, 4, 5, 6], "{sizes:?}");
+            assert!(readable(&found) == readable(&engine)[1..], "{sizes:?}");
+        }
+    }
+}
+
+#[test]
+fn intact_entries_of_a_damaged_record_survive_the_loss_of_the_manifest() {
+    for starts_new_file in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = open(dir.path(), options());
+        log(&engine, 1);
+        if starts_new_file {
+            engine.flush().unwrap();
+        }
+        append(&log(&engine, 1), (0..3).map(|index| batch_entry(index, 1, 1, 500)).collect());
+        let mut files = files(dir.path());
+        files.retain(|path, bytes| !is_of("MANIFEST", (path, bytes)));
+        overwrite(&mut files, &[1; 400]);
+        let copy = directory(&files);
+        let salvaged = start(copy.path(), true).unwrap();
+        let readable = (0..3).filter(|index| entry(&log(&salvaged, 1), *index).is_some());
+        assert_eq!(Vec::from_iter(readable), [0, 2], "{starts_new_file}");
+    }
 }
 
 #[test]

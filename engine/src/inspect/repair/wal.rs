@@ -88,7 +88,7 @@ struct Replay<'a> {
 impl Replay<'_> {
     fn add(&mut self, record: &Record, append: &mut impl FnMut(&[u8])) {
         let Some(sequences) = wal::sequences(record, &self.id) else {
-            return self.remains.extend(write_batch::carve(&record.bytes).map(<[u8]>::to_vec));
+            return self.remains.extend(write_batch::carve(&record.bytes).map(|it| it.0.to_vec()));
         };
         self.add_remains(Some(sequences.start), append);
         if sequences.start > self.next {

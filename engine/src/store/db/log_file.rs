@@ -43,7 +43,7 @@ pub(super) fn wal_path(store: &Path, number: u64) -> PathBuf {
 }
 
 /// The inverse of [`wal_path`]; `None` for any other file.
-pub(super) fn wal_number(path: &Path) -> Option<u64> {
+pub(crate) fn wal_number(path: &Path) -> Option<u64> {
     path.file_name()?.to_str()?.strip_suffix(".log")?.parse().ok()
 }
 

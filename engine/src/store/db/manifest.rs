@@ -38,7 +38,7 @@ pub(crate) struct Manifest {
     /// The synced size of WAL files that have a successor, by number.
     pub(super) wal_sizes: BTreeMap<u64, u64>,
     /// Column family names by id.
-    families: BTreeMap<u64, String>,
+    pub(crate) families: BTreeMap<u64, String>,
     next_file: u64,
     contents: Vec<u8>,
 }
