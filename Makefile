@@ -8,6 +8,7 @@ SEED =
 # Duration of `make soak`.
 MINUTES ?= 60
 # What `make bench` measures: see benches/side-by-side/README.md.
+BENCH = benches/side-by-side/bench
 ROUNDS ?= 5
 SCALE ?= 0.2
 DURATION ?= 12
@@ -17,7 +18,7 @@ SIDES ?= kafka,kafka-fsync,nats,nats-always,jangbu
 PAGE =
 # The results that `make bench-page` publishes.
 RAW = docs/charts/raw.jsonl
-# Options of `make sim`, `make scale`, `make bench`, `make bench-short`, `make bench-space` and `make bench-repair`.
+# Options of `make sim`, `make scale` and the benchmarks.
 OPTIONS =
 
 .PHONY: help demo cluster-demo check test-one test test-clients sim scale soak build console fmt lint docs bench bench-short bench-schemas bench-transactions bench-security bench-http bench-space bench-repair bench-page bench-micro deb
@@ -72,33 +73,32 @@ docs: ## Build the API documentation and check links and module headers
 	@scripts/test docs
 
 bench: build ## Run every benchmark against Kafka and NATS (over an hour per round; ROUNDS=5)
-	@benches/side-by-side/bench.py --jangbu "$${CARGO_TARGET_DIR:-target}/release/jangbu" \
-	  --rounds $(ROUNDS) --scale $(SCALE) --seconds $(DURATION) --parts '$(PARTS)' --loads '$(LOADS)' \
+	@$(BENCH) suites --rounds $(ROUNDS) --scale $(SCALE) --seconds $(DURATION) --parts '$(PARTS)' --loads '$(LOADS)' \
 	  --sides '$(SIDES)' --page '$(PAGE)' $(OPTIONS)
 
 bench-short: build ## Measure the workloads of docs/benchmarks.md against Kafka: three rounds in 22 minutes
-	@benches/side-by-side/bench.py --jangbu "$${CARGO_TARGET_DIR:-target}/release/jangbu" --short $(OPTIONS)
+	@$(BENCH) suites --short $(OPTIONS)
 
 bench-schemas: build ## Measure schema enforcement and the registry in under four minutes
-	@benches/side-by-side/schema_bench.py "$${CARGO_TARGET_DIR:-target}/release/jangbu"
+	@$(BENCH) schemas $(OPTIONS)
 
 bench-transactions: build ## Measure transactions against idempotent produce and against Kafka in under six minutes
-	@benches/side-by-side/transaction_bench.py "$${CARGO_TARGET_DIR:-target}/release/jangbu"
+	@$(BENCH) transactions $(OPTIONS)
 
 bench-security: build ## Measure TLS and ACLs, against plaintext and against Kafka, in under six minutes
-	@benches/side-by-side/security_bench.py "$${CARGO_TARGET_DIR:-target}/release/jangbu"
+	@$(BENCH) security $(OPTIONS)
 
 bench-http: build ## Measure HTTP produce, filters and list requests in under five minutes
-	@benches/side-by-side/http_bench.py "$${CARGO_TARGET_DIR:-target}/release/jangbu"
+	@$(BENCH) http $(OPTIONS)
 
 bench-space: build ## Measure space reclamation and a node with many buckets in under four minutes; OPTIONS=--help
-	@benches/side-by-side/space_bench.py "$${CARGO_TARGET_DIR:-target}/release/jangbu" $(OPTIONS)
+	@$(BENCH) space $(OPTIONS)
 
 bench-repair: build ## Measure the repair of one batch in 5 GB and the refill of an empty node; OPTIONS=--help
-	@benches/side-by-side/repair_bench.py "$${CARGO_TARGET_DIR:-target}/release/jangbu" $(OPTIONS)
+	@$(BENCH) repair $(OPTIONS)
 
 bench-page: ## Write the tables of docs/benchmarks.md and README.md from a run's results; RAW=FILE
-	@benches/side-by-side/page.py '$(RAW)'
+	@$(BENCH) page '$(RAW)'
 
 bench-micro: ## Run the microbenchmarks of the engine
 	@. scripts/rust.sh && cargo bench --profile release --locked -p jangbu-benches

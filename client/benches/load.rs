@@ -1,4 +1,4 @@
-//! The load generator of `benches/side-by-side/load.c` on this crate, to measure the two clients beside each other.
+//! The load generator of `benches/side-by-side/generators/c/load.c` on this crate, to measure the two clients beside each other.
 //!
 //!     cargo build --release -p jangbu-client --bench load
 //!     load produce BROKER TOPIC PARTITIONS SIZE COUNT BATCH [codec=NAME] [one-by-one]

@@ -129,16 +129,19 @@ def delivery_suites() -> list[Step]:
     def demo(name: str, script: str) -> Step:
         return replace(process(name, "scripts/demo", script, JANGBU), resource="demo-data", has_tests=False)
 
+    def bench(name: str, command: str) -> Step:
+        return process(name, "benches/side-by-side/bench", command, "--smoke", "--jangbu", JANGBU)
+
     return [
         demo("demo", "demo"),
         demo("cluster demo", "cluster_demo"),
-        process("benchmark smoke test", "benches/side-by-side/smoke", JANGBU),
-        process("schema benchmark smoke test", "benches/side-by-side/schema_bench.py", JANGBU, "--smoke"),
-        process("transaction benchmark smoke test", "benches/side-by-side/transaction_bench.py", JANGBU, "--smoke"),
-        process("aborted transactions smoke test", "benches/side-by-side/transaction_aborts.py", JANGBU, "--smoke"),
-        process("security benchmark smoke test", "benches/side-by-side/security_bench.py", JANGBU, "--smoke"),
-        process("HTTP benchmark smoke test", "benches/side-by-side/http_bench.py", JANGBU, "--smoke"),
-        process("repair benchmark smoke test", "benches/side-by-side/repair_bench.py", JANGBU, "--smoke"),
+        process("benchmark smoke test", "benches/side-by-side/tests/smoke", JANGBU),
+        bench("schema benchmark smoke test", "schemas"),
+        bench("transaction benchmark smoke test", "transactions"),
+        bench("aborted transactions smoke test", "aborts"),
+        bench("security benchmark smoke test", "security"),
+        bench("HTTP benchmark smoke test", "http"),
+        bench("repair benchmark smoke test", "repair"),
         process("console in a browser", "scripts/test-console", JANGBU, minutes=20),
         process("HTTP API against its OpenAPI document", "scripts/test-openapi", JANGBU),
         process("Debian package", "scripts/test-deb", JANGBU),

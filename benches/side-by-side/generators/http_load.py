@@ -1,25 +1,13 @@
-"""Load generators for http_bench.py. Both ports get prebuilt requests, one at a time on each connection."""
+"""HTTP requests over plain sockets. They are prebuilt, so that the node is the bottleneck."""
 
 import base64
 import itertools
+import selectors
 import socket
-import struct
-import time
-from collections.abc import Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
 
-import schema_load as load
-from schema_load import Failed, text
-
-OFFSET_COMMIT, FIND_COORDINATOR = 8, 10
-
-
-def unused_ports(count: int, taken: set[int]) -> list[int]:
-    with ExitStack() as stack:
-        sockets = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count + len(taken))]
-        ports = [each.getsockname()[1] for each in sockets]
-    return [port for port in ports if port not in taken][:count]
+from generators.sockets import TIMEOUT_SECONDS, connect, receive
 
 
 def post(topic: str, partition: int, format: str, values: Sequence[bytes]) -> bytes:
@@ -34,58 +22,47 @@ def post(topic: str, partition: int, format: str, values: Sequence[bytes]) -> by
 
 def read_http(connection: socket.socket) -> None:
     received = b""
-    while not load.is_complete(received):
-        received += load.receive(connection, 1 << 20)
+    while not is_complete(received):
+        received += receive(connection, 1 << 20)
 
 
-def read_kafka(topic: str, connection: socket.socket) -> None:
-    if code := load.produce_error(connection, topic):
-        raise Failed(f"a produce request to {topic} failed with error code {code}")
+def get_request(path: str) -> bytes:
+    return f"GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n".encode()
 
 
-def repeat_for(
-    seconds: float, port: int, requests: Sequence[Sequence[bytes]], read: Callable[[socket.socket], None]
-) -> int:
-    """Repeats each list of requests on its own connection, and returns the number of responses."""
-    end = time.monotonic() + seconds
-
-    def repeat(own: Sequence[bytes]) -> int:
-        pending, count = itertools.cycle(own), 0
-        with load.connect(port) as connection:
-            while count == 0 or time.monotonic() < end:
-                connection.sendall(next(pending))
-                read(connection)
-                count += 1
-        return count
-
-    with ThreadPoolExecutor(len(requests)) as pool:
-        return sum(pool.map(repeat, requests))
-
-
-def call(port: int, key: int, version: int, body: bytes) -> bytes:
-    """The response without its correlation id."""
-    with load.connect(port) as connection:
-        connection.sendall(load.request(key, version, body))
-        return load.response(connection)[4:]
-
-
-def create_topics(port: int, topics: Sequence[str], partitions: int) -> None:
-    """With three replicas."""
-    body = struct.pack(">i", len(topics))
-    body += b"".join(text(topic) + struct.pack(">ihii", partitions, 3, 0, 0) for topic in topics)
-    response = call(port, load.CREATE_TOPICS, 4, body + struct.pack(">ib", 1000 * load.TIMEOUT_SECONDS, 0))
-    for topic in topics:
-        result = response.partition(text(topic))[2]
-        if result[:2] != b"\0\0":
-            raise Failed(f"cannot create the topic {topic}: {result[:200]!r}")
-
-
-def commit(port: int, group: str, topic: str, partitions: int) -> bool:
-    """Commits offset 0 of each partition for a group without members; false if that failed."""
-    found = call(port, FIND_COORDINATOR, 0, text(group))
-    if found[:2] != b"\0\0":
+def is_complete(received: bytes) -> bool:
+    head, separator, body = received.partition(b"\r\n\r\n")
+    if not separator:
         return False
-    body = text(group) + struct.pack(">i", -1) + text("") + struct.pack(">qi", -1, 1) + text(topic)
-    body += struct.pack(">i", partitions) + b"".join(struct.pack(">iqh", each, 0, 0) for each in range(partitions))
-    results = call(int.from_bytes(found[-4:]), OFFSET_COMMIT, 2, body)[-6 * partitions :]
-    return all(code == 0 for _, code in struct.iter_unpack(">ih", results))
+    _, found, rest = head.lower().partition(b"content-length:")
+    if not head.startswith(b"HTTP/1.1 200") or not found:
+        raise RuntimeError(f"unexpected HTTP response: {received[:300]!r}")
+    return len(body) >= int(rest.split(b"\r", 1)[0])
+
+
+def get_all(port: int, connections: int, requests: Iterator[bytes]) -> int:
+    """Sends the requests, one at a time on each keep-alive connection, and returns the number of responses."""
+    count = 0
+    with ExitStack() as stack:
+        selector = stack.enter_context(selectors.DefaultSelector())
+        received: dict[int, bytes] = {}
+        for first in itertools.islice(requests, connections):
+            connection = stack.enter_context(connect(port))
+            selector.register(connection, selectors.EVENT_READ, connection)
+            connection.settimeout(None)
+            connection.sendall(first)
+        while selector.get_map():
+            events = selector.select(TIMEOUT_SECONDS)
+            if not events:
+                raise RuntimeError(f"no HTTP response within {TIMEOUT_SECONDS} s")
+            for key, _ in events:
+                data = received.pop(key.fd, b"") + receive(key.data, 65536)
+                if not is_complete(data):
+                    received[key.fd] = data
+                    continue
+                count += 1
+                if following := next(requests, None):
+                    key.data.sendall(following)
+                else:
+                    selector.unregister(key.data)
+    return count

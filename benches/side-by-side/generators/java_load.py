@@ -4,8 +4,9 @@ import json
 import select
 import subprocess
 
-from sides import HERE, Side, shell
-from stats import Row
+from brokers.sides import Side
+from generators.programs import HERE, java
+from reports.stats import Row
 
 
 class JavaLoad:
@@ -16,9 +17,7 @@ class JavaLoad:
     def call(self, verb: str, side: Side, topic: str, amount: float) -> Row:
         """The command's result, with the CPU time that the broker used meanwhile."""
         if not self.process:
-            jars = shell("kafka_jars >&2; echo $KAFKA_JARS")
-            options = ["-Xms512m", "-Xmx512m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "-cp", f"{jars}/*"]
-            command = ["java", *options, f"{HERE}/JavaLoad.java", self.payload]
+            command = [*java(), "-Xms512m", f"{HERE}/JavaLoad.java", self.payload]
             self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         assert self.process.stdout
         before = side.cpu()

@@ -1,24 +1,15 @@
-"""Load generators for schema_bench.py. They send prebuilt requests over sockets, so that the node is the bottleneck."""
+"""Kafka requests over plain sockets. They are prebuilt, so that the node is the bottleneck."""
 
 import functools
-import itertools
-import selectors
 import socket
 import struct
 import time
-from collections.abc import Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from collections.abc import Mapping, Sequence
 
-from schema_records import zigzag
+from generators.payloads.orders import zigzag
+from generators.sockets import TIMEOUT_SECONDS, connect, receive
 
-PRODUCE, CREATE_TOPICS = 0, 19
-TIMEOUT_SECONDS = 60
-IN_FLIGHT = 3
-
-
-class Failed(Exception):
-    """The node did not respond as the benchmark requires."""
+PRODUCE, OFFSET_COMMIT, FIND_COORDINATOR, CREATE_TOPICS, DELETE_RECORDS = 0, 8, 10, 19, 21
 
 
 @functools.cache
@@ -62,19 +53,6 @@ def produce_request(topic: str, partition: int, records: bytes) -> bytes:
     return request(PRODUCE, 3, header + struct.pack(">iii", 1, partition, len(records)) + records)
 
 
-def connect(port: int) -> socket.socket:
-    connection = socket.create_connection(("127.0.0.1", port), TIMEOUT_SECONDS)
-    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    return connection
-
-
-def receive(connection: socket.socket, limit: int) -> bytes:
-    data = connection.recv(limit)
-    if not data:
-        raise Failed("the node closed a connection")
-    return data
-
-
 def response(connection: socket.socket) -> bytes:
     def exactly(count: int) -> bytes:
         data = b""
@@ -96,74 +74,45 @@ def produce_once(port: int, topic: str, partition: int, records: bytes) -> int:
         return produce_error(connection, topic)
 
 
-def create_topic(port: int, topic: str, partitions: int, configs: Mapping[str, str]) -> None:
-    body = struct.pack(">i", 1) + text(topic) + struct.pack(">ihii", partitions, 1, 0, len(configs))
-    body += b"".join(text(key) + text(value) for key, value in configs.items())
+def read_kafka(topic: str, connection: socket.socket) -> None:
+    if code := produce_error(connection, topic):
+        raise RuntimeError(f"a produce request to {topic} failed with error code {code}")
+
+
+def call(port: int, key: int, version: int, body: bytes) -> bytes:
+    """The response without its correlation id."""
     with connect(port) as connection:
-        connection.sendall(request(CREATE_TOPICS, 4, body + struct.pack(">ib", 1000 * TIMEOUT_SECONDS, 0)))
-        result = response(connection)[12 + len(text(topic)) :]
-    if result[:2] != b"\0\0":
-        raise Failed(f"cannot create the topic {topic}: {result[4:].decode(errors='replace')}")
+        connection.sendall(request(key, version, body))
+        return response(connection)[4:]
 
 
-def produce_for(seconds: float, port: int, topic: str, requests: Sequence[Sequence[bytes]]) -> int:
-    """Repeats each list of requests on its own connection, and returns the number of acknowledged batches."""
-    end = time.monotonic() + seconds
-
-    def repeat(own: Sequence[bytes]) -> int:
-        pending, sent, acknowledged = itertools.cycle(own), 0, 0
-        with connect(port) as connection:
-            while True:
-                while sent - acknowledged < IN_FLIGHT and time.monotonic() < end:
-                    connection.sendall(next(pending))
-                    sent += 1
-                if acknowledged == sent:
-                    return acknowledged
-                if code := produce_error(connection, topic):
-                    raise Failed(f"a produce request to {topic} failed with error code {code}")
-                acknowledged += 1
-
-    with ThreadPoolExecutor(len(requests)) as pool:
-        return sum(pool.map(repeat, requests))
+def create_topics(port: int, topics: Sequence[str], partitions: int, replicas: int, configs: Mapping[str, str]) -> None:
+    settings = struct.pack(">ihii", partitions, replicas, 0, len(configs))
+    settings += b"".join(text(key) + text(value) for key, value in configs.items())
+    body = struct.pack(">i", len(topics)) + b"".join(text(topic) + settings for topic in topics)
+    response = call(port, CREATE_TOPICS, 4, body + struct.pack(">ib", 1000 * TIMEOUT_SECONDS, 0))
+    for topic in topics:
+        result = response.partition(text(topic))[2]
+        if result[:2] != b"\0\0":
+            raise RuntimeError(f"cannot create the topic {topic}: {result[:200]!r}")
 
 
-def get_request(path: str) -> bytes:
-    return f"GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n".encode()
-
-
-def is_complete(received: bytes) -> bool:
-    head, separator, body = received.partition(b"\r\n\r\n")
-    if not separator:
+def commit(port: int, group: str, topic: str, partitions: int) -> bool:
+    """Commits offset 0 of each partition for a group without members; false if that failed."""
+    found = call(port, FIND_COORDINATOR, 0, text(group))
+    if found[:2] != b"\0\0":
         return False
-    _, found, rest = head.lower().partition(b"content-length:")
-    if not head.startswith(b"HTTP/1.1 200") or not found:
-        raise Failed(f"unexpected HTTP response: {received[:300]!r}")
-    return len(body) >= int(rest.split(b"\r", 1)[0])
+    body = text(group) + struct.pack(">i", -1) + text("") + struct.pack(">qi", -1, 1) + text(topic)
+    body += struct.pack(">i", partitions) + b"".join(struct.pack(">iqh", each, 0, 0) for each in range(partitions))
+    results = call(int.from_bytes(found[-4:]), OFFSET_COMMIT, 2, body)[-6 * partitions :]
+    return all(code == 0 for _, code in struct.iter_unpack(">ih", results))
 
 
-def get_all(port: int, connections: int, requests: Iterator[bytes]) -> int:
-    """Sends the requests, one at a time on each keep-alive connection, and returns the number of responses."""
-    count = 0
-    with ExitStack() as stack:
-        selector = stack.enter_context(selectors.DefaultSelector())
-        received: dict[int, bytes] = {}
-        for first in itertools.islice(requests, connections):
-            connection = stack.enter_context(connect(port))
-            selector.register(connection, selectors.EVENT_READ, connection)
-            connection.settimeout(None)
-            connection.sendall(first)
-        while selector.get_map():
-            events = selector.select(TIMEOUT_SECONDS)
-            if not events:
-                raise Failed(f"no HTTP response within {TIMEOUT_SECONDS} s")
-            for key, _ in events:
-                data = received.pop(key.fd, b"") + receive(key.data, 65536)
-                if not is_complete(data):
-                    received[key.fd] = data
-                    continue
-                count += 1
-                if following := next(requests, None):
-                    key.data.sendall(following)
-                else:
-                    selector.unregister(key.data)
-    return count
+def empty_partitions(port: int, topic: str, count: int) -> None:
+    """DeleteRecords 1 up to the high watermark, for the first `count` partitions."""
+    body = struct.pack(">i", 1) + text(topic) + struct.pack(">i", count)
+    body += b"".join(struct.pack(">iq", index, -1) for index in range(count))
+    results = call(port, DELETE_RECORDS, 1, body + struct.pack(">i", 1000 * TIMEOUT_SECONDS))[12 + len(text(topic)) :]
+    codes = [code for _, _, code in struct.iter_unpack(">iqh", results)]
+    if codes != [0] * count:
+        raise RuntimeError(f"DeleteRecords returned the error codes {codes}")

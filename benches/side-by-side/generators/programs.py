@@ -1,24 +1,80 @@
-"""Builds and calls the load generator in transactions/, for transaction_bench.py and transaction_aborts.py."""
+"""Builds and calls the compiled load generators. Each takes `VERB ADDRESS ARGUMENT...` and prints JSON."""
 
 import json
-import os
-import shlex
 import subprocess
+import time
+from dataclasses import dataclass
+from functools import cache
+from pathlib import Path
+from typing import Any
 
-from sides import HERE, Side, shell
+from brokers.sides import Side
+from host.tools import ROOT, shell
 
+HERE = Path(__file__).resolve().parent
 TIMEOUT_S = 900
 
 
-class Generator:
-    def __init__(self, directory: str) -> None:
-        self.program = os.path.join(directory, "transactions")
-        source = shlex.quote(os.path.join(HERE, "transactions"))
-        shell(f'need_go && "$GO" -C {source} build -o {shlex.quote(self.program)} . >&2')
+@dataclass(frozen=True)
+class Program:
+    path: str
+    options: tuple[str, ...] = ()  # appended to every command
+    address: str = ""  # replaces the broker's default listener
 
-    def __call__(self, verb: str, side: Side, topic: str, *numbers: int) -> dict[str, float]:
-        command = [self.program, verb, str(side.address), topic, *map(str, numbers)]
-        done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S)
-        if done.returncode:
-            raise RuntimeError(f"`{verb}` failed on {side.name}: {done.stderr.strip()[-500:]}")
-        return dict(json.loads(done.stdout))
+    def start(self, verb: str, side: Side, *arguments: object) -> subprocess.Popen[str]:
+        command = [self.path, verb, self.address or side.address, *map(str, arguments), *self.options]
+        return subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
+
+    def __call__(self, verb: str, side: Side, *arguments: object) -> dict[str, float]:
+        with self.start(verb, side, *arguments) as process:
+            try:
+                return result(process, side)
+            finally:
+                process.kill()
+
+
+def result(process: subprocess.Popen[str], side: Side | None, timeout_s: float = TIMEOUT_S) -> dict[str, Any]:
+    """The JSON that a client prints when it exits. Gives up early if the broker of `side` exits."""
+    deadline = time.monotonic() + timeout_s
+    while True:
+        try:
+            out, _ = process.communicate(timeout=1)
+            break
+        except subprocess.TimeoutExpired:
+            if side and side.ended():
+                raise RuntimeError("the broker exited") from None
+            if time.monotonic() > deadline:
+                raise RuntimeError(f"the client did not finish in {timeout_s:g} s") from None
+    if process.returncode:
+        assert isinstance(process.args, list)
+        raise RuntimeError(f"{' '.join(process.args[1:])} exited with status {process.returncode}: {out}")
+    return json.loads(out) or {}
+
+
+@cache
+def librdkafka(work: str) -> Program:
+    shell("need gcc gcc libc6-dev; [ -e /usr/include/librdkafka/rdkafka.h ] || packages librdkafka-dev")
+    path = f"{work}/load"
+    subprocess.run(["gcc", "-O2", "-o", path, *sorted(HERE.glob("c/*.c")), "-lrdkafka", "-lpthread"], check=True)
+    return Program(path)
+
+
+@cache
+def go(name: str, work: str) -> Program:
+    path = f"{work}/load-{name}"
+    shell('need_go && "$GO" -C "$1" build -o "$2" . >&2', HERE / "go" / name, path)
+    return Program(path)
+
+
+def rust() -> Program:
+    """client/benches/load.rs."""
+    command = "cargo build --release --locked -p jangbu-client --bench load --message-format=json".split()
+    messages = map(json.loads, subprocess.check_output(command, cwd=ROOT).splitlines())
+    return Program(next(m["executable"] for m in messages if m.get("executable") and m["target"]["name"] == "load"))
+
+
+@cache
+def java() -> tuple[str, ...]:
+    """The start of a command that has Kafka's clients and tools on its class path."""
+    jars = shell('kafka_jars >&2 && echo "$KAFKA_JARS"')
+    return "java", "-Xmx512m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "-cp", f"{jars}/*"

@@ -8,7 +8,7 @@ import math
 from collections.abc import Callable
 from html import escape
 
-from stats import digits, spread
+from reports.stats import digits, spread
 
 COLOURS = {
     "jangbu": "#0072b2", "kafka": "#e69f00", "kafka-fsync": "#d55e00", "nats": "#999999", "nats-always": "#555555",

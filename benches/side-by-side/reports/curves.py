@@ -3,8 +3,8 @@
 import re
 from typing import NamedTuple
 
-from charts import LEFT, PLOT, TOP, WIDTH, colour, frame, line, scale, text
-from stats import Figures, digits, spread
+from reports.charts import LEFT, PLOT, TOP, WIDTH, colour, frame, line, scale, text
+from reports.stats import Figures, digits, spread
 
 MARGIN = 40  # between the y axis and the first point
 

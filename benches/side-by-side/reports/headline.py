@@ -3,8 +3,9 @@
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from charts import bars
-from stats import Figures, digits, ratio, told
+from reports.charts import bars
+from reports.markdown import markdown
+from reports.stats import Figures, digits, ratio, told
 
 NOT_MEASURED = "Not measured in this run."
 NAMES = {"kafka": "Kafka", "kafka-fsync": "Kafka with fsync", "baseline": "Baseline", "jangbu": "jangbu"}
@@ -107,11 +108,6 @@ def comparison(by_side: dict[str, list[float]], other: str, metric: Metric) -> s
     shown = f"{factor:.2f}" if 0.01 <= factor < 10 else digits(factor)
     loses = round(factor, 2) < 1 if metric.more_is_better else round(factor, 2) > 1
     return f"**{shown}**" if loses else shown
-
-
-def markdown(labels: Sequence[str], numbers: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
-    head, *body = (f"| {' | '.join(row)} |" for row in [[*labels, *numbers], *rows])
-    return "\n".join([head, "|" + "---|" * len(labels) + "--:|" * len(numbers), *body])
 
 
 def table(lines: Sequence[Line], found: Figures, rounds: int) -> str:

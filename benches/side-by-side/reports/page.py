@@ -1,21 +1,16 @@
-#!/usr/bin/env python3
 """Publishes a run: rewrites the tables of docs/benchmarks.md and README.md, and keeps its results in docs/charts.
-
-Usage: page.py RAW.jsonl
 
 Only the text between the lines `<!-- bench:NAME -->` and `<!-- end of NAME -->` is replaced. The run needs three rounds.
 """
 
 import json
 import re
-import sys
 from pathlib import Path
 
-import headline
-from stats import figures, parse
-from tables import content, header, headline_content
+from reports import headline
+from reports.stats import Row, figures
+from reports.tables import content, header, headline_content
 
-ROOT = Path(__file__).resolve().parents[2]
 ROUNDS_MIN = 3
 LEGEND = """Cells show the median and range. A ratio is jangbu's median over the other's, and is bold where jangbu loses.
 Cells with slashes list each broker's median in column order. benches/side-by-side/README.md describes the workloads."""
@@ -47,7 +42,7 @@ def write_report(rows, out):
     return report
 
 
-def publish(rows, root):
+def publish(rows: list[Row], root: Path) -> None:
     rounds = header(rows).get("rounds", 0)
     if rounds < ROUNDS_MIN:
         raise ValueError(f"published results need {ROUNDS_MIN} rounds, but this run has {rounds}")
@@ -57,13 +52,3 @@ def publish(rows, root):
         (root / name).write_text(fill((root / name).read_text(), marked))
     write_charts(root / "docs/charts", charts)
     (root / "docs/charts/raw.jsonl").write_text("".join(json.dumps(row) + "\n" for row in rows))
-
-
-if __name__ == "__main__":
-    if len(sys.argv) != 2 or sys.argv[1].startswith("-"):
-        sys.exit(__doc__)
-    try:
-        publish(parse(Path(sys.argv[1]).read_text()), ROOT)
-    except (OSError, ValueError) as error:
-        sys.exit(f"error: {error}")
-    print("wrote docs/benchmarks.md, docs/charts and README.md; review the text around the tables")

@@ -2,10 +2,11 @@
 
 import json
 import statistics
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 Row = dict[str, Any]
+Sample = dict[str, float]
 # Values by (suite, workload label), metric and side, one per round.
 Figures = dict[tuple[str, str], dict[str, dict[str, list[float]]]]
 
@@ -24,6 +25,22 @@ def ratio(one: Sequence[float], other: Sequence[float]) -> float | None:
     return statistics.median(one) / below if below else None
 
 
+def medians(samples: Sequence[Sample]) -> Sample:
+    return {key: statistics.median(sample[key] for sample in samples) for key in samples[0]}
+
+
+def paired_ratios(ours: Sequence[Sample], theirs: Sequence[Sample], key: str) -> Row:
+    """The ratio in each round, and their median."""
+    ratios = [one[key] / other[key] for one, other in zip(ours, theirs, strict=True)]
+    return {"ratio": statistics.median(ratios), "ratios": ratios}
+
+
+def compare(samples: Mapping[str, Sequence[Sample]], subject: str, key: str) -> dict[str, Row]:
+    """The medians of each load, and the ratios of the subject to it, round by round."""
+    return {name: medians(rounds) | ({} if name == subject else paired_ratios(samples[subject], rounds, key))
+            for name, rounds in samples.items()}
+
+
 def digits(value: float) -> str:
     """A number as a person reads it: three digits, thousands with commas."""
     size = abs(value)
@@ -38,7 +55,7 @@ def told(values: Sequence[float]) -> str:
     return digits(median) if len(values) == 1 else f"{digits(median)} ({digits(least)}-{digits(most)})"
 
 
-def parse(text):
+def parse(text: str) -> list[Row]:
     """The rows of raw lines. The last line may be cut short: a run can end at any moment."""
     rows = []
     for line in text.splitlines():

@@ -7,11 +7,11 @@ is in the raw lines all the same. A ratio is jangbu's median over another side's
 import re
 from typing import NamedTuple
 
-import curves
-import headline
-from charts import bars
-from headline import NOT_MEASURED
-from stats import digits, failures, figures, ratio, spread, told
+from reports import curves, headline
+from reports.charts import bars
+from reports.headline import NOT_MEASURED
+from reports.markdown import markdown
+from reports.stats import digits, failures, figures, ratio, spread, told
 
 US = ("jangbu", "jangbu-client")  # whose ratios are told
 
@@ -194,7 +194,7 @@ def table(rows, sides, shown, costs=()):
     us = next((side for side in sides if side in US), None)
     others = [side for side in sides if us and side != us]
     columns = [*sides, *(f"vs {side}" for side in others), *(FIGURES[figure].title for figure in costs)]
-    lines = ["| Workload | Metric | " + " | ".join(columns) + " |", "|---|---|" + "--:|" * len(columns)]
+    lines = []
     for load, by_figure in rows:
         named, spent = label(load), [cost(figure, by_figure.get(figure, {}), sides) for figure in costs]
         for figure in [f for f in FIGURES if f in by_figure and (not shown or f in shown)]:
@@ -203,9 +203,9 @@ def table(rows, sides, shown, costs=()):
                 continue
             cells = [told(by_side[side]) if side in by_side else "" for side in sides]
             cells += [factor(figure, by_side[us], by_side[s]) if s in by_side and us in by_side else "" for s in others]
-            lines.append(f"| {named} | {FIGURES[figure].title} | " + " | ".join([*cells, *spent]) + " |")
+            lines.append([named, FIGURES[figure].title, *cells, *spent])
             named, spent = "", [""] * len(costs)
-    return "\n".join(lines) if len(lines) > 2 else ""
+    return markdown(["Workload", "Metric"], columns, lines) if lines else ""
 
 
 def drawn(section, rows, sides):
@@ -252,7 +252,7 @@ def about(head):
     if not head:
         return NOT_MEASURED
     syncs = "; ".join(f"{size}: {median} / {worst}" for size, (median, worst) in head["fdatasync_ms"].items())
-    return headline.markdown(["Run", head["date"]], [], [
+    return markdown(["Run", head["date"]], [], [
         ["Software", ", ".join(f"{name} {version}" for name, version in head["versions"].items())],
         ["Machine", f"{head['cpus']} CPUs ({head['model']}), Linux {head['kernel']}, {head['filesystem']}"],
         ["Write + `fdatasync`, p50 / p99, ms", syncs],
@@ -262,11 +262,10 @@ def about(head):
 
 def warm_ups(rows):
     """A table of how long each JVM was warmed up, and whether its rates became steady."""
-    lines = [f"| {PARTS.get(row['part'], row['part'])} | {row['side']} | {row['passes']} | {row['warm_up_s']:.0f} | "
-             f"{'**no**: ' + '; '.join(map(label, row['unsteady'])) if row['unsteady'] else 'yes'} |"
+    lines = [[PARTS.get(row["part"], row["part"]), row["side"], str(row["passes"]), f"{row['warm_up_s']:.0f}",
+              "**no**: " + "; ".join(map(label, row["unsteady"])) if row["unsteady"] else "yes"]
              for row in rows if "warm_up_s" in row and row["side"].startswith("kafka")]
-    header = ["| Suite | Broker | Warm-up passes | Seconds | Steady within 10% |", "|---|---|--:|--:|---|"]
-    return "\n".join([*header, *lines]) if lines else ""
+    return markdown(["Suite", "Broker"], ["Warm-up passes", "Seconds"], lines, ["Steady within 10%"]) if lines else ""
 
 
 def headline_content(rows):

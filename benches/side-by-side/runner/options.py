@@ -1,42 +1,126 @@
-"""The options, progress output and exit codes of the benchmarks of single features."""
+"""Every command and option of the runner. A command's description is the docstring of its module."""
 
-import argparse
 import os
-import subprocess
-import sys
-from collections.abc import Callable
-from typing import TypeVar
+from argparse import ArgumentParser, Namespace, RawDescriptionHelpFormatter
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from types import ModuleType
+from typing import NamedTuple
 
-T = TypeVar("T")
+from host.tools import ROOT
+from method.harness import DEFAULT_SECONDS
+from runner import publish, suites
+from runner.values import count, directory, executable, limit, output_file, pattern, positive, some_of
+from workloads.features import aborts, http_api, repair, schemas, security, space, transactions
 
+ABOUT = """Benchmark jangbu on this machine, alone and against Apache Kafka and NATS.
 
-def progress(text: str) -> None:
-    print(text, file=sys.stderr, flush=True)
-
-
-def arguments(
-    description: str | None, add_options: Callable[[argparse.ArgumentParser], None] | None = None
-) -> argparse.Namespace:
-    parser = argparse.ArgumentParser(description=description, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("jangbu", type=os.path.abspath, help="path of the binary")
-    output = parser.add_mutually_exclusive_group()
-    output.add_argument("--json", action="store_true", help="print the results as one JSON object")
-    output.add_argument("--smoke", action="store_true", help="only check that the benchmark works")
-    parser.add_argument("--data", help="where the brokers store their data (default: the temporary directory)")
-    if add_options:
-        add_options(parser)
-    options = parser.parse_args()
-    if not os.path.isfile(options.jangbu) or not os.access(options.jangbu, os.X_OK):
-        parser.error(f"{options.jangbu} is not an executable file; build it with `make build`")
-    return options
+Results go to stdout and progress to stderr. Exit codes: 0 success, 1 failure, 2 invalid options, 130 interrupted."""
+# The defaults of the short form, which measures what docs/benchmarks.md shows.
+SHORT = {"rounds": 3, "seconds": 4, "parts": "traffic,replicated", "sides": "kafka,jangbu", "minutes": 22}
 
 
-def or_exit(measure: Callable[[], T], *expected: type[Exception]) -> T:
-    """Turns an interruption, an error of the system or one of `expected` into an exit code."""
-    failures = (OSError, RuntimeError, subprocess.SubprocessError) + expected
-    try:
-        return measure()
-    except failures as error:
-        sys.exit(f"error: {error}")
-    except KeyboardInterrupt:
-        sys.exit(130)
+class Option(NamedTuple):
+    flag: str
+    type: Callable[[str], object] | None  # None for a switch
+    default: object
+    help: str
+    smoke: object = None  # the default with --smoke
+    choices: Sequence[str] | None = None
+
+
+class Command(NamedTuple):
+    module: ModuleType
+    options: Sequence[Option]
+    examples: Sequence[str] = ("", "--smoke --json --jangbu /usr/bin/jangbu")
+
+
+BUILT = os.path.relpath(Path(os.environ.get("CARGO_TARGET_DIR") or ROOT / "target", "release/jangbu"))
+JSON = Option("--json", None, False, "print the results as one JSON object")
+COMMON = [
+    Option("--jangbu", executable, BUILT, "the binary to measure"),
+    Option("--data", directory, None, "parent directory for broker data (default: the temporary directory)"),
+    Option("--smoke", None, False, "use minimal sizes, only to check that the benchmark works"),
+    JSON,
+]
+SUITES = [
+    Option("--short", None, False, "change the defaults to " + " ".join(f"--{k} {v}" for k, v in SHORT.items())),
+    Option("--list", None, False, "list the selected workloads without running them"),
+    Option("--parts", some_of(suites.PARTS), "", f"comma-separated suites: {', '.join(suites.PARTS)}", "traffic"),
+    Option("--loads", pattern, ".", "regular expression that selects workloads by name", "^(slow-)?json-16k$"),
+    Option("--sides", some_of(suites.SIDES), "", f"comma-separated brokers: {', '.join(suites.SIDES)}", "jangbu"),
+    Option("--rounds", count, 5, "repetitions of each workload", 1),
+    Option("--seconds", positive, DEFAULT_SECONDS, "duration of a throughput workload", 0.5),
+    Option("--scale", positive, 0.2, "record count multiplier; below 0.4 it also shortens timed workloads", 0.005),
+    Option("--minutes", limit, 0, "start no step after this time, unless it is 0; a rerun measures the rest"),
+    Option("--baseline", executable, None, "a second jangbu binary to compare with, in the `random` workload"),
+    Option("--client", executable, None, "clients: a prebuilt client/benches/load.rs (default: build it)"),
+    Option("--broker", str, "jangbu", "clients: the broker that both use", choices=("jangbu", "kafka")),
+    Option("--raw", output_file, None, "JSON Lines file for raw results (default: in target/bench)"),
+    Option("--page", output_file, None, "Markdown report to write, with charts/ beside it (default: in target/bench)"),
+]
+SPACE = [
+    Option("--parts", some_of(space.PARTS), ",".join(space.PARTS), "comma-separated parts"),
+    Option("--mib", count, 1024, "written, rate: the data of a case, which is half of the node's volume", 64),
+    Option("--seconds", positive, 2, "rate: the duration of a produce run; scale: half that of a latency run", 0.2),
+    Option("--rounds", count, 2, "rate, scale: runs of which the median is reported", 1),
+    Option("--buckets", count, 150, "scale: buckets of the larger node; a 20 TB node has about 1000", 10),
+    Option("--partitions", count, 1000, "scale: partitions of both nodes", 20),
+    Option("--bucket-mib", count, 1, "scale: the size of a bucket"),
+    Option("--idle-seconds", positive, 30, "scale: the idle period; housekeeping runs every 30 s", 0.2),
+]
+REPAIR = [
+    Option("--megabytes", count, 5000, "the partition's size", 20),
+    Option("--catch-up-mib", count, 64, "the catch-up rate in MiB per second"),
+]
+SUITES_EXAMPLES = [
+    "--short",
+    "--list",
+    "--parts run,cluster --loads latency --rounds 1 --json",
+    "--short --loads random --sides jangbu --baseline old/jangbu",
+]
+COMMANDS = {
+    "suites": Command(suites, COMMON + SUITES, SUITES_EXAMPLES),
+    "schemas": Command(schemas, COMMON),
+    "transactions": Command(transactions, COMMON),
+    "aborts": Command(aborts, COMMON),
+    "security": Command(security, COMMON),
+    "http": Command(http_api, COMMON),
+    "space": Command(space, COMMON + SPACE, ["--parts written", "--parts scale --buckets 1000 --partitions 5000"]),
+    "repair": Command(repair, COMMON + REPAIR, ["", "--megabytes 500 --catch-up-mib 32 --json"]),
+    "page": Command(publish, [Option("raw", Path, None, "the run's JSON Lines file"), JSON], ["docs/charts/raw.jsonl"]),
+}
+
+
+def examples(lines: Sequence[str]) -> str:
+    return "\n".join(["examples:", *(f"  bench {line}".rstrip() for line in lines)])
+
+
+def add_option(parser: ArgumentParser, option: Option, smoke: bool) -> None:
+    if option.type is None:
+        parser.add_argument(option.flag, action="store_true", help=option.help)
+        return
+    default = option.smoke if smoke and option.smoke else option.default
+    about = option.help + (" (default: %(default)s)" if default else "")
+    parser.add_argument(option.flag, type=option.type, default=default, choices=option.choices, help=about)
+
+
+def new_parser(smoke: bool, defaults: Mapping[str, object]) -> ArgumentParser:
+    epilog = examples(["suites --short", "schemas --json", "repair --smoke", "space --help"])
+    parser = ArgumentParser("bench", description=ABOUT, epilog=epilog, formatter_class=RawDescriptionHelpFormatter)
+    parser.set_defaults(smoke=False, short=False, data=None)
+    commands = parser.add_subparsers(dest="command", required=True, title="commands")
+    for name, command in COMMANDS.items():
+        about = command.module.__doc__ or name
+        own = commands.add_parser(name, help=about.splitlines()[0], formatter_class=RawDescriptionHelpFormatter)
+        own.description, own.epilog = about, examples([f"{name} {each}" for each in command.examples])
+        for option in command.options:
+            add_option(own, option, smoke)
+        own.set_defaults(**defaults)
+    return parser
+
+
+def parse(arguments: Sequence[str]) -> Namespace:
+    """--smoke and --short only change defaults, so explicit options win wherever they stand."""
+    first = new_parser(False, {}).parse_args(arguments)
+    return new_parser(first.smoke, SHORT if first.short and not first.smoke else {}).parse_args(arguments)

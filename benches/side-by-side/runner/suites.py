@@ -1,57 +1,29 @@
-#!/usr/bin/env python3
 """Run the side-by-side benchmark suites and write a report (`make bench`, `make bench-short`).
 
-Usage: bench.py --jangbu BINARY [--short] [--rounds 5] [--scale 0.2] [--seconds 12] [--parts run,cluster,...]
-                [--loads PATTERN] [--sides ...] [--baseline BINARY] [--raw FILE] [--page FILE] [--data DIR]
-
 Every result is a line of JSON in --raw (default: a file in target/bench, named after the binary's hash and the settings).
-Rerunning the same command resumes an interrupted run. page.py publishes its results. See README.md.
+Rerunning the same command resumes an interrupted run. `bench page` publishes its results.
 """
 
-import argparse
 import datetime
 import hashlib
-import json
-import os
 import subprocess
-import sys
-import tempfile
 import time
+import traceback
 from pathlib import Path
 
-import page
-from harness import DEFAULT_SECONDS, machine
-from sides import HERE, NATS_VERSION, shell
-from stats import duration, parse
+from brokers import kafka, nats
+from host.machine import machine
+from host.tools import ROOT, progress, shell
+from method.harness import FAILURES, Journal
+from reports import page
+from reports.stats import duration, failures
+from runner.values import UsageError
+from workloads.suites import clients, cluster, compaction, groups, node, replicated, stored, traffic
 
-# In this order; those with sides of their own are given none.
-PARTS = {"traffic": True, "replicated": True, "run": True, "compaction": True, "groups": True, "cluster": True, "stored": True, "clients": False}
-DEFAULT_SCALE = 0.2
-# The defaults of the short form, which measures what docs/benchmarks.md shows.
-SHORT = {"rounds": 3, "seconds": 4, "parts": "traffic,replicated", "sides": "kafka,jangbu", "minutes": 22}
-
-
-def options_of():
-    parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
-    parser.add_argument("--jangbu", required=True, help="path to the jangbu binary")
-    parser.add_argument("--rounds", type=int, default=5, help="number of rounds (default: %(default)s)")
-    parser.add_argument("--scale", type=float, default=DEFAULT_SCALE,
-                        help="record count multiplier; values below 0.4 also shorten fixed-rate and idle workloads")
-    parser.add_argument("--seconds", type=float, default=DEFAULT_SECONDS, help="duration of a throughput workload (default: %(default)s)")
-    parser.add_argument("--short", action="store_true", help="change the defaults to: " + " ".join(f"--{k} {v}" for k, v in SHORT.items()))
-    parser.add_argument("--minutes", type=float, help="start no step after this time; a rerun measures the rest")
-    parser.add_argument("--baseline", help="a second jangbu binary to compare with, in the `random` workload")
-    parser.add_argument("--parts", default=",".join(PARTS), help="comma-separated suites to run (default: %(default)s)")
-    parser.add_argument("--loads", default=".", help="regular expression that selects workloads by name")
-    parser.add_argument("--sides", help="comma-separated broker configurations to measure (default: all)")
-    parser.add_argument("--raw", help="JSON Lines file for raw results (default: in target/bench)")
-    parser.add_argument("--page", help="Markdown report to write (default: in target/bench); charts are written to charts/ next to it")
-    parser.add_argument("--data", help="parent directory for broker data (default: a temporary directory)")
-    if parser.parse_args().short:
-        parser.set_defaults(**SHORT)
-    options = parser.parse_args()
-    options.deadline = options.minutes and time.time() + 60 * options.minutes
-    return options
+# In this order.
+PARTS = {kind.part: kind for kind in (traffic.Traffic, replicated.Replicated, node.Node, compaction.Compaction, groups.Groups,
+                                      cluster.Cluster, stored.Stored, clients.Clients)}
+SIDES = (*node.Node.brokers, "baseline")
 
 
 def sha(path):
@@ -59,90 +31,79 @@ def sha(path):
         return hashlib.file_digest(f, "sha256").hexdigest()[:12]
 
 
-def filesystem(directory):
-    out = subprocess.run(["df", "--output=fstype", directory], check=True, stdout=subprocess.PIPE, text=True)
-    return out.stdout.split()[-1]
-
-
-def head(options):
+def head(options, work):
     """What is said once of a run."""
-    version = subprocess.run([options.jangbu, "--version"], check=True, stdout=subprocess.PIPE, text=True).stdout.split()[-1]
+    version = subprocess.run([options.jangbu, "--version"], check=True, stdout=subprocess.PIPE, text=True).stdout.strip().rpartition(" ")[2]
     java = shell("need_java >&2; java -version 2>&1 | head -1").split('"')[1]
-    with tempfile.TemporaryDirectory(dir=options.data) as work:
-        about = {**machine(work, options.seconds), "filesystem": filesystem(work)}
-    versions = {"jangbu": f"{version} ({sha(options.jangbu)})", "Apache Kafka": f"4.3.0 on Java {java}"}
-    if "nats" in (options.sides or "nats"):
-        versions["NATS"] = NATS_VERSION
+    about = machine(work, options.seconds)
+    versions = {"jangbu": f"{version} ({sha(options.jangbu)})", "Apache Kafka": f"{kafka.VERSION} on Java {java}"}
+    if any(name.startswith("nats") for name in options.sides):
+        versions["NATS"] = nats.VERSION
     return {"header": {
         **about, "date": datetime.date.today().isoformat(), "rounds": options.rounds, "scale": options.scale,
         "seconds": options.seconds, "versions": versions}}
 
 
-def run_part(name, takes_sides, options):
-    """Whether it went well. A part that is not there, or fails, does not stop the others."""
-    script = os.path.join(HERE, f"{name}.py")
-    if not os.path.exists(script):
-        print(f"{name}: {os.path.basename(script)} not found")
+def run_part(bench, sides):
+    """Whether it went well. A part that fails does not stop the others."""
+    if not bench.plan(sides):
+        progress(f"{bench.part}: all requested workloads are already measured; delete the raw results to start over")
+        return True
+    since = time.monotonic()
+    try:
+        bench.run(sides)
+    except Exception as error:
+        progress(f"{bench.part}: {error}" if isinstance(error, FAILURES) else traceback.format_exc())
         return False
-    command = [sys.executable, script, "--jangbu", options.jangbu, "--rounds", str(options.rounds), "--scale", str(options.scale),
-               "--loads", options.loads, "--out", options.raw]
-    command += ["--seconds", str(options.seconds)] if takes_sides else []
-    command += ["--deadline", str(options.deadline)] if takes_sides and options.deadline else []
-    command += ["--baseline", options.baseline] if takes_sides and options.baseline else []
-    command += ["--sides", options.sides] if takes_sides and options.sides else []
-    command += ["--data", options.data] if options.data else []
-    return subprocess.run(command, check=False).returncode == 0
+    progress(f"{bench.part}: finished in {duration(time.monotonic() - since)}")
+    return True
 
 
-def is_finished(name, raw):
-    with open(raw) as f:
-        return any(row.get("finished") == name for row in parse(f.read()))
-
-
-def append(raw, row):
-    with open(raw, "a") as f:
-        f.write(json.dumps(row) + "\n")
-
-
-def measure(options):
-    """Runs the parts; returns those that failed."""
-    wrong, parts = [], options.parts.split(",")
-    for at, name in enumerate(parts):
-        print(f"=== suite {at + 1} of {len(parts)}: {name}", flush=True)
-        if is_finished(name, options.raw):
-            print(f"{name}: already complete; see {options.raw}")
-            continue
-        since = time.monotonic()
-        if run_part(name, PARTS[name], options):
-            # Parts with steps of their own know what is left; after other loads there may be more to do.
-            if not PARTS[name]:
-                append(options.raw, {"finished": name})
-            print(f"{name}: finished in {duration(time.monotonic() - since)}", flush=True)
-        else:
-            wrong.append(name)
-    return wrong
-
-
-def main():
-    options = options_of()
-    unknown = [name for name in options.parts.split(",") if name not in PARTS]
-    if unknown:
-        sys.exit(f"unknown suite {unknown[0]}; valid values for --parts: {', '.join(PARTS)}")
-    options.jangbu = os.path.abspath(options.jangbu)
-    folder = os.path.join(page.ROOT, "target/bench")
+def outputs(options, work):
+    """The paths of the raw results and the report. By default, a smoke run keeps neither."""
+    folder = Path(work) if options.smoke else ROOT / "target/bench"
     form = f"{options.rounds}x{options.scale:g}" + (f"-{sha(options.baseline)}" if options.baseline else "")
-    options.raw = os.path.abspath(options.raw or os.path.join(folder, f"{sha(options.jangbu)}-{form}-{options.seconds:g}s.jsonl"))
-    os.makedirs(os.path.dirname(options.raw), exist_ok=True)
-    if not os.path.exists(options.raw):
-        append(options.raw, head(options))
-    print(f"raw results: {options.raw} (if interrupted, rerun the same command to resume)", flush=True)
-    wrong = measure(options)
-    out = Path(options.page or os.path.join(folder, "short" if options.short else "full", "report.md"))
-    print(f"\n{page.write_report(parse(Path(options.raw).read_text()), out)}")
-    print(f"wrote {out}; to publish it: make bench-page RAW={options.raw}")
-    if wrong:
-        sys.exit(f"failed suites: {', '.join(wrong)}; see above")
+    form += "-kafka" if options.broker == "kafka" else ""
+    return (Path(options.raw or folder / f"{sha(options.jangbu)}-{form}-{options.seconds:g}s.jsonl"),
+            Path(options.page or folder / ("short" if options.short else "full") / "report.md"))
 
 
-if __name__ == "__main__":
-    main()
+def select(options, work, journal):
+    """{suite: its sides} of those with a selected workload."""
+    benches = [PARTS[name](options, work, journal) for name in options.parts]
+    chosen = {bench: sides for bench in benches if bench.chosen_loads(sides := bench.chosen_sides())}
+    if not chosen:
+        raise UsageError(f"no workload matches --parts {','.join(options.parts)} --loads '{options.loads}' "
+                         f"--sides {','.join(options.sides)}; `bench suites --list` shows all workloads")
+    return chosen
+
+
+def measure(options, work):
+    options.deadline = options.minutes and time.time() + 60 * options.minutes
+    raw, out = outputs(options, work)
+    journal = Journal(raw)
+    chosen = select(options, work, journal)
+    if options.list:
+        return {"workloads": {bench.part: [load.name for load in bench.chosen_loads(sides)] for bench, sides in chosen.items()}}
+    for path in (raw, out):
+        path.parent.mkdir(parents=True, exist_ok=True)
+    if not journal.has_header:
+        journal.add([head(options, work)])
+    progress(f"raw results: {raw} (if interrupted, rerun the same command to resume)")
+    problems = []
+    for at, (bench, sides) in enumerate(chosen.items(), 1):
+        progress(f"=== suite {at} of {len(chosen)}: {bench.part}")
+        if not run_part(bench, sides):
+            problems.append(f"the {bench.part} suite failed")
+    text = page.write_report(journal.rows, out)
+    if options.smoke:
+        problems += [f"{step} was not measured on {side}" for _, step, side in failures(journal.rows)]
+    else:
+        progress(f"wrote {out}; to publish it: make bench-page RAW={raw}")
+    return {"raw": str(raw), "page": str(out), "rows": journal.rows, "report": text, "problems": "; ".join(problems)}
+
+
+def report(results):
+    if "workloads" in results:
+        return [f"{part}: {' '.join(names)}" for part, names in results["workloads"].items()]
+    return [results["report"]]

@@ -3,10 +3,9 @@
 import unittest
 import xml.dom.minidom
 
-import curves
-import disk
-import flights
-import headline
+from generators.payloads import flights
+from host import disk
+from reports import curves, headline
 
 
 def result(load, metric, suite="run", **by_side):

@@ -10,11 +10,9 @@ import unittest
 import xml.dom.minidom
 from pathlib import Path
 
-import charts
-import page
-import run
-import stats
-import tables
+from host.tools import ROOT
+from reports import charts, page, stats, tables
+from workloads.suites import node
 
 
 def row(load, side, part="run", **figures):
@@ -45,6 +43,10 @@ class Stats(unittest.TestCase):
     def test_numbers_have_three_digits_and_commas(self):
         told = [stats.digits(v) for v in (1234567, 366.4, 45.21, 0.2345, 0.00012, 0)]
         self.assertEqual(told, ["1,234,567", "366", "45.2", "0.234", "0.0001", "0"])
+
+    def test_paired_ratios_are_taken_round_by_round(self):
+        samples = {"a": [{"x": 2}, {"x": 9}, {"x": 4}], "b": [{"x": 2}, {"x": 3}, {"x": 1}]}
+        self.assertEqual(stats.compare(samples, "a", "x"), {"a": {"x": 4}, "b": {"x": 2, "ratio": 3, "ratios": [1, 3, 4]}})
 
     def test_a_single_value_has_no_range(self):
         self.assertEqual([stats.told([5]), stats.told([5, 7, 6])], ["5", "6 (5-7)"])
@@ -174,7 +176,7 @@ class Page(unittest.TestCase):
             root, names = Path(folder), ("README.md", "docs/benchmarks.md")
             (root / "docs").mkdir()
             for name in names:
-                shutil.copy(page.ROOT / name, root / name)
+                shutil.copy(ROOT / name, root / name)
             page.publish(rows, root)
             first = [(root / name).read_text() for name in names]
             for text in first:
@@ -183,6 +185,11 @@ class Page(unittest.TestCase):
             self.assertIn("<!-- bench:replication -->\nNot measured in this run.", first[1])
             page.publish(stats.parse((root / "docs/charts/raw.jsonl").read_text()), root)
             self.assertEqual([(root / name).read_text() for name in names], first)
+
+    def test_the_published_tables_are_those_of_the_published_results(self):
+        texts, _ = tables.headline_content(stats.parse((ROOT / "docs/charts/raw.jsonl").read_text()))
+        published = (ROOT / "docs/benchmarks.md").read_text()
+        self.assertEqual(page.fill(published, texts), published)
 
     def test_two_rounds_are_not_published(self):
         with tempfile.TemporaryDirectory() as folder, self.assertRaisesRegex(ValueError, "need 3 rounds"):
@@ -202,15 +209,11 @@ class Kafkas(unittest.TestCase):
     def test_the_rate_of_the_producer_is_in_its_last_line(self):
         said = ("10 records sent, 2.0 records/sec (0.1 MB/sec), 3.0 ms avg latency.\n"
                 "500 records sent, 123.5 records/sec (0.12 MB/sec), 1 ms avg latency, 2 ms max, 1 ms 50th, 2 ms 95th, 3 ms 99th, 4 ms 99.9th.\n")
-        self.assertEqual(run.produced_per_s(said), 123.5)
-        self.assertRaises(ValueError, run.produced_per_s, "nothing")
+        self.assertEqual(node.produced_per_s(said), 123.5)
+        self.assertRaises(ValueError, node.produced_per_s, "nothing")
 
     def test_the_rate_of_the_consumer_is_under_its_heading(self):
         said = ("a warning, by the way\nstart.time, end.time, data.consumed.in.MB, MB.sec, fetch.MB.sec\n"
                 "2020-01-01 00:00:00:000, 2020-01-01 00:00:01:000, 1.0, 1.0, 2.0\n")
-        self.assertEqual(run.consumed_mb_per_s(said), 2.0 * (1 << 20) / 1e6)
-        self.assertRaises(ValueError, run.consumed_mb_per_s, "nothing")
-
-
-if __name__ == "__main__":
-    unittest.main()
+        self.assertEqual(node.consumed_mb_per_s(said), 2.0 * (1 << 20) / 1e6)
+        self.assertRaises(ValueError, node.consumed_mb_per_s, "nothing")

@@ -3,7 +3,7 @@
 import itertools
 import unittest
 
-import warmup
+from method import warmup
 
 
 def run(limit_s, **rates):

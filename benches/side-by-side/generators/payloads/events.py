@@ -5,7 +5,6 @@ Each has a unique ID and random fields, so that it compresses like production da
 
 import json
 import random
-import sys
 
 COUNT = 100_003  # a prime, so that a partition receives every event before one repeats
 TYPES = ("page_view", "page_view", "page_view", "search", "add_to_cart", "checkout", "purchase")
@@ -40,7 +39,3 @@ def write(path: str) -> None:
     source = random.Random(1)
     with open(path, "w") as lines:
         lines.writelines(event(number, source) + "\n" for number in range(COUNT))
-
-
-if __name__ == "__main__":
-    write(sys.argv[1])

@@ -13,7 +13,9 @@ import zipfile
 from collections.abc import Mapping
 from pathlib import Path
 
-PINNED_PACKAGE = Path(__file__).resolve().parents[2] / "scripts/demo-data.txt"
+from host.tools import ROOT
+
+PINNED_PACKAGE = ROOT / "scripts/demo-data.txt"
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "jangbu"
 
 
@@ -52,7 +54,3 @@ def json_lines() -> Path:
                 lines.writelines(to_json(row) + "\n" for row in csv.DictReader(rows))
             shutil.move(work / target.name, target)
     return target
-
-
-if __name__ == "__main__":
-    print(json_lines())

@@ -1,4 +1,4 @@
-"""Seeded random orders for schema_bench.py, and their schema and encoding in Avro, Protobuf, JSON and XML."""
+"""Seeded random orders, and their schema and encoding in Avro, Protobuf, JSON and XML."""
 
 import json
 import random

@@ -1,22 +1,22 @@
-#!/usr/bin/env python3
 """Check that a million aborted transactions leave a node's memory and checkpoints bounded.
 
 Each transaction writes to two partitions. The node has 64 MiB of `--memory`, so that its caches are full early. The
 check fails if memory grows in the second half, a checkpoint is large, or read_committed returns a record.
 """
 
+import argparse
 import json
 import os
 import subprocess
-import sys
-import tempfile
 import time
 from collections.abc import Iterator
 from dataclasses import asdict, dataclass
 
-from command_line import arguments, or_exit, progress
-from sides import Jangbu
-from transaction_load import Generator
+from brokers.jangbu import Jangbu
+from brokers.launch import running
+from generators import programs
+from host.tools import progress
+from reports.stats import Row
 
 TOPIC, PARTITIONS, PRODUCERS = "aborted", 2, 64
 STEPS = 20
@@ -44,26 +44,21 @@ def largest_checkpoint(node: Jangbu) -> int:
     return max(int(row["checkpoint_bytes"]) for row in rows if row["name"].startswith(TOPIC))
 
 
-def measure(binary: str, data: str | None, count: int, steps: int) -> Results:
-    with tempfile.TemporaryDirectory(dir=data, prefix="aborts-") as work:
-        run, node = Generator(work), Jangbu("jangbu", os.path.join(work, "jangbu"), binary)
-        node.extra = ["--memory", "64MiB"]
-        try:
-            node.start()
-            run("create", node, TOPIC, PARTITIONS)
-            start, rss = time.monotonic(), []
-            for step in range(1, steps + 1):
-                run("abort", node, TOPIC, PRODUCERS, count // steps)
-                rss.append(node.rss_mb())
-                progress(f"{count * step // steps:,} aborted, RSS {rss[-1]:.0f} MB")
-            per_s = count / (time.monotonic() - start)
-            node.stop()
-            checkpoint, start = largest_checkpoint(node), time.monotonic()
-            node.start()
-            restart_s, restarted_mb = time.monotonic() - start, node.rss_mb()
-            visible = int(run("visible", node, TOPIC, PARTITIONS)["records"])
-        finally:
-            node.end()
+def abort_many(binary: str, work: str, count: int, steps: int) -> Results:
+    run = programs.go("transactions", work)
+    with running(Jangbu("jangbu", f"{work}/jangbu", binary, "--memory", "64MiB")) as node:
+        run("create", node, TOPIC, PARTITIONS)
+        start, rss = time.monotonic(), []
+        for step in range(1, steps + 1):
+            run("abort", node, TOPIC, PRODUCERS, count // steps)
+            rss.append(node.rss_mb())
+            progress(f"{count * step // steps:,} aborted, RSS {rss[-1]:.0f} MB")
+        per_s = count / (time.monotonic() - start)
+        node.stop()
+        checkpoint, start = largest_checkpoint(node), time.monotonic()
+        node.start()
+        restart_s, restarted_mb = time.monotonic() - start, node.rss_mb()
+        visible = int(run("visible", node, TOPIC, PARTITIONS)["records"])
     # Memtables fill and empty, so compare the peaks.
     growth = max(rss[steps * 3 // 4 :]) - max(rss[: steps // 2])
     return Results(count, per_s, rss, growth, checkpoint, restart_s, restarted_mb, visible)
@@ -78,22 +73,16 @@ def problems(results: Results, checks_memory: bool) -> Iterator[str]:
         yield f"read_committed returned {results.visible_records:,} aborted records"
 
 
-def main() -> int:
-    options = arguments(__doc__)
+def measure(options: argparse.Namespace, work: str) -> Row:
     count, steps = (1000, 2) if options.smoke else (1_000_000, STEPS)
-    results = or_exit(lambda: measure(options.jangbu, options.data, count, steps))
-    found = "; ".join(problems(results, checks_memory=not options.smoke))
-    if options.json:
-        print(json.dumps({**asdict(results), "problems": found}))
-        return int(bool(found))
-    print(
-        f"{count:,} aborted at {results.per_s:,.0f}/s; RSS {results.rss_mb[-1]:.0f} MB "
-        f"({results.growth_mb:+.0f} MB in the second half); checkpoint {results.checkpoint_bytes:,} bytes; "
-        f"restart in {results.restart_s:.1f} s with {results.rss_after_restart_mb:.0f} MB"
-    )
-    print(f"FAIL aborted transactions: {found}" if found else "ok aborted transactions stay hidden and bounded")
-    return int(bool(found))
+    results = abort_many(options.jangbu, work, count, steps)
+    return {**asdict(results), "problems": "; ".join(problems(results, checks_memory=not options.smoke))}
 
 
-if __name__ == "__main__":
-    sys.exit(main())
+def report(results: Row) -> Iterator[str]:
+    yield (
+        "{transactions:,} aborted at {per_s:,.0f}/s; RSS {last_mb:.0f} MB ({growth_mb:+.0f} MB in the second half); "
+        "checkpoint {checkpoint_bytes:,} bytes; restart in {restart_s:.1f} s with {rss_after_restart_mb:.0f} MB"
+    ).format(**results, last_mb=results["rss_mb"][-1])
+    found = results["problems"]
+    yield f"FAIL aborted transactions: {found}" if found else "ok aborted transactions stay hidden and bounded"

@@ -1,7 +1,4 @@
-#!/usr/bin/env python3
-"""Benchmark three-node jangbu and Kafka clusters on one machine; print medians, ranges and ratios.
-
-Usage: cluster.py --jangbu BINARY [--rounds 5] [--loads PATTERN] [--scale 1.0] [--out raw.jsonl] [--data DIR] [--sides ...]
+"""Benchmark three-node jangbu and Kafka clusters on one machine.
 
 Three replicas everywhere. `kafka`: min.insync.replicas=2 and otherwise its defaults, so an acknowledged record is in the
 memory of two nodes. `jangbu`: its defaults, so it is on the disk of two nodes. The client is load.c. See README.md.
@@ -9,92 +6,15 @@ memory of two nodes. `jangbu`: its defaults, so it is on the disk of two nodes. 
 
 import os
 import signal
-import subprocess
 import time
-from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
 
-from run import CLIENTS, DEFAULT_BATCH, IDLE_S, SMALL_REQUESTS, Jangbu, Kafka, Load, Node, Shape, Side, main
-from ports import free_ports
-
-NODES = (1, 2, 3)
-
-
-class ClusterSide(Side):
-    """Three brokers measured as one."""
-
-    def __init__(self, name, nodes):
-        super().__init__(name, None)
-        self.nodes = nodes
-
-    def start(self) -> None:
-        with ThreadPoolExecutor() as pool:  # none is ready before a majority runs
-            list(pool.map(lambda node: node.start(), self.nodes))
-        self.address = ",".join(node.address for node in self.nodes)
-        self.pid = self.nodes[0].pid
-
-    def pids(self):
-        return ",".join(node.pids() for node in self.nodes)
-
-    def cpu(self):
-        return sum(node.cpu() for node in self.nodes)
-
-    def rss_mb(self) -> float:
-        return max(node.rss_mb() for node in self.nodes)
-
-    def written_bytes(self):
-        return sum(node.written_bytes() for node in self.nodes)
-
-    def is_deleting(self):
-        return any(node.is_deleting() for node in self.nodes)
-
-    def ended(self):
-        return any(node.ended() for node in self.nodes)
-
-    def end(self) -> None:
-        for node in self.nodes:
-            node.end()
-
-    def revive(self):
-        for node in self.nodes:
-            node.revive()
-
-
-class KafkaNode(Kafka):
-    def __init__(self, name, directory, number, quorum):
-        os.makedirs(os.path.dirname(directory), exist_ok=True)
-        super().__init__(name, directory, "min.insync.replicas=2", "default.replication.factor=3")
-        self.number, self.quorum = number, quorum
-
-    def control(self, verb, *more):
-        command = [os.path.join(CLIENTS, "reference/kafka.sh"), verb, self.directory, *more]
-        env = {**os.environ, "KAFKA_NODE": str(self.number), "KAFKA_QUORUM": self.quorum, "KAFKA_REPLICAS": "3"}
-        return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True, env=env).stdout.strip()
-
-
-class JangbuNode(Jangbu):
-    def __init__(self, name, directory, binary, number, cluster):
-        super().__init__(name, directory, binary)
-        self.extra = ["--node", str(number), "--cluster", cluster]
-        self.number = number
-
-
-def listeners():
-    """NODE@ADDRESS,... with free ports, all different."""
-    return ",".join(f"{n}@127.0.0.1:{port}" for n, port in zip(NODES, free_ports(len(NODES))))
-
-
-def kafka_cluster(directory):
-    quorum = listeners()
-    return ClusterSide("kafka", [KafkaNode(f"kafka-{n}", f"{directory}/{n}", n, quorum) for n in NODES])
-
-
-def jangbu_cluster(directory: str, binary: str) -> ClusterSide:
-    cluster = listeners()
-    return ClusterSide("jangbu", [JangbuNode(f"jangbu-{n}", f"{directory}/{n}", binary, n, cluster) for n in NODES])
+from method.harness import DEFAULT_BATCH, SMALL_REQUESTS, Load, Shape
+from workloads.suites.node import IDLE_S, Node
 
 
 class Cluster(Node):
+    part = "cluster"
+    brokers: tuple[str, ...] = ("kafka", "jangbu")
     replicas = 3
     warm_up_factor = 2.5  # three JVMs compile on the same CPUs
 
@@ -111,8 +31,7 @@ class Cluster(Node):
 
     def leader(self, side, topic):
         """The node that leads partition 0."""
-        number = self.call("leader", side, topic)["leader"]
-        return next(node for node in side.nodes if node.number == number)
+        return side.node(self.call("leader", side, topic)["leader"])
 
     def gap(self, side, fault, rate=200, seconds=12):
         """The longest time without an acknowledgement while the leader of the only partition goes away."""
@@ -172,9 +91,3 @@ class Cluster(Node):
         yield Load("idle-1100", lambda s: self.idle(s, 1100), 2)
         # Three Kafka brokers on two CPUs do not acknowledge these records within the client's five-minute timeout.
         yield Load("many-10000", lambda s: self.many(s, 10_000), 1, lambda s: s.name == "jangbu")
-
-
-SIDES: dict[str, Callable[[str, str], Side]] = {"kafka": lambda d, _: kafka_cluster(d), "jangbu": jangbu_cluster}
-
-if __name__ == "__main__":
-    main(__doc__, Cluster, SIDES)

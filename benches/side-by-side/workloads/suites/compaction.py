@@ -1,21 +1,18 @@
-#!/usr/bin/env python3
 """Benchmark compacted topics on jangbu and Kafka: produce throughput, compaction time, latency and key lookups.
-
-Usage: compaction.py --jangbu BINARY [--rounds 5] [--loads PATTERN] [--scale 1.0] [--out raw.jsonl] [--data DIR] [--sides ...]
 
 Both brokers have their defaults, and their topics the same configs. Those that are to become clean have segments of 100 MB, as neither
 cleans the active segment. The client is load.c, with 100,000 keys. See README.md.
 """
 
 import os
-import re
-import shutil
-import subprocess
 import threading
 import time
-import urllib.request
+from dataclasses import replace
 
-from run import DEFAULT_BATCH, SMALL_REQUESTS, TAIL_RATE, Bench, Jangbu, Kafka, Load, Shape, free_port, main
+from brokers.jangbu import Jangbu
+from brokers.launch import running
+from method.harness import DEFAULT_BATCH, SMALL_REQUESTS, Bench, Load, Shape
+from workloads.suites.node import TAIL_RATE
 
 KEYS = 100_000
 RECORD = 1024
@@ -26,55 +23,20 @@ SMALL = 100
 DIRTY_PER_S = 100_000  # records for the cleaner to work on, per second of the latency workload
 
 
-class KeyedJangbu(Jangbu):
-    """With a port for HTTP that is known."""
-
-    def __init__(self, *arguments_):
-        super().__init__(*arguments_)
-        self.http = f"127.0.0.1:{free_port()}"
-        self.extra = ["--http", self.http]
-
-    def metric(self, name):
-        with urllib.request.urlopen(f"http://{self.http}/metrics", timeout=10) as page:
-            found = re.search(rf"^{name} (\S+)$", page.read().decode(), re.M)
-        return float(found.group(1))
-
-    def is_ready(self):
-        try:
-            with urllib.request.urlopen(f"http://{self.http}/readyz", timeout=10) as page:
-                return page.status == 200
-        except OSError:
-            return False
-
-    def reopen(self):
-        """Stops and starts; seconds until it can serve."""
-        self.stop()
-        since = time.time()
-        self.start()
-        while not self.is_ready():
-            time.sleep(0.002)
-        return time.time() - since
-
-    def held(self):
-        """Bytes of all compacted topics, without their active segments."""
-        return self.metric("jangbu_compaction_dirty_bytes") + self.metric("jangbu_compaction_settled_bytes")
-
-    def is_clean(self, live_bytes, before):
-        return self.held() - before <= 1.5 * live_bytes
+def is_jangbu(side):
+    return isinstance(side, Jangbu)
 
 
-class KeyedKafka(Kafka):
-    def held(self):
-        return 0  # only the topic itself is looked at
-
-    def is_clean(self, live_bytes, _):
-        """The segment that is written to does not count: Kafka does not clean it."""
-        data, total = os.path.join(self.directory, "data"), 0
-        for folder in os.listdir(data):
-            if folder.startswith("clean-") and not folder.endswith("-delete"):
-                logs = sorted(name for name in os.listdir(os.path.join(data, folder)) if name.endswith(".log"))
-                total += sum(os.path.getsize(os.path.join(data, folder, name)) for name in logs[:-1])
-        return total <= 1.5 * live_bytes
+def held(side):
+    """Bytes of compacted topics, without their active segments. Of Kafka's, only those of the `clean` workload count."""
+    if is_jangbu(side):
+        return side.metric("jangbu_compaction_dirty_bytes") + side.metric("jangbu_compaction_settled_bytes")
+    data, total = os.path.join(side.directory, "data"), 0
+    for folder in os.listdir(data):
+        if folder.startswith("clean-") and not folder.endswith("-delete"):
+            logs = sorted(name for name in os.listdir(os.path.join(data, folder)) if name.endswith(".log"))
+            total += sum(os.path.getsize(os.path.join(data, folder, name)) for name in logs[:-1])
+    return total
 
 
 def keyed(partitions, compacted=True):
@@ -82,6 +44,11 @@ def keyed(partitions, compacted=True):
 
 
 class Compaction(Bench):
+    part = "compaction"
+
+    def program(self, verb, side):
+        return replace(super().program(verb, side), address=side.http_address if verb == "gets" else "")
+
     def warm_up_passes(self, side, shapes):
         """Keeps the cleaner away from the warm-up topics, whose records are read back by count."""
         lag = "config=min.compaction.lag.ms=3600000"
@@ -91,9 +58,6 @@ class Compaction(Bench):
         self.call("create", side, name, partitions, 1, *settings)
         return name
 
-    def config(self, side, *arguments):
-        subprocess.run([self.options.jangbu, "config", *arguments, "--brokers", side.address], check=True, stdout=subprocess.DEVNULL)
-
     def produce(self, side, kind, shape):
         topic = self.new_topic(side, shape.partitions, *shape.options)
         self.measure_produce(f"produce, {kind}, {shape.partitions} part.", side, topic, shape)
@@ -101,7 +65,7 @@ class Compaction(Bench):
     def clean(self, side, count):
         """Updates as fast as they go, then until no more than 1.5 times the live bytes are left."""
         topic = self.topic(side, f"clean-{time.time_ns()}", [*COMPACT, SEGMENTS])
-        cpu, peak, done, before = side.cpu(), [side.rss_mb()], threading.Event(), side.held()
+        cpu, peak, done, before = side.cpu(), [side.rss_mb()], threading.Event(), held(side)
 
         def watch():
             while not done.wait(0.5):
@@ -113,7 +77,7 @@ class Compaction(Bench):
         rate = self.call("produce", side, topic, 1, RECORD, count, DEFAULT_BATCH, f"keys={KEYS}")["mb_per_s"]
         produced = time.time()
         time.sleep(3)  # until metrics say what is there now
-        while not side.is_clean(KEYS * RECORD, before) and time.time() - produced < 1800:
+        while held(side) - before > 1.5 * KEYS * RECORD and time.time() - produced < 1800:
             time.sleep(0.5)
         done.set()
         watcher.join()
@@ -153,23 +117,14 @@ class Compaction(Bench):
     def open(self, side):
         """How long a start takes with the table, and with an empty store."""
         self.table(side)
-        self.record(f"start with {side.keys:,} keys", side, {"ready_s": side.reopen()})
-        empty = KeyedJangbu(side.name, os.path.join(side.directory, "empty"), side.binary)
-        empty.start()
-        try:
-            self.record("start with an empty store", side, {"ready_s": empty.reopen()})
-        finally:
-            empty.end()
-            shutil.rmtree(empty.directory)
+        self.record(f"start with {side.keys:,} keys", side, {"ready_s": side.restart()})
+        with running(Jangbu(side.name, os.path.join(self.work, "empty"), side.binary)) as empty:
+            self.record("start with an empty store", side, {"ready_s": empty.restart()})
 
     def gets(self, side, count, threads):
         topic = self.table(side)
-        address, side.address = side.address, side.http
-        try:
-            self.measure(f"gets of {side.keys:,} keys, {threads} at a time", side, None, lambda: self.call(
-                "gets", side, topic, side.keys, count, threads))
-        finally:
-            side.address = address
+        self.measure(f"gets of {side.keys:,} keys, {threads} at a time", side, None, lambda: self.call(
+            "gets", side, topic, side.keys, count, threads))
 
     def loads(self):
         scaled = self.scaled
@@ -180,15 +135,5 @@ class Compaction(Bench):
         yield Load("tail-compaction", lambda s: self.latency(s, self.options.seconds), shapes=(keyed(1), SMALL_REQUESTS))
         yield Load("clean", lambda s: self.clean(s, scaled(10_000_000)), 2, lambda s: s.name != "kafka-fsync", (keyed(1),))
         for threads in (1, 8):
-            yield Load(f"gets-{threads}", lambda s, t=threads: self.gets(s, scaled(200_000), t), 3, lambda s: hasattr(s, "http"))
-        yield Load("open", self.open, 3, lambda s: hasattr(s, "http"))
-
-
-SIDES = {
-    "kafka": lambda d, _: KeyedKafka("kafka", d),
-    "kafka-fsync": lambda d, _: KeyedKafka("kafka-fsync", d, "log.flush.interval.messages=1"),
-    "jangbu": lambda d, binary: KeyedJangbu("jangbu", d, binary),
-}
-
-if __name__ == "__main__":
-    main(__doc__, Compaction, SIDES)
+            yield Load(f"gets-{threads}", lambda s, t=threads: self.gets(s, scaled(200_000), t), 3, is_jangbu)
+        yield Load("open", self.open, 3, is_jangbu)

@@ -1,20 +1,15 @@
-#!/usr/bin/env python3
 """Benchmark consumer groups on jangbu and Kafka: offset commits, rebalances and idle members.
-
-Usage: groups.py --jangbu BINARY [--rounds 5] [--loads PATTERN] [--scale 1.0] [--out raw.jsonl] [--data DIR] [--sides ...]
 
 Both with group.initial.rebalance.delay.ms=0, so that what is measured is the broker and not a wait. `join-consumer` and `idle-consumer`
 are KIP-848.
-The client is the Go program in groups/. Below a scale of 0.4 there are fewer members and groups. See README.md.
+The client is the Go program in generators/go/groups. Below a scale of 0.4 there are fewer members and groups. See README.md.
 """
 
 import json
-import os
 import resource
-import subprocess
-import time
 
-from run import HERE, Bench, Jangbu, Kafka, Load, main, shell
+from generators import programs
+from method.harness import Bench, Load
 
 
 def has_default_flush(side):
@@ -23,18 +18,22 @@ def has_default_flush(side):
 
 
 class Groups(Bench):
+    part = "groups"
     warm_up_factor = 1.5
 
-    def __init__(self, options, work):
-        super().__init__(options, work)
-        self.program = os.path.join(work, "groups")
-        shell(f'need_go && cd "{HERE}/groups" && "$GO" build -o "{self.program}" . >&2')
-        hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-        resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+    def prepare(self, sides):
+        super().prepare(sides)
+        limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+        resource.setrlimit(resource.RLIMIT_NOFILE, (limits[1], limits[1]))
+        self.cleanup.callback(resource.setrlimit, resource.RLIMIT_NOFILE, limits)
 
-    def start(self, verb, side, *more):
-        self.clients.append(subprocess.Popen([self.program, verb, side.address, *map(str, more)], stdout=subprocess.PIPE, text=True))
-        return self.clients[-1]
+    def program(self, verb, side):
+        return super().program(verb, side) if verb in ("create", "delete") else programs.go("groups", self.work)
+
+    def start_side(self, side):
+        super().start_side(side)
+        if side.name == "jangbu":  # kafka.sh sets the same
+            self.config(side, "set", "broker", "1", "group.initial.rebalance.delay.ms=0")
 
     def told(self, process):
         """The next line of the program."""
@@ -43,17 +42,12 @@ class Groups(Bench):
             raise RuntimeError(f"{' '.join(process.args[1:])} exited with status {process.wait()}")
         return json.loads(line)
 
-    def topic(self, side, partitions):
-        name = f"groups-{time.time_ns()}"
-        self.call("create", side, name, partitions, self.replicas)
-        return name
-
     def warm_up_passes(self, side, shapes):
         """Commits, of which a JVM answers half as many in its first half minute."""
-        topic = self.topic(side, 1)
+        topic = self.new_topic(side, 1)
 
         def one_pass():
-            process = self.start("commits", side, topic, 32, 1, max(1, round(self.options.seconds / 2)))
+            process = self.start_client("commits", side, topic, 32, 1, max(1, round(self.options.seconds / 2)))
             self.told(process)
             rate = self.told(process)["commits_per_s"]
             process.wait()
@@ -63,25 +57,25 @@ class Groups(Bench):
 
     def commits(self, side, groups, ahead, seconds):
         """Each group has `ahead` commits on their way: one as with commitSync, more as with commitAsync."""
-        topic = self.topic(side, 1)
-        process = self.start("commits", side, topic, groups, ahead, seconds)
+        topic = self.new_topic(side, 1)
+        process = self.start_client("commits", side, topic, groups, ahead, seconds)
         self.told(process)  # every group has committed once, its coordinator exists
         self.measure(f"commits of {groups} groups, {ahead} at a time", side, None, lambda: self.told(process))
         process.wait()
         self.call("delete", side, topic)
 
     def join(self, side, members, protocol):
-        topic = self.topic(side, members)
-        process = self.start("join", side, topic, members, protocol)
+        topic = self.new_topic(side, members)
+        process = self.start_client("join", side, topic, members, protocol)
         values = self.told(process)
         process.wait()  # its members have left
         self.record(f"{members} members, {protocol}", side, {**values, "rss_mb": side.rss_mb()})
         self.call("delete", side, topic)
 
     def idle(self, side, groups, members, seconds, protocol):
-        topic = self.topic(side, members)
+        topic = self.new_topic(side, members)
         before = side.rss_mb()
-        process = self.start("idle", side, topic, groups, members, seconds, protocol)
+        process = self.start_client("idle", side, topic, groups, members, seconds, protocol)
         values, cpu = self.told(process), side.cpu()
         self.told(process)
         share = (side.cpu() - cpu) / seconds
@@ -99,22 +93,3 @@ class Groups(Bench):
         yield Load("join-consumer", lambda s: self.join(s, members, "consumer"), 2, has_default_flush)
         yield Load("idle", lambda s: self.idle(s, groups, 10, self.seconds(30), "classic"), 2, has_default_flush)
         yield Load("idle-consumer", lambda s: self.idle(s, groups, 10, self.seconds(30), "consumer"), 2, has_default_flush)
-
-
-class EagerJangbu(Jangbu):
-    """Without the wait for more members; this is a config of the broker."""
-
-    def start(self):
-        super().start()
-        shell(f'kafka_jars && java -cp "$KAFKA_JARS/*" -Dorg.slf4j.simpleLogger.defaultLogLevel=error kafka.admin.ConfigCommand '
-              f'--bootstrap-server {self.address} --alter --entity-type brokers --entity-name 1 --add-config group.initial.rebalance.delay.ms=0')
-
-
-SIDES = {
-    "kafka": lambda d, _: Kafka("kafka", d),
-    "kafka-fsync": lambda d, _: Kafka("kafka-fsync", d, "log.flush.interval.messages=1"),
-    "jangbu": lambda d, binary: EagerJangbu("jangbu", d, binary),
-}
-
-if __name__ == "__main__":
-    main(__doc__, Groups, SIDES)

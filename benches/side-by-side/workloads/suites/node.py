@@ -1,11 +1,8 @@
-#!/usr/bin/env python3
-"""Benchmark single-node jangbu, Kafka and NATS with interleaved workloads; print medians, ranges and ratios.
-
-Usage: run.py [--jangbu BINARY] [--rounds 5] [--loads PATTERN] [--scale 1.0] [--out raw.jsonl] [--data DIR] [--sides ...]
+"""Benchmark single-node jangbu, Kafka and NATS with interleaved workloads.
 
 Sides: `kafka` (4.3.0 with its defaults: an acknowledged record is in memory only), `kafka-fsync` (the same with
 log.flush.interval.messages=1: fsync before the acknowledgement, as jangbu does), `nats` (JetStream, which syncs every two
-minutes), `nats-always` (sync_interval: always) and `jangbu` when a binary is given. NATS takes part where its protocol has the
+minutes), `nats-always` (sync_interval: always) and `jangbu`. NATS takes part where its protocol has the
 same. Every load gets a topic of its own, which is deleted afterwards. See README.md.
 """
 
@@ -13,11 +10,12 @@ import statistics
 import subprocess
 import time
 
-import disk
-import flights
-from harness import DEFAULT_BATCH, SMALL_REQUESTS, Bench, Load, Shape, arguments, everyone, main, measure, shell  # noqa: F401
-from sides import CLIENTS, HERE, Jangbu, Kafka, Nats, Side, free_port, speaks_kafka  # noqa: F401
-from throttle import WriteThrottle
+from brokers.nats import speaks_kafka
+from generators import programs
+from generators.payloads import flights
+from host import disk
+from host.throttle import WriteThrottle
+from method.harness import DEFAULT_BATCH, SMALL_REQUESTS, Bench, Load, Shape, everyone
 
 MIB = 1 << 20
 PAUSE_S, IDLE_S = 60, 30  # until a node is at rest, and how long it is watched then
@@ -28,6 +26,9 @@ SLOW_DISK = 50_000_000  # bytes per second of a throttled broker
 
 
 class Node(Bench):
+    part = "run"
+    brokers: tuple[str, ...] = ("kafka", "kafka-fsync", "nats", "nats-always", "jangbu")
+
     def create(self, side, topic, partitions, *settings):
         step = [f"step={STEP}"] if partitions > STEP else []
         super().create(side, topic, partitions, *settings, *step)
@@ -112,10 +113,7 @@ class Node(Bench):
 
     def java(self, side, tool, *arguments_):
         """What one of Kafka's own tools prints."""
-        if not hasattr(self, "jars"):
-            self.jars = shell("kafka_jars >&2; echo $KAFKA_JARS")
-        command = ["java", "-Xmx512m", "-cp", f"{self.jars}/*", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
-                   f"org.apache.kafka.tools.{tool}", "--bootstrap-server", side.address, *map(str, arguments_)]
+        command = [*programs.java(), f"org.apache.kafka.tools.{tool}", "--bootstrap-server", side.address, *map(str, arguments_)]
         return subprocess.run(command, check=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
                               text=True, timeout=900).stdout
 
@@ -221,15 +219,3 @@ def consumed_mb_per_s(said):
         if "fetch.MB.sec" in row:
             return float(row["fetch.MB.sec"]) * MIB / 1e6
     raise ValueError(f"no throughput in the output of kafka-consumer-perf-test: {said[-300:]}")
-
-
-SIDES = {
-    "kafka": lambda d, _: Kafka("kafka", d),
-    "kafka-fsync": lambda d, _: Kafka("kafka-fsync", d, "log.flush.interval.messages=1"),
-    "nats": lambda d, _: Nats("nats", d),
-    "nats-always": lambda d, _: Nats("nats-always", d, "always"),
-    "jangbu": lambda d, binary: Jangbu("jangbu", d, binary),
-}
-
-if __name__ == "__main__":
-    main(__doc__, Node, SIDES, optional=True)

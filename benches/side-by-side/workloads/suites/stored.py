@@ -1,19 +1,18 @@
-#!/usr/bin/env python3
 """Benchmark how jangbu's start time, memory and produce latency depend on the amount of stored data.
 
 One node is filled to 4, 12, 24 and 40 GB and measured at each size. A scale below 0.2 reduces the sizes. See README.md.
 """
 
-import argparse
 import functools
 import statistics
 import time
 from collections.abc import Iterator
 
-import disk
-from harness import DEFAULT_BATCH, Bench, Load, main
-from run import TAIL_RATE
-from sides import Jangbu, Side
+from brokers.jangbu import Jangbu
+from brokers.sides import Side
+from host import disk
+from method.harness import DEFAULT_BATCH, Bench, Load
+from workloads.suites.node import TAIL_RATE
 
 GIGABYTES = (4, 12, 24, 40)
 FULL_SIZE_SCALE = 0.2
@@ -23,10 +22,10 @@ RESTARTS = 3
 
 
 class Stored(Bench):
-    def __init__(self, options: argparse.Namespace, work: str) -> None:
-        super().__init__(options, work)
-        self.topic = ""
-        self.records = 0
+    part = "stored"
+    brokers = ("jangbu",)
+    topic = ""
+    records = 0
 
     def fill(self, side: Side, load: str, gigabytes: float) -> None:
         if not self.topic:
@@ -58,7 +57,3 @@ class Stored(Bench):
         for gigabytes in GIGABYTES:
             # One round, because the node only grows.
             yield Load(f"stored-{gigabytes}", functools.partial(self.measure_at, gigabytes * factor), rounds=1)
-
-
-if __name__ == "__main__":
-    main(__doc__, Stored, {"jangbu": lambda directory, binary: Jangbu("jangbu", directory, binary)})

@@ -1,29 +1,26 @@
-#!/usr/bin/env python3
 """Benchmark one node of jangbu and of Kafka with typical traffic: JSON in small batches, read by several consumers.
 
 The workloads are described in docs/benchmarks.md, and headline.py renders their results.
 """
 
-import argparse
 import os
-import re
-import shutil
 import statistics
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import closing
+from contextlib import contextmanager
 from functools import partial
-from http.client import HTTPConnection
 from typing import NamedTuple
 
-import disk
-import events
-from harness import Bench, Load, main
-from java_load import JavaLoad
-from sides import Jangbu, JangbuWithHttp, Kafka, Side
-from slow_sync import SlowSync
-from stats import Row, figures
-from warmup import Rates
+from brokers.jangbu import Jangbu
+from brokers.launch import S, running
+from brokers.sides import Side
+from generators.java_load import JavaLoad
+from generators.payloads import events
+from host import disk
+from host.slow_sync import SlowSync
+from method.harness import Bench, Load
+from method.warmup import Rates
+from reports.stats import Row, figures
 
 BYTES_PER_S_MAX = 600e6  # times its duration, the most that a workload produces
 BRIEF = 0.75  # of the duration, for the secondary workloads
@@ -62,41 +59,40 @@ def step(name: str, action: Callable[[Side], None], *warmed: Workload) -> Load:
     return Load(name, action, fits=is_compared, shapes=warmed)
 
 
-def compression_backlog(node: JangbuWithHttp) -> float:
-    with closing(HTTPConnection("127.0.0.1", node.http_port, timeout=30)) as connection:
-        connection.request("GET", "/metrics")
-        found = re.search(rb"^jangbu_compression_backlog_bytes (\S+)", connection.getresponse().read(), re.M)
-    return float(found[1]) if found else 0
-
-
-def await_compression(node: JangbuWithHttp) -> float:
+def await_compression(node: Jangbu) -> float:
     """Returns the seconds until deferred compression ended, or 0 if there was none."""
     start, waited = time.monotonic(), 0.0
     time.sleep(GAUGE_DELAY_S)
-    while compression_backlog(node) and waited < COMPRESSION_TIMEOUT_S:
+    while node.metric("jangbu_compression_backlog_bytes", default=0) and waited < COMPRESSION_TIMEOUT_S:
         time.sleep(0.2)
         waited = time.monotonic() - start
     return waited
 
 
 class Traffic(Bench):
-    def __init__(self, options: argparse.Namespace, work: str) -> None:
-        super().__init__(options, work)
-        self.duration: float = options.seconds
+    part = "traffic"
+    brokers: tuple[str, ...] = (*Bench.brokers, "baseline")
+
+    def prepare(self, sides: list[Side]) -> None:
+        super().prepare(sides)
+        self.duration: float = self.options.seconds
         self.client_timeout_s = 140 + 10 * self.duration
-        self.payload = os.path.join(work, "events.jsonl")
+        self.payload = os.path.join(self.work, "events.jsonl")
         events.write(self.payload)
         self.jvm = JavaLoad(self.payload, self.client_timeout_s)
-        self.slow_sync = SlowSync(work)
-
-    def start_sides(self, sides: list[Side]) -> list[Side]:
+        self.cleanup.callback(self.jvm.end)
+        self.slow_sync = SlowSync(self.work)
         for side in sides:
             side.environment |= self.slow_sync.environment
-        return super().start_sides(sides)
 
-    def close(self) -> None:
-        super().close()
-        self.jvm.end()
+    @contextmanager
+    def temporary(self, side: S) -> Iterator[S]:
+        """A broker for one step. Its topics end with it."""
+        try:
+            with running(side):
+                yield side
+        finally:
+            self.topics.clear()
 
     def arguments(self, side: Side, workload: Workload, share: float) -> list[object]:
         """What follows the topic in `load traffic`, for that share of the duration."""
@@ -191,17 +187,11 @@ class Traffic(Bench):
 
     def store_on_new_node(self, side: Jangbu, workload: Workload, rate: int) -> tuple[int, Row]:
         """Topics share jangbu's files, so the size of one is measured on a node of its own."""
-        node = JangbuWithHttp(side.name, os.path.join(self.work, "stored"), side.binary)
-        try:
-            node.start()
+        with self.temporary(Jangbu(side.name, f"{self.work}/stored", side.binary)) as node:
             _, result = self.produce(node, workload, BRIEF, rate)
             result["compression_wait_s"] = await_compression(node)
             node.stop()  # flushes the memtables
             return disk.size_of(node.directory, "data/store/*.sst", "data/payloads/*"), result
-        finally:
-            self.topics.clear()
-            node.end()
-            shutil.rmtree(node.directory)
 
     def warm_up_limit(self, side: Side, count: int) -> float:
         """jangbu has no JIT compiler to wait for, and gets one pass of each workload."""
@@ -232,14 +222,3 @@ class Traffic(Bench):
         # Last, because sizes do not suffer while the gigabytes of the previous steps are reclaimed.
         for workload in (SINGLE, *REPLAYED):
             yield step(f"stored-{workload.name}", partial(self.stored, workload))
-
-
-SIDES: dict[str, Callable[[str, str], Side]] = {
-    "kafka": lambda directory, _: Kafka("kafka", directory),
-    "kafka-fsync": lambda directory, _: Kafka("kafka-fsync", directory, "log.flush.interval.messages=1"),
-    "baseline": partial(Jangbu, "baseline"),
-    "jangbu": partial(Jangbu, "jangbu"),
-}
-
-if __name__ == "__main__":
-    main(__doc__, Traffic, SIDES)

@@ -12,35 +12,22 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"os"
 	"slices"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"jangbu/benches/cli"
 )
 
 const patience = 5 * time.Minute
 
-func check(err error) {
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
-	}
-}
-
-func number(text string) int {
-	n, err := strconv.Atoi(text)
-	check(err)
-	return n
-}
-
-func tell(values map[string]float64) { check(json.NewEncoder(os.Stdout).Encode(values)) }
+var check, number, tell = cli.Check, cli.Number, cli.Print
 
 func group(number int) string { return fmt.Sprintf("group-%d-%d", os.Getpid(), number) }
 

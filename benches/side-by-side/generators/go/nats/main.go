@@ -13,7 +13,6 @@ package main
 import (
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"fmt"
 	"os"
 	"slices"
@@ -26,6 +25,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"jangbu/benches/cli"
 )
 
 const (
@@ -33,20 +34,7 @@ const (
 	patience = 5 * time.Minute
 )
 
-func check(err error) {
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
-	}
-}
-
-func number(text string) int {
-	n, err := strconv.Atoi(text)
-	check(err)
-	return n
-}
-
-func tell(values map[string]float64) { check(json.NewEncoder(os.Stdout).Encode(values)) }
+var check, number, tell = cli.Check, cli.Number, cli.Print
 
 func cpu() float64 {
 	var used syscall.Rusage

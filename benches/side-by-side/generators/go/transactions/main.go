@@ -1,4 +1,4 @@
-// The load generator of transaction_bench.py and transaction_aborts.py. It prints one JSON object.
+// The load generator of `bench transactions` and `bench aborts`. It prints one JSON object.
 //
 //	transactions create  BOOTSTRAP TOPIC PARTITIONS
 //	transactions delete  BOOTSTRAP TOPIC
@@ -13,11 +13,9 @@ package main
 import (
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"fmt"
 	"os"
 	"slices"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -25,6 +23,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"jangbu/benches/cli"
 )
 
 const streamRecordBytes, smallRecordBytes = 1024, 100
@@ -36,18 +36,9 @@ var (
 	bootstrap, topic string
 )
 
-func check(err error) {
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "error:", err)
-		os.Exit(1)
-	}
-}
+var check = cli.Check
 
-func argument(index int) int {
-	value, err := strconv.Atoi(os.Args[4+index])
-	check(err)
-	return value
-}
+func argument(index int) int { return cli.Number(os.Args[4+index]) }
 
 func milliseconds(index int) time.Duration { return time.Duration(argument(index)) * time.Millisecond }
 
@@ -210,5 +201,5 @@ func main() {
 		check(fmt.Errorf("usage: transactions COMMAND BOOTSTRAP TOPIC [NUMBER...]"))
 	}
 	bootstrap, topic = os.Args[2], os.Args[3]
-	check(json.NewEncoder(os.Stdout).Encode(run(os.Args[1])))
+	cli.Print(run(os.Args[1]))
 }

@@ -1,4 +1,4 @@
-module jangbu/benches/transactions
+module jangbu/benches
 
 go 1.26.0
 
@@ -11,3 +11,7 @@ require (
 	github.com/klauspost/compress v1.20.3 // indirect
 	github.com/pierrec/lz4/v4 v4.1.33 // indirect
 )
+
+require jangbu/benches/cli v0.0.0
+
+replace jangbu/benches/cli => ./cli

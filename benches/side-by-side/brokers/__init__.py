@@ -1,0 +1,1 @@
+"""Starts, observes and stops brokers and clusters on loopback."""

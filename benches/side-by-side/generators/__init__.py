@@ -1,0 +1,1 @@
+"""Load generators, and the code that builds and calls them."""

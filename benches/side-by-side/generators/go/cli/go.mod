@@ -1,0 +1,3 @@
+module jangbu/benches/cli
+
+go 1.26.0

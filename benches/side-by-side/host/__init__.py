@@ -1,0 +1,1 @@
+"""The machine under the brokers: its tools, disk and ports."""

@@ -1,0 +1,1 @@
+"""How workloads are measured: warm-up, alternating rounds and the journal."""

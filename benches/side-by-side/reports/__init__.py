@@ -1,0 +1,1 @@
+"""Statistics, tables and charts. Nothing here measures."""

@@ -1,0 +1,71 @@
+"""The command line: presets, selection, and errors for bad input."""
+
+import io
+import json
+import shutil
+import signal
+import tempfile
+import unittest
+from contextlib import redirect_stderr, redirect_stdout
+from pathlib import Path
+
+from runner.main import main
+from runner.options import COMMANDS, parse
+
+# Stands for a broker that exits at once.
+BINARY = ["--jangbu", shutil.which("false")]
+
+
+def bench(*arguments):
+    handler = signal.getsignal(signal.SIGTERM)
+    with redirect_stdout(io.StringIO()) as out, redirect_stderr(io.StringIO()) as errors:
+        try:
+            code = main(arguments)
+        except SystemExit as ended:
+            code = ended.code
+    signal.signal(signal.SIGTERM, handler)
+    return code, out.getvalue(), errors.getvalue()
+
+
+class Runner(unittest.TestCase):
+    def test_every_command_has_help_with_an_example(self):
+        for name in COMMANDS:
+            self.assertIn(f"examples:\n  bench {name}", bench(name, "--help")[1])
+
+    def test_explicit_options_win_over_presets(self):
+        short = parse(["suites", "--rounds", "8", "--short", "--page", "", *BINARY])
+        self.assertEqual((short.rounds, short.seconds, short.sides, short.page), (8, 4, ["kafka", "jangbu"], ""))
+        smoke = parse(["space", "--mib", "128", "--smoke", *BINARY])
+        self.assertEqual((smoke.mib, smoke.buckets), (128, 10))
+
+    def test_bad_input_is_a_usage_error_that_names_the_problem(self):
+        for line, message in {
+            "suites --rounds 0": "at least 1",
+            "suites --seconds nan": "above 0",
+            "suites --parts run,nope": "unknown name 'nope'",
+            "suites --sides kafak": "choose from kafka",
+            "suites --loads (": "invalid regular expression",
+            "suites --loads nope": "no workload matches",
+            "suites --parts stored --sides kafka": "no workload matches",
+            "suites --page .": "is a directory",
+            "suites --baseline .": "not an executable",
+            "repair --data no/such/folder": "not a writable directory",
+        }.items():
+            code, out, errors = bench(*line.split(), *BINARY)
+            self.assertEqual((code, out), (2, ""), line)
+            self.assertIn(message, errors)
+
+    def test_a_list_has_the_workloads_that_fit_the_brokers(self):
+        _, out, _ = bench("suites", "--list", "--json", "--loads", "latency", "--sides", "nats", *BINARY)
+        self.assertEqual(json.loads(out), {"workloads": {"run": ["latency-1", "latency-100"]}})
+
+    def test_a_broker_that_does_not_start_fails_the_run_and_leaves_no_data(self):
+        with tempfile.TemporaryDirectory() as folder:
+            code, out, errors = bench("schemas", "--smoke", "--data", folder, *BINARY)
+            self.assertEqual((code, out, list(Path(folder).iterdir())), (1, "", []))
+        self.assertIn("jangbu exited before it listened", errors)
+
+    def test_a_file_without_results_is_not_published(self):
+        code, _, errors = bench("page", __file__)
+        self.assertEqual(code, 1)
+        self.assertIn("not a result file", errors)

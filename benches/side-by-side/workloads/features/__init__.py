@@ -1,0 +1,1 @@
+"""Benchmarks of single features. Each module has `measure(options, work)` and `report(results)`."""

@@ -1,0 +1,1 @@
+"""Resumable comparisons between brokers, run by `bench suites`. Each module has a subclass of `Bench`."""
