@@ -1,16 +1,12 @@
 //! The codecs of record batches, by the names and numbers Kafka gives them.
 
-mod decompress;
-
 use std::cell::RefCell;
 use std::fmt;
-use std::io::{self, Write};
 use std::str::FromStr;
 
-use bytes::{Bytes, BytesMut};
-use kafka_protocol::compression::{Compressor, Decompressor, Gzip, Snappy};
-use lz4::liblz4::BlockChecksum;
-use zstd::zstd_safe::{self, CCtx};
+use bytes::Bytes;
+use jangbu_wire::records::SCANNED_BYTES_MAX;
+use jangbu_wire::records::codec::{self, Compressor, Lz4Checksums};
 
 use crate::{Error, Result};
 
@@ -41,7 +37,7 @@ impl Compression {
     ];
 
     /// Its number in a batch's attributes.
-    pub(crate) fn attribute(self) -> i16 {
+    pub(crate) fn attribute(self) -> u8 {
         match self {
             Self::None => 0,
             Self::Gzip => 1,
@@ -59,87 +55,46 @@ impl Compression {
 
     /// `plain`, compressed. `level` is the codec's own scale, brought into its range.
     pub(crate) fn compress(self, plain: &[u8], level: Option<i32>) -> Result<Bytes> {
-        match self {
-            Self::None => Ok(Bytes::copy_from_slice(plain)),
-            Self::Gzip => gzip(plain, level).map_err(cannot),
-            Self::Snappy => snappy(plain),
-            Self::Lz4 => lz4(plain, level).map_err(cannot),
-            Self::Zstd => zstandard(plain, level),
-        }
+        let level = |default, min, max| level.unwrap_or(default).clamp(min, max);
+        let to = match self {
+            Self::None => codec::Compression::Uncompressed,
+            Self::Gzip => codec::Compression::Gzip { level: level(6, 1, 9) },
+            Self::Snappy => codec::Compression::Snappy,
+            Self::Lz4 => codec::Compression::Lz4 { level: level(0, 0, 12) },
+            Self::Zstd => codec::Compression::Zstd { level: level(3, -7, 22) },
+        };
+        // The output of zstd is appended in one piece, and then takes no more memory than it needs.
+        let mut packed = Vec::with_capacity(if self == Self::Zstd { 0 } else { plain.len() / 2 });
+        COMPRESSOR
+            .with_borrow_mut(|compressor| compressor.compress(to, plain, &mut packed))
+            .map_err(|error| Error::Invalid(format!("cannot compress records: {error}")))?;
+        Ok(packed.into())
     }
 
     /// The plain bytes of `packed`, or what is wrong with them.
-    pub(crate) fn decompress(self, mut packed: Bytes) -> std::result::Result<Bytes, String> {
-        let take = |buf: &mut Bytes| Ok(std::mem::take(buf));
-        let done = match self {
-            Self::None => return Ok(packed),
-            Self::Gzip => Gzip::decompress(&mut packed, take).map_err(|error| format!("{error:#}")),
-            Self::Snappy => {
-                Snappy::decompress(&mut packed, take).map_err(|error| format!("{error:#}"))
-            }
-            Self::Lz4 => decompress::lz4(&packed).map_err(|error| error.to_string()),
-            Self::Zstd => decompress::zstandard(&packed).map_err(|error| error.to_string()),
-        };
-        done.map_err(|error| format!("cannot decompress {self} data: {error}"))
+    pub(crate) fn decompress(self, packed: Bytes) -> std::result::Result<Bytes, String> {
+        if self == Self::None {
+            return Ok(packed);
+        }
+        // Whatever a broker accepts must be readable.
+        codec::decompress_below(
+            self.attribute(),
+            &packed,
+            SCANNED_BYTES_MAX + 1,
+            Lz4Checksums::Skip,
+        )
+        .map(|plain| plain.into_owned().into())
+        .map_err(|error| format!("cannot decompress {self} data: {error}"))
     }
 }
 
-fn cannot(error: impl fmt::Display) -> Error {
-    Error::Invalid(format!("cannot compress records: {error:#}"))
-}
-
-fn gzip(plain: &[u8], level: Option<i32>) -> io::Result<Bytes> {
-    let level = level.unwrap_or(6).clamp(1, 9).cast_unsigned();
-    let packed = Vec::with_capacity(plain.len() / 2);
-    let mut encoder = flate2::write::GzEncoder::new(packed, flate2::Compression::new(level));
-    encoder.write_all(plain)?;
-    encoder.finish().map(Bytes::from)
-}
-
-fn snappy(plain: &[u8]) -> Result<Bytes> {
-    let mut packed = BytesMut::with_capacity(plain.len() / 2);
-    let fill = |buf: &mut BytesMut| {
-        buf.extend_from_slice(plain);
-        Ok(())
-    };
-    Snappy::compress(&mut packed, fill).map_err(cannot)?;
-    Ok(packed.freeze())
-}
-
-/// A frame of independent blocks, as all of Kafka's clients can read it. The checksum is the batch's.
-fn lz4(plain: &[u8], level: Option<i32>) -> io::Result<Bytes> {
-    let mut encoder = lz4::EncoderBuilder::new()
-        .level(level.unwrap_or(0).clamp(0, 12).cast_unsigned())
-        .block_mode(lz4::BlockMode::Independent)
-        .block_size(lz4::BlockSize::Max64KB)
-        .block_checksum(BlockChecksum::NoBlockChecksum)
-        .checksum(lz4::ContentChecksum::NoChecksum)
-        .build(Vec::with_capacity(plain.len() / 2))?;
-    encoder.write_all(plain)?;
-    let (packed, done) = encoder.finish();
-    done.map(|()| packed.into())
-}
-
 thread_local! {
-    /// What a thread keeps to compress with Zstandard, whose tables are megabytes: the codec's, and room for its output.
-    static ZSTANDARD: RefCell<(CCtx<'static>, Vec<u8>)> = RefCell::new((CCtx::create(), Vec::new()));
-}
-
-/// In one call, so that the frame tells the size of its content.
-fn zstandard(plain: &[u8], level: Option<i32>) -> Result<Bytes> {
-    let level = level.unwrap_or(zstd::DEFAULT_COMPRESSION_LEVEL).clamp(-7, 22);
-    ZSTANDARD.with_borrow_mut(|(context, packed)| {
-        packed.clear();
-        packed.reserve(zstd_safe::compress_bound(plain.len()));
-        let done = context.compress(packed, plain, level);
-        done.map_err(|code| cannot(zstd_safe::get_error_name(code)))?;
-        Ok(Bytes::copy_from_slice(packed))
-    })
+    static COMPRESSOR: RefCell<Compressor> = RefCell::default();
 }
 
 impl fmt::Display for Compression {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let number = usize::try_from(self.attribute()).expect("numbers start at 0");
+        let number = usize::from(self.attribute());
         f.write_str(Self::ALL[number].1)
     }
 }
@@ -169,7 +124,7 @@ mod tests {
         for (codec, name) in Compression::ALL {
             assert_eq!(name.parse::<Compression>().unwrap(), codec);
             assert_eq!(codec.to_string(), name);
-            assert_eq!(Compression::from_attributes(codec.attribute()), Some(codec));
+            assert_eq!(Compression::from_attributes(codec.attribute().into()), Some(codec));
         }
         assert_eq!(Compression::from_attributes(7), None);
         assert!("brotli".parse::<Compression>().is_err());
@@ -197,7 +152,7 @@ mod tests {
 
         #[test]
         fn any_bytes_decompress_or_fail_without_a_panic(packed: Vec<u8>) {
-            for (codec, _) in [Compression::ALL[1], Compression::ALL[3], Compression::ALL[4]] {
+            for (codec, _) in Compression::ALL {
                 let _ = codec.decompress(Bytes::from(packed.clone()));
             }
         }

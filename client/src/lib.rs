@@ -79,7 +79,6 @@ mod metrics;
 mod mock;
 mod partitioner;
 mod producer;
-mod protobuf;
 mod race;
 mod record;
 #[cfg(feature = "schema")]
@@ -89,9 +88,7 @@ mod setters;
 mod sizes;
 mod transaction;
 
-pub use admin::acls::model::{
-    Acl, AclFilter, AclOperation, AclPattern, AclPermission, AclResource, AclResourceType,
-};
+pub use admin::acls::model::{Acl, AclFilter, AclResource};
 pub use admin::configs::{ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
 pub use admin::groups::{GroupDescription, GroupListing, GroupMember};
 pub use admin::offsets::Committed;
@@ -111,9 +108,13 @@ pub use error::{About, Error, ErrorCode, Result, SecurityFailure};
 pub use health::{
     BrokerDisk, BrokerSpace, ClusterHealth, DamagedRange, HealthCheck, HealthFinding, HealthStatus,
 };
+#[doc(inline)]
+pub use jangbu_wire::acl::{AclOperation, AclPattern, AclPermission, AclResourceType};
+#[doc(inline)]
+pub use jangbu_wire::partitioner::{murmur2, partition_for_key};
 pub use keys::{KeyAnswer, KeyQuery, KeySearch};
 pub use metrics::{Count, Metrics};
-pub use partitioner::{Partitioner, murmur2, partition_for_key};
+pub use partitioner::Partitioner;
 pub use producer::{
     Acks, BatchDelivery, Delivered, Delivery, Producer, ProducerConfig, Stats, Written,
 };

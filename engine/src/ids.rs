@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+pub use jangbu_wire::Offset;
+
 macro_rules! position {
     ($(#[$doc:meta])* $name:ident($inner:ty)) => {
         $(#[$doc])*
@@ -27,8 +29,4 @@ position! {
 position! {
     /// A Raft term. It is also the Kafka leader epoch of the batches proposed in it.
     Term(u64)
-}
-position! {
-    /// A Kafka record offset. Entries that are not record batches take none.
-    Offset(i64)
 }

@@ -204,6 +204,7 @@ def everything() -> list[Step]:
         unittest("tests of the bank workload's checker", f"{CLIENTS}/bank", "-t", CLIENTS),
         Step("alert rules and dashboard", ["scripts/check-alerts"], has_tests=True),
         Step("dependency licences and duplicates", ["scripts/check-deps"]),
+        Step("dependencies and packaging of the wire crate", ["scripts/check-wire"]),
         cargo("public API of the client crate", ["scripts/check-api"]),
         replace(cargo("doctests", [*rust.CARGO_TEST, "--doc"]), needs=[TEST_BUILD.name], has_tests=True),
         *longest,

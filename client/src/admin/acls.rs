@@ -4,6 +4,7 @@
 
 pub(crate) mod model;
 
+use jangbu_wire::acl::{ANY, AclOperation, AclPattern, AclPermission, AclResourceType};
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::delete_acls_response::DeleteAclsMatchingAcl;
@@ -12,12 +13,8 @@ use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAcl
 use kafka_protocol::protocol::StrBytes;
 
 use crate::{Client, Error, Result};
-use model::{
-    Acl, AclFilter, AclOperation, AclPattern, AclPermission, AclResource, AclResourceType,
-};
+use model::{Acl, AclFilter, AclResource};
 
-/// The code with which a filter matches any value.
-const ANY: i8 = 1;
 /// ACLs in one request. Kafka refuses more than 10,000.
 const CREATIONS_MAX: usize = 5000;
 

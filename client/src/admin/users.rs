@@ -3,10 +3,9 @@
 //! A user exists while it has a credential. The password is salted here and never sent.
 
 use std::fmt;
-use std::num::NonZeroU32;
 
-use aws_lc_rs::rand;
 use bytes::Bytes;
+use jangbu_wire::scram;
 use kafka_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };
@@ -20,12 +19,10 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::acls::check_count;
-use crate::security::scram::{self, Hash};
 use crate::{Client, Error, ErrorCode, Result};
 
 /// A jangbu broker's tagged field on a user that is stored as a super user.
 const TAG_SUPER_USER: i32 = 27_234;
-const SALT_DIGITS: usize = 26;
 
 /// The hash function of a SCRAM credential.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -37,12 +34,18 @@ pub enum ScramMechanism {
     Sha512 = 2,
 }
 
+impl ScramMechanism {
+    fn wire(self) -> scram::Mechanism {
+        match self {
+            Self::Sha256 => scram::Mechanism::Sha256,
+            Self::Sha512 => scram::Mechanism::Sha512,
+        }
+    }
+}
+
 impl fmt::Display for ScramMechanism {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Sha256 => "SCRAM-SHA-256",
-            Self::Sha512 => "SCRAM-SHA-512",
-        })
+        f.write_str(self.wire().name())
     }
 }
 
@@ -58,9 +61,9 @@ pub struct ScramCredential {
 
 impl ScramCredential {
     /// The fewest iterations that brokers accept, which is also the default.
-    pub const ITERATIONS_MIN: u32 = 4096;
+    pub const ITERATIONS_MIN: u32 = scram::ITERATIONS_MIN;
     /// The most iterations that brokers accept.
-    pub const ITERATIONS_MAX: u32 = 16_384;
+    pub const ITERATIONS_MAX: u32 = scram::ITERATIONS_MAX;
 
     /// A credential with the default number of iterations.
     pub fn new(mechanism: ScramMechanism) -> Self {
@@ -76,14 +79,10 @@ impl ScramCredential {
     /// The salted password of RFC 5802.
     fn salted_password(self, password: &str, salt: &[u8]) -> Result<Bytes> {
         let (min, max) = (Self::ITERATIONS_MIN, Self::ITERATIONS_MAX);
-        let iterations = NonZeroU32::new(self.iterations)
-            .filter(|iterations| (min..=max).contains(&iterations.get()))
-            .ok_or_else(|| Error::Invalid(format!("iterations must be from {min} to {max}")))?;
-        let hash = match self.mechanism {
-            ScramMechanism::Sha256 => Hash::Sha256,
-            ScramMechanism::Sha512 => Hash::Sha512,
-        };
-        Ok(Bytes::from_owner(scram::salted_password(hash, password, salt, iterations)))
+        if !(min..=max).contains(&self.iterations) {
+            return Err(Error::Invalid(format!("iterations must be from {min} to {max}")));
+        }
+        Ok(Bytes::from_owner(self.mechanism.wire().salted(password, salt, self.iterations)))
     }
 }
 
@@ -132,7 +131,7 @@ impl Client {
         if password.is_empty() {
             return Err(Error::Invalid("the password must not be empty".to_owned()));
         }
-        let salt = new_salt()?;
+        let salt = scram::salt_of(&scram::random());
         let upsertion = ScramCredentialUpsertion::default()
             .with_name(StrBytes::from_string(user.to_owned()))
             .with_mechanism(credential.mechanism as i8)
@@ -194,15 +193,6 @@ impl Client {
         })
         .await
     }
-}
-
-/// A salt in the form that Kafka's tools use. Brokers show salts before a login, and another form would reveal that a user exists.
-fn new_salt() -> Result<Vec<u8>> {
-    const DIGITS: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
-    let mut random = [0; SALT_DIGITS];
-    rand::fill(&mut random)
-        .map_err(|_| Error::Invalid("no random numbers are available".to_owned()))?;
-    Ok(random.iter().map(|byte| DIGITS[usize::from(*byte) % DIGITS.len()]).collect())
 }
 
 /// Leaves out credentials of mechanisms that this client does not know.

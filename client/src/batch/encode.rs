@@ -1,8 +1,9 @@
-//! Writes record batches. See the layout in the parent module.
+//! Writes record batches.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
+use jangbu_wire::batch::{HEADER_BYTES, Header, TRANSACTIONAL};
+use jangbu_wire::records::{Head, NewRecord};
 
-use super::{CRC_START, HEADER_BYTES, MAGIC, PREFIX_BYTES, TRANSACTIONAL};
 use crate::{Compression, Record, Result};
 
 /// Who a batch comes from, so that the broker can recognise one it already has (KIP-98).
@@ -71,20 +72,10 @@ impl Builder {
         }
         let delta = timestamp.wrapping_sub(self.first_timestamp);
         self.max_timestamp = self.max_timestamp.max(timestamp);
-        let mut head = Head::default();
-        head.varint(length(record_bytes(record, delta, self.count)));
-        head.byte(0);
-        head.varint(delta);
-        head.varint(self.count.into());
-        let to = &mut self.records;
-        head.field(record.key.as_deref(), to);
-        head.field(record.value.as_deref(), to);
-        head.varint(length(record.headers.len()));
-        for header in &record.headers {
-            head.field(Some(header.name.as_bytes()), to);
-            head.field(header.value.as_deref(), to);
-        }
-        head.write(to);
+        let head = Head { timestamp_delta: delta, offset_delta: self.count.into() };
+        let headers = record.headers.iter().map(|it| (it.name.as_bytes(), it.value.as_deref()));
+        NewRecord { head, key: record.key.as_deref(), value: record.value.as_deref() }
+            .put(&mut self.records, headers);
         self.count += 1;
     }
 
@@ -104,30 +95,19 @@ impl Builder {
         } else {
             (compression.compress(&self.records, level)?, self.records)
         };
-        let after_prefix = HEADER_BYTES - PREFIX_BYTES + records.len();
-        let mut bytes = [0; HEADER_BYTES];
-        let mut header = &mut bytes[..];
-        header.put_i64(0);
-        header.put_i32(i32::try_from(after_prefix).expect("batches are small"));
-        header.put_i32(-1);
-        header.put_u8(MAGIC);
-        header.put_u32(0);
-        header.put_i16(compression.attribute());
-        header.put_i32(self.count - 1);
-        header.put_i64(self.first_timestamp);
-        header.put_i64(self.max_timestamp);
-        header.put_i64(-1);
-        header.put_i16(-1);
-        header.put_i32(-1);
-        header.put_i32(self.count);
-        Ok((Sealed { header: bytes, records, count: self.count }, memory))
+        let header = Header {
+            attributes: compression.attribute().into(),
+            max_timestamp: self.max_timestamp,
+            ..Header::new(self.count, self.first_timestamp)
+        };
+        Ok((Sealed { header, records, count: self.count }, memory))
     }
 }
 
 /// A closed batch that waits for its identity and sequence.
 #[derive(Debug)]
 pub(crate) struct Sealed {
-    header: [u8; HEADER_BYTES],
+    header: Header,
     records: Bytes,
     /// How many records it holds.
     pub(crate) count: i32,
@@ -146,11 +126,12 @@ impl Sealed {
 
     /// The batch of `identity`, whose first record has `sequence`. The records are not copied.
     pub(crate) fn stamp(&self, identity: Identity, sequence: i32) -> Stamped {
-        let mut header = self.header;
-        let mut fields = &mut header[43..57];
-        fields.put_i64(identity.producer_id);
-        fields.put_i16(identity.epoch);
-        fields.put_i32(sequence);
+        let header = Header {
+            producer_id: identity.producer_id,
+            producer_epoch: identity.epoch,
+            base_sequence: sequence,
+            ..self.header
+        };
         Stamped { header, records: self.records.clone() }
     }
 }
@@ -158,7 +139,7 @@ impl Sealed {
 /// A finished batch but for its CRC.
 #[derive(Debug)]
 pub(crate) struct Stamped {
-    header: [u8; HEADER_BYTES],
+    header: Header,
     records: Bytes,
 }
 
@@ -170,15 +151,12 @@ impl Stamped {
 
     /// Marks it as part of a transaction.
     pub(crate) fn set_transactional(&mut self) {
-        self.header[CRC_START + 1] |= TRANSACTIONAL.to_be_bytes()[1];
+        self.header.attributes |= TRANSACTIONAL;
     }
 
     /// Header and records as they go on the wire.
-    pub(crate) fn finish(mut self) -> ([u8; HEADER_BYTES], Bytes) {
-        let crc = crc32c::crc32c(&self.header[CRC_START..]);
-        let crc = crc32c::crc32c_append(crc, &self.records);
-        self.header[17..CRC_START].copy_from_slice(&crc.to_be_bytes());
-        (self.header, self.records)
+    pub(crate) fn finish(self) -> ([u8; HEADER_BYTES], Bytes) {
+        (self.header.seal(&self.records), self.records)
     }
 
     /// The same in one piece.
@@ -187,83 +165,4 @@ impl Stamped {
         let (header, records) = self.finish();
         [&header[..], &records].concat().into()
     }
-}
-
-/// Numbers that follow each other, put together on the stack until bytes come behind them.
-struct Head {
-    bytes: [u8; 48],
-    len: usize,
-}
-
-impl Default for Head {
-    fn default() -> Self {
-        Self { bytes: [0; 48], len: 0 }
-    }
-}
-
-impl Head {
-    fn byte(&mut self, byte: u8) {
-        self.bytes[self.len] = byte;
-        self.len += 1;
-    }
-
-    fn varint(&mut self, value: i64) {
-        let mut rest = zigzag(value);
-        while rest >= 0x80 {
-            self.byte(rest.to_le_bytes()[0] | 0x80);
-            rest >>= 7;
-        }
-        self.byte(rest.to_le_bytes()[0]);
-    }
-
-    /// A field's length, and if there are any, its bytes behind all numbers so far.
-    fn field(&mut self, field: Option<&[u8]>, to: &mut BytesMut) {
-        match field {
-            None => self.varint(-1),
-            Some(bytes) => {
-                self.varint(length(bytes.len()));
-                self.write(to);
-                to.extend_from_slice(bytes);
-            }
-        }
-    }
-
-    fn write(&mut self, to: &mut BytesMut) {
-        to.extend_from_slice(&self.bytes[..self.len]);
-        self.len = 0;
-    }
-}
-
-/// The bytes of a record after its length field.
-fn record_bytes(record: &Record, timestamp_delta: i64, offset_delta: i32) -> usize {
-    let headers: usize = record
-        .headers
-        .iter()
-        .map(|header| {
-            field_bytes(Some(header.name.as_bytes())) + field_bytes(header.value.as_deref())
-        })
-        .sum();
-    1 + varint_bytes(timestamp_delta)
-        + varint_bytes(offset_delta.into())
-        + field_bytes(record.key.as_deref())
-        + field_bytes(record.value.as_deref())
-        + varint_bytes(length(record.headers.len()))
-        + headers
-}
-
-fn field_bytes(field: Option<&[u8]>) -> usize {
-    field.map_or(1, |bytes| varint_bytes(length(bytes.len())) + bytes.len())
-}
-
-fn length(len: usize) -> i64 {
-    i64::try_from(len).expect("no buffer is larger than an i64")
-}
-
-fn zigzag(value: i64) -> u64 {
-    (value.cast_unsigned() << 1) ^ (value >> 63).cast_unsigned()
-}
-
-fn varint_bytes(value: i64) -> usize {
-    let bits = 64 - zigzag(value).leading_zeros() as usize;
-    bits.max(1).div_ceil(7)
 }

@@ -1,10 +1,11 @@
 //! Batches come back as they went in, agree with `kafka-protocol`, and no bytes make decoding panic.
 
 use bytes::{Bytes, BytesMut};
+use jangbu_wire::batch::HEADER_BYTES;
 use kafka_protocol::records::RecordBatchDecoder;
 use proptest::prelude::{Strategy, any, proptest};
 
-use super::{Builder, HEADER_BYTES, Identity, encoded_bytes_max, next_batch};
+use super::{Builder, Identity, encoded_bytes_max, next_batch};
 use crate::{Compression, Header, Record};
 
 const IDENTITY: Identity = Identity { producer_id: 7, epoch: 3 };
@@ -113,8 +114,6 @@ proptest! {
         bytes.extend_from_slice(&records);
         let length = i32::try_from(bytes.len() - 12).unwrap();
         bytes[8..12].copy_from_slice(&length.to_be_bytes());
-        // Raw snappy may claim 4 GiB, which the codec library then sets aside: it is not ours to test.
-        let attributes = if attributes & 7 == 2 { 0 } else { attributes };
         bytes[22] = attributes;
         bytes[23..27].copy_from_slice(&delta.to_be_bytes());
         bytes[57..61].copy_from_slice(&count.to_be_bytes());

@@ -6,6 +6,10 @@
 use std::ops::RangeInclusive;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use jangbu_wire::layout::{
+    Fault, Field, Kind, Layout, Malformed, Message, TAGS_MAX, Tagged, Walker, Width,
+};
+use jangbu_wire::varint::put_varint;
 use kafka_protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, AlterPartitionReassignmentsRequest,
     AlterUserScramCredentialsRequest, ApiVersionsResponse, ConsumerGroupDescribeRequest,
@@ -25,8 +29,8 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{Decodable, HeaderVersion};
 use proptest::{collection::vec, prelude::any, proptest, sample::Index};
 
-use super::layouts::{self, Field, Kind, Layout, Response};
-use super::{Fault, Malformed, TAGS_MAX, Walker, Width, check};
+use super::check;
+use super::layouts::{self, Response};
 use crate::connection::Api;
 
 /// A response that this client reads.
@@ -145,47 +149,39 @@ impl Sample {
     }
 
     fn field(&mut self, field: &Field) {
-        if !field.exists(self.version) {
-            return;
+        if field.exists(self.version) {
+            self.kind(&field.kind);
         }
-        match field.kind {
+    }
+
+    fn kind(&mut self, kind: &Kind) {
+        match *kind {
             Kind::Fixed(bytes) => self.out.put_bytes(1, bytes),
-            Kind::Text => {
+            Kind::String | Kind::NullableString => {
                 self.length(Width::Two, 5);
                 self.out.put_slice(b"words");
             }
-            Kind::Texts => {
-                self.length(Width::Four, self.elements);
-                for _ in 0..self.elements {
-                    self.length(Width::Two, 4);
-                    self.out.put_slice(b"name");
-                }
-            }
-            Kind::Records => {
+            Kind::Bytes | Kind::NullableBytes => {
                 self.length(Width::Four, 9);
                 self.out.put_slice(b"\xffrecords\xff");
             }
-            Kind::Numbers(bytes) => {
+            Kind::Array(element) | Kind::NullableArray(element) => {
                 self.length(Width::Four, self.elements);
-                self.out.put_bytes(1, bytes * self.elements);
-            }
-            Kind::Array(element) => {
-                self.length(Width::Four, self.elements);
-                (0..self.elements).for_each(|_| self.layout(element));
+                (0..self.elements).for_each(|_| self.kind(element));
             }
             Kind::Struct(layout) => self.layout(layout),
-            Kind::Option(_) if self.elements == 0 => self.out.put_i8(-1),
-            Kind::Option(layout) => {
+            Kind::NullableStruct(_) if self.elements == 0 => self.out.put_i8(-1),
+            Kind::NullableStruct(layout) => {
                 self.out.put_i8(1);
                 self.layout(layout);
             }
         }
     }
 
-    fn tagged(&mut self, known: &[(u32, Field)]) {
-        let known: Vec<_> = known.iter().filter(|(_, f)| f.exists(self.version)).collect();
+    fn tagged(&mut self, known: &[Tagged]) {
+        let known: Vec<_> = known.iter().filter(|it| it.field.exists(self.version)).collect();
         self.varint(known.len() + 1);
-        for (tag, field) in known {
+        for Tagged { tag, field } in known {
             let content = {
                 let mut inner = Self { out: BytesMut::new(), ..*self };
                 inner.field(field);
@@ -209,20 +205,16 @@ impl Sample {
     }
 
     fn varint(&mut self, value: usize) {
-        let low = u8::try_from(value & 0x7f).unwrap();
-        if value < 0x80 {
-            self.out.put_u8(low);
-        } else {
-            self.out.put_u8(low | 0x80);
-            self.varint(value >> 7);
-        }
+        put_varint(&mut self.out, value as u64);
     }
 }
 
 /// The walker after all of a response.
 fn walk<'a>(case: &Case, version: i16, bytes: &'a [u8]) -> Result<Walker<'a>, Malformed> {
-    let mut walker = Walker::new(bytes, version, case.response.is_flexible(version));
-    walker.response(case.response).map(|()| walker)
+    let mut walker =
+        Walker::new(Message::Response, bytes, version, case.response.is_flexible(version))
+            .recording();
+    case.response.walk(&mut walker).map(|()| walker)
 }
 
 /// Where the walker let `bytes` through, kafka-protocol either ends at the same byte or refuses them. (What
@@ -230,7 +222,7 @@ fn walk<'a>(case: &Case, version: i16, bytes: &'a [u8]) -> Result<Walker<'a>, Ma
 fn assert_agreement(case: &Case, version: i16, bytes: &Bytes) {
     let Ok(walker) = walk(case, version, bytes) else { return };
     if let Ok(end) = (case.decode)(version, bytes) {
-        assert_eq!(end, walker.at, "{} {version}: {bytes:?}", case.name);
+        assert_eq!(end, walker.at(), "{} {version}: {bytes:?}", case.name);
     }
 }
 
@@ -241,7 +233,7 @@ fn what_a_layout_describes_kafka_protocol_reads_to_its_end() {
             let sample = Sample::of(case.response, version, elements);
             let (name, all) = (case.name, Ok(sample.len()));
             assert_eq!((case.decode)(version, &sample), all, "{name} {version}: {sample:?}");
-            assert_eq!(walk(&case, version, &sample).map(|w| w.at), Ok(sample.len()), "{name}");
+            assert_eq!(walk(&case, version, &sample).map(|w| w.at()), Ok(sample.len()), "{name}");
         }
     }
 }
@@ -298,7 +290,7 @@ fn a_length_that_nothing_backs_is_refused_wherever_it_stands() {
     let mut forged = 0;
     for (case, version) in every() {
         let sample = Sample::of(case.response, version, 2);
-        for (range, width) in walk(&case, version, &sample).unwrap().lengths {
+        for (range, width) in walk(&case, version, &sample).unwrap().lengths() {
             let lies: &[&[u8]] = match width {
                 Width::Two => &[&[0x7f, 0xff], &[0x80, 0], &[0xff, 0xfe]],
                 Width::Four => &[&[0x7f, 0xff, 0xff, 0xff], &[0x80, 0, 0, 0]],

@@ -103,7 +103,7 @@ impl Session {
         hash: Hash,
         credentials: &Password,
     ) -> Result<()> {
-        let exchange = Exchange::new(&credentials.user).map_err(|reason| self.failed(reason))?;
+        let exchange = Exchange::new(&credentials.user);
         let first = self.authenticate(writer, exchange.first()).await?;
         let challenge = exchange.challenge(&first).map_err(|reason| self.failed(reason))?;
         let salted = credentials.salted(hash, &challenge.salt, challenge.iterations).await;

@@ -47,7 +47,7 @@ impl RecordBatch {
 
     /// The offset of its first record when it was written; compaction may have taken that record.
     pub fn base_offset(&self) -> i64 {
-        self.batch.base_offset
+        self.batch.header.base_offset.0
     }
 
     /// The offset after its last record.
@@ -105,7 +105,7 @@ impl RecordBatch {
 
     fn corrupt(&self, reason: String) -> Error {
         let TopicPartition { topic, partition } = &self.place;
-        let offset = self.from.max(self.batch.base_offset);
+        let offset = self.from.max(self.batch.header.base_offset.0);
         Error::Corrupt { topic: topic.to_string(), partition: *partition, offset, reason }
     }
 }

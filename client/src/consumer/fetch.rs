@@ -256,7 +256,7 @@ impl Consumer {
         }
         for batch in part.batches {
             let from = assigned.next;
-            (assigned.next, assigned.last_epoch) = (batch.end_offset, batch.leader_epoch);
+            (assigned.next, assigned.last_epoch) = (batch.end_offset, batch.header.leader_epoch);
             let batch = RecordBatch { place: place.clone(), from, batch };
             self.buffered_bytes += batch.bytes().len();
             self.buffer.push_back(batch);

@@ -56,9 +56,9 @@ impl Aborted {
             self.open.insert(producer);
         }
         if batch.is_abort_marker() {
-            self.open.remove(&batch.producer_id);
+            self.open.remove(&batch.header.producer_id);
         }
-        batch.is_transactional() && !batch.is_control() && self.open.contains(&batch.producer_id)
+        batch.header.is_transactional_data() && self.open.contains(&batch.header.producer_id)
     }
 }
 
@@ -119,7 +119,7 @@ mod tests {
         ];
         let mut told = aborted(&[(2, 10), (1, 2)]);
         for (batch, expected) in log {
-            assert_eq!(told.has(&batch), expected, "at {}", batch.base_offset);
+            assert_eq!(told.has(&batch), expected, "at {}", batch.header.base_offset);
         }
     }
 

@@ -1,5 +1,6 @@
 //! DiscardLost: gives up records that no replica can read. `server/proto/health.proto` defines the messages.
 
+use jangbu_wire::protobuf::health::{DiscardRequest, DiscardResponse};
 use prost::Message;
 
 use super::{ClusterHealth, DamagedRange};
@@ -8,26 +9,6 @@ use crate::{Config, Error, Result, Security};
 
 const KEY: i16 = 10_002;
 const NAME: &str = "DiscardLost";
-
-#[derive(Message)]
-struct Request {
-    #[prost(string, tag = "1")]
-    topic: String,
-    #[prost(int32, tag = "2")]
-    partition: i32,
-    #[prost(int64, tag = "3")]
-    start: i64,
-    #[prost(int64, tag = "4")]
-    end: i64,
-}
-
-#[derive(Message)]
-struct Response {
-    #[prost(int32, tag = "1")]
-    error_code: i32,
-    #[prost(string, optional, tag = "2")]
-    error_message: Option<String>,
-}
 
 impl ClusterHealth {
     /// Gives up a lost range of [`ClusterHealth::damaged_ranges`] for good, so that consumers can pass it. Each broker first asks
@@ -43,11 +24,11 @@ impl ClusterHealth {
     ) -> Result<()> {
         let (start, end) = (range.offsets.start, range.offsets.end);
         let request =
-            Request { topic: range.topic.clone(), partition: range.partition, start, end };
+            DiscardRequest { topic: range.topic.clone(), partition: range.partition, start, end };
         for node in range.brokers.iter().filter_map(|id| self.view.node(id.0)) {
             let connection = Connection::open(&node.address, config, security).await?;
             let response = connection.call_own(KEY, NAME, &request.encode_to_vec()).await?;
-            let response = Response::decode(response)
+            let response = DiscardResponse::decode(response)
                 .map_err(|error| Error::malformed("the DiscardLost response", error.to_string()))?;
             let code = i16::try_from(response.error_code).unwrap_or(-1);
             Error::check(code, response.error_message.as_deref(), || range.to_string())?;

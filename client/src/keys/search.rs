@@ -4,16 +4,16 @@
 //! - A key is reported missing or deleted only after every partition has answered.
 //! - At most [`IN_FLIGHT_MAX`] requests are in flight to each broker, and one merged answer is kept.
 //!
-//! Not here: a request to one partition (`keys.rs`). The HTTP routes apply the same rules in
-//! `server/src/broker/lookup/search.rs`.
+//! Not here: a request to one partition (`keys.rs`), the merge order ([`key_search`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{FutureExt, StreamExt};
+use jangbu_wire::key_search::{self, PATIENCE, Summary};
 
 use super::{KeyAnswer, KeyQuery, Reply, about};
 use crate::cluster::{BrokerId, Scope, Topic};
@@ -22,13 +22,6 @@ use crate::{Client, Error, ErrorCode, Received, Result};
 
 /// Requests in flight to one broker.
 const IN_FLIGHT_MAX: usize = 16;
-/// How long [`Client::search`] waits for the remaining partitions once it has a value: about one election.
-const PATIENCE: Duration = Duration::from_secs(3);
-/// The broker's bounds on one answer, which also apply to a merged one.
-const RECORDS_MAX: usize = 1_000;
-const BYTES_MAX: usize = 1 << 20;
-/// Partitions that a warning names.
-const NAMED_MAX: usize = 16;
 
 /// The result of [`Client::search`]: an answer, and the reasons to doubt that it is the newest.
 #[derive(Debug, Clone)]
@@ -53,29 +46,8 @@ impl KeySearch {
 
     /// Why the first record may not be the newest of its key, for a user to read; `None` if it is certain.
     pub fn warning(&self) -> Option<String> {
-        let mut reasons = Vec::new();
-        if !self.other_partitions.is_empty() {
-            reasons.push(format!(
-                "the key also exists in {}; the record from partition {} was chosen by timestamp",
-                named(&self.other_partitions),
-                self.answer.partition
-            ));
-        }
-        if !self.unavailable.is_empty() {
-            let numbers: Vec<i32> = self.unavailable.iter().map(|(number, _)| *number).collect();
-            reasons
-                .push(format!("{} did not respond and may hold a newer record", named(&numbers)));
-        }
-        (!reasons.is_empty()).then(|| reasons.join("; "))
-    }
-}
-
-fn named(partitions: &[i32]) -> String {
-    let numbers: Vec<String> = partitions.iter().take(NAMED_MAX).map(i32::to_string).collect();
-    match (partitions.len(), numbers.join(", ")) {
-        (1, list) => format!("partition {list}"),
-        (..=NAMED_MAX, list) => format!("partitions {list}"),
-        (count, list) => format!("partitions {list} and {} more", count - NAMED_MAX),
+        let unavailable: Vec<i32> = self.unavailable.iter().map(|(number, _)| *number).collect();
+        key_search::warning(self.answer.partition, &self.other_partitions, &unavailable)
     }
 }
 
@@ -130,9 +102,8 @@ impl Search {
         self.answered.insert(answer.partition, answer.high_watermark);
         if !answer.records.is_empty() {
             self.holders.insert(answer.partition);
-            let limit =
-                usize::try_from(self.query.limit).unwrap_or(RECORDS_MAX).clamp(1, RECORDS_MAX);
-            self.records = merge(std::mem::take(&mut self.records), answer.records, limit);
+            let known = std::mem::take(&mut self.records);
+            self.records = key_search::merge(known, answer.records, self.query.limit, summary);
         }
     }
 
@@ -190,20 +161,12 @@ impl Search {
     }
 }
 
-/// Merges two histories by timestamp and keeps the order within each. On a tie a value comes before a
-/// tombstone, and then the higher partition first, since partitions are only ever added.
-fn merge(left: Vec<Received>, right: Vec<Received>, limit: usize) -> Vec<Received> {
-    let rank =
-        |one: &Received| (one.record.timestamp_ms, one.record.value.is_some(), one.partition);
-    let (mut left, mut right) = (left.into_iter().peekable(), right.into_iter().peekable());
-    let (mut merged, mut bytes) = (Vec::new(), 0);
-    while merged.len() < limit && bytes <= BYTES_MAX {
-        let is_left = left.peek().map(rank) > right.peek().map(rank);
-        let Some(next) = (if is_left { left.next() } else { right.next() }) else { break };
-        bytes += next.record.value.as_ref().map_or(0, Bytes::len);
-        merged.push(next);
+fn summary(Received { record, partition, .. }: &Received) -> Summary {
+    Summary {
+        timestamp: record.timestamp_ms.unwrap_or(i64::MIN),
+        value_bytes: record.value.as_ref().map(Bytes::len),
+        partition: *partition,
     }
-    merged
 }
 
 impl Client {
@@ -352,11 +315,6 @@ mod tests {
         assert!(finished(OnUnavailable::Report, vec![reply(0, &[(5, None)])]).is_err());
         let grown = vec![reply(0, &[]), Reply { partition_count: usize::MAX, ..reply(1, &[]) }];
         assert!(finished(OnUnavailable::Report, grown).is_err());
-    }
-
-    #[test]
-    fn a_warning_names_a_bounded_number_of_partitions() {
-        assert!(named(&(0..1000).collect::<Vec<_>>()).ends_with("14, 15 and 984 more"));
     }
 
     #[test]

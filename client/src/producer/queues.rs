@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::BytesMut;
+use jangbu_wire::partitioner::partition_for_key;
 
 use super::ProducerConfig;
 use super::delivery::Promise;
@@ -15,7 +16,6 @@ use super::outgoing::{Batch, Outcome, Taken, now_ms};
 use super::queue::{Answer, Due, Lease, Limits, Queue};
 use crate::batch::{Builder, Sealed, encoded_bytes_max};
 use crate::cluster::{BrokerId, Topic};
-use crate::partitioner::partition_for_key;
 use crate::{Compression, Error, Record, Result};
 
 /// Memory for a topic's first batch.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use jangbu_wire::varint::put_varint;
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
 
@@ -136,12 +137,7 @@ struct Body {
 
 impl Body {
     fn varint(&mut self, value: usize) {
-        let mut rest = value;
-        while rest >= 0x80 {
-            self.head.put_u8(rest.to_le_bytes()[0] | 0x80);
-            rest >>= 7;
-        }
-        self.head.put_u8(rest.to_le_bytes()[0]);
+        put_varint(&mut self.head, value as u64);
     }
 
     fn text(&mut self, text: &str) {

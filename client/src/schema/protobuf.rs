@@ -9,8 +9,9 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use jangbu_wire::varint::put_length;
 use prost::Message;
-use prost::encoding::{decode_varint, encode_varint};
+use prost::encoding::decode_varint;
 
 use super::cache::Cache;
 use super::registry::tag_path;
@@ -83,7 +84,7 @@ impl File {
 fn put_indexes(indexes: &[usize], out: &mut Vec<u8>) {
     let indexes = if indexes == [0] { &[] } else { indexes };
     for &number in [indexes.len()].iter().chain(indexes) {
-        encode_varint((number as u64) << 1, out);
+        put_length(out, number);
     }
 }
 

@@ -9,7 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use futures_util::future::BoxFuture;
 use zeroize::Zeroizing;
 
-use super::scram::{Hash, salted_password};
+use super::scram::Hash;
 
 /// Below Kafka's limit of 512 KiB for a frame before authentication.
 const TOKEN_BYTES_MAX: usize = 256 << 10;
@@ -84,8 +84,7 @@ impl Sasl {
     pub fn mechanism(&self) -> &'static str {
         match self.0 {
             Mechanism::Plain(_) => "PLAIN",
-            Mechanism::Scram(Hash::Sha256, _) => "SCRAM-SHA-256",
-            Mechanism::Scram(Hash::Sha512, _) => "SCRAM-SHA-512",
+            Mechanism::Scram(hash, _) => hash.name(),
             Mechanism::OAuthBearer(_) => "OAUTHBEARER",
         }
     }
@@ -142,7 +141,7 @@ impl Password {
             return Ok(last.password.clone());
         }
         let (password, owned_salt) = (self.password.clone(), salt.to_vec());
-        let hashing = move || salted_password(hash, &password, &owned_salt, iterations);
+        let hashing = move || hash.salted(&password, &owned_salt, iterations.get());
         let password = tokio::task::spawn_blocking(hashing).await.map_err(|e| e.to_string())?;
         *last = Some(Salted { salt: salt.to_vec(), iterations, password: password.clone() });
         Ok(password)

@@ -10,53 +10,15 @@
 use std::num::NonZeroU32;
 use std::ops::RangeInclusive;
 
-use aws_lc_rs::{digest, hmac, pbkdf2};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use zeroize::Zeroizing;
+pub(crate) use jangbu_wire::scram::Mechanism as Hash;
+use jangbu_wire::scram::random;
 
 /// Fewer would make the proof cheap to crack (RFC 7677), more would let a broker tie up a thread. Kafka stores at most 16,384.
 const ITERATIONS: RangeInclusive<u32> = 4096..=1_000_000;
 const MESSAGE_BYTES_MAX: usize = 8192;
 const NONCE_BYTES: usize = 24;
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Hash {
-    Sha256,
-    Sha512,
-}
-
-impl Hash {
-    fn digest(self) -> &'static digest::Algorithm {
-        match self {
-            Self::Sha256 => &digest::SHA256,
-            Self::Sha512 => &digest::SHA512,
-        }
-    }
-
-    fn key(self, bytes: &[u8]) -> hmac::Key {
-        match self {
-            Self::Sha256 => hmac::Key::new(hmac::HMAC_SHA256, bytes),
-            Self::Sha512 => hmac::Key::new(hmac::HMAC_SHA512, bytes),
-        }
-    }
-}
-
-/// `Hi(password, salt, iterations)`. Takes milliseconds of CPU time.
-pub(crate) fn salted_password(
-    hash: Hash,
-    password: &str,
-    salt: &[u8],
-    iterations: NonZeroU32,
-) -> Zeroizing<Vec<u8>> {
-    let algorithm = match hash {
-        Hash::Sha256 => pbkdf2::PBKDF2_HMAC_SHA256,
-        Hash::Sha512 => pbkdf2::PBKDF2_HMAC_SHA512,
-    };
-    let mut salted = Zeroizing::new(vec![0; hash.digest().output_len()]);
-    pbkdf2::derive(algorithm, iterations, salt, password.as_bytes(), &mut salted);
-    salted
-}
 
 /// An exchange that awaits the server's first message.
 pub(crate) struct Exchange {
@@ -73,10 +35,8 @@ pub(crate) struct Challenge {
 }
 
 impl Exchange {
-    pub(crate) fn new(user: &str) -> Result<Self, String> {
-        let mut random = [0; NONCE_BYTES];
-        aws_lc_rs::rand::fill(&mut random).map_err(|_| "the random number generator failed")?;
-        Ok(Self::with_nonce(user, STANDARD.encode(random)))
+    pub(crate) fn new(user: &str) -> Self {
+        Self::with_nonce(user, STANDARD.encode(&random()[..NONCE_BYTES]))
     }
 
     fn with_nonce(user: &str, nonce: String) -> Self {
@@ -115,11 +75,7 @@ impl Exchange {
 impl Challenge {
     /// The client's final message.
     pub(crate) fn response(&self, hash: Hash, salted: &[u8]) -> String {
-        let client_key = hmac::sign(&hash.key(salted), b"Client Key");
-        let stored_key = digest::digest(hash.digest(), client_key.as_ref());
-        let signature = hmac::sign(&hash.key(stored_key.as_ref()), self.auth_message.as_bytes());
-        let pairs = client_key.as_ref().iter().zip(signature.as_ref());
-        let proof: Vec<u8> = pairs.map(|(key, signature)| key ^ signature).collect();
+        let proof = hash.proof(salted, &self.auth_message);
         format!("{},p={}", self.final_without_proof, STANDARD.encode(proof))
     }
 
@@ -132,9 +88,10 @@ impl Challenge {
     ) -> Result<(), String> {
         let field = text(server_final).and_then(|text| text.split(',').next()?.strip_prefix("v="));
         let signature = field.and_then(|field| STANDARD.decode(field).ok()).unwrap_or_default();
-        let server_key = hmac::sign(&hash.key(salted), b"Server Key");
-        hmac::verify(&hash.key(server_key.as_ref()), self.auth_message.as_bytes(), &signature)
-            .map_err(|_| "the broker did not prove that it knows the password".into())
+        if !hash.is_server_signature(salted, &self.auth_message, &signature) {
+            return Err("the broker did not prove that it knows the password".into());
+        }
+        Ok(())
     }
 }
 
@@ -146,7 +103,7 @@ fn text(message: &[u8]) -> Option<&str> {
 mod tests {
     use proptest::proptest;
 
-    use super::{Exchange, Hash, salted_password};
+    use super::{Exchange, Hash};
 
     const NONCE: &str = "rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
 
@@ -162,7 +119,7 @@ mod tests {
     fn the_example_of_rfc_7677_is_reproduced() {
         assert_eq!(exchange().first(), "n,,n=user,r=rOprNGfwEbeRWgbNEkqO");
         let challenge = exchange().challenge(server_first().as_bytes()).unwrap();
-        let salted = salted_password(Hash::Sha256, "pencil", &challenge.salt, challenge.iterations);
+        let salted = Hash::Sha256.salted("pencil", &challenge.salt, challenge.iterations.get());
         assert_eq!(
             challenge.response(Hash::Sha256, &salted),
             format!("c=biws,r={NONCE},p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=")
@@ -177,7 +134,7 @@ mod tests {
     #[test]
     fn names_are_escaped_and_nonces_differ() {
         assert_eq!(Exchange::with_nonce("a=b,c", "x".into()).first(), "n,,n=a=3Db=2Cc,r=x");
-        assert_ne!(Exchange::new("a").unwrap().first(), Exchange::new("a").unwrap().first());
+        assert_ne!(Exchange::new("a").first(), Exchange::new("a").first());
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The fixed header of a Kafka record batch (magic 2): read, checked and stamped at fixed offsets.
+//! The fixed header of a Kafka record batch (magic 2): read, written, checked and stamped at fixed offsets.
 //!
 //! ```text
 //! 0  base offset i64 | 8 batch length i32 | 12 leader epoch i32 | 16 magic i8 | 17 crc u32
@@ -12,7 +12,9 @@
 
 mod marker;
 
-use crate::ids::Offset;
+use bytes::BufMut;
+
+use crate::Offset;
 pub use marker::Marker;
 
 /// Bytes of the fixed header.
@@ -23,12 +25,13 @@ pub const LENGTH_OVERHEAD: usize = 12;
 
 /// The only batch format that is stored.
 pub const MAGIC: i8 = 2;
+/// The attribute bit of batches that belong to a transaction.
+pub const TRANSACTIONAL: i16 = 0x10;
 
 const MAGIC_AT: usize = 16;
 const CRC_START: usize = 21;
 const CODEC_MASK: i16 = 0x07;
 const LOG_APPEND_TIME: i16 = 0x08;
-const TRANSACTIONAL: i16 = 0x10;
 const CONTROL: i16 = 0x20;
 
 /// Why bytes are no record batch.
@@ -96,10 +99,67 @@ pub struct Header {
 }
 
 impl Header {
+    /// The header of a new batch of `count` uncompressed records at `timestamp`, without a producer. [`Self::seal`] or
+    /// [`rewrite`] supplies its length and CRC.
+    #[must_use]
+    pub fn new(count: i32, timestamp: i64) -> Self {
+        Self {
+            base_offset: Offset(0),
+            batch_bytes: HEADER_BYTES,
+            leader_epoch: -1,
+            crc: 0,
+            attributes: 0,
+            last_offset_delta: count - 1,
+            base_timestamp: timestamp,
+            max_timestamp: timestamp,
+            producer_id: -1,
+            producer_epoch: -1,
+            base_sequence: -1,
+            record_count: count,
+        }
+    }
+
+    /// The header's bytes, with every field as it is.
+    ///
+    /// # Panics
+    /// When `batch_bytes` is not the size of a batch.
+    #[must_use]
+    pub fn encode(&self) -> [u8; HEADER_BYTES] {
+        let mut bytes = [0; HEADER_BYTES];
+        let mut out = &mut bytes[..];
+        out.put_i64(self.base_offset.0);
+        out.put_i32(length_field(self.batch_bytes));
+        out.put_i32(self.leader_epoch);
+        out.put_i8(MAGIC);
+        out.put_u32(self.crc);
+        out.put_i16(self.attributes);
+        out.put_i32(self.last_offset_delta);
+        out.put_i64(self.base_timestamp);
+        out.put_i64(self.max_timestamp);
+        out.put_i64(self.producer_id);
+        out.put_i16(self.producer_epoch);
+        out.put_i32(self.base_sequence);
+        out.put_i32(self.record_count);
+        bytes
+    }
+
+    /// The bytes to send before `body`, with the length and CRC of the two together.
+    ///
+    /// # Panics
+    /// When `body` is longer than a batch can be.
+    #[must_use]
+    pub fn seal(&self, body: &[u8]) -> [u8; HEADER_BYTES] {
+        let mut bytes = Self { batch_bytes: HEADER_BYTES + body.len(), ..*self }.encode();
+        let crc = crc32c::crc32c_append(crc32c::crc32c(&bytes[CRC_START..]), body);
+        bytes[17..CRC_START].copy_from_slice(&crc.to_be_bytes());
+        bytes
+    }
+
     /// Parses `bytes`, which must be exactly one batch. Does not check the CRC.
     ///
     /// # Errors
     /// [`Invalid`], when lengths or counts contradict each other or the bytes.
+    #[inline]
     pub fn parse(bytes: &[u8]) -> Result<Self, Invalid> {
         let header = Self::parse_first(bytes)?;
         if header.batch_bytes != bytes.len() {
@@ -113,6 +173,7 @@ impl Header {
     ///
     /// # Errors
     /// [`Invalid`], when lengths or counts contradict each other or the bytes.
+    #[inline]
     pub fn parse_first(bytes: &[u8]) -> Result<Self, Invalid> {
         Self::parse_fields(bytes, bytes.len())
     }
@@ -121,6 +182,7 @@ impl Header {
     ///
     /// # Errors
     /// [`Invalid`], when lengths or counts contradict each other.
+    #[inline]
     pub fn parse_prefix(bytes: &[u8]) -> Result<Self, Invalid> {
         let header = Self::fields(bytes, usize::MAX)?;
         if !header.is_placeholder() {
@@ -134,6 +196,7 @@ impl Header {
     ///
     /// # Errors
     /// [`Invalid`], when lengths or counts contradict each other or the bytes.
+    #[inline]
     pub fn parse_stored(bytes: &[u8]) -> Result<Self, Invalid> {
         let header = Self::fields(bytes, bytes.len())?;
         if header.batch_bytes != bytes.len() {
@@ -147,12 +210,29 @@ impl Header {
         Err(header.miscounted())
     }
 
+    /// Parses the batch at the start of a fetch response and checks its CRC, but not its counts. `None` if it is
+    /// incomplete: brokers cut the last batch off at the byte limit.
+    ///
+    /// # Errors
+    /// [`Invalid::Length`], [`Invalid::Magic`], [`Invalid::Crc`].
+    pub fn parse_fetched(bytes: &[u8]) -> Result<Option<Self>, Invalid> {
+        let Some(length) = bytes.get(8..).and_then(<[u8]>::first_chunk) else { return Ok(None) };
+        if batch_bytes(i32::from_be_bytes(*length), usize::MAX)? > bytes.len() {
+            return Ok(None);
+        }
+        let header = Self::fields(bytes, bytes.len())?;
+        header.verify_crc(bytes)?;
+        Ok(Some(header))
+    }
+
+    #[inline]
     fn parse_fields(bytes: &[u8], available: usize) -> Result<Self, Invalid> {
         let header = Self::fields(bytes, available)?;
         header.check_count()?;
         Ok(header)
     }
 
+    #[inline]
     fn fields(bytes: &[u8], available: usize) -> Result<Self, Invalid> {
         let fields = bytes.first_chunk::<HEADER_BYTES>().ok_or(Invalid::Short(bytes.len()))?;
         let [magic] = field::<1>(fields, MAGIC_AT);
@@ -188,36 +268,42 @@ impl Header {
 
     /// Offsets the batch takes, at least 1.
     #[must_use]
+    #[inline]
     pub fn offset_count(&self) -> u32 {
         u32::try_from(self.last_offset_delta).unwrap_or(0).saturating_add(1)
     }
 
     /// The codec's number: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd, others unknown.
     #[must_use]
+    #[inline]
     pub fn codec(&self) -> u8 {
         u8::try_from(self.attributes & CODEC_MASK).unwrap_or(u8::MAX)
     }
 
     /// Whether the timestamp is the broker's and not the producer's.
     #[must_use]
+    #[inline]
     pub fn is_log_append_time(&self) -> bool {
         self.attributes & LOG_APPEND_TIME != 0
     }
 
     /// Whether the batch belongs to a transaction.
     #[must_use]
+    #[inline]
     pub fn is_transactional(&self) -> bool {
         self.attributes & TRANSACTIONAL != 0
     }
 
     /// Whether the batch is a control batch (a transaction marker).
     #[must_use]
+    #[inline]
     pub fn is_control(&self) -> bool {
         self.attributes & CONTROL != 0
     }
 
-    /// Whether the batch stands for records that were [given up](crate::PartitionLog::give_up).
+    /// Whether the batch stands for records that were given up as lost.
     #[must_use]
+    #[inline]
     pub fn is_placeholder(&self) -> bool {
         (self.record_count, self.batch_bytes, self.attributes, self.producer_id)
             == (0, HEADER_BYTES, 0, -1)
@@ -225,15 +311,18 @@ impl Header {
     }
 
     /// Whether the batch belongs to a transaction and is not its marker.
-    pub(crate) fn is_transactional_data(&self) -> bool {
+    #[inline]
+    pub fn is_transactional_data(&self) -> bool {
         self.is_transactional() && !self.is_control()
     }
 
     /// The offset of the last record, even if compaction has removed it.
-    pub(crate) fn last_offset(&self) -> Offset {
+    #[inline]
+    pub fn last_offset(&self) -> Offset {
         Offset(self.base_offset.0.saturating_add(i64::from(self.last_offset_delta)))
     }
 
+    #[inline]
     fn check_count(&self) -> Result<(), Invalid> {
         let agrees = self.record_count >= 1
             && i64::from(self.record_count) == i64::from(self.last_offset_delta) + 1;
@@ -243,6 +332,7 @@ impl Header {
         Err(self.miscounted())
     }
 
+    #[inline]
     fn miscounted(&self) -> Invalid {
         let (count, last_offset_delta) = (self.record_count, self.last_offset_delta);
         Invalid::RecordCount { count, last_offset_delta }
@@ -261,20 +351,24 @@ pub fn verify(bytes: &[u8]) -> Result<Header, Invalid> {
 
 /// How many bytes of `batch` applying it needs: all of a control batch, whose type is in its record, and the header of any other.
 #[must_use]
+#[inline]
 pub fn head_bytes(batch: &[u8]) -> usize {
     if is_control(batch) { batch.len() } else { batch.len().min(HEADER_BYTES) }
 }
 
 /// Whether `batch`, in either stored form, is a control batch.
-pub(crate) fn is_control(batch: &[u8]) -> bool {
+#[inline]
+pub fn is_control(batch: &[u8]) -> bool {
     attributes(batch) & CONTROL != 0
 }
 
 /// Whether `batch`, in either stored form, is the data or the marker of a transaction.
-pub(crate) fn is_transactional(batch: &[u8]) -> bool {
+#[inline]
+pub fn is_transactional(batch: &[u8]) -> bool {
     attributes(batch) & (TRANSACTIONAL | CONTROL) != 0
 }
 
+#[inline]
 fn attributes(batch: &[u8]) -> i16 {
     batch.first_chunk().map_or(0, |fields| i16::from_be_bytes(field(fields, CRC_START)))
 }
@@ -283,6 +377,7 @@ fn attributes(batch: &[u8]) -> i16 {
 ///
 /// # Panics
 /// When `batch` is shorter than a header: the caller has parsed it.
+#[inline]
 pub fn stamp(batch: &mut [u8], base_offset: Offset, leader_epoch: i32) {
     assert!(batch.len() >= HEADER_BYTES, "only a parsed batch is stamped");
     batch[0..8].copy_from_slice(&base_offset.0.to_be_bytes());
@@ -291,12 +386,14 @@ pub fn stamp(batch: &mut [u8], base_offset: Offset, leader_epoch: i32) {
 
 /// The attributes with another codec's number.
 #[must_use]
+#[inline]
 pub fn with_codec(attributes: i16, codec: u8) -> i16 {
     (attributes & !CODEC_MASK) | (i16::from(codec) & CODEC_MASK)
 }
 
 /// The attributes with the timestamp type set: the broker's (true) or the producer's.
 #[must_use]
+#[inline]
 pub fn with_log_append_time(attributes: i16, set: bool) -> i16 {
     if set { attributes | LOG_APPEND_TIME } else { attributes & !LOG_APPEND_TIME }
 }
@@ -308,10 +405,23 @@ pub fn with_log_append_time(attributes: i16, set: bool) -> i16 {
 /// When `batch` is shorter than a header, or longer than a length can say: the caller has parsed it.
 pub fn rewrite(batch: &mut [u8], attributes: i16, max_timestamp: i64) -> u32 {
     assert!(batch.len() >= HEADER_BYTES, "only a parsed batch is rewritten");
-    let length = i32::try_from(batch.len() - LENGTH_OVERHEAD).expect("a batch has a 32-bit length");
+    let length = length_field(batch.len());
     batch[8..12].copy_from_slice(&length.to_be_bytes());
     batch[CRC_START..CRC_START + 2].copy_from_slice(&attributes.to_be_bytes());
     batch[35..43].copy_from_slice(&max_timestamp.to_be_bytes());
+    update_crc(batch)
+}
+
+/// Makes a batch end `delta` offsets after its base offset, and updates its CRC.
+///
+/// # Panics
+/// When `batch` is shorter than a header.
+pub fn set_last_offset_delta(batch: &mut [u8], delta: i32) {
+    batch[23..27].copy_from_slice(&delta.to_be_bytes());
+    update_crc(batch);
+}
+
+fn update_crc(batch: &mut [u8]) -> u32 {
     let crc = crc32c::crc32c(&batch[CRC_START..]);
     batch[17..CRC_START].copy_from_slice(&crc.to_be_bytes());
     crc
@@ -322,7 +432,7 @@ pub fn rewrite(batch: &mut [u8], attributes: i16, max_timestamp: i64) -> u32 {
 ///
 /// # Panics
 /// As [`rewrite`].
-pub(crate) fn with_records(batch: &[u8], count: i32, max_timestamp: i64, body: &[u8]) -> Vec<u8> {
+pub fn with_records(batch: &[u8], count: i32, max_timestamp: i64, body: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(HEADER_BYTES + body.len());
     out.extend_from_slice(&batch[..HEADER_BYTES]);
     out.extend_from_slice(body);
@@ -335,17 +445,13 @@ pub(crate) fn with_records(batch: &[u8], count: i32, max_timestamp: i64, body: &
 }
 
 /// A batch without records or a producer that takes `offsets`. Consumers pass it as they do a batch that compaction has emptied.
-pub(crate) fn placeholder(offsets: i32) -> [u8; HEADER_BYTES] {
-    let mut batch = [0; HEADER_BYTES];
-    batch[MAGIC_AT] = MAGIC.cast_unsigned();
-    batch[23..27].copy_from_slice(&(offsets - 1).to_be_bytes());
-    batch[43..57].fill(u8::MAX);
-    rewrite(&mut batch, 0, 0);
-    batch
+pub fn placeholder(offsets: i32) -> [u8; HEADER_BYTES] {
+    Header { leader_epoch: 0, record_count: 0, ..Header::new(offsets, 0) }.seal(&[])
 }
 
 /// Whether `batch` is exactly one [`placeholder`].
-pub(crate) fn is_placeholder(batch: &[u8]) -> bool {
+#[inline]
+pub fn is_placeholder(batch: &[u8]) -> bool {
     batch.len() == HEADER_BYTES
         && Header::parse_stored(batch).is_ok_and(|header| header.is_placeholder())
 }
@@ -365,6 +471,11 @@ pub fn sample(bytes: usize) -> Vec<u8> {
     batch
 }
 
+fn length_field(batch_bytes: usize) -> i32 {
+    i32::try_from(batch_bytes - LENGTH_OVERHEAD).expect("a batch has a 32-bit length")
+}
+
+#[inline]
 fn field<const N: usize>(fields: &[u8; HEADER_BYTES], at: usize) -> [u8; N] {
     let mut out = [0; N];
     out.copy_from_slice(&fields[at..at + N]);
@@ -372,6 +483,7 @@ fn field<const N: usize>(fields: &[u8; HEADER_BYTES], at: usize) -> [u8; N] {
 }
 
 /// The whole length of a batch that states `length`, of which `available` bytes are there.
+#[inline]
 fn batch_bytes(length: i32, available: usize) -> Result<usize, Invalid> {
     let stated = i64::from(length) + 12;
     match usize::try_from(stated) {
@@ -381,4 +493,4 @@ fn batch_bytes(length: i32, available: usize) -> Result<usize, Invalid> {
 }
 
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;

@@ -1,22 +1,40 @@
-//! Counts the elements of a Protocol Buffers message before it is decoded: two bytes on the wire can take over a hundred in
-//! memory.
+//! The Protocol Buffers messages of jangbu's own APIs, and element counts that bound a message before it is decoded.
+//!
+//! The generated modules are committed, so that the client builds without a Protocol Buffers compiler. A test of the
+//! server compares them with its `.proto` files.
+
+#[allow(missing_docs, clippy::all, reason = "generated code")]
+#[rustfmt::skip]
+pub mod get;
+#[allow(missing_docs, clippy::all, reason = "generated code")]
+#[rustfmt::skip]
+pub mod health;
 
 use bytes::Buf;
 use prost::encoding::{WireType, decode_key, decode_varint};
 
-/// The number of messages in the field `outer`, plus those in their field `inner`; `None` if the bytes are not a message.
-pub(crate) fn count(mut message: &[u8], outer: u32, inner: u32) -> Option<usize> {
-    let mut count = 0;
+/// How many messages there are at `paths` together, each a list of field numbers from the outside in; `None` if the bytes
+/// are not a message. Two bytes on the wire can take over a hundred in memory.
+pub fn count(message: &[u8], paths: &[&[u32]]) -> Option<usize> {
+    paths.iter().map(|path| count_at(message, path)).sum()
+}
+
+/// How many records and headers a [`get::GetResponse`] has; `None` if the bytes are not a message.
+pub fn count_keys(response: &[u8]) -> Option<usize> {
+    count(response, &[&[4], &[4, 5]])
+}
+
+/// How many fields there are at a path; `None` when the bytes are no message.
+fn count_at(mut message: &[u8], path: &[u32]) -> Option<usize> {
+    let Some((wanted, deeper)) = path.split_first() else { return Some(1) };
+    let mut total = 0;
     while message.has_remaining() {
         let (number, value) = field(&mut message)?;
-        let Some(mut element) = value.filter(|_| number == outer) else { continue };
-        count += 1;
-        while element.has_remaining() {
-            let (number, value) = field(&mut element)?;
-            count += usize::from(number == inner && value.is_some());
+        if let (true, Some(value)) = (number == *wanted, value) {
+            total += count_at(value, deeper)?;
         }
     }
-    Some(count)
+    Some(total)
 }
 
 /// The next field's number, and its value where that can be a message.

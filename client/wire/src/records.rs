@@ -5,13 +5,17 @@
 //! what a batch may decompress to is bounded.
 
 pub mod codec;
+mod decompress;
+mod encode;
 mod inflate;
 mod scan;
 
 use std::ops::ControlFlow;
 
-use crate::encoding::batch::{HEADER_BYTES, Header};
-use crate::ids::Offset;
+use crate::Offset;
+use crate::batch::{HEADER_BYTES, Header};
+pub use crate::varint::{unsigned_varint, zigzag_varint};
+pub use encode::{NO_HEADERS, NewRecord, put_headers};
 pub use scan::{Outline, SCANNED_BYTES_MAX, ScanError, renumber, scan};
 
 /// Offset and timestamp of a record.
@@ -72,6 +76,7 @@ pub fn walk(mut body: &[u8], count: i32, mut show: impl FnMut(i32, Head)) -> Res
             format!("record {index} declares {length} bytes, but only {} remain", rest.len())
         })?;
         let (head, _) = head(record)
+            .ok()
             .filter(|(_, rest)| is_filled(rest))
             .ok_or_else(|| format!("record {index} is malformed"))?;
         show(index, head);
@@ -100,16 +105,90 @@ pub struct Record<'a> {
 }
 
 impl<'a> Record<'a> {
-    /// The first record of `body`, and what follows it; `None` when it is torn.
-    fn first(body: &'a [u8]) -> Option<(Self, &'a [u8])> {
-        let (length, after) = zigzag_varint(body, 5)?;
-        let (record, rest) = after.split_at_checked(usize::try_from(length).ok()?)?;
-        let bytes = body.get(..body.len() - rest.len())?;
-        let (head, at) = head(record)?;
-        let (key, at) = nullable(at)?;
-        let (value, headers) = nullable(at)?;
-        Some((Self { head, key, value, headers, bytes }, rest))
+    /// The first record of `body`, and what follows it. Its headers are not checked.
+    ///
+    /// # Errors
+    /// [`Malformed`].
+    #[inline]
+    pub fn first(body: &'a [u8]) -> Result<(Self, &'a [u8]), Malformed> {
+        let (record, rest) = field(body)?;
+        let (head, at) = head(record.ok_or(Malformed::NegativeLength)?)?;
+        let (key, at) = field(at)?;
+        let (value, headers) = field(at)?;
+        let bytes = &body[..body.len() - rest.len()];
+        Ok((Self { head, key, value, headers, bytes }, rest))
     }
+
+    /// Its headers, each converted by `convert`, and the bytes after them, of which a valid record has none.
+    ///
+    /// # Errors
+    /// [`Malformed`].
+    #[inline]
+    pub fn map_headers<T>(
+        &self,
+        mut convert: impl FnMut(RecordHeader<'a>) -> T,
+    ) -> Result<(Vec<T>, &'a [u8]), Malformed> {
+        let (claimed, mut rest) = varint(self.headers, 5)?;
+        // A header takes two bytes at least.
+        let count = usize::try_from(claimed).ok().filter(|count| *count <= rest.len() / 2);
+        let count = count.ok_or(Malformed::HeaderCount(claimed, rest.len()))?;
+        let mut headers = Vec::with_capacity(count);
+        for _ in 0..count {
+            let (header, after) = header(rest)?;
+            headers.push(convert(header));
+            rest = after;
+        }
+        Ok((headers, rest))
+    }
+}
+
+/// Why bytes are not a record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Malformed {
+    /// The bytes end inside a varint.
+    #[error("truncated varint")]
+    TruncatedVarint,
+    /// A varint exceeds this many bytes.
+    #[error("varint is longer than {0} bytes")]
+    LongVarint(usize),
+    /// The record's length is -1.
+    #[error("negative record length")]
+    NegativeLength,
+    /// The record's length is 0.
+    #[error("empty record")]
+    Empty,
+    /// A length does not fit the remaining bytes.
+    #[error("invalid field length {0} with {1} bytes remaining")]
+    FieldLength(i64, usize),
+    /// The header count does not fit the remaining bytes.
+    #[error("invalid header count {0} with {1} bytes remaining")]
+    HeaderCount(i64, usize),
+    /// A header has no name.
+    #[error("null header name")]
+    NullHeaderName,
+}
+
+/// [`nullable`], with the reason for a failure.
+#[inline]
+fn field(bytes: &[u8]) -> Result<(Option<&[u8]>, &[u8]), Malformed> {
+    nullable(bytes).ok_or_else(|| invalid_field(bytes))
+}
+
+#[cold]
+fn invalid_field(bytes: &[u8]) -> Malformed {
+    match varint(bytes, 5) {
+        Ok((claimed, rest)) => Malformed::FieldLength(claimed, rest.len()),
+        Err(malformed) => malformed,
+    }
+}
+
+#[inline]
+fn header(bytes: &[u8]) -> Result<(RecordHeader<'_>, &[u8]), Malformed> {
+    let (name, rest) = field(bytes)?;
+    let name = name.ok_or(Malformed::NullHeaderName)?;
+    let (value, rest) = field(rest)?;
+    Ok(((name, value), rest))
 }
 
 /// Bytes behind their length, which is -1 for none.
@@ -125,13 +204,14 @@ fn nullable(bytes: &[u8]) -> Option<(Option<&[u8]>, &[u8])> {
 
 /// The plain records of a batch, one after the other: `count` of them and no byte over; `None` where they are torn,
 /// which ends them.
+#[inline]
 pub fn each(body: &[u8], count: i32) -> impl Iterator<Item = Option<Record<'_>>> {
     let (mut rest, mut left, mut torn) = (body, count, false);
     std::iter::from_fn(move || {
         if torn || (left <= 0 && rest.is_empty()) {
             return None;
         }
-        let found = if left > 0 { Record::first(rest) } else { None };
+        let found = if left > 0 { Record::first(rest).ok() } else { None };
         torn = found.is_none();
         let (record, behind) = match found {
             Some(found) => found,
@@ -145,19 +225,21 @@ pub fn each(body: &[u8], count: i32) -> impl Iterator<Item = Option<Record<'_>>>
 
 /// Whether the records of a batch are numbered in order, within it. Clients write the numbers.
 #[derive(Debug)]
-pub(crate) struct Numbers {
+pub struct Numbers {
     next: i64,
     last: i64,
 }
 
 /// Of the records of a batch that are yet to be looked at.
-pub(crate) fn numbers(header: &Header) -> Numbers {
+#[inline]
+pub fn numbers(header: &Header) -> Numbers {
     Numbers { next: 0, last: i64::from(header.last_offset_delta) }
 }
 
 impl Numbers {
     /// Whether this can be the next record.
-    pub(crate) fn fits(&mut self, head: &Head) -> bool {
+    #[inline]
+    pub fn fits(&mut self, head: &Head) -> bool {
         let fits = (self.next..=self.last).contains(&head.offset_delta);
         self.next = head.offset_delta.saturating_add(1);
         fits
@@ -173,9 +255,8 @@ pub fn headers(encoded: &[u8]) -> Option<Vec<RecordHeader<'_>>> {
     let (count, mut rest) = zigzag_varint(encoded, 5)?;
     let mut found = Vec::new();
     for _ in 0..count {
-        let (name, at) = nullable(rest)?;
-        let (value, at) = nullable(at)?;
-        found.push((name?, value));
+        let (header, at) = header(rest).ok()?;
+        found.push(header);
         rest = at;
     }
     rest.is_empty().then_some(found)
@@ -199,10 +280,11 @@ pub fn last_header<'a>(encoded: &'a [u8], name: &[u8]) -> Option<&'a [u8]> {
 }
 
 /// The head of a record behind its length, and what follows it.
-fn head(record: &[u8]) -> Option<(Head, &[u8])> {
-    let (timestamp_delta, rest) = varint(record.get(1..)?)?;
-    let (offset_delta, rest) = varint(rest)?;
-    Some((Head { timestamp_delta, offset_delta }, rest))
+#[inline]
+fn head(record: &[u8]) -> Result<(Head, &[u8]), Malformed> {
+    let (timestamp_delta, rest) = varint(record.get(1..).ok_or(Malformed::Empty)?, 10)?;
+    let (offset_delta, rest) = varint(rest, 10)?;
+    Ok((Head { timestamp_delta, offset_delta }, rest))
 }
 
 /// Whether a key, a value and headers are all that follows the head of a record.
@@ -212,48 +294,24 @@ fn is_filled(rest: &[u8]) -> bool {
         let (_value, rest) = nullable(rest)?;
         let (count, mut rest) = zigzag_varint(rest, 5)?;
         for _ in 0..usize::try_from(count).ok()? {
-            let (name, value) = nullable(rest)?;
-            name?;
-            (_, rest) = nullable(value)?;
+            (_, rest) = header(rest).ok()?;
         }
         Some(rest)
     };
     behind().is_some_and(<[u8]>::is_empty)
 }
 
-/// A varint of at most `bytes_max` bytes, 10 or less, and what follows it.
 #[inline]
-pub fn unsigned_varint(bytes: &[u8], bytes_max: usize) -> Option<(u64, &[u8])> {
-    // Most are one byte long.
-    if let Some((first, rest)) = bytes.split_first()
-        && *first < 0x80
-    {
-        return Some((u64::from(*first), rest));
+fn varint(bytes: &[u8], bytes_max: usize) -> Result<(i64, &[u8]), Malformed> {
+    match zigzag_varint(bytes, bytes_max) {
+        Some(found) => Ok(found),
+        None if bytes.len() < bytes_max => Err(Malformed::TruncatedVarint),
+        None => Err(Malformed::LongVarint(bytes_max)),
     }
-    let mut value = 0_u64;
-    for (i, byte) in bytes.iter().take(bytes_max).enumerate() {
-        value |= u64::from(byte & 0x7f).checked_shl(u32::try_from(7 * i).ok()?)?;
-        if byte & 0x80 == 0 {
-            return Some((value, bytes.get(i + 1..)?));
-        }
-    }
-    None
-}
-
-/// The same, zigzag encoded: how records write lengths (5 bytes) and deltas (10).
-#[inline]
-pub fn zigzag_varint(bytes: &[u8], bytes_max: usize) -> Option<(i64, &[u8])> {
-    let (value, rest) = unsigned_varint(bytes, bytes_max)?;
-    let sign = (value & 1).wrapping_neg();
-    Some(((value >> 1 ^ sign).cast_signed(), rest))
-}
-
-fn varint(bytes: &[u8]) -> Option<(i64, &[u8])> {
-    zigzag_varint(bytes, 10)
 }
 
 #[cfg(test)]
-pub(crate) mod tests {
+mod tests {
     use bytes::{Bytes, BytesMut};
     use kafka_protocol::records::{
         Compression, Record, RecordBatchEncoder, RecordEncodeOptions, TimestampType,
@@ -263,7 +321,7 @@ pub(crate) mod tests {
     use super::*;
 
     /// A batch of records, each with its timestamp, key and value.
-    pub(crate) fn batch_of(
+    fn batch_of(
         records: impl Iterator<Item = (i64, Option<Bytes>, Bytes)>,
         compression: Compression,
     ) -> BytesMut {
@@ -314,20 +372,11 @@ pub(crate) mod tests {
     #[test]
     fn records_of_a_batch_stamped_by_the_broker_have_its_time() {
         let mut batch = batch(Compression::Gzip);
-        let attributes = crate::encoding::batch::with_log_append_time(1, true);
-        crate::encoding::batch::rewrite(&mut batch, attributes, 5_000_000);
+        let attributes = crate::batch::with_log_append_time(1, true);
+        crate::batch::rewrite(&mut batch, attributes, 5_000_000);
         let found = first_at(&batch, 4_000_000, Offset(0)).expect("a record");
         assert_eq!((found.offset.0, found.timestamp), (0, 5_000_000));
         assert_eq!(first_at(&batch, 5_000_001, Offset(0)), None);
-    }
-
-    #[test]
-    fn lengths_are_zigzag_varints() {
-        assert_eq!(zigzag_varint(&[0x02, 9], 5), Some((1, &[9][..])));
-        assert_eq!(zigzag_varint(&[0x01], 5), Some((-1, &[][..])));
-        assert_eq!(zigzag_varint(&[0xac, 0x02], 5), Some((150, &[][..])));
-        assert_eq!(zigzag_varint(&[0x80, 0x80], 5), None);
-        assert_eq!(zigzag_varint(&[0xff; 6], 5), None);
     }
 
     #[test]
@@ -366,12 +415,26 @@ pub(crate) mod tests {
 
     #[test]
     fn varints_are_read_whole() {
-        assert_eq!(varint(&[0x01]), Some((-1, &[][..])));
-        assert_eq!(
-            varint(&[0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01]).map(|v| v.0),
-            Some(i64::MIN)
-        );
-        assert_eq!(varint(&[0x80; 11]), None);
+        assert_eq!(varint(&[0x01], 10), Ok((-1, &[][..])));
+        let min = [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01];
+        assert_eq!(varint(&min, 10), Ok((i64::MIN, &[][..])));
+        assert_eq!(varint(&[0x80; 11], 10), Err(Malformed::LongVarint(10)));
+    }
+
+    #[test]
+    fn a_malformed_record_has_a_reason() {
+        for (bytes, reason) in [
+            (&[0x80][..], "truncated varint"),
+            (&[1], "negative record length"),
+            (&[0], "empty record"),
+            (&[8, 0, 0, 0, 6], "invalid field length 3 with 0 bytes remaining"),
+            (&[12, 0, 0, 0, 1, 1, 4], "invalid header count 2 with 0 bytes remaining"),
+            (&[16, 0, 0, 0, 1, 1, 2, 1, 1], "null header name"),
+        ] {
+            let read =
+                super::Record::first(bytes).and_then(|(record, _)| record.map_headers(|_| ()));
+            assert_eq!(read.unwrap_err().to_string(), reason);
+        }
     }
 
     proptest! {

@@ -272,8 +272,8 @@ mod tests {
     use rocksdb::WriteBatch;
 
     use super::*;
-    use crate::encoding::batch;
     use crate::encoding::entry::NewEntry;
+    use crate::encoding::samples;
     use crate::log::logs::Engine;
     use crate::options::Options;
 
@@ -294,7 +294,7 @@ mod tests {
         let class = RetentionClass::from_retention_ms(-1);
         let neighbours = [PartitionId(6), ID, PartitionId(8)];
         let logs = neighbours.map(|id| engine.log(id, class).expect("it opens"));
-        let payload = Bytes::from(batch::tests::batch(1, 20_000));
+        let payload = Bytes::from(samples::batch(1, 77, &vec![0; 20_000]));
         let entry = |index| {
             let (index, payload) = (Index(index), payload.clone());
             NewEntry { index, term: Term(1), kind: EntryKind::Batch, payload }

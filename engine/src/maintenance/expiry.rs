@@ -186,7 +186,7 @@ mod tests {
         };
         let written = open();
         for (index, timestamp) in (0..).zip([100, -1, 200, 300]) {
-            let mut payload = batch::tests::batch(1, 200_000);
+            let mut payload = crate::encoding::samples::batch(1, 77, &vec![0; 200_000]);
             batch::rewrite(&mut payload, 0, timestamp);
             let (index, kind, payload) = (Index(index), EntryKind::Batch, payload.into());
             let entry = NewEntry { index, term: Term(1), kind, payload };

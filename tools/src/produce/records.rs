@@ -5,6 +5,8 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
+use base64::engine::general_purpose::{GeneralPurpose, PAD};
+use base64::{Engine, alphabet};
 use bytes::Bytes;
 use jangbu_client::{Header, Record};
 use serde::Deserialize;
@@ -94,28 +96,9 @@ fn headers(text: &[u8]) -> Result<Vec<Header>, String> {
 
 /// The bytes that `consume` writes as this text, in base64.
 pub(crate) fn from_base64(text: &str) -> Result<Bytes, String> {
-    let wrong = || format!("{text:?} is not valid base64");
-    let digits = text.strip_suffix("==").or_else(|| text.strip_suffix('=')).unwrap_or(text);
-    if !text.len().is_multiple_of(4) {
-        return Err(wrong());
-    }
-    let mut bytes = Vec::with_capacity(text.len() / 4 * 3);
-    for chunk in digits.as_bytes().chunks(4) {
-        let mut bits = 0;
-        for position in 0..4 {
-            let six = match chunk.get(position).copied().unwrap_or(b'A') {
-                letter @ b'A'..=b'Z' => letter - b'A',
-                letter @ b'a'..=b'z' => letter - b'a' + 26,
-                digit @ b'0'..=b'9' => digit - b'0' + 52,
-                b'+' => 62,
-                b'/' => 63,
-                _ => return Err(wrong()),
-            };
-            bits = bits << 6 | u32::from(six);
-        }
-        bytes.extend_from_slice(&bits.to_be_bytes()[1..chunk.len()]);
-    }
-    Ok(Bytes::from(bytes))
+    const BASE64: GeneralPurpose =
+        GeneralPurpose::new(&alphabet::STANDARD, PAD.with_decode_allow_trailing_bits(true));
+    BASE64.decode(text).map(Bytes::from).map_err(|_| format!("{text:?} is not valid base64"))
 }
 
 #[cfg(test)]
@@ -140,6 +123,7 @@ mod tests {
         for length in [0, 1, 2, 3, 256] {
             assert_eq!(from_base64(&base64(&all[..length])).unwrap(), all[..length]);
         }
+        assert_eq!(from_base64("Zh==").unwrap(), "f", "unused bits are ignored");
         for wrong in ["Zg", "Zg=", "Z===", "====", "Zm9v=", "Zm 9", "Zm9-"] {
             assert!(from_base64(wrong).is_err(), "{wrong}");
         }

@@ -1,101 +1,10 @@
-//! Kafka's ACL model (KIP-140, KIP-290): bindings, their parts, and filters.
+//! ACLs and filters as applications build them. The broker validates them ([`jangbu_wire::acl`]).
 
 use std::fmt;
 
+use jangbu_wire::acl::{AclOperation, AclPattern, AclPermission, AclResourceType, CLUSTER_NAME};
+
 use crate::setters::setters;
-
-/// The name of the one cluster resource.
-const CLUSTER_NAME: &str = "kafka-cluster";
-
-/// Defines an enum with Kafka's codes and names, which keeps codes that it does not know.
-macro_rules! coded {
-    ($(#[$doc:meta])* $type:ident { $($variant:ident = $code:literal $name:literal,)* }) => {
-        $(#[$doc])*
-        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        #[non_exhaustive]
-        pub enum $type {
-            $(#[doc = concat!("Kafka's `", $name, "`.")] $variant,)*
-            /// A code that this client does not know.
-            Other(i8),
-        }
-
-        impl $type {
-            pub(super) fn from_code(code: i8) -> Self {
-                match code {
-                    $($code => Self::$variant,)*
-                    other => Self::Other(other),
-                }
-            }
-
-            pub(super) fn code(self) -> i8 {
-                match self {
-                    $(Self::$variant => $code,)*
-                    Self::Other(code) => code,
-                }
-            }
-        }
-
-        impl fmt::Display for $type {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                match self {
-                    $(Self::$variant => f.write_str($name),)*
-                    Self::Other(code) => write!(f, "UNKNOWN({code})"),
-                }
-            }
-        }
-    };
-}
-
-coded! {
-    /// The kind of resource that an ACL protects.
-    AclResourceType {
-        Topic = 2 "TOPIC",
-        Group = 3 "GROUP",
-        Cluster = 4 "CLUSTER",
-        TransactionalId = 5 "TRANSACTIONAL_ID",
-        DelegationToken = 6 "DELEGATION_TOKEN",
-        User = 7 "USER",
-    }
-}
-
-coded! {
-    /// How a resource name is matched. An ACL is `Literal`, where `*` is any name, or `Prefixed`. A filter may also be `Any`,
-    /// for this name in either form, or `Match`, for every ACL that applies to this name.
-    AclPattern {
-        Any = 1 "ANY",
-        Match = 2 "MATCH",
-        Literal = 3 "LITERAL",
-        Prefixed = 4 "PREFIXED",
-    }
-}
-
-coded! {
-    /// What an ACL allows or denies.
-    AclOperation {
-        All = 2 "ALL",
-        Read = 3 "READ",
-        Write = 4 "WRITE",
-        Create = 5 "CREATE",
-        Delete = 6 "DELETE",
-        Alter = 7 "ALTER",
-        Describe = 8 "DESCRIBE",
-        ClusterAction = 9 "CLUSTER_ACTION",
-        DescribeConfigs = 10 "DESCRIBE_CONFIGS",
-        AlterConfigs = 11 "ALTER_CONFIGS",
-        IdempotentWrite = 12 "IDEMPOTENT_WRITE",
-        CreateTokens = 13 "CREATE_TOKENS",
-        DescribeTokens = 14 "DESCRIBE_TOKENS",
-        TwoPhaseCommit = 15 "TWO_PHASE_COMMIT",
-    }
-}
-
-coded! {
-    /// Whether an ACL allows or denies. A denial takes precedence.
-    AclPermission {
-        Deny = 2 "DENY",
-        Allow = 3 "ALLOW",
-    }
-}
 
 /// The resources that an ACL applies to.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -247,21 +156,5 @@ impl From<Acl> for AclFilter {
             .with_host(acl.host)
             .with_operation(acl.operation)
             .with_permission(acl.permission)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_code_survives_a_round_trip_even_if_it_is_unknown() {
-        for code in i8::MIN..=i8::MAX {
-            assert_eq!(AclResourceType::from_code(code).code(), code);
-            assert_eq!(AclPattern::from_code(code).code(), code);
-            assert_eq!(AclOperation::from_code(code).code(), code);
-            assert_eq!(AclPermission::from_code(code).code(), code);
-        }
-        assert_eq!(AclOperation::from_code(99).to_string(), "UNKNOWN(99)");
     }
 }

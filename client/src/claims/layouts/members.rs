@@ -1,7 +1,9 @@
 //! The layouts of the responses to members of groups.
 
-use super::BOOLEAN;
-use super::{INT16, INT32, Kind, Layout, Response, UUID, field, layout, response};
+use super::{
+    Array, BOOLEAN, INT16, INT32, Kind, Layout, Response, Struct, TEXT, UUID, field, layout,
+    response,
+};
 
 pub(crate) static JOIN_GROUP: Response = response(
     6,
@@ -9,19 +11,19 @@ pub(crate) static JOIN_GROUP: Response = response(
         field("throttle_time_ms", INT32).since(2),
         field("error_code", INT16),
         field("generation_id", INT32),
-        field("protocol_type", Kind::Text).since(7),
-        field("protocol_name", Kind::Text),
-        field("leader", Kind::Text),
+        field("protocol_type", TEXT).since(7),
+        field("protocol_name", TEXT),
+        field("leader", TEXT),
         field("skip_assignment", BOOLEAN).since(9),
-        field("member_id", Kind::Text),
-        field("members", Kind::Array(&JOINED_MEMBER)),
+        field("member_id", TEXT),
+        field("members", Array(&Struct(&JOINED_MEMBER))),
     ],
 );
 
 static JOINED_MEMBER: Layout = layout(&[
-    field("member_id", Kind::Text),
-    field("group_instance_id", Kind::Text).since(5),
-    field("metadata", Kind::Records),
+    field("member_id", TEXT),
+    field("group_instance_id", TEXT).since(5),
+    field("metadata", Kind::NullableBytes),
 ]);
 
 pub(crate) static SYNC_GROUP: Response = response(
@@ -29,9 +31,9 @@ pub(crate) static SYNC_GROUP: Response = response(
     &[
         field("throttle_time_ms", INT32).since(1),
         field("error_code", INT16),
-        field("protocol_type", Kind::Text).since(5),
-        field("protocol_name", Kind::Text).since(5),
-        field("assignment", Kind::Records),
+        field("protocol_type", TEXT).since(5),
+        field("protocol_name", TEXT).since(5),
+        field("assignment", Kind::NullableBytes),
     ],
 );
 
@@ -43,13 +45,13 @@ pub(crate) static LEAVE_GROUP: Response = response(
     &[
         field("throttle_time_ms", INT32).since(1),
         field("error_code", INT16),
-        field("members", Kind::Array(&LEFT_MEMBER)).since(3),
+        field("members", Array(&Struct(&LEFT_MEMBER))).since(3),
     ],
 );
 
 static LEFT_MEMBER: Layout = layout(&[
-    field("member_id", Kind::Text),
-    field("group_instance_id", Kind::Text),
+    field("member_id", TEXT),
+    field("group_instance_id", TEXT),
     field("error_code", INT16),
 ]);
 
@@ -58,15 +60,15 @@ pub(crate) static CONSUMER_GROUP_HEARTBEAT: Response = response(
     &[
         field("throttle_time_ms", INT32),
         field("error_code", INT16),
-        field("error_message", Kind::Text),
-        field("member_id", Kind::Text),
+        field("error_message", TEXT),
+        field("member_id", TEXT),
         field("member_epoch", INT32),
         field("heartbeat_interval_ms", INT32),
-        field("assignment", Kind::Option(&ASSIGNMENT)),
+        field("assignment", Kind::NullableStruct(&ASSIGNMENT)),
     ],
 );
 
-static ASSIGNMENT: Layout = layout(&[field("topic_partitions", Kind::Array(&ASSIGNED_TOPIC))]);
+static ASSIGNMENT: Layout = layout(&[field("topic_partitions", Array(&Struct(&ASSIGNED_TOPIC)))]);
 
 static ASSIGNED_TOPIC: Layout =
-    layout(&[field("topic_id", UUID), field("partitions", Kind::Numbers(4))]);
+    layout(&[field("topic_id", UUID), field("partitions", Array(&INT32))]);

@@ -7,8 +7,8 @@
 
 use bytes::{BufMut, Bytes};
 
-use super::{CONTROL, HEADER_BYTES, Header, MAGIC, TRANSACTIONAL, rewrite};
-use crate::encoding::records;
+use super::{CONTROL, HEADER_BYTES, Header, TRANSACTIONAL, rewrite};
+use crate::records;
 
 const VERSION: i16 = 0;
 const ABORT: i16 = 0;
@@ -59,18 +59,10 @@ impl Marker {
     #[must_use]
     pub fn encode(&self, timestamp: i64) -> Bytes {
         let mut batch = Vec::with_capacity(HEADER_BYTES + 1 + usize::from(RECORD_BYTES));
-        // Base offset, length and leader epoch.
-        batch.put_bytes(0, 16);
-        batch.put_i8(MAGIC);
-        // CRC, attributes and last offset delta.
-        batch.put_bytes(0, 10);
-        batch.put_i64(timestamp);
-        batch.put_i64(timestamp);
-        batch.put_i64(self.producer_id);
-        batch.put_i16(self.producer_epoch);
-        // No base sequence, and one record.
-        batch.put_i32(-1);
-        batch.put_i32(1);
+        let Self { producer_id, producer_epoch, .. } = *self;
+        let header =
+            Header { leader_epoch: 0, producer_id, producer_epoch, ..Header::new(1, timestamp) };
+        batch.put_slice(&header.encode());
         // A small length is doubled as a zigzag varint.
         batch.put_slice(&[2 * RECORD_BYTES, 0, 0, 0, 2 * KEY_BYTES]);
         batch.put_i16(VERSION);
@@ -131,7 +123,7 @@ mod tests {
         ) {
             let marker = Marker { producer_id, producer_epoch, coordinator_epoch, is_commit };
             let mut batch = marker.encode(5).to_vec();
-            prop_assert!(crate::encoding::batch::verify(&batch).is_ok());
+            prop_assert!(crate::batch::verify(&batch).is_ok());
             prop_assert_eq!(Marker::parse(&batch), Some(marker));
             batch[at] = byte;
             let _ = Marker::parse(&batch);

@@ -1,12 +1,18 @@
 //! The codecs of record batches: out of what a client sent, and into what a topic wants stored.
 //!
 //! Invariants:
-//! - Out: at most [`DECOMPRESSED_BYTES_MAX`] bytes, however much the compressed bytes claim to be.
+//! - Out: at most [`DECOMPRESSED_BYTES_MAX`] bytes or the caller's limit, however much the compressed bytes claim to be.
 //! - In: frames as Kafka's broker writes them, which is what every client reads: gzip; snappy in blocks of
 //!   32 KiB with snappy-java's headers; independent lz4 blocks of 64 KiB without checksums; zstd.
 
 use std::borrow::Cow;
+use std::fmt;
 use std::io::{self, Read, Write};
+
+use zstd::zstd_safe::{self, CCtx};
+
+pub use super::decompress::{DecompressError, Lz4Checksums, decompress_below};
+use super::inflate::zstd_error;
 
 /// How a topic's batches are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,14 +66,12 @@ pub fn number(compression: Compression) -> Option<u8> {
 /// # Errors
 /// What is wrong with it, as the end of a sentence.
 pub fn decompress(codec: u8, body: &[u8]) -> Result<Cow<'_, [u8]>, String> {
-    match codec {
-        0 => Ok(Cow::Borrowed(body)),
-        1 => read(&mut flate2::read::MultiGzDecoder::new(body)),
-        2 => snappy(body).map(Cow::Owned),
-        3 => read(&mut lz4::Decoder::new(body).map_err(|e| e.to_string())?),
-        4 => read(&mut zstd::stream::read::Decoder::with_buffer(body).map_err(|e| e.to_string())?),
-        _ => Err(format!("unknown compression codec {codec}")),
-    }
+    decompress_below(codec, body, DECOMPRESSED_BYTES_MAX, Lz4Checksums::Verify).map_err(|error| {
+        match error {
+            DecompressError::Stream(error) => format!("cannot decompress the records: {error}"),
+            other => other.to_string(),
+        }
+    })
 }
 
 /// Like [`decompress`], to at most `bytes_max` bytes.
@@ -84,74 +88,66 @@ pub fn decompress_within(codec: u8, body: &[u8], bytes_max: u64) -> io::Result<C
     Ok(bytes.into())
 }
 
-fn read<'a>(reader: &mut dyn Read) -> Result<Cow<'a, [u8]>, String> {
-    let mut bytes = Vec::new();
-    let read = reader.take(DECOMPRESSED_BYTES_MAX).read_to_end(&mut bytes);
-    let count = read.map_err(|e| format!("cannot decompress the records: {e}"))? as u64;
-    if count < DECOMPRESSED_BYTES_MAX { Ok(Cow::Owned(bytes)) } else { Err(too_large()) }
-}
-
-fn too_large() -> String {
-    format!("the records decompress to more than {DECOMPRESSED_BYTES_MAX} bytes")
-}
-
-fn snappy(body: &[u8]) -> Result<Vec<u8>, String> {
-    if !body.starts_with(XERIAL_MAGIC) {
-        return snappy_block(body);
-    }
-    let torn = || "a snappy block extends past the end of the batch".to_owned();
-    let mut blocks = body.get(XERIAL_HEADER_BYTES..).ok_or_else(torn)?;
-    let mut bytes = Vec::new();
-    while let Some((length, rest)) = blocks.split_first_chunk::<4>() {
-        let length = usize::try_from(u32::from_be_bytes(*length)).map_err(|_| torn())?;
-        let (block, rest) = rest.split_at_checked(length).ok_or_else(torn)?;
-        bytes.extend(snappy_block(block)?);
-        if bytes.len() as u64 >= DECOMPRESSED_BYTES_MAX {
-            return Err(too_large());
-        }
-        blocks = rest;
-    }
-    Ok(bytes)
-}
-
-fn snappy_block(block: &[u8]) -> Result<Vec<u8>, String> {
-    let failed = |e: snap::Error| format!("cannot decompress the records: {e}");
-    if snap::raw::decompress_len(block).map_err(failed)? as u64 >= DECOMPRESSED_BYTES_MAX {
-        return Err(too_large());
-    }
-    snap::raw::Decoder::new().decompress_vec(block).map_err(failed)
-}
-
 /// Appends `plain` to `out` in the codec that a topic wants; kept as it is for
 /// [`Compression::Producer`], too.
 ///
 /// # Errors
 /// Of the codec's library: out of memory, or a level that it does not know.
 pub fn compress(to: Compression, plain: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
-    match to {
-        Compression::Producer | Compression::Uncompressed => out.extend_from_slice(plain),
-        Compression::Gzip { level } => {
-            let level = u32::try_from(level)
-                .map_or(flate2::Compression::default(), flate2::Compression::new);
-            let mut encoder = flate2::write::GzEncoder::new(&mut *out, level);
-            encoder.write_all(plain)?;
-            encoder.finish()?;
-        }
-        Compression::Snappy => compress_snappy(plain, out)?,
-        Compression::Lz4 { level } => {
-            let mut encoder = lz4::EncoderBuilder::new()
-                .level(u32::try_from(level).unwrap_or_default())
-                .block_size(lz4::BlockSize::Max64KB)
-                .block_mode(lz4::BlockMode::Independent)
-                .block_checksum(lz4::liblz4::BlockChecksum::NoBlockChecksum)
-                .checksum(lz4::ContentChecksum::NoChecksum)
-                .build(&mut *out)?;
-            encoder.write_all(plain)?;
-            encoder.finish().1?;
-        }
-        Compression::Zstd { level } => out.extend(zstd::bulk::compress(plain, level)?),
+    Compressor::default().compress(to, plain, out)
+}
+
+/// Keeps zstd's tables, which take megabytes, and its output buffer from batch to batch.
+#[derive(Default)]
+pub struct Compressor {
+    zstd: Option<CCtx<'static>>,
+    packed: Vec<u8>,
+}
+
+impl fmt::Debug for Compressor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Compressor").finish_non_exhaustive()
     }
-    Ok(())
+}
+
+impl Compressor {
+    /// Like [`compress`].
+    ///
+    /// # Errors
+    /// As [`compress`].
+    pub fn compress(&mut self, to: Compression, plain: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
+        match to {
+            Compression::Producer | Compression::Uncompressed => out.extend_from_slice(plain),
+            Compression::Gzip { level } => {
+                let level = u32::try_from(level)
+                    .map_or(flate2::Compression::default(), flate2::Compression::new);
+                let mut encoder = flate2::write::GzEncoder::new(&mut *out, level);
+                encoder.write_all(plain)?;
+                encoder.finish()?;
+            }
+            Compression::Snappy => compress_snappy(plain, out)?,
+            Compression::Lz4 { level } => {
+                let mut encoder = lz4::EncoderBuilder::new()
+                    .level(u32::try_from(level).unwrap_or_default())
+                    .block_size(lz4::BlockSize::Max64KB)
+                    .block_mode(lz4::BlockMode::Independent)
+                    .block_checksum(lz4::liblz4::BlockChecksum::NoBlockChecksum)
+                    .checksum(lz4::ContentChecksum::NoChecksum)
+                    .build(&mut *out)?;
+                encoder.write_all(plain)?;
+                encoder.finish().1?;
+            }
+            Compression::Zstd { level } => {
+                // In one call, so that the frame states the size of its content.
+                self.packed.clear();
+                self.packed.reserve(zstd_safe::compress_bound(plain.len()));
+                let context = self.zstd.get_or_insert_with(CCtx::create);
+                context.compress(&mut self.packed, plain, level).map_err(zstd_error)?;
+                out.extend_from_slice(&self.packed);
+            }
+        }
+        Ok(())
+    }
 }
 
 fn compress_snappy(plain: &[u8], out: &mut Vec<u8>) -> io::Result<()> {

@@ -5,7 +5,7 @@
 //!   exception: its chunk is a whole block, of less than [`DECOMPRESSED_BYTES_MAX`].
 //! - The pool keeps at most [`POOLED_MAX`] idle entries, each of a bounded size.
 //!
-//! Not here: parsing records (`scan.rs`), decompression into one buffer and compression (`codec.rs`).
+//! Not here: parsing records (`scan.rs`), decompression into one buffer (`decompress.rs`), compression (`codec.rs`).
 
 use std::io::{self, BufRead, Read};
 
@@ -25,7 +25,7 @@ const POOLED_BUFFER_BYTES_MAX: usize = 4 << 20;
 const POOLED_CONTEXT_BYTES_MAX: usize = 9 << 20;
 /// The frame header that the Java client and librdkafka write: independent blocks of up to 64 KiB, no
 /// checksums, no content size.
-const LZ4_KAFKA_HEADER: &[u8] = &[0x04, 0x22, 0x4d, 0x18, 0x60, 0x40, 0x82];
+pub(super) const LZ4_KAFKA_HEADER: &[u8] = &[0x04, 0x22, 0x4d, 0x18, 0x60, 0x40, 0x82];
 const LZ4_KAFKA_BLOCK_BYTES: usize = 64 << 10;
 /// A snappy copy of 3 bytes yields at most 64.
 const SNAPPY_RATIO_MAX: usize = 22;
@@ -177,11 +177,17 @@ fn grow(buffer: &mut Vec<u8>, bytes: usize) {
     }
 }
 
-fn snappy_block(block: &[u8], buffer: &mut Vec<u8>, budget: u64) -> io::Result<usize> {
-    let bytes = snap::raw::decompress_len(block)?;
+/// Refuses a block that cannot yield the `bytes` that it declares.
+pub(super) fn check_snappy_ratio(block: &[u8], bytes: usize) -> io::Result<()> {
     if bytes > block.len().saturating_mul(SNAPPY_RATIO_MAX) {
         return Err(io::Error::other("a snappy block declares an impossible uncompressed size"));
     }
+    Ok(())
+}
+
+fn snappy_block(block: &[u8], buffer: &mut Vec<u8>, budget: u64) -> io::Result<usize> {
+    let bytes = snap::raw::decompress_len(block)?;
+    check_snappy_ratio(block, bytes)?;
     if bytes as u64 > budget {
         return Err(too_large());
     }
@@ -237,7 +243,7 @@ fn take<'a>(rest: &mut &'a [u8], length: u32) -> io::Result<&'a [u8]> {
     rest.split_off(..length as usize).ok_or_else(truncated)
 }
 
-fn zstd_error(code: usize) -> io::Error {
+pub(super) fn zstd_error(code: usize) -> io::Error {
     io::Error::other(zstd_safe::get_error_name(code))
 }
 

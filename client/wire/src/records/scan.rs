@@ -3,7 +3,7 @@
 //! A record that lies within one chunk of the stream is parsed as a slice. One that spans chunks is parsed
 //! field by field, and its key, value and headers are skipped. Both ways accept the same records.
 //!
-//! Not here: the codecs (`inflate.rs`), what a producer may send (`server/src/api/produce/validate.rs`).
+//! Not here: the codecs (`inflate.rs`), what a producer may send (the server's produce path).
 
 #[cfg(test)]
 mod tests;
@@ -13,6 +13,7 @@ use std::ops::ControlFlow;
 
 use super::inflate::Inflater;
 use super::{Head, nullable, zigzag_varint};
+use crate::varint::put_length;
 
 /// The most that a scanned batch may decompress to, which bounds the time of a scan. Kafka's clients count
 /// the uncompressed size of a batch in 32 bits.
@@ -237,14 +238,4 @@ pub fn renumber(mut body: &[u8]) -> Option<Vec<u8>> {
         (body, index) = (after, index + 1);
     }
     Some(out)
-}
-
-/// Appends the zigzag varint of a number that is not negative.
-fn put_length(out: &mut Vec<u8>, length: usize) {
-    let mut rest = length << 1;
-    while rest >= 0x80 {
-        out.push(rest.to_le_bytes()[0] | 0x80);
-        rest >>= 7;
-    }
-    out.push(rest.to_le_bytes()[0]);
 }

@@ -8,16 +8,11 @@
 use bytes::BytesMut;
 
 use super::settled::is_empty;
-use crate::encoding::batch::is_control;
+use crate::encoding::batch::{HEADER_BYTES, is_control, set_last_offset_delta};
 use crate::encoding::entry::Entry;
 use crate::error::Result;
 use crate::ids::Offset;
 use crate::log::PartitionLog;
-
-/// Where a batch header has its CRC, the first byte that the CRC covers, and the last offset delta.
-const CRC_AT: usize = 17;
-const COVERED_AT: usize = 21;
-const DELTA_AT: usize = 23;
 
 impl PartitionLog {
     /// As [`PartitionLog::read`], but empty batches are skipped; a run of them is scanned in constant memory.
@@ -61,13 +56,11 @@ impl PartitionLog {
 /// an offset beyond the end of its epoch for log truncation. A marker always takes one offset.
 fn extend(batch: &mut Entry, end: &Entry) {
     let Ok(delta) = i32::try_from(end.next_offset().0 - 1 - batch.base_offset.0) else { return };
-    if batch.term != end.term || is_control(&batch.payload) || batch.payload.len() < DELTA_AT + 4 {
+    if batch.term != end.term || is_control(&batch.payload) || batch.payload.len() < HEADER_BYTES {
         return;
     }
     let mut bytes = BytesMut::from(&batch.payload[..]);
-    bytes[DELTA_AT..DELTA_AT + 4].copy_from_slice(&delta.to_be_bytes());
-    let crc = crc32c::crc32c(&bytes[COVERED_AT..]);
-    bytes[CRC_AT..COVERED_AT].copy_from_slice(&crc.to_be_bytes());
+    set_last_offset_delta(&mut bytes, delta);
     batch.record_count = delta.unsigned_abs() + 1;
     batch.payload = bytes.freeze();
 }

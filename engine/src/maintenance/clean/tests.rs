@@ -4,12 +4,12 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kafka_protocol::records::Compression;
 
 use crate::encoding::entry::{EntryKind, NewEntry};
 use crate::encoding::keys::{self, Tag};
-use crate::encoding::records::tests::batch_of;
+use crate::encoding::records::{Head, NO_HEADERS, NewRecord};
 use crate::encoding::rows::{self, Truncated};
+use crate::encoding::samples;
 use crate::encoding::table::{CleanRules, row};
 use crate::ids::{Index, Offset, PartitionId, Term};
 use crate::log::logs::Engine;
@@ -95,9 +95,12 @@ fn a_log_that_is_created_again_has_no_rows_in_common_with_the_one_before() {
 
 /// A batch with a record of each key.
 fn batch(round: i32, keys: &Range<i32>) -> Bytes {
-    let bytes = |number: i32| Bytes::copy_from_slice(&number.to_be_bytes());
-    let record = |key| (i64::from(round), Some(bytes(key)), bytes(round));
-    batch_of(keys.clone().map(record), Compression::None).freeze()
+    let (mut body, value) = (Vec::new(), round.to_be_bytes());
+    for (offset_delta, key) in (0..).zip(keys.clone().map(i32::to_be_bytes)) {
+        let head = Head { timestamp_delta: 0, offset_delta };
+        NewRecord { head, key: Some(&key), value: Some(&value) }.put_encoded(&mut body, NO_HEADERS);
+    }
+    samples::batch(keys.end - keys.start, round.into(), &body).into()
 }
 
 /// Compacts the key index, or the files with anything between two keys.

@@ -10,6 +10,8 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+use jangbu_wire::varint::unsigned_varint;
+
 use crate::store::read_error::is_file_damage;
 
 /// A reader skips zeros up to the end of a block.
@@ -222,9 +224,9 @@ fn checksum(bytes: &[u8]) -> [u8; 4] {
 
 /// Takes one of RocksDB's variable-length integers.
 pub(crate) fn varint(rest: &mut &[u8]) -> Option<u64> {
-    let last = rest.iter().take(10).position(|byte| *byte < 0x80)?;
-    let bytes = rest.split_off(..last + 1)?;
-    Some(bytes.iter().rev().fold(0, |value, byte| value << 7 | u64::from(byte & 0x7f)))
+    let (value, after) = unsigned_varint(rest, 10)?;
+    *rest = after;
+    Some(value)
 }
 
 /// Takes bytes that follow their length.

@@ -86,12 +86,8 @@ impl Manifest {
 
     fn edit(&mut self, numbers: &[u64], text: &str) {
         let mut edit = Vec::new();
-        for mut number in numbers.iter().copied() {
-            while number >= 0x80 {
-                edit.push(number.to_le_bytes()[0] | 0x80);
-                number >>= 7;
-            }
-            edit.push(number.to_le_bytes()[0]);
+        for number in numbers {
+            jangbu_wire::varint::put_varint(&mut edit, *number);
         }
         edit.extend(text.bytes());
         self.push(&edit);

@@ -7,6 +7,9 @@
 //!                a negative count is followed by the size of the block in bytes
 //! ```
 
+use jangbu_wire::varint;
+pub(super) use jangbu_wire::varint::{put_length as put_count, put_zigzag as put_long};
+
 use super::fault::Fault;
 use super::graph::{Id, Union};
 
@@ -68,18 +71,12 @@ impl<'a> Cursor<'a> {
 
     #[inline]
     fn varint<const BITS: u32>(&mut self) -> Result<i64, Fault> {
-        let mut zigzag = 0;
-        for group in 0..BITS.div_ceil(7) {
-            let [byte] = self.array()?;
-            if group == BITS / 7 && byte >> (BITS % 7) != 0 {
-                return Err(overflow(BITS));
-            }
-            zigzag |= u64::from(byte & 0x7f) << (7 * group);
-            if byte < 0x80 {
-                break;
-            }
-        }
-        Ok((zigzag >> 1).cast_signed() ^ -(zigzag & 1).cast_signed())
+        let (code, rest) = varint::checked::<BITS>(self.rest).map_err(|error| match error {
+            varint::Error::Truncated => truncated(),
+            varint::Error::Overflow => overflow(BITS),
+        })?;
+        self.rest = rest;
+        Ok(varint::from_zigzag(code))
     }
 
     #[inline]
@@ -180,24 +177,7 @@ fn invalid_index(index: i64, count: usize, what: &str) -> Fault {
     Fault::new(format!("index {index} is out of range: the {what} has {count} members"))
 }
 
-pub(super) fn put_long(out: &mut Vec<u8>, value: i64) {
-    put_varint(out, ((value << 1) ^ (value >> 63)).cast_unsigned());
-}
-
-/// Appends a length, a count or an index.
-pub(super) fn put_count(out: &mut Vec<u8>, count: usize) {
-    put_varint(out, (count as u64) << 1);
-}
-
 pub(super) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     put_count(out, bytes.len());
     out.extend_from_slice(bytes);
-}
-
-fn put_varint(out: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        out.push(value.to_le_bytes()[0] | 0x80);
-        value >>= 7;
-    }
-    out.push(value.to_le_bytes()[0]);
 }

@@ -4,11 +4,11 @@
 //! that equals an `$id` or the name of an import.
 
 use std::collections::HashMap;
-use std::fmt::Write;
 use std::ptr;
 use std::rc::Rc;
 
 use jsonschema::{Draft, uri};
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use serde_json::Value;
 
 use super::excerpt;
@@ -244,28 +244,22 @@ fn split_fragment(reference: &str) -> (&str, &str) {
 
 /// Resolves `address` against `base` (RFC 3986), after escaping what a URI cannot hold.
 fn join(base: &str, address: &str) -> Option<String> {
-    let mut escaped = String::with_capacity(address.len());
-    for byte in address.bytes() {
-        if byte.is_ascii_graphic() && !b"\"<>\\^`{|}".contains(&byte) {
-            escaped.push(char::from(byte));
-        } else {
-            write!(escaped, "%{byte:02X}").ok()?;
-        }
-    }
+    const ESCAPED: &AsciiSet = &CONTROLS
+        .add(b' ')
+        .add(b'"')
+        .add(b'<')
+        .add(b'>')
+        .add(b'\\')
+        .add(b'^')
+        .add(b'`')
+        .add(b'{')
+        .add(b'|')
+        .add(b'}');
+    let escaped = utf8_percent_encode(address, ESCAPED).to_string();
     let base = uri::from_str(base).ok()?;
     Some(uri::resolve_against(&base.borrow(), &escaped).ok()?.into_string())
 }
 
 fn percent_decode(text: &str) -> String {
-    let mut parts = text.split('%');
-    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
-    for part in parts {
-        let escape = part.split_at_checked(2);
-        let decoded =
-            escape.and_then(|(hex, rest)| Some((u8::from_str_radix(hex, 16).ok()?, rest)));
-        let (byte, rest) = decoded.unwrap_or((b'%', part));
-        bytes.push(byte);
-        bytes.extend_from_slice(rest.as_bytes());
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
+    percent_decode_str(text).decode_utf8_lossy().into_owned()
 }

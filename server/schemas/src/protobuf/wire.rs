@@ -2,6 +2,8 @@
 //!
 //! Each reader advances its input and checks a claimed length against the bytes that remain.
 
+use jangbu_wire::varint;
+
 pub(super) const VARINT: u8 = 0;
 pub(super) const FIXED64: u8 = 1;
 pub(super) const DELIMITED: u8 = 2;
@@ -30,18 +32,12 @@ pub(super) fn varint(input: &mut &[u8]) -> Result<u64, Malformed> {
         *input = rest;
         return Ok(u64::from(*byte));
     }
-    let mut value = 0;
-    for (index, &byte) in input.iter().take(10).enumerate() {
-        value |= u64::from(byte & 0x7f) << (7 * index);
-        if index == 9 && byte > 1 {
-            return Err(Malformed::Varint);
-        }
-        if byte < 0x80 {
-            *input = &input[index + 1..];
-            return Ok(value);
-        }
-    }
-    Err(Malformed::Truncated)
+    let (value, rest) = varint::checked::<64>(input).map_err(|error| match error {
+        varint::Error::Truncated => Malformed::Truncated,
+        varint::Error::Overflow => Malformed::Varint,
+    })?;
+    *input = rest;
+    Ok(value)
 }
 
 /// A field's number and wire type.
@@ -105,11 +101,11 @@ pub(super) fn name(wire_type: u8) -> &'static str {
 }
 
 pub(super) fn put_varint(value: u64, out: &mut Vec<u8>) {
-    prost::encoding::encode_varint(value, out);
+    varint::put_varint(out, value);
 }
 
 pub(super) fn put_zigzag(value: i64, out: &mut Vec<u8>) {
-    put_varint(((value << 1) ^ (value >> 63)).cast_unsigned(), out);
+    varint::put_zigzag(out, value);
 }
 
 pub(super) fn put_key(number: u32, wire_type: u8, out: &mut Vec<u8>) {

@@ -8,6 +8,7 @@ use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use jangbu_wire::varint::unsigned_varint;
 use parquet::arrow::arrow_reader::RowGroups;
 use parquet::column::page::{PageIterator, PageReader};
 use parquet::errors::{ParquetError, Result};
@@ -117,8 +118,7 @@ impl Read for Header {
 fn uncompressed_bytes(header: &[u8]) -> Option<usize> {
     const NEXT_I32: u8 = 0x15;
     let [NEXT_I32, _page_type, NEXT_I32, varint @ ..] = header else { return None };
-    let last = varint.iter().take(5).position(|byte| *byte < 0x80)?;
-    let zigzag = varint[..=last].iter().rfold(0_u64, |sum, byte| sum << 7 | u64::from(byte & 0x7f));
+    let (zigzag, _) = unsigned_varint(varint, 5)?;
     usize::try_from(zigzag / 2).ok()
 }
 

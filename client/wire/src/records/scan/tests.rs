@@ -5,7 +5,7 @@ use std::io::{BufReader, Write};
 use proptest::prelude::*;
 
 use super::*;
-use crate::encoding::records::codec::{self, Compression};
+use crate::records::codec::{self, Compression};
 
 /// One record with a header, a key if `offset_delta` is even, and `offset_delta` as its timestamp delta.
 fn record(offset_delta: usize, value: &[u8]) -> Vec<u8> {
@@ -126,7 +126,7 @@ fn renumbering_changes_only_the_offset_deltas() {
     for (i, seen) in (0..).zip(outlines(0, &fixed, 200, 0).unwrap()) {
         assert_eq!(seen.head, Head { timestamp_delta: 100_000, offset_delta: i });
     }
-    let mut records = crate::encoding::records::each(&fixed, 200);
+    let mut records = crate::records::each(&fixed, 200);
     assert!(records.all(|record| record.unwrap().value == Some(b"value")));
     assert_eq!(renumber(&plain[..plain.len() - 1]), None);
 }

@@ -1,0 +1,25 @@
+//! Kafka's formats and rules that jangbu's client, engine and server share.
+//!
+//! Applications use `jangbu-client` or `jangbu-engine`. Only the items that those re-export are stable.
+//!
+//! Invariants:
+//! - No I/O, async runtime, RocksDB or C++; `scripts/check-wire` checks the dependencies.
+//! - No input causes a panic, or an allocation that only a claimed length bounds.
+
+pub mod acl;
+#[cfg(feature = "records")]
+pub mod batch;
+pub mod key_search;
+pub mod layout;
+mod offset;
+#[cfg(feature = "records")]
+pub mod partitioner;
+#[cfg(feature = "protobuf")]
+pub mod protobuf;
+#[cfg(feature = "records")]
+pub mod records;
+#[cfg(feature = "scram")]
+pub mod scram;
+pub mod varint;
+
+pub use offset::Offset;
