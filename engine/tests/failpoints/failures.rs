@@ -109,16 +109,18 @@ fn the_few_that_have_come_until_a_sync_can_begin_share_it() {
         log.append(vec![batch_entry(index, 1, 1, 100)], done).unwrap();
     };
     let before = engine.stats();
-    fail::cfg("engine-sync-before", "pause").unwrap();
-    // One log thread is in its sync, and the other has written what it will sync next.
-    for index in 1..3 {
-        send(index);
-        while engine.stats().changes < before.changes + index {
-            std::thread::yield_now();
-        }
-    }
-    (3..6).for_each(send);
-    fail::remove("engine-sync-before");
+    let (at_sync, arrivals) = mpsc::channel();
+    let (go, gate) = mpsc::channel::<()>();
+    let gate = std::sync::Mutex::new(gate);
+    fail::cfg_callback("engine-sync-before", move || {
+        let _ = at_sync.send(());
+        let _ = gate.lock().unwrap().recv();
+    })
+    .unwrap();
+    send(1);
+    arrivals.recv().unwrap();
+    (2..6).for_each(send);
+    drop(go);
     for index in 1..6 {
         let (told, result) = results.recv().unwrap();
         assert_eq!((told, result.is_ok()), (index, true), "in order");
