@@ -15,6 +15,7 @@ mod new_configs;
 pub(crate) mod offsets;
 pub(crate) mod replicas;
 mod sizer;
+pub(crate) mod slow_clients;
 mod space;
 mod state;
 mod stranded;

@@ -19,8 +19,6 @@ mod tests;
 use crate::protocol::Key;
 
 use layout::{Kind, Layout, Tagged};
-#[cfg(test)]
-pub(crate) use responses::tests::sample as sample_response;
 pub(crate) use responses::throttle_time_at;
 
 /// The most array elements in one request, at every depth together.
@@ -308,7 +306,6 @@ impl<'a> Walker<'a> {
 }
 
 /// Whether this version of a request has a layout.
-#[cfg(test)]
 pub(crate) fn has_layout(key: kafka_protocol::messages::ApiKey, version: i16) -> bool {
     requests::find(key, version).is_some()
 }

@@ -161,6 +161,8 @@ pub(crate) struct Metrics {
     pub(crate) connections_slow: Counter,
     pub(crate) throttled_requests: Counter,
     pub(crate) throttled_nanos: Counter,
+    /// The APIs that the node serves.
+    pub(crate) apis: Vec<Key>,
     /// By API key; none for those that are not answered.
     pub(crate) durations: Vec<Option<Histogram>>,
     /// By API key and error code.
@@ -170,8 +172,9 @@ pub(crate) struct Metrics {
 impl Metrics {
     /// Counters for a node that serves the APIs in `keys`.
     pub(crate) fn new(keys: impl IntoIterator<Item = Key>) -> Self {
+        let apis: Vec<Key> = keys.into_iter().collect();
         let mut durations = Vec::new();
-        for key in keys {
+        for &key in &apis {
             let at = index(key);
             if durations.len() <= at {
                 durations.resize_with(at + 1, || None);
@@ -205,6 +208,7 @@ impl Metrics {
             connections_slow: Counter::default(),
             throttled_requests: Counter::default(),
             throttled_nanos: Counter::default(),
+            apis,
             durations,
             errors: Mutex::default(),
         }

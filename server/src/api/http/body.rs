@@ -13,8 +13,8 @@ use futures_util::stream;
 use tokio::sync::mpsc::{self, Sender};
 use tokio::time::sleep_until;
 
-use crate::api::kafka::connection::{holds_up, progress_time};
 use crate::broker::Broker;
+use crate::broker::slow_clients::{holds_up, progress_time};
 use crate::resources::answers::Reserved;
 use crate::resources::spill::Extent;
 

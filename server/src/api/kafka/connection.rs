@@ -47,7 +47,6 @@ pub(crate) use accept::serve;
 use authenticate::Session;
 use metered::Metered;
 use output::Output;
-pub(crate) use output::{holds_up, progress_time};
 use pending::{Pending, Ticket};
 use quick_ack::QuickAck;
 

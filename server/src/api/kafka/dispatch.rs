@@ -327,18 +327,6 @@ mod tests {
     }
 
     #[test]
-    fn throttle_time_is_found_where_kafka_protocol_writes_it() {
-        for api in APIS {
-            let Key::Kafka(key) = api.key else { continue };
-            for version in api.min..=api.max {
-                let (body, at) = layouts::sample_response(key, version);
-                let found = layouts::throttle_time_at(api.key, version, &body);
-                assert_eq!(found, at, "{key:?} {version}");
-            }
-        }
-    }
-
-    #[test]
     fn headers_that_do_not_decode_are_refused() {
         for frame in [&b""[..], b"\0", b"\0\x12\0", b"\0\x12\0\x03\0\0\0", b"\x7f\xff\0\0\0\0\0\0"]
         {

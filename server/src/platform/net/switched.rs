@@ -40,7 +40,6 @@ impl TcpListener {
         }
     }
 
-    #[cfg(test)]
     pub(crate) fn from_std(listener: std::net::TcpListener) -> io::Result<Self> {
         real::TcpListener::from_std(listener).map(Self::Real)
     }
@@ -110,7 +109,6 @@ impl TcpStream {
         }
     }
 
-    #[cfg(test)]
     pub(crate) fn local_addr(&self) -> io::Result<SocketAddr> {
         match self {
             Self::Real(socket) => socket.local_addr(),

@@ -88,7 +88,7 @@ static RECORD_ERROR: Layout =
     layout(&[field("batch_index", INT32), field("message", Kind::NullableString)]);
 
 #[cfg(test)]
-pub(super) mod tests {
+mod tests {
     use bytes::{Bytes, BytesMut};
     use kafka_protocol::messages::api_versions_response::ApiVersion;
     use kafka_protocol::messages::produce_response::{
@@ -161,7 +161,7 @@ pub(super) mod tests {
     }
 
     /// The response of an API in a version, and where the field stands in it.
-    pub(crate) fn sample(api: ApiKey, version: i16) -> (Bytes, Option<usize>) {
+    fn sample(api: ApiKey, version: i16) -> (Bytes, Option<usize>) {
         macro_rules! each {
             ($($key:ident $response:ident,)*) => {
                 match api {
@@ -224,6 +224,16 @@ pub(super) mod tests {
             TxnOffsetCommit TxnOffsetCommitResponse,
             UnregisterBroker UnregisterBrokerResponse,
             UpdateFeatures UpdateFeaturesResponse,
+        }
+    }
+
+    #[test]
+    fn throttle_time_is_found_where_kafka_protocol_writes_it() {
+        for key in ApiKey::iter() {
+            for version in (0..64).filter(|version| super::super::has_layout(key, *version)) {
+                let (body, at) = sample(key, version);
+                assert_eq!(throttle_time_at(key.into(), version, &body), at, "{key:?} {version}");
+            }
         }
     }
 

@@ -10,7 +10,6 @@ use kafka_protocol::messages::ApiKey;
 
 use super::Sources;
 use super::page::Page;
-use crate::api::kafka::dispatch::APIS;
 use crate::protocol::{Key, codes};
 
 /// Errors of requests for a partition's leader.
@@ -253,9 +252,9 @@ fn expected_of_security(key: ApiKey) -> &'static [&'static [ResponseError]] {
 /// Writes the counters by API and error.
 pub(super) fn by_api(from: &Sources<'_>, page: &mut Page) {
     let counted = from.metrics.errors.lock().clone();
-    for api in APIS {
-        let (number, name) = (api.key.number(), format!("{:?}", api.key));
-        let zeros = expected(api.key).iter().copied().flatten().map(|error| (error.code(), 0));
+    for &key in &from.metrics.apis {
+        let (number, name) = (key.number(), format!("{key:?}"));
+        let zeros = expected(key).iter().copied().flatten().map(|error| (error.code(), 0));
         let mut counts: BTreeMap<i16, u64> = zeros.collect();
         let of_api = counted.range((number, i16::MIN)..=(number, i16::MAX));
         counts.extend(of_api.map(|((_, code), count)| (*code, *count)));

@@ -7,7 +7,6 @@ use super::page::{Kind, Page, plain, seconds};
 use super::{
     Sources, clients, errors, groups, health, repair, security, space, topics, transactions,
 };
-use crate::api::kafka::dispatch::APIS;
 use crate::broker::{Broker, now_ms};
 use crate::controller::TopicPartition;
 use crate::resources::metrics::{LookupResult, index};
@@ -52,9 +51,9 @@ static FAMILIES: &[Family] = &[
         "Time from receiving a complete request to having its complete response, by API; \
          includes the time fetches wait for records.",
         |from, page| {
-            for api in APIS {
-                if let Some(Some(histogram)) = from.metrics.durations.get(index(api.key)) {
-                    let name = format!("{:?}", api.key);
+            for &key in &from.metrics.apis {
+                if let Some(Some(histogram)) = from.metrics.durations.get(index(key)) {
+                    let name = format!("{key:?}");
                     page.histogram(&[("api", &name)], &histogram.snapshot(), seconds);
                 }
             }

@@ -21,6 +21,7 @@ use tokio::time::{sleep_until, timeout_at};
 use super::{Error, idle_max};
 use crate::api::kafka::call::Response;
 use crate::broker::Broker;
+use crate::broker::slow_clients::{PROGRESS_BYTES, holds_up, progress_time};
 use crate::protocol::frame::advance;
 use crate::resources::admission::{SMALL_FRAME_BYTES, shrunk};
 use crate::resources::answers::Reserved;
@@ -31,12 +32,6 @@ use crate::security::stream::WriteHalf;
 const SLICES_MAX: usize = 1024;
 /// Bytes of one system call while there are producers. The kernel would copy megabytes, while the worker serves no other connection.
 const WRITE_BYTES_MAX: usize = 256 << 10;
-
-/// A client whose response cannot be spilled must read so many bytes in so much time, while others wait for memory.
-const PROGRESS_BYTES: usize = 1 << 20;
-const PROGRESS_TIME: Duration = Duration::from_secs(5);
-/// Read from the spill file at a time.
-const SPILL_READ_BYTES: usize = 256 << 10;
 
 /// The sending half of a connection.
 pub(super) struct Output {
@@ -294,14 +289,4 @@ fn overdue(error: io::Error) -> Error {
         io::ErrorKind::WouldBlock => Error::Deaf,
         _ => Error::Write(error),
     }
-}
-
-/// The interval at which the progress of a client is checked whose response is not spilled.
-pub(crate) fn progress_time(broker: &Broker) -> Duration {
-    PROGRESS_TIME.min(Duration::from_millis(broker.config.request_arrival_ms))
-}
-
-/// Whether a client that read `taken` bytes in that interval holds memory that others wait for.
-pub(crate) fn holds_up(broker: &Broker, taken: usize) -> bool {
-    taken < PROGRESS_BYTES && broker.answers.is_wanted()
 }

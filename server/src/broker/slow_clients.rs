@@ -1,0 +1,21 @@
+//! When a client of either port reads its response too slowly.
+
+use std::time::Duration;
+
+use crate::broker::Broker;
+
+/// A client whose response cannot be spilled must read so many bytes in so much time, while others wait for memory.
+pub(crate) const PROGRESS_BYTES: usize = 1 << 20;
+const PROGRESS_TIME: Duration = Duration::from_secs(5);
+/// Read from the spill file at a time.
+const SPILL_READ_BYTES: usize = 256 << 10;
+
+/// The interval at which the progress of a client is checked whose response is not spilled.
+pub(crate) fn progress_time(broker: &Broker) -> Duration {
+    PROGRESS_TIME.min(Duration::from_millis(broker.config.request_arrival_ms))
+}
+
+/// Whether a client that read `taken` bytes in that interval holds memory that others wait for.
+pub(crate) fn holds_up(broker: &Broker, taken: usize) -> bool {
+    taken < PROGRESS_BYTES && broker.answers.is_wanted()
+}
