@@ -3,7 +3,7 @@
 //! Entries carry a Raft index and, when they hold a record batch, Kafka offsets; either order can
 //! be rebuilt from the stored data.
 //!
-//! Not here: what may be read (`server/src/replication/partition.rs`), consensus (`server/src/replication/consensus`),
+//! Not here: what may be read (`server/replication/src/partition.rs`), consensus (`server/replication/src/consensus`),
 //! the network, the Kafka protocol beyond the fixed header of a record batch.
 
 pub mod clock;

@@ -20,11 +20,11 @@ JANGBU = str(INSTALLED / "bin/jangbu")
 RUST = [sys.executable, "-m", "checks.rust"]
 
 # Rust suites that are not listed start after these.
-LONGEST_FIRST = ["tools/tools", "server/node", "engine/engine", "server/lib"]
+LONGEST_FIRST = ["tools/tools", "server/node", "engine/engine", "server/replication/lib"]
 WITHOUT_TESTS = ["benches/lib"]
 # What `make check` leaves to `make test`: tests whose name contains one of these, and most property test cases.
 SLOW = {
-    "server/lib": ["however_many_clients_come"],
+    "server/base/lib": ["however_many_clients_come"],
     "server/node": [
         "ageing::",
         "compaction::",

@@ -1,5 +1,6 @@
 """scripts/check-layers finds an upward reference however it is written, and nothing else."""
 
+import runpy
 import subprocess
 import tempfile
 import unittest
@@ -68,6 +69,12 @@ class CheckLayers(unittest.TestCase):
                 code, output = check(text)
                 self.assertEqual(code, 1)
                 self.assertIn("hides", output)
+
+    def test_a_crate_depends_only_on_those_below_it(self):
+        problems = runpy.run_path(str(CHECK))["dependency_problems"]
+        self.assertEqual(list(problems("http", ["jangbu-produce", "jangbu-engine", "axum"])), [])
+        for name in ["jangbu-kafka", "jangbu-client", "openraft", "rocksdb", "tracing"]:
+            self.assertEqual(list(problems("http", [name])), [f"`http` must not depend on {name}"])
 
     def test_a_module_outside_the_layers_fails(self):
         code, output = check("", name="utils.rs")

@@ -28,31 +28,31 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::api::http::v1;
-use crate::api::kafka::dispatch::APIS;
-use crate::api::kafka::listener;
-use crate::api::kafka::starting::Starting;
-use crate::broker::fetch_sessions::{FetchSessions, Limits};
-use crate::broker::replicas::Replicas;
-use crate::broker::tasks::{
-    compaction, compression, health, housekeeping, idle, scrub, shared_files,
-};
-use crate::broker::{Broker, leadership};
-use crate::config::http::HttpConfig;
-use crate::config::security::{Protocol, SecurityConfig};
-use crate::config::{Config, Settings, StorageConfig};
-use crate::controller::Controller;
-use crate::coordinator::Coordinators;
-use crate::platform::net::TcpListener;
-use crate::resources::admission::Admission;
-use crate::resources::answers::AnswerRoom;
-use crate::resources::disk::Disk;
-use crate::resources::metrics::Metrics;
-use crate::resources::pool::Pool;
-use crate::security::Listener;
 #[cfg(feature = "simulation")]
 pub use cluster::scale;
 pub use error::Error;
+use jangbu_base::config::http::HttpConfig;
+use jangbu_base::config::security::{Protocol, SecurityConfig};
+use jangbu_base::config::{Config, Settings, StorageConfig};
+use jangbu_base::platform::net::TcpListener;
+use jangbu_base::resources::admission::Admission;
+use jangbu_base::resources::answers::AnswerRoom;
+use jangbu_base::resources::disk::Disk;
+use jangbu_base::resources::metrics::Metrics;
+use jangbu_base::resources::pool::Pool;
+use jangbu_base::security::Listener;
+use jangbu_broker::fetch_sessions::{FetchSessions, Limits};
+use jangbu_broker::replicas::Replicas;
+use jangbu_broker::tasks::{
+    compaction, compression, health, housekeeping, idle, scrub, shared_files,
+};
+use jangbu_broker::{Broker, leadership};
+use jangbu_controller::Controller;
+use jangbu_coordinator::Coordinators;
+use jangbu_http::v1;
+use jangbu_kafka::dispatch::APIS;
+use jangbu_kafka::listener;
+use jangbu_kafka::starting::Starting;
 pub use listeners::BoundListener;
 use opened::{Opened, Ports};
 
@@ -144,7 +144,8 @@ impl Node {
         http: HttpConfig,
         stop: impl Future<Output = ()> + Send,
     ) -> Result<Option<Self>, Error> {
-        let settings = Settings { node: config, security, http, ..Settings::default() };
+        let mut settings = Settings::default();
+        (settings.node, settings.security, settings.http) = (config, security, http);
         Self::start_with_settings(settings, stop).await
     }
 
@@ -156,11 +157,11 @@ impl Node {
         settings: Settings,
         stop: impl Future<Output = ()> + Send,
     ) -> Result<Option<Self>, Error> {
-        let Settings { node: config, security, http, storage } = settings;
+        let Settings { node: config, security, http, storage, .. } = settings;
         config.validate()?;
         storage.validate()?;
         http.validate().map_err(Error::Start)?;
-        crate::broker::topics::factor::log_config_warning(&config);
+        jangbu_broker::topics::factor::log_config_warning(&config);
         let (opened, ports) = Opened::open(config, security, http).await?;
         let started = tokio::select! {
             started = Self::serve(&opened, ports, storage) => started.map(Some),
@@ -189,7 +190,7 @@ impl Node {
             opened.cluster.network.clone(),
         );
         let replicas = Arc::new(replicas.map_err(|error| Error::Start(error.to_string()))?);
-        let cores = crate::platform::cores();
+        let cores = jangbu_base::platform::cores();
         let validators =
             Pool::new("validator", cores.max(2), |pool| pool.thread_keep_alive(VALIDATOR_IDLE));
         let broker = Arc::new(Broker {
@@ -224,7 +225,7 @@ impl Node {
             validators: validators.map_err(|error| Error::Start(error.to_string()))?,
             surveys: Default::default(),
             sizer: Default::default(),
-            quotas: crate::resources::quotas::Quotas::default(),
+            quotas: jangbu_base::resources::quotas::Quotas::default(),
             departed: parking_lot::Mutex::default(),
             clients: parking_lot::Mutex::new(opened.draining.child_token()),
             stopping: AtomicBool::new(false),
@@ -364,7 +365,7 @@ impl Node {
         self.broker.draining.cancel();
         self.tasks.close();
         if tokio::time::timeout_at(deadline, self.tasks.wait()).await.is_err() {
-            tracing::warn!("connections were still busy after {DRAIN_TIMEOUT:?}");
+            jangbu_log::warn!("connections were still busy after {DRAIN_TIMEOUT:?}");
         }
         self.broker.replicas.shutdown().await;
         self.broker.controller.shutdown().await;
@@ -399,7 +400,7 @@ async fn keep_level(broker: Arc<Broker>, failed: CancellationToken) {
             Ok(done) => done,
             Err(_) if broker.draining.is_cancelled() => return,
             Err(error) => {
-                tracing::error!(%error, "unrecoverable error; exiting");
+                jangbu_log::error!(%error, "unrecoverable error; exiting");
                 failed.cancel();
                 return;
             }

@@ -11,7 +11,7 @@
 //! Below the *settled* offset a batch has lost the records that later ones of the same key supersede; the batch keeps its
 //! base and last offset. What is settled may be purged from the Raft log without moving the log start.
 //!
-//! Not here: when to clean and how far (`server/src/broker/tasks/compaction.rs`).
+//! Not here: when to clean and how far (`server/broker/src/tasks/compaction.rs`).
 
 pub(crate) mod committed;
 pub(crate) mod lookup;

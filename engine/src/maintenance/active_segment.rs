@@ -6,7 +6,7 @@
 //!
 //! Invariant: each batch is examined once, and only the index intervals in which a segment may roll are read.
 //!
-//! Not here: rolling by the wall clock (`server/src/broker/tasks/compaction/uncleaned.rs`).
+//! Not here: rolling by the wall clock (`server/broker/src/tasks/compaction/uncleaned.rs`).
 
 use crate::encoding::entry::EntryKind;
 use crate::encoding::record::Head;

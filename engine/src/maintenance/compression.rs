@@ -1,7 +1,7 @@
 //! Compression after the sync: of SST blocks when a bucket is flushed, and by relocation of what a burst left uncompressed.
 //!
 //! Not here: the samples (`store/compression.rs`), which bucket is rewritten (`space/plan.rs`), whether CPU time can be spared
-//! (`server/src/resources/effort.rs`).
+//! (`server/base/src/resources/effort.rs`).
 
 use std::sync::atomic::Ordering;
 

@@ -5,7 +5,7 @@
 //!
 //! Invariant: no data block enters the block cache, and the tail cache serves only entries that are not written yet.
 //!
-//! Not here: pacing and comparing (`server/src/broker/tasks/scrub.rs`), checking a stopped store (`inspect.rs`).
+//! Not here: pacing and comparing (`server/broker/src/tasks/scrub.rs`), checking a stopped store (`inspect.rs`).
 
 pub(crate) mod files;
 

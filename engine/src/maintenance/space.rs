@@ -5,7 +5,7 @@
 //!
 //! Invariant: one step runs at a time.
 //!
-//! Not here: moving log start offsets and purging, which go through Raft (`server/src/broker/tasks/housekeeping.rs`).
+//! Not here: moving log start offsets and purging, which go through Raft (`server/broker/src/tasks/housekeeping.rs`).
 
 mod buckets;
 mod census;

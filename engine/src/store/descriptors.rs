@@ -7,7 +7,7 @@
 //! Invariant: the tables in use fit in the cache. RocksDB pins a quarter of it, reads wait while they use another quarter,
 //! and the read that is admitted last adds one bucket, which has at most half.
 //!
-//! Not here: the budget of clients and peers (`server/src/resources/descriptors.rs`).
+//! Not here: the budget of clients and peers (`server/base/src/resources/descriptors.rs`).
 
 use rustix::process::{Resource, getrlimit};
 

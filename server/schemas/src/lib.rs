@@ -2,7 +2,7 @@
 //!
 //! Everything here is synchronous and does no I/O. [`Schema`] is the entry point.
 //!
-//! Not here: subjects, versions and ids (`server/src/coordinator/schemas.rs`).
+//! Not here: subjects, versions and ids (`server/coordinator/src/schemas.rs`).
 
 mod avro;
 mod format;

@@ -35,23 +35,23 @@ pub(crate) use identity::{Directory, Standing, new_cluster_id};
 pub(crate) use lead::run as lead;
 pub(crate) use rebuild::{EPOCH as METADATA_EPOCH, Rebuilder};
 
-use crate::api::http::relay;
-use crate::api::status::Status;
-use crate::broker::Broker;
-use crate::broker::leadership::{self, Supervisor};
-use crate::broker::lookup;
-use crate::broker::tasks::health::verify_log;
-use crate::broker::tasks::scrub;
-use crate::config::{Config, Role};
-use crate::controller::Controller;
-use crate::coordinator::transactions::serve_markers;
 use crate::node::error::Error;
-use crate::protocol::proto::peer::{
+use jangbu_base::config::{Config, Role};
+use jangbu_base::protocol::proto::peer::{
     Detour, Get, Got, Leading, Led, Prefer, Preferred, Relay, VerifyTransaction,
 };
-use crate::protocol::version;
-use crate::replication::consensus::Network;
-use crate::replication::peer::{Envelope, Identity, Incoming, Peers, Request, Response, Service};
+use jangbu_base::protocol::version;
+use jangbu_broker::Broker;
+use jangbu_broker::leadership::{self, Supervisor};
+use jangbu_broker::lookup;
+use jangbu_broker::tasks::health::verify_log;
+use jangbu_broker::tasks::scrub;
+use jangbu_controller::Controller;
+use jangbu_coordinator::transactions::serve_markers;
+use jangbu_http::relay;
+use jangbu_http::status::Status;
+use jangbu_replication::consensus::Network;
+use jangbu_replication::peer::{Envelope, Identity, Incoming, Peers, Request, Response, Service};
 
 /// Requests of other nodes that are carried out at the same time, beside Raft's.
 const REQUESTS_MAX: usize = 1024;

@@ -1,6 +1,6 @@
 //! Why a node cannot start or go on.
 
-use crate::config;
+use jangbu_base::config;
 
 /// Why a node could not start.
 #[derive(Debug, thiserror::Error)]

@@ -18,8 +18,8 @@ use tokio_util::sync::CancellationToken;
 use super::cluster::Directory;
 use super::error::Error;
 use super::opened::Opened;
-use crate::platform::spawn_blocking;
-use crate::replication::peer::{self, Peers, Request, Response, lineage};
+use jangbu_base::platform::spawn_blocking;
+use jangbu_replication::peer::{self, Peers, Request, Response, lineage};
 
 /// Node value: the surveys of a recovery that has begun; empty once it is complete.
 pub(super) const PENDING: &str = "recovery.pending";
@@ -129,15 +129,15 @@ pub(super) async fn watch(
         biased;
         Some(id) = seen => id,
         () = peers.replaced().cancelled() => {
-            tracing::error!("{}; exiting", Error::OtherDirectory { node: peers.identity().node });
+            jangbu_log::error!("{}; exiting", Error::OtherDirectory { node: peers.identity().node });
             return failed.cancel();
         }
         () = draining.cancelled() => return,
     };
-    tracing::error!("{SUPERSEDED}; exiting");
+    jangbu_log::error!("{SUPERSEDED}; exiting");
     let storing = move || engine.set_node_value(SUCCESSOR, id.as_bytes());
     if let Ok(Err(error)) = spawn_blocking(storing).await {
-        tracing::warn!(%error, "failed to record the recovery in the data directory");
+        jangbu_log::warn!(%error, "failed to record the recovery in the data directory");
     }
     failed.cancel();
 }

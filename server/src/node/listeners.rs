@@ -4,11 +4,11 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use super::parts::{bind_named, host_port, local, told};
-use crate::config::security::{ListenerConfig, Protocol};
-use crate::controller::Endpoint;
 use crate::node::error::Error;
-use crate::platform::net::TcpListener;
-use crate::security::{Listener, Security};
+use jangbu_base::config::security::{ListenerConfig, Protocol};
+use jangbu_base::platform::net::TcpListener;
+use jangbu_base::security::{Listener, Security};
+use jangbu_controller::Endpoint;
 
 /// A Kafka listener of a running node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -133,7 +133,7 @@ pub(super) fn exposure(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::security::from_toml;
+    use jangbu_base::config::security::from_toml;
 
     /// The warnings of a node with this config file, and its HTTP and peer ports on `ip`.
     fn warnings(text: &str, ip: &str) -> Vec<String> {

@@ -14,23 +14,22 @@ use tokio_util::task::TaskTracker;
 use super::listeners::{self, Bound};
 use super::parts::{self, bind, host_port, local, peer_address};
 use super::{fence, reported, security};
-use crate::api::http;
-use crate::api::status::Status;
-use crate::broker::endpoints::ListenerView;
-use crate::config::Config;
-use crate::config::http::HttpConfig;
-use crate::config::memory::Sizes;
-use crate::config::security::SecurityConfig;
-use crate::controller::replica_id;
-use crate::controller::{self, Broker as Address, Controller, Endpoint, Holder};
 use crate::node::cluster::{Answers, Cluster, Directory, Own, Rebuilder, Standing, new_cluster_id};
 use crate::node::error::Error;
-use crate::platform::net::TcpListener;
-use crate::platform::spawn_blocking;
-use crate::protocol::version;
-use crate::replication::consensus;
-use crate::replication::peer;
-use crate::resources::disk::Disk;
+use jangbu_base::config::Config;
+use jangbu_base::config::http::HttpConfig;
+use jangbu_base::config::memory::Sizes;
+use jangbu_base::config::security::SecurityConfig;
+use jangbu_base::platform::net::TcpListener;
+use jangbu_base::platform::spawn_blocking;
+use jangbu_base::protocol::version;
+use jangbu_base::resources::disk::Disk;
+use jangbu_broker::endpoints::ListenerView;
+use jangbu_controller::replica_id;
+use jangbu_controller::{Broker as Address, Controller, Endpoint, Holder};
+use jangbu_http::status::Status;
+use jangbu_replication::consensus;
+use jangbu_replication::peer;
 
 /// How long the metadata group of a cluster of one may take to elect its leader.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(30);
@@ -82,7 +81,7 @@ impl Opened {
         let (tasks, draining) = (TaskTracker::new(), CancellationToken::new());
         let abandoned = draining.clone().drop_guard();
         // Before the engine opens, so that a liveness probe does not end a long salvage.
-        tasks.spawn(http::run(Arc::clone(&status), http, names, draining.clone()));
+        tasks.spawn(jangbu_http::run(Arc::clone(&status), http, names, draining.clone()));
         let opening = async {
             let (sizes, failed) = (Sizes::of(&config), CancellationToken::new());
             sizes.log();
@@ -129,7 +128,7 @@ impl Opened {
         let listener = parts::bind_peers(&config, &role, node, kafka[0].address.ip()).await?;
         let listening = listener.as_ref().map(local).transpose()?;
         for warning in listeners::exposure(status.security(), &kafka, http_addr, listening) {
-            tracing::warn!("{warning}");
+            jangbu_log::warn!("{warning}");
         }
         let own = Own {
             node,
@@ -308,10 +307,10 @@ impl Opened {
         while !security::is_registered(controller, address) {
             let registered = controller.register_broker(address).await;
             match &registered {
-                Err(controller::Error::OtherDirectory) => {
+                Err(jangbu_controller::Error::OtherDirectory) => {
                     return Err(Error::OtherDirectory { node: address.id });
                 }
-                Err(controller::Error::UnknownBroker) => {
+                Err(jangbu_controller::Error::UnknownBroker) => {
                     return Err(Error::Removed { node: address.id });
                 }
                 _ => self.retried(registered.map(|_| ()))?,
@@ -321,11 +320,11 @@ impl Opened {
     }
 
     /// A command of the start that found no leader is given again.
-    fn retried(&self, result: Result<(), controller::Error>) -> Result<(), Error> {
+    fn retried(&self, result: Result<(), jangbu_controller::Error>) -> Result<(), Error> {
         match result {
             Ok(()) => Ok(()),
-            Err(controller::Error::Consensus(consensus::Error::Stopped)) => Err(stopped()),
-            Err(controller::Error::Consensus(_)) => {
+            Err(jangbu_controller::Error::Consensus(consensus::Error::Stopped)) => Err(stopped()),
+            Err(jangbu_controller::Error::Consensus(_)) => {
                 self.status.wait_for("the metadata quorum to elect a leader".to_owned());
                 Ok(())
             }
@@ -338,7 +337,7 @@ impl Opened {
         self.draining.cancel();
         self.tasks.close();
         if tokio::time::timeout(super::DRAIN_TIMEOUT, self.tasks.wait()).await.is_err() {
-            tracing::warn!("connections were still busy after {:?}", super::DRAIN_TIMEOUT);
+            jangbu_log::warn!("connections were still busy after {:?}", super::DRAIN_TIMEOUT);
         }
         if let Some(controller) = self.cluster.controller() {
             controller.shutdown().await;
@@ -386,13 +385,13 @@ fn stopped() -> Error {
 pub(super) async fn close(engine: Engine) {
     let closing = move || {
         if let Err(error) = engine.flush() {
-            tracing::warn!(%error, "failed to flush the storage engine; the next startup will take longer");
+            jangbu_log::warn!(%error, "failed to flush the storage engine; the next startup will take longer");
         }
         engine.close()
     };
     match spawn_blocking(closing).await {
-        Ok(Ok(())) => tracing::info!("stopped"),
-        Ok(Err(error)) => tracing::error!(%error, "the storage engine did not close cleanly"),
-        Err(error) => tracing::error!(%error, "failed to close the storage engine"),
+        Ok(Ok(())) => jangbu_log::info!("stopped"),
+        Ok(Err(error)) => jangbu_log::error!(%error, "the storage engine did not close cleanly"),
+        Err(error) => jangbu_log::error!(%error, "failed to close the storage engine"),
     }
 }

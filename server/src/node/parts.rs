@@ -6,12 +6,12 @@ use std::sync::Arc;
 use jangbu_engine::{Engine, Options};
 use tokio_util::sync::CancellationToken;
 
-use crate::config::memory::Sizes;
-use crate::config::{Config, Role};
 use crate::node::error::Error;
-use crate::platform::net::TcpListener;
-use crate::platform::spawn_blocking;
-use crate::resources::disk::{self, Ballast, Disk, Limits};
+use jangbu_base::config::memory::Sizes;
+use jangbu_base::config::{Config, Role};
+use jangbu_base::platform::net::TcpListener;
+use jangbu_base::platform::spawn_blocking;
+use jangbu_base::resources::disk::{self, Ballast, Disk, Limits};
 
 /// Where a node that joins listens for other nodes unless told otherwise, beside where it listens for clients.
 const PEER_PORT: u16 = 9093;
@@ -87,9 +87,9 @@ pub(super) async fn open_engine(
     let on_failure = Arc::new(move |error: &jangbu_engine::Error| {
         match jangbu_engine::inspect::awaits_salvage(&marked) {
             true => {
-                tracing::error!(%error, "the storage engine has stopped because of corrupt data")
+                jangbu_log::error!(%error, "the storage engine has stopped because of corrupt data")
             }
-            false => tracing::error!(%error, "disk failure; exiting"),
+            false => jangbu_log::error!(%error, "disk failure; exiting"),
         }
         failed.cancel();
     });

@@ -20,14 +20,14 @@ use std::time::Duration;
 use jangbu_engine::inspect::Store;
 use prost::Message;
 
-pub use crate::controller::recovery::Loss;
+pub use jangbu_controller::recovery::Loss;
 pub use report::{PartitionReport, Report};
 
 use super::fence;
-use crate::controller::recovery::{self, Plan};
-use crate::protocol::proto::recovery::{Survey, Surveys};
-use crate::protocol::version;
-use crate::replication::peer::{Identity, Peers, lineage};
+use jangbu_base::protocol::proto::recovery::{Survey, Surveys};
+use jangbu_base::protocol::version;
+use jangbu_controller::recovery::{self, Plan};
+use jangbu_replication::peer::{Identity, Peers, lineage};
 
 /// How long a node may take to show that it is still running, including a slow name lookup.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(12);

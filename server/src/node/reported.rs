@@ -7,10 +7,10 @@ use std::path::PathBuf;
 
 use super::listeners::{Bound, BoundListener};
 use super::parts::host_port;
-use crate::config::Config;
-use crate::config::kafka::{BrokerValues, LEADER_RATE};
-use crate::config::security::{Protocol, SASL_FRAME_BYTES_MAX, SecurityConfig};
-use crate::controller::Broker;
+use jangbu_base::config::Config;
+use jangbu_base::config::kafka::{BrokerValues, LEADER_RATE};
+use jangbu_base::config::security::{Protocol, SASL_FRAME_BYTES_MAX, SecurityConfig};
+use jangbu_controller::Broker;
 
 /// Tools show their ACL pages only if `authorizer.class.name` is set. This is the class whose rules jangbu follows.
 const AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
@@ -52,7 +52,7 @@ pub(super) fn broker_values(
     let mut values = BrokerValues::default();
     for (name, value) in pairs.into_iter().chain(security_values(security, kafka)) {
         if let Err(error) = values.set(name, value) {
-            tracing::warn!(%error, "cannot report a broker config through DescribeConfigs");
+            jangbu_log::warn!(%error, "cannot report a broker config through DescribeConfigs");
         }
     }
     values

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use jangbu_engine::inspect;
 
-use crate::broker::Broker;
-use crate::config::{Config, Role, parse_nodes};
 use crate::node::error::Error;
-use crate::platform::spawn_blocking;
+use jangbu_base::config::{Config, Role, parse_nodes};
+use jangbu_base::platform::spawn_blocking;
+use jangbu_broker::Broker;
 
 const CHECK_EVERY: Duration = Duration::from_secs(5);
 
@@ -36,8 +36,10 @@ pub(super) async fn release_quarantine(broker: Arc<Broker>) {
         }
         let engine = broker.engine.clone();
         match spawn_blocking(move || engine.release_quarantine()).await {
-            Ok(Ok(())) => tracing::info!("the node is whole again; removed the quarantined files"),
-            Ok(Err(error)) => tracing::warn!(%error, "cannot remove the quarantined files"),
+            Ok(Ok(())) => {
+                jangbu_log::info!("the node is whole again; removed the quarantined files")
+            }
+            Ok(Err(error)) => jangbu_log::warn!(%error, "cannot remove the quarantined files"),
             Err(_) => return,
         }
     }

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::listeners;
-use crate::broker::Broker;
-use crate::config::Config;
-use crate::config::security::{ListenerConfig, SecurityConfig};
-use crate::controller::{self, Controller};
 use crate::node::error::Error;
-use crate::protocol::version;
-use crate::security::Security;
+use jangbu_base::config::Config;
+use jangbu_base::config::security::{ListenerConfig, SecurityConfig};
+use jangbu_base::protocol::version;
+use jangbu_base::security::Security;
+use jangbu_broker::Broker;
+use jangbu_controller::Controller;
 
 /// The pause after a command that failed.
 const RETRY: Duration = Duration::from_secs(1);
@@ -29,7 +29,7 @@ pub(super) fn load(
     let configs = settings.listeners(config).map_err(Error::Start)?;
     settings.validate(&configs).map_err(Error::Start)?;
     for warning in settings.ineffective(&configs) {
-        tracing::warn!("{warning}");
+        jangbu_log::warn!("{warning}");
     }
     let listeners: Vec<_> = configs.iter().map(listeners::listener).collect();
     let security = Security::load(settings, &listeners).map_err(Error::Start)?;
@@ -37,10 +37,10 @@ pub(super) fn load(
 }
 
 /// Whether the metadata has `own`, as far as its version can hold it.
-pub(super) fn is_registered(controller: &Controller, own: &controller::Broker) -> bool {
+pub(super) fn is_registered(controller: &Controller, own: &jangbu_controller::Broker) -> bool {
     let image = controller.image();
     image.brokers.get(&own.id).is_some_and(|known| {
-        let mut expected = controller::Broker { draining: known.draining, ..own.clone() };
+        let mut expected = jangbu_controller::Broker { draining: known.draining, ..own.clone() };
         if image.metadata_version < version::SECURITY {
             expected.listeners.clear();
         }
@@ -55,7 +55,7 @@ pub(super) fn is_registered(controller: &Controller, own: &controller::Broker) -
 pub(super) async fn store_bootstrap_user(
     controller: &Controller,
     security: &Security,
-) -> Result<(), controller::Error> {
+) -> Result<(), jangbu_controller::Error> {
     let Some((name, user)) = security.sasl.bootstrap() else { return Ok(()) };
     let (has_users, found) = {
         let image = controller.image();
@@ -65,28 +65,31 @@ pub(super) async fn store_bootstrap_user(
         return Ok(());
     }
     if !has_users && controller.bootstrap_user(name, user).await? {
-        tracing::info!(user = ?name, "created the bootstrap user as a super user");
+        jangbu_log::info!(user = ?name, "created the bootstrap user as a super user");
     } else {
-        tracing::info!("the cluster has users; this node's bootstrap user setting is ignored");
+        jangbu_log::info!("the cluster has users; this node's bootstrap user setting is ignored");
     }
     security.sasl.retire_bootstrap();
     Ok(())
 }
 
 /// Waits for the metadata version, then registers the listeners and stores the bootstrap user.
-pub(super) async fn complete(broker: Arc<Broker>, own: controller::Broker) {
+pub(super) async fn complete(broker: Arc<Broker>, own: jangbu_controller::Broker) {
     let controller = &broker.controller;
     let completing = async {
         wait_until(controller, |image| image.metadata_version >= version::SECURITY).await;
         while let Err(error) = store(&broker, &own).await {
-            tracing::debug!(%error, "failed to store the listeners or the bootstrap user; will retry");
+            jangbu_log::debug!(%error, "failed to store the listeners or the bootstrap user; will retry");
             tokio::time::sleep(RETRY).await;
         }
     };
     broker.draining.run_until_cancelled(completing).await;
 }
 
-async fn store(broker: &Broker, own: &controller::Broker) -> Result<(), controller::Error> {
+async fn store(
+    broker: &Broker,
+    own: &jangbu_controller::Broker,
+) -> Result<(), jangbu_controller::Error> {
     let controller = &broker.controller;
     store_bootstrap_user(controller, &broker.security).await?;
     let known = controller.image().brokers.get(&own.id).map(|known| known.listeners.clone());
@@ -98,7 +101,7 @@ async fn store(broker: &Broker, own: &controller::Broker) -> Result<(), controll
 
 /// Returns once the local metadata has the listeners of every live broker, and a user if this node has one to store.
 pub(super) async fn ready(broker: &Broker) {
-    let is_ready = |image: &controller::Data| {
+    let is_ready = |image: &jangbu_controller::Data| {
         image.metadata_version >= version::SECURITY
             && image.brokers.values().all(|one| one.dead || !one.listeners.is_empty())
             && (broker.security.sasl.bootstrap().is_none() || !image.users.is_empty())
@@ -106,7 +109,7 @@ pub(super) async fn ready(broker: &Broker) {
     wait_until(&broker.controller, is_ready).await;
 }
 
-async fn wait_until(controller: &Controller, holds: impl Fn(&controller::Data) -> bool) {
+async fn wait_until(controller: &Controller, holds: impl Fn(&jangbu_controller::Data) -> bool) {
     let mut changes = controller.changes();
     loop {
         changes.mark_unchanged();

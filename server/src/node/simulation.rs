@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::Node;
-pub use crate::platform::host::{Host, Listener, Socket, enter};
-use crate::replication::consensus::{Leadership, ReplicaId};
+pub use jangbu_base::platform::host::{Host, Listener, Socket, enter};
+use jangbu_replication::consensus::{Leadership, ReplicaId};
 
 /// A Raft group as one of its replicas sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -11,8 +11,8 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 
 use super::Node;
-use crate::config::Config;
-use crate::coordinator::runtime::{
+use jangbu_base::config::Config;
+use jangbu_coordinator::runtime::{
     EffectsOf, Error, InternalTopic, Now, Pair, Shard, Shards, StateMachine, Token,
 };
 

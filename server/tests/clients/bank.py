@@ -23,7 +23,7 @@ from cluster.failed import Failed
 from cluster.history import History, conclude
 from cluster.rig import Rig, open_rig
 
-# The bugs of server/src/replication/mutation.rs. Only a build with the `failpoints` feature has them.
+# The bugs of server/replication/src/mutation.rs. Only a build with the `failpoints` feature has them.
 MUTATIONS = ["skip-marker", "no-aborted-after-snapshot", "no-fencing"]
 
 

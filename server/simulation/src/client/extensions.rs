@@ -1,4 +1,4 @@
-//! jangbu's own APIs: GetKeys, with the fields of `server/proto/get.proto` that are used here, and DescribeHealth.
+//! jangbu's own APIs: GetKeys, with the fields of `server/base/proto/get.proto` that are used here, and DescribeHealth.
 
 use std::time::Duration;
 

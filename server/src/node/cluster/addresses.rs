@@ -11,9 +11,9 @@ use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
 use super::Cluster;
-use crate::controller::{Controller, Data};
-use crate::platform::spawn_blocking;
-use crate::resources::descriptors::Descriptors;
+use jangbu_base::platform::spawn_blocking;
+use jangbu_base::resources::descriptors::Descriptors;
+use jangbu_controller::{Controller, Data};
 
 /// Runs until the node drains. A node that was removed from its cluster fails.
 pub(crate) async fn keep(
@@ -35,7 +35,7 @@ pub(crate) async fn keep(
             (merged(&known, &image), image.removed.contains(&own))
         };
         if removed {
-            tracing::error!("this node was removed from the cluster; exiting");
+            jangbu_log::error!("this node was removed from the cluster; exiting");
             failed.cancel();
             return;
         }
@@ -43,10 +43,10 @@ pub(crate) async fn keep(
             cluster.nodes.lock().clone_from(&nodes);
             cluster.peers.set_addresses(nodes.clone());
             if let Some(shortage) = Descriptors::of_process().peer_shortage(cluster.peers.count()) {
-                tracing::warn!("{shortage}");
+                jangbu_log::warn!("{shortage}");
             }
             if let Err(error) = store(&cluster, nodes.clone()).await {
-                tracing::warn!(%error, "failed to store peer addresses");
+                jangbu_log::warn!(%error, "failed to store peer addresses");
             }
             known = nodes;
         }
@@ -79,7 +79,7 @@ fn merged(known: &BTreeMap<i32, String>, image: &Data) -> BTreeMap<i32, String> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::Broker;
+    use jangbu_controller::Broker;
 
     #[test]
     fn the_metadata_wins_and_nodes_it_does_not_know_keep_their_address() {

@@ -10,11 +10,11 @@ use std::sync::Arc;
 
 use super::Cluster;
 use super::join::ASSIGN;
-use crate::config::parse_host_port;
-use crate::controller::{Broker, Controller, Data};
 use crate::node::error::Error;
-use crate::protocol::proto::peer::{Join, Joined};
-use crate::replication::peer::NO_NODE;
+use jangbu_base::config::parse_host_port;
+use jangbu_base::protocol::proto::peer::{Join, Joined};
+use jangbu_controller::{Broker, Controller, Data};
+use jangbu_replication::peer::NO_NODE;
 
 /// Longest address of a node that joins.
 const ADDRESS_BYTES_MAX: usize = 300;
@@ -62,7 +62,7 @@ impl Cluster {
                 .renew_broker(&broker, generation)
                 .await
                 .map_err(|error| error.to_string())?;
-            tracing::warn!(
+            jangbu_log::warn!(
                 node = broker.id,
                 salvaged = join.salvaged,
                 "node has lost data and is rejoining"
@@ -70,7 +70,7 @@ impl Cluster {
         } else {
             broker.id =
                 controller.register_broker(&broker).await.map_err(|error| error.to_string())?;
-            tracing::info!(node = broker.id, peer = broker.peer, "node is joining the cluster");
+            jangbu_log::info!(node = broker.id, peer = broker.peer, "node is joining the cluster");
         }
         let mut peers = self.nodes();
         peers.insert(broker.id, broker.peer);

@@ -15,12 +15,12 @@ use prost::Message;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::Cluster;
-use crate::config::Role;
-use crate::controller::{Broker, Controller};
-use crate::protocol::proto::metadata::{Command, RegisterBroker, command};
-use crate::protocol::proto::peer::{Forward, Locate};
-use crate::protocol::version;
-use crate::replication::peer::{Lane, Request, Response, is_address};
+use jangbu_base::config::Role;
+use jangbu_base::protocol::proto::metadata::{Command, RegisterBroker, command};
+use jangbu_base::protocol::proto::peer::{Forward, Locate};
+use jangbu_base::protocol::version;
+use jangbu_controller::{Broker, Controller};
+use jangbu_replication::peer::{Lane, Request, Response, is_address};
 
 /// Before each round. Most starts are over before the first one.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -75,7 +75,7 @@ impl Cluster {
         match self.peers.ask(seed, Request::Locate(Locate {}), TIMEOUT).await {
             Ok(Response::Located(located)) => self.learn(located.addresses),
             Ok(_) => {}
-            Err(error) => tracing::debug!(seed, %error, "failed to ask for peer addresses"),
+            Err(error) => jangbu_log::debug!(seed, %error, "failed to ask for peer addresses"),
         }
     }
 

@@ -19,11 +19,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Cluster, Standing, names};
-use crate::config::Role;
 use crate::node::error::Error;
-use crate::platform::spawn_blocking;
-use crate::protocol::proto::peer::{Form, Formed};
-use crate::replication::peer::{self, Request, Response};
+use jangbu_base::config::Role;
+use jangbu_base::platform::spawn_blocking;
+use jangbu_base::protocol::proto::peer::{Form, Formed};
+use jangbu_replication::peer::{self, Request, Response};
 
 /// Between two rounds of asking.
 const PAUSE: Duration = Duration::from_millis(300);
@@ -86,7 +86,7 @@ impl Cluster {
             self.status.wait_for(round.text());
             tokio::time::sleep(PAUSE).await;
         }
-        tracing::info!(cluster_id, "formed a cluster of {} nodes", nodes.len());
+        jangbu_log::info!(cluster_id, "formed a cluster of {} nodes", nodes.len());
         let standing = Standing { node, cluster_id, voters, nodes: nodes.clone() };
         self.directory.settle(&standing)?;
         Ok(standing)
@@ -198,7 +198,11 @@ impl Cluster {
             nodes: self.role.nodes(),
         };
         self.directory.settle(&standing)?;
-        tracing::info!(cluster_id = form.cluster_id, "formed a cluster of {} nodes", nodes.len());
+        jangbu_log::info!(
+            cluster_id = form.cluster_id,
+            "formed a cluster of {} nodes",
+            nodes.len()
+        );
         self.formed.send_replace(Some(standing));
         Ok(Formed { nodes, cluster_id: form.cluster_id.clone(), renews: true })
     }
@@ -277,16 +281,16 @@ mod tests {
     async fn with_voter(dir: &std::path::Path, test: impl FnOnce(&Cluster)) {
         let failed = Arc::new(|error: &jangbu_engine::Error| panic!("{error}"));
         let engine = jangbu_engine::Engine::open(dir, Default::default(), failed).unwrap();
-        let config = crate::config::Config {
+        let config = jangbu_base::config::Config {
             cluster: Some(LIST.into()),
             node: Some(2),
             ..Default::default()
         };
         let own = Own { node: 2, kafka: "b:9".into(), peer: "b:2".into(), rack: String::new() };
         let directory = Directory::open(engine.clone()).unwrap();
-        let security = crate::security::Security::load(Default::default(), &[]).unwrap();
+        let security = jangbu_base::security::Security::load(Default::default(), &[]).unwrap();
         let status =
-            Arc::new(crate::api::status::Status::new(Arc::new(security), Default::default()));
+            Arc::new(jangbu_http::status::Status::new(Arc::new(security), Default::default()));
         test(&Cluster::open(&config, directory, own, status).unwrap().0);
         engine.close().unwrap();
     }

@@ -12,13 +12,13 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::Instant;
 
-use crate::broker::Broker;
-use crate::controller::{
+use jangbu_broker::Broker;
+use jangbu_controller::{
     Controller, Data, Heal, HealingPlan, HealingPlanner, restoration, top_up_plan,
 };
-use crate::coordinator::groups::Machine;
-use crate::coordinator::runtime::{InternalTopic, StateMachine};
-use crate::coordinator::{schemas, transactions};
+use jangbu_coordinator::groups::Machine;
+use jangbu_coordinator::runtime::{InternalTopic, StateMachine};
+use jangbu_coordinator::{schemas, transactions};
 
 /// How often it is looked what is to be healed.
 const LOOK: Duration = Duration::from_millis(500);
@@ -115,20 +115,20 @@ impl Healing {
         let (lost, before) = (&said.0, &self.said.0);
         let after = self.after.unwrap_or_default();
         for id in lost.difference(before) {
-            tracing::warn!(
+            jangbu_log::warn!(
                 broker = id,
                 "broker has been dead for {after:?}; re-replicating its replicas to other brokers"
             );
         }
         if plan.without_room > 0 && plan.without_room != self.said.2 {
-            tracing::warn!(
+            jangbu_log::warn!(
                 partitions = plan.without_room,
                 "cannot re-replicate lost replicas because no live broker is \
                  available; start the dead brokers {lost:?} or add a node"
             );
         }
         if plan.without_majority > 0 && plan.without_majority != self.said.1 {
-            tracing::error!(
+            jangbu_log::error!(
                 partitions = plan.without_majority,
                 "partitions have lost a majority of their replicas and are offline; start the dead brokers"
             );
@@ -142,12 +142,12 @@ async fn start(controller: &Controller, heal: &Heal) -> bool {
     let Heal { group, seen, target } = heal.clone();
     let started = controller.reassign(group, seen, target).await;
     match &started {
-        Ok(()) => tracing::info!(
+        Ok(()) => jangbu_log::info!(
             partition = %group, to = ?heal.target,
             "re-replicating lost replicas"
         ),
         Err(error) => {
-            tracing::debug!(%error, partition = %group, "failed to start re-replication; will retry");
+            jangbu_log::debug!(%error, partition = %group, "failed to start re-replication; will retry");
         }
     }
     started.is_ok()
@@ -163,9 +163,9 @@ async fn top_up(broker: &Broker, topic: &InternalTopic, spared: &BTreeSet<i32>) 
     for step in plan {
         let (partition, to) = (step.group, step.target.clone());
         match broker.controller.reassign(step.group, step.seen, step.target).await {
-            Ok(()) => tracing::info!(%partition, ?to, "adding replicas to {}", topic.name),
+            Ok(()) => jangbu_log::info!(%partition, ?to, "adding replicas to {}", topic.name),
             Err(error) => {
-                tracing::debug!(%error, %partition, "failed to add replicas; will retry");
+                jangbu_log::debug!(%error, %partition, "failed to add replicas; will retry");
                 return;
             }
         }
@@ -175,7 +175,7 @@ async fn top_up(broker: &Broker, topic: &InternalTopic, spared: &BTreeSet<i32>) 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::Broker;
+    use jangbu_controller::Broker;
 
     fn image(dead: &[i32]) -> Data {
         let mut data = Data::default();

@@ -19,10 +19,10 @@ use std::collections::BTreeMap;
 use jangbu_engine::{Engine, RetentionClass};
 use uuid::Uuid;
 
-use crate::config::{self, Config, Role, parse_nodes, write_nodes};
-use crate::controller::METADATA;
 use crate::node::error::Error;
-use crate::replication::peer::NO_NODE;
+use jangbu_base::config::{self, Config, Role, parse_nodes, write_nodes};
+use jangbu_controller::METADATA;
+use jangbu_replication::peer::NO_NODE;
 
 const DIRECTORY: &str = "directory.id";
 const GENERATION: &str = "directory.generation";

@@ -11,11 +11,11 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::{Cluster, Standing};
-use crate::config::parse_host_port;
-use crate::controller::lost_majority;
 use crate::node::error::Error;
-use crate::protocol::proto::peer::{Join, Joined};
-use crate::replication::peer::{self, NO_NODE, Request, Response};
+use jangbu_base::config::parse_host_port;
+use jangbu_base::protocol::proto::peer::{Join, Joined};
+use jangbu_controller::lost_majority;
+use jangbu_replication::peer::{self, NO_NODE, Request, Response};
 
 /// Between two rounds of asking.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -42,7 +42,7 @@ impl Cluster {
                 next += 1;
                 match self.ask_to_join(&address, request.clone()).await {
                     Ok(Asked::Joined(standing, generation)) => {
-                        tracing::info!(
+                        jangbu_log::info!(
                             node = standing.node,
                             generation,
                             "joined cluster {}",

@@ -10,9 +10,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::Cluster;
 use super::heal::Healing;
-use crate::broker;
-use crate::controller::{Broker, Controller};
-use crate::replication::peer::PeerState;
+use jangbu_controller::{Broker, Controller};
+use jangbu_replication::peer::PeerState;
 
 /// How often it is looked whether this node leads now.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -24,7 +23,7 @@ const GRACE: Duration = Duration::from_secs(2);
 /// Runs until the node drains.
 pub(crate) async fn run(
     cluster: Arc<Cluster>,
-    broker: Arc<broker::Broker>,
+    broker: Arc<jangbu_broker::Broker>,
     draining: CancellationToken,
 ) {
     let controller = &broker.controller;
@@ -45,7 +44,7 @@ pub(crate) async fn run(
             }
             tell_liveness(controller, &served, started.elapsed() >= GRACE).await;
             if let Err(error) = controller.raise_version().await {
-                tracing::debug!(%error, "failed to raise the metadata version; will retry");
+                jangbu_log::debug!(%error, "failed to raise the metadata version; will retry");
             }
             let now = Instant::now();
             healing.look(&controller.image(), now);
@@ -54,9 +53,9 @@ pub(crate) async fn run(
             match tokio::time::timeout(CHANGE_MAX, controller.level_members(&seen, &lost)).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => {
-                    tracing::debug!(%error, "metadata quorum membership change failed; will retry")
+                    jangbu_log::debug!(%error, "metadata quorum membership change failed; will retry")
                 }
-                Err(_) => tracing::debug!(
+                Err(_) => jangbu_log::debug!(
                     "metadata quorum membership change timed out waiting for a majority; will retry"
                 ),
             }
@@ -86,10 +85,10 @@ async fn tell_liveness(
             continue;
         }
         match controller.set_liveness(broker, dead).await {
-            Ok(()) if dead => tracing::warn!(broker, "broker is not responding; marked as dead"),
-            Ok(()) => tracing::info!(broker, "broker is responding again; marked as alive"),
+            Ok(()) if dead => jangbu_log::warn!(broker, "broker is not responding; marked as dead"),
+            Ok(()) => jangbu_log::info!(broker, "broker is responding again; marked as alive"),
             Err(error) => {
-                tracing::debug!(%error, broker, "failed to update broker liveness; will retry");
+                jangbu_log::debug!(%error, broker, "failed to update broker liveness; will retry");
                 return;
             }
         }

@@ -15,14 +15,14 @@ use jangbu_engine::{Engine, Index, PartitionLog, RetentionClass, is_resource_sho
 use tokio_util::sync::CancellationToken;
 
 use super::Cluster;
-use crate::controller::{Controller, Holder, METADATA};
 use crate::node::error::Error;
-use crate::platform::spawn_blocking;
-use crate::protocol::proto::peer::{ReplaceReplica, ReplicaReplaced};
-use crate::protocol::version;
-use crate::replication::consensus::ReplicaId;
-use crate::replication::consensus::repaired;
-use crate::replication::peer::{Lane, Request, Response};
+use jangbu_base::platform::spawn_blocking;
+use jangbu_base::protocol::proto::peer::{ReplaceReplica, ReplicaReplaced};
+use jangbu_base::protocol::version;
+use jangbu_controller::{Controller, Holder, METADATA};
+use jangbu_replication::consensus::ReplicaId;
+use jangbu_replication::consensus::repaired;
+use jangbu_replication::peer::{Lane, Request, Response};
 
 /// The node value with the epoch that the metadata replica has or is about to get.
 pub(crate) const EPOCH: &str = "metadata.replica";
@@ -98,7 +98,7 @@ impl Rebuilder {
             Err(error) if is_damage(&error) && self.cluster.nodes().len() > 1 => error,
             other => return other,
         };
-        tracing::error!(%error, "the metadata log is corrupt; rebuilding it from the other nodes");
+        jangbu_log::error!(%error, "the metadata log is corrupt; rebuilding it from the other nodes");
         let epoch = epoch.saturating_add(1);
         self.store_epoch(epoch).await?;
         while self.ask(epoch, None).await.is_none() {
@@ -122,7 +122,7 @@ impl Rebuilder {
         tokio::select! {
             () = draining.cancelled() => {}
             Err(error) = self.keep_intact(&controller) => {
-                tracing::error!(%error, "failed to rebuild the metadata log; exiting");
+                jangbu_log::error!(%error, "failed to rebuild the metadata log; exiting");
                 failed.cancel();
             }
         }
@@ -136,7 +136,7 @@ impl Rebuilder {
             let is_damaged =
                 controller.is_broken() || self.engine().damaged_beyond_faults().contains(&METADATA);
             if is_damaged && wanted <= epoch {
-                tracing::error!(
+                jangbu_log::error!(
                     "the metadata log is corrupt; it is rebuilt once a majority of the other voters is up"
                 );
                 wanted = epoch.saturating_add(1);
@@ -175,7 +175,7 @@ impl Rebuilder {
         let new = (self.replica(epoch), self.log(epoch)?);
         let restarted = controller.restart_as(new, index, &self.holder, &self.cluster.network);
         restarted.await.map_err(Error::Start)?;
-        tracing::info!(epoch, "rebuilt the metadata log");
+        jangbu_log::info!(epoch, "rebuilt the metadata log");
         Ok(true)
     }
 
@@ -192,7 +192,7 @@ impl Rebuilder {
             match peers.call(node, Lane::Control, request, Vec::new(), TIMEOUT).await {
                 Ok(Response::ReplicaReplaced(replaced)) => return Some(Index(replaced.index)),
                 Ok(_) => {}
-                Err(error) => tracing::debug!(%error, "the metadata replica was not replaced"),
+                Err(error) => jangbu_log::debug!(%error, "the metadata replica was not replaced"),
             }
         }
         None

@@ -13,9 +13,9 @@
 use std::time::Duration;
 
 use super::{Cluster, METADATA_EPOCH, Standing};
-use crate::config::Role;
-use crate::controller::{Controller, METADATA};
 use crate::node::error::Error;
+use jangbu_base::config::Role;
+use jangbu_controller::{Controller, METADATA};
 
 /// Epochs of the metadata replica per generation. An empty node cannot know which ones its predecessor has used.
 const EPOCHS_PER_GENERATION: u32 = 1 << 12;
@@ -76,7 +76,7 @@ impl Cluster {
         }
         let replicas = controller.image().renewals_of(controller.broker());
         if replicas > 0 {
-            tracing::info!(replicas, "renewing replicas; they vote once they have caught up");
+            jangbu_log::info!(replicas, "renewing replicas; they vote once they have caught up");
         }
         Ok(())
     }

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use super::Cluster;
-use crate::broker::Broker;
-use crate::broker::tasks::repair::{self, Context, Host};
-use crate::controller::Controller;
-use crate::protocol::proto::peer::{ReadCompacted, ReadEntries};
-use crate::replication::peer::{Incoming, Response};
-use crate::resources::disk::Disk;
+use jangbu_base::protocol::proto::peer::{ReadCompacted, ReadEntries};
+use jangbu_base::resources::disk::Disk;
+use jangbu_broker::Broker;
+use jangbu_broker::tasks::repair::{self, Context, Host};
+use jangbu_controller::Controller;
+use jangbu_replication::peer::{Incoming, Response};
 
 impl Cluster {
     /// What the repair task runs on.

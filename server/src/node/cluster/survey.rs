@@ -5,10 +5,10 @@ use std::sync::{Arc, Weak};
 use prost::Message;
 
 use super::Cluster;
-use crate::broker::endpoints::ListenerView;
-use crate::broker::survey::{self, Observer};
-use crate::protocol::proto::health::Snapshot;
-use crate::protocol::proto::peer::HealthReport;
+use jangbu_base::protocol::proto::health::Snapshot;
+use jangbu_base::protocol::proto::peer::HealthReport;
+use jangbu_broker::endpoints::ListenerView;
+use jangbu_broker::survey::{self, Observer};
 
 impl Cluster {
     /// This node's report to a peer.

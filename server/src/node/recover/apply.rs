@@ -9,14 +9,14 @@ use jangbu_engine::{Engine, RetentionClass};
 use prost::Message;
 
 use super::Error;
-use crate::config::Config;
-use crate::config::memory::Sizes;
-use crate::controller::recovery::{PartitionPlan, Plan};
-use crate::controller::{METADATA, replica_id};
 use crate::node::cluster::{Directory, METADATA_EPOCH};
 use crate::node::{fence, parts};
-use crate::protocol::proto::recovery::Surveys;
-use crate::replication::consensus::{force, repaired};
+use jangbu_base::config::Config;
+use jangbu_base::config::memory::Sizes;
+use jangbu_base::protocol::proto::recovery::Surveys;
+use jangbu_controller::recovery::{PartitionPlan, Plan};
+use jangbu_controller::{METADATA, replica_id};
+use jangbu_replication::consensus::{force, repaired};
 
 /// A plan, and the survivor that it is applied to.
 #[derive(Debug)]
@@ -107,7 +107,7 @@ pub(super) fn resume_metadata(engine: &Engine) {
     if let Err(error) =
         log.and_then(|log| repaired::resume_metadata(engine, &log, replica_id(i32::MAX), true))
     {
-        tracing::warn!("cannot use the salvaged metadata log: {error}");
+        jangbu_log::warn!("cannot use the salvaged metadata log: {error}");
     }
 }
 

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use prost::Message;
 
 use super::Error;
-use crate::protocol::proto::recovery::{Survey, Surveys};
+use jangbu_base::protocol::proto::recovery::{Survey, Surveys};
 
 const MAGIC: &[u8] = b"jangbu survey 1\n";
 /// Size of one file. A survey takes about 100 bytes per partition.

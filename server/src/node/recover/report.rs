@@ -1,8 +1,8 @@
 //! What a recovery keeps and may lose, for the operator to confirm.
 
 use super::{Loss, Recovery};
-use crate::controller::recovery::PartitionPlan;
-use crate::replication::peer::lineage;
+use jangbu_controller::recovery::PartitionPlan;
+use jangbu_replication::peer::lineage;
 
 /// The effect of a recovery on the whole cluster.
 #[derive(Debug, Clone)]

@@ -4,12 +4,12 @@ use jangbu_engine::inspect::Store;
 use jangbu_engine::{PartitionId, Term};
 
 use super::Error;
-use crate::config::parse_nodes;
-use crate::controller::{METADATA, recovery};
 use crate::node::fence;
-use crate::protocol::proto::recovery::{Log, LogId, Survey};
-use crate::replication::consensus::force;
-use crate::replication::peer::lineage;
+use jangbu_base::config::parse_nodes;
+use jangbu_base::protocol::proto::recovery::{Log, LogId, Survey};
+use jangbu_controller::{METADATA, recovery};
+use jangbu_replication::consensus::force;
+use jangbu_replication::peer::lineage;
 
 /// The survey of a store. `node/cluster/identity.rs` describes the node values.
 pub(super) fn take(store: &Store) -> Result<Survey, Error> {
@@ -24,7 +24,7 @@ pub(super) fn take(store: &Store) -> Result<Survey, Error> {
         return Err(Error(text.to_owned()));
     };
     let metadata = recovery::replay(store)
-        .inspect_err(|error| tracing::warn!("cannot use the metadata of node {node}: {error}"));
+        .inspect_err(|error| jangbu_log::warn!("cannot use the metadata of node {node}: {error}"));
     let mut survey = Survey {
         superseded: fence::is_superseded(store.node_value(fence::SUCCESSOR)?, &cluster_id),
         cluster_id,
@@ -42,7 +42,7 @@ pub(super) fn take(store: &Store) -> Result<Survey, Error> {
             Ok(term) => survey.term_max = survey.term_max.max(term.0),
             Err(_) if id == METADATA => {}
             Err(error) => {
-                tracing::warn!("cannot use the log of partition {id}: {error}");
+                jangbu_log::warn!("cannot use the log of partition {id}: {error}");
                 log.unreadable = true;
             }
         }

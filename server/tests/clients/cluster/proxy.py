@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
 
-# Field numbers of `Hello` in server/proto/peer.proto.
+# Field numbers of `Hello` in server/base/proto/peer.proto.
 NODE_FIELD, LANE_FIELD = 3, 7
 FRAME_HEADER_BYTES, LENGTH_DELIMITED = 8, 2
 

@@ -8,8 +8,8 @@ use futures_util::future::try_join_all;
 
 use super::node::Node;
 use super::{Result, Size, ensure};
-use crate::controller::{Broker, Controller, NewTopic, candidates, place, replica_id};
-use crate::coordinator::groups::catalogs::Catalogs;
+use jangbu_controller::{Broker, Controller, NewTopic, candidates, place, replica_id};
+use jangbu_coordinator::groups::catalogs::Catalogs;
 
 pub(super) const FACTOR: usize = 3;
 const CONTROLLER: i32 = 1;

@@ -11,13 +11,13 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::{Result, ensure};
-use crate::broker::replicas::delta::{Stored, Tracker};
-use crate::controller::{Controller, Holder, METADATA, replica_id};
 use crate::node::opened;
-use crate::platform::net::TcpListener;
-use crate::protocol::version;
-use crate::replication::consensus::Network;
-use crate::replication::peer::{
+use jangbu_base::platform::net::TcpListener;
+use jangbu_base::protocol::version;
+use jangbu_broker::replicas::delta::{Stored, Tracker};
+use jangbu_controller::{Controller, Holder, METADATA, replica_id};
+use jangbu_replication::consensus::Network;
+use jangbu_replication::peer::{
     self, Identity, Incoming, Peers, Request, Response, Service, Settings,
 };
 
@@ -27,13 +27,15 @@ const PATIENCE: Duration = Duration::from_secs(120);
 /// The epoch of each data replica.
 type Logs = BTreeMap<PartitionId, u32>;
 
-impl Stored for Logs {
+struct OnDisk<'a>(&'a Logs);
+
+impl Stored for OnDisk<'_> {
     fn ids(&self) -> Vec<PartitionId> {
-        self.keys().copied().collect()
+        self.0.keys().copied().collect()
     }
 
     fn epoch(&self, id: PartitionId) -> Option<u32> {
-        self.get(&id).copied()
+        self.0.get(&id).copied()
     }
 }
 
@@ -136,7 +138,7 @@ impl Node {
 
     /// Stands for `Replicas::reconcile`.
     pub(super) async fn reconcile(&mut self) -> Result<()> {
-        let delta = self.tracker.delta(&self.controller, &self.logs).await;
+        let delta = self.tracker.delta(&self.controller, &OnDisk(&self.logs)).await;
         for id in delta.leftovers.unplaced.iter().chain(&delta.leftovers.replaced) {
             self.logs.remove(id);
         }

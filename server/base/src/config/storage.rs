@@ -1,0 +1,36 @@
+//! Settings of how the node disposes of deleted records.
+//!
+//! Not here: the data directory and the disk reserve (`config.rs`).
+
+use serde::Deserialize;
+
+use super::{Error, check, units};
+
+pub(super) const KEYS: &[&str] = &["erase_deadline_ms"];
+
+const DAY_MS: u64 = 86_400_000;
+
+/// How the node disposes of deleted records.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct StorageConfig {
+    /// Records that were deleted, expired or compacted away are in no file of this node after this long, in ms; between
+    /// 1 s and 3,650 days. A shorter deadline rewrites retained data more often. Default 7 days.
+    #[serde(deserialize_with = "units::duration_ms")]
+    pub erase_deadline_ms: u64,
+}
+
+impl Default for StorageConfig {
+    fn default() -> Self {
+        Self { erase_deadline_ms: 7 * DAY_MS }
+    }
+}
+
+impl StorageConfig {
+    pub fn validate(&self) -> Result<(), Error> {
+        let ms = self.erase_deadline_ms;
+        let is_valid = (1_000..=3_650 * DAY_MS).contains(&ms);
+        check(is_valid, "erase_deadline_ms", &ms, "between 1 s and 3,650 days")
+    }
+}

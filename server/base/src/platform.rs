@@ -1,0 +1,41 @@
+//! Layer 0: the sockets, threads and machine properties that a simulation replaces.
+//!
+//! Without the `simulation` feature these are tokio's and the system's. With it, they still are, except on a thread that has
+//! entered a simulated host. `scripts/check-layers` keeps other modules from going around this one.
+//!
+//! Not here: clocks and randomness, which the simulation binary replaces at the C library.
+
+#[cfg(feature = "simulation")]
+pub mod host;
+pub mod net;
+
+use std::path::Path;
+
+#[cfg(feature = "simulation")]
+pub use host::{is_simulated, spawn_blocking};
+#[cfg(not(feature = "simulation"))]
+pub use tokio::task::spawn_blocking;
+
+/// Whether this thread runs a simulated node, which must not start threads.
+#[cfg(not(feature = "simulation"))]
+pub const fn is_simulated() -> bool {
+    false
+}
+
+/// The number of cores that this process may use.
+pub fn cores() -> usize {
+    if is_simulated() {
+        return 2;
+    }
+    std::thread::available_parallelism().map_or(1, usize::from)
+}
+
+/// Total bytes of the file system that holds `dir`, and those that are free for this process.
+pub fn volume(dir: &Path) -> std::io::Result<(u64, u64)> {
+    #[cfg(feature = "simulation")]
+    if let Some(host) = host::current() {
+        return Ok(host.volume());
+    }
+    let stat = rustix::fs::statvfs(dir)?;
+    Ok((stat.f_blocks.saturating_mul(stat.f_frsize), stat.f_bavail.saturating_mul(stat.f_frsize)))
+}

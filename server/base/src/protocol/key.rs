@@ -1,0 +1,80 @@
+//! The number of an API: Kafka's, and jangbu's own.
+
+use std::fmt;
+
+use kafka_protocol::messages::ApiKey;
+
+/// The number of [`Key::GetKeys`]. Kafka counts from 0 on and has come to about a hundred.
+const GET_KEYS: i16 = 10_000;
+/// The number of [`Key::DescribeHealth`].
+const DESCRIBE_HEALTH: i16 = 10_001;
+/// The number of [`Key::DiscardLost`].
+const DISCARD_LOST: i16 = 10_002;
+
+/// An API.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Key {
+    /// One of Kafka's.
+    Kafka(ApiKey),
+    /// Asking for keys; every version is flexible.
+    GetKeys,
+    /// The state of the cluster; every version is flexible.
+    DescribeHealth,
+    /// Gives up records without an intact copy; every version is flexible.
+    DiscardLost,
+}
+
+impl Key {
+    /// The API with this number, if there is one.
+    pub fn find(number: i16) -> Option<Self> {
+        match number {
+            GET_KEYS => Some(Self::GetKeys),
+            DESCRIBE_HEALTH => Some(Self::DescribeHealth),
+            DISCARD_LOST => Some(Self::DiscardLost),
+            number => ApiKey::try_from(number).ok().map(Self::Kafka),
+        }
+    }
+
+    /// Its number on the wire.
+    pub fn number(self) -> i16 {
+        match self {
+            Self::Kafka(key) => key as i16,
+            Self::GetKeys => GET_KEYS,
+            Self::DescribeHealth => DESCRIBE_HEALTH,
+            Self::DiscardLost => DISCARD_LOST,
+        }
+    }
+
+    /// The version of the header of its requests.
+    pub fn request_header_version(self, version: i16) -> i16 {
+        match self {
+            Self::Kafka(key) => key.request_header_version(version),
+            Self::GetKeys | Self::DescribeHealth | Self::DiscardLost => 2,
+        }
+    }
+
+    /// The version of the header of its responses.
+    pub fn response_header_version(self, version: i16) -> i16 {
+        match self {
+            Self::Kafka(key) => key.response_header_version(version),
+            Self::GetKeys | Self::DescribeHealth | Self::DiscardLost => 1,
+        }
+    }
+}
+
+impl From<ApiKey> for Key {
+    fn from(key: ApiKey) -> Self {
+        Self::Kafka(key)
+    }
+}
+
+impl fmt::Debug for Key {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Kafka(key) => key.fmt(f),
+            Self::GetKeys => f.write_str("GetKeys"),
+            Self::DescribeHealth => f.write_str("DescribeHealth"),
+            Self::DiscardLost => f.write_str("DiscardLost"),
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! The version of what brokers exchange: peer requests and metadata commands.
+//!
+//! Two brokers use the highest version that both support. The cluster's *metadata version* rises once every broker supports
+//! the next one, and brokers that do not are refused from then on.
+//!
+//! | Version | Adds |
+//! |--:|---|
+//! | 1 | The first release |
+//! | 2 | Version negotiation, health reports, replica checksums, recovery, client metrics subscriptions |
+//! | 3 | Batches that are compressed at rest, appends without a second checksum, storage format 5 |
+//! | 4 | The schema registry and its topic configs |
+//! | 5 | Transactions: markers, their partition state, and the peer requests of the coordinator |
+//! | 6 | Users, ACLs and the brokers' listeners in the metadata |
+//! | 7 | Relayed requests of the HTTP API, and the peer connection that carries them; detours of transaction requests |
+//! | 8 | Request ids of metadata commands; detours of all forwarded requests; routing and commit progress in health reports |
+//!
+//! Send a new peer request only if `Peers::version` allows it. Propose a new command, or store a new format, only if
+//! `Image::metadata_version` does.
+
+/// The oldest version that this release can run with.
+pub const OLDEST: u32 = 1;
+/// The newest version that this release supports.
+pub const CURRENT: u32 = 8;
+
+/// The first version with health reports, replica checksums, metadata rebuilds and high watermark requests.
+pub const OPERATIONS: u32 = 2;
+/// The first version with compression at rest and payload files.
+pub const STORAGE: u32 = 3;
+/// The first version with the schema registry.
+pub const SCHEMAS: u32 = 4;
+/// The first version with transactions.
+pub const TRANSACTIONS: u32 = 5;
+/// The first version with users, ACLs and several listeners per broker.
+pub const SECURITY: u32 = 6;
+/// The first version that relays requests of the HTTP API, and serves detours.
+pub const RELAY: u32 = 7;
+/// The first version that applies a retried metadata command once.
+pub const REQUEST_IDS: u32 = 8;
+
+/// The first version that renews replicas, and lets a broker rejoin with an empty or salvaged data directory.
+pub const RENEWAL: u32 = 8;
+/// The first version with detours for every forwarded request.
+pub const DETOURS: u32 = 8;
+/// The first version that sends copies of entries for a repair.
+pub const REPAIR: u32 = 8;
+/// The first version whose health reports say which leaders a node names to clients.
+pub const ROUTING_REPORTS: u32 = 8;
+/// The first version that takes the appends of many groups in one frame.
+pub const SHARED_FRAMES: u32 = 8;
+
+/// The version in a protobuf field that version 1 does not set.
+pub fn decode(field: u32) -> u32 {
+    field.max(1)
+}

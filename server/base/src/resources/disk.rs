@@ -1,0 +1,403 @@
+//! The space budget of the data directory's file system, which admits every writer by priority.
+//!
+//! Invariants:
+//! - A writer holds a [`Grant`] from its admission until the engine or Raft has its bytes.
+//! - The ledger is never locked across I/O.
+//!
+//! Not here: the thresholds (`disk/limits.rs`), the accounting (`disk/ledger.rs`), the priority of a replica's appends
+//! (`broker/space.rs`).
+
+mod ballast;
+pub mod cost;
+mod ledger;
+mod limits;
+
+use std::fmt::Display;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use jangbu_engine::Engine;
+use parking_lot::Mutex;
+use tokio_util::sync::CancellationToken;
+
+pub use self::ballast::Ballast;
+use self::ledger::{Ledger, Sample};
+
+pub use self::limits::{Limits, Priority};
+pub use crate::platform::volume;
+use crate::platform::{is_simulated, spawn_blocking};
+
+/// The time between measurements, ...
+const PERIOD: Duration = Duration::from_millis(250);
+/// ... and while a writer waits for room.
+pub const RETRY: Duration = Duration::from_millis(10);
+/// Writers check at most this often whether another program has filled the disk.
+const CHECK_INTERVAL: Duration = Duration::from_millis(1);
+/// How long a step of background work waits for room.
+const STEP_PATIENCE: Duration = Duration::from_millis(200);
+const STEP_BYTES_MIN: u64 = 4 << 10;
+/// The disk counts as pressed for this long after a writer found no room.
+const PRESSED_AFTER_DENIAL: Duration = Duration::from_secs(2);
+/// For this long after a release, the ballast keeps what a restart needs: the program that filled the disk may still be writing.
+const RELEASE_PAUSE: Duration = Duration::from_secs(2);
+/// The ballast keeps its peak size for this long.
+const BALLAST_HOLD: Duration = Duration::from_secs(30);
+/// Below the cleaner's floor a coordinator's write is delayed by this much per byte of its cost, and at most by ...
+const THROTTLE_MICROS: u64 = 4;
+/// ... this part of its patience.
+const THROTTLE_PARTS: u32 = 4;
+/// At most one refusal is logged in this time.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+/// The start of every [`Shortage`] message, by which a leader recognises a follower's.
+pub const NEARLY_FULL: &str = "the broker's disk is nearly full";
+
+/// Space for one write.
+#[derive(Debug)]
+#[must_use = "the space is held only until the grant is dropped"]
+pub struct Grant {
+    ledger: Arc<Mutex<Ledger>>,
+    bytes: u64,
+}
+
+impl Drop for Grant {
+    fn drop(&mut self) {
+        self.ledger.lock().give_back(self.bytes);
+    }
+}
+
+/// A write does not fit.
+#[derive(Debug, Clone, Copy, thiserror::Error)]
+#[error(
+    "{NEARLY_FULL}: {} MiB free, {} MiB not yet flushed, reserve {} MiB; the write needs up to {} KiB",
+    .sample.free >> 20, .sample.pending >> 20, .reserve >> 20, .needed.div_ceil(1024)
+)]
+pub struct Shortage {
+    sample: Sample,
+    reserve: u64,
+    needed: u64,
+    /// Since when the disk is full; `None` if there is only too little room at the moment.
+    pub since: Option<Instant>,
+}
+
+/// Lets something happen at most once per interval.
+#[derive(Debug, Default)]
+struct Pacer(Mutex<Option<Instant>>);
+
+impl Pacer {
+    fn is_due(&self, interval: Duration) -> bool {
+        let (now, mut last) = (Instant::now(), self.0.lock());
+        let is_due = last.is_none_or(|last| now >= last + interval);
+        if is_due {
+            *last = Some(now);
+        }
+        is_due
+    }
+}
+
+/// The size that the ballast should have, and when that much was last needed.
+#[derive(Debug)]
+struct Wanted {
+    bytes: u64,
+    since: Instant,
+    /// When it last gave up space to a full disk.
+    released: Option<Instant>,
+}
+
+/// The data directory's file system.
+#[derive(Debug)]
+pub struct Disk {
+    dir: PathBuf,
+    limits: Limits,
+    /// Without one, nothing is pending and there is no ballast.
+    engine: Option<Engine>,
+    ledger: Arc<Mutex<Ledger>>,
+    /// Locked for the whole of a measurement.
+    ballast_wanted: Mutex<Wanted>,
+    refused: AtomicU64,
+    checks: Pacer,
+    retries: Pacer,
+    refusal_log: Pacer,
+    ballast_log: Pacer,
+}
+
+fn is_recent(denial: Option<Instant>) -> bool {
+    denial.is_some_and(|at| at.elapsed() < PRESSED_AFTER_DENIAL)
+}
+
+impl Disk {
+    /// The budget for `engine` in `dir`. Allocates the ballast.
+    pub fn new(dir: PathBuf, limits: Limits, engine: Option<Engine>) -> Self {
+        // RocksDB's sizes differ between runs, and a simulated volume has no blocks for a ballast.
+        let engine = engine.filter(|_| !is_simulated());
+        let disk = Self {
+            dir,
+            limits,
+            ballast_wanted: Mutex::new(Wanted {
+                bytes: limits.ballast,
+                since: Instant::now(),
+                released: None,
+            }),
+            engine,
+            ledger: Arc::new(Mutex::new(Ledger::new(limits, Instant::now()))),
+            refused: AtomicU64::new(0),
+            checks: Pacer::default(),
+            retries: Pacer::default(),
+            refusal_log: Pacer::default(),
+            ballast_log: Pacer::default(),
+        };
+        disk.look();
+        disk
+    }
+
+    /// Measures the disk and adjusts the ballast.
+    pub fn look(&self) {
+        self.measure(&mut self.ballast_wanted.lock());
+    }
+
+    fn measure(&self, ballast_wanted: &mut Wanted) {
+        let begun = Instant::now();
+        // In this order, so that a flush in between is counted twice rather than missed.
+        let pending = self.engine.as_ref().map_or(0, Engine::pending_write_bytes);
+        let (total, free) = match volume(&self.dir) {
+            Ok(found) => found,
+            Err(error) => {
+                return jangbu_log::warn!(%error, "cannot determine the free space in the data directory");
+            }
+        };
+        let mut sample = Sample { total, free, pending, ballast: Ballast::of(&self.dir).bytes() };
+        self.adjust_ballast(&mut sample, ballast_wanted);
+        let working = self.engine.as_ref().map_or(0, Engine::working_space_bytes);
+        let mut ledger = self.ledger.lock();
+        ledger.limits.working = working;
+        let was_short = ledger.short_since.is_some();
+        ledger.measured(sample, begun, Instant::now());
+        let is_short = ledger.short_since.is_some();
+        drop(ledger);
+        let (free, reserve) = (sample.free, self.limits.reserve);
+        if is_short && !was_short {
+            jangbu_log::warn!(free, pending, reserve, "the disk is nearly full; rejecting writes");
+        } else if was_short && !is_short {
+            jangbu_log::info!(free, reserve, "disk space recovered; accepting writes");
+        }
+    }
+
+    fn adjust_ballast(&self, sample: &mut Sample, wanted: &mut Wanted) {
+        let Sample { total, free, pending, ballast: held } = *sample;
+        let Some(engine) = &self.engine else { return };
+        let needed = self.limits.ballast_needed(total, pending, engine.compaction_space_bytes());
+        let may_grow =
+            needed.saturating_sub(wanted.bytes) <= self.room(Priority::Records).min(free);
+        if may_grow && (needed >= wanted.bytes || wanted.since.elapsed() >= BALLAST_HOLD) {
+            *wanted = Wanted { bytes: needed, since: Instant::now(), ..*wanted };
+        }
+        let (released, wanted) = (&mut wanted.released, wanted.bytes);
+        let mut target = self.limits.ballast_target(held, wanted, free, pending);
+        if released.is_some_and(|at| at.elapsed() < RELEASE_PAUSE) {
+            target = target.max(self.limits.restart_bytes(pending).min(held));
+        }
+        if target == held || (target != wanted && target.abs_diff(held) < held / 64) {
+            return;
+        }
+        match Ballast::of(&self.dir).resize(target) {
+            Ok(()) => {
+                (sample.free, sample.ballast) = ((free + held).saturating_sub(target), target);
+                if target < held.min(wanted) {
+                    *released = Some(Instant::now());
+                    if self.ballast_log.is_due(LOG_INTERVAL) {
+                        jangbu_log::warn!(
+                            free,
+                            left = target,
+                            "the disk is full; releasing ballast"
+                        );
+                    }
+                }
+            }
+            Err(error) if self.ballast_log.is_due(LOG_INTERVAL) => {
+                jangbu_log::warn!(%error, "cannot resize the ballast file; will retry");
+            }
+            Err(_) => {}
+        }
+    }
+
+    /// Releases ballast if another program has filled the disk since the last measurement. Cheap enough for every write.
+    pub fn check(&self) {
+        if !self.checks.is_due(CHECK_INTERVAL) {
+            return;
+        }
+        let Ok((_, free)) = volume(&self.dir) else { return };
+        if free < self.free_bytes() / 2 {
+            self.look();
+        }
+    }
+
+    /// The space to ask for a batch in its stored form. In a `keyed` topic on a nearly full disk this decompresses it.
+    pub fn cost_of(&self, batch: &[u8], keyed: bool) -> u64 {
+        cost::of_batch(batch, keyed, || self.ledger.lock().measured_room(Priority::Upkeep))
+    }
+
+    /// Takes `bytes` from the budget.
+    ///
+    /// # Errors
+    /// [`Shortage`]. A caller that gives up reports it to [`Disk::refuse`].
+    pub fn admit(&self, priority: Priority, bytes: u64) -> Result<Grant, Shortage> {
+        self.check();
+        let grant = || Grant { ledger: Arc::clone(&self.ledger), bytes };
+        if self.ledger.lock().take(priority, bytes) {
+            return Ok(grant());
+        }
+        let has_returns = self.ledger.lock().has_returns();
+        if has_returns
+            && self.retries.is_due(RETRY)
+            && let Some(mut wanted) = self.ballast_wanted.try_lock()
+        {
+            self.measure(&mut wanted);
+        }
+        let mut ledger = self.ledger.lock();
+        if ledger.take(priority, bytes) {
+            return Ok(grant());
+        }
+        ledger.denied_at = Some(Instant::now());
+        if bytes > ledger.measured_room(Priority::Cleaner) {
+            ledger.too_large_at = ledger.denied_at;
+        }
+        let (sample, since) = (ledger.sample, ledger.short_since);
+        Err(Shortage { sample, reserve: self.limits.reserve, needed: bytes, since })
+    }
+
+    /// Admits a coordinator's write within `patience`. Coordinators slow down before they use the space in which their topics
+    /// are compacted, so that compaction keeps up.
+    ///
+    /// # Errors
+    /// The last [`Shortage`].
+    pub async fn admit_coordinator(
+        &self,
+        bytes: u64,
+        patience: Duration,
+    ) -> Result<Grant, Shortage> {
+        let delay = Duration::from_micros(bytes * THROTTLE_MICROS).min(patience / THROTTLE_PARTS);
+        match self.admit_within(Priority::Cleaner, bytes, delay).await {
+            Ok(grant) => Ok(grant),
+            Err(_) => self.admit_within(Priority::Coordinator, bytes, patience - delay).await,
+        }
+    }
+
+    /// As [`Disk::admit`], but waits up to `patience` for room.
+    async fn admit_within(
+        &self,
+        priority: Priority,
+        bytes: u64,
+        patience: Duration,
+    ) -> Result<Grant, Shortage> {
+        let deadline = Instant::now() + patience;
+        loop {
+            match self.admit(priority, bytes) {
+                Err(_) if Instant::now() < deadline => tokio::time::sleep(RETRY).await,
+                result => return result,
+            }
+        }
+    }
+
+    /// Admits a step of background work that writes up to `factor` times what it reads. Returns how much it may read, at most
+    /// `bytes_max`, or `None` if the work must pause.
+    pub async fn admit_step(
+        &self,
+        priority: Priority,
+        bytes_max: u64,
+        factor: u64,
+    ) -> Option<(Grant, u64)> {
+        // Grants count for a while after their return, so quick steps would leave no room for clients.
+        let deadline = Instant::now() + STEP_PATIENCE;
+        while self.ledger.lock().is_contended() && Instant::now() < deadline {
+            tokio::time::sleep(RETRY).await;
+            self.look();
+        }
+        let room = self.ledger.lock().measured_room(priority);
+        let bytes = (room / 4 / factor).max(STEP_BYTES_MIN).min(bytes_max);
+        // Waiting helps only if other grants are in the way.
+        let can_fit = room >= bytes * factor && !(priority == Priority::Records && self.is_short());
+        let patience = if can_fit { STEP_PATIENCE } else { Duration::ZERO };
+        let grant = self.admit_within(priority, bytes * factor, patience).await;
+        grant.ok().map(|grant| (grant, bytes))
+    }
+
+    /// Counts a refused write and logs it, at a limited rate. Returns the message for its sender.
+    pub fn refuse(&self, writer: impl Display, cause: impl Display) -> String {
+        let total = self.refused.fetch_add(1, Ordering::Relaxed) + 1;
+        if self.refusal_log.is_due(LOG_INTERVAL) {
+            jangbu_log::warn!(%writer, %cause, total, "write refused for lack of disk space");
+        }
+        cause.to_string()
+    }
+
+    /// The bytes that a writer may use now.
+    pub fn room(&self, priority: Priority) -> u64 {
+        self.ledger.lock().room(priority)
+    }
+
+    /// The bytes that the next step of reclamation may write. Measures the disk.
+    pub fn reclaim_room(&self) -> u64 {
+        self.look();
+        let ledger = self.ledger.lock();
+        // Reclamation holds no grant, so it leaves half of what others may take meanwhile.
+        ledger.room(Priority::Upkeep) - ledger.room(Priority::Cleaner) / 2
+    }
+
+    /// Whether records are refused.
+    pub fn is_short(&self) -> bool {
+        self.ledger.lock().short_since.is_some()
+    }
+
+    /// Whether records are refused, or a write has just been too large for the room that is left.
+    pub fn is_refusing(&self) -> bool {
+        let ledger = self.ledger.lock();
+        ledger.short_since.is_some() || is_recent(ledger.too_large_at)
+    }
+
+    /// Whether writes are refused or delayed, or soon will be.
+    pub fn is_pressed(&self) -> bool {
+        let ledger = self.ledger.lock();
+        ledger.measured_room(Priority::Records) <= self.limits.reserve / 2
+            || is_recent(ledger.denied_at)
+    }
+
+    /// The size of the ballast file.
+    pub fn ballast_bytes(&self) -> u64 {
+        self.ledger.lock().sample.ballast
+    }
+
+    /// Writes refused since the start.
+    pub fn refused_writes(&self) -> u64 {
+        self.refused.load(Ordering::Relaxed)
+    }
+
+    /// Free bytes below which records are refused.
+    pub fn reserve_bytes(&self) -> u64 {
+        self.limits.reserve
+    }
+
+    /// Bytes of the file system.
+    pub fn total_bytes(&self) -> u64 {
+        self.ledger.lock().sample.total
+    }
+
+    /// Bytes of it that were free at the last measurement.
+    pub fn free_bytes(&self) -> u64 {
+        self.ledger.lock().sample.free
+    }
+
+    /// Measures periodically until the node drains.
+    pub async fn watch(self: Arc<Self>, draining: CancellationToken) {
+        let watching = async {
+            loop {
+                tokio::time::sleep(PERIOD).await;
+                let disk = Arc::clone(&self);
+                if spawn_blocking(move || disk.look()).await.is_err() {
+                    return;
+                }
+            }
+        };
+        draining.run_until_cancelled(watching).await;
+    }
+}

@@ -1,0 +1,160 @@
+//! Chooses how much a node compresses at rest, by whether CPU time or the disk is short. No I/O and no clock.
+//!
+//! Compression before the sync also slows a client with few requests in flight while cores are idle. No utilization shows that, so
+//! the controller tries the other effort now and then, at growing intervals, and compares the rates.
+//!
+//! Not here: the measurements (`broker/tasks/compression.rs`).
+
+use std::time::Duration;
+
+/// The time that one [`Load`] covers. Durations below count these.
+pub const WINDOW: Duration = Duration::from_millis(200);
+/// Bytes per second that one core compresses, and a rate whose cost is negligible.
+const CORE_RATE: u64 = 250_000_000;
+const LOW_RATE: u64 = 8_000_000;
+/// CPU time is short from this use on, and can be spared below that one.
+const SHORT_PERCENT: u64 = 80;
+const SPARE_PERCENT: u64 = 50;
+/// A disk is short if it is this busy with syncs so large that bandwidth sets their time, at less than this rate.
+const SYNCING_PERCENT: u64 = 70;
+const SYNC_BYTES_MIN: u64 = 256 << 10;
+const SLOW_DISK_RATE: u64 = 120_000_000;
+/// Compression before the sync may set the pace once it takes this share of the time.
+const SUSPECT_PERCENT: u64 = 12;
+/// It does if the rate without it is higher by this part.
+const GAIN_PART: u64 = 8;
+/// The bounds of the time between two trials.
+const HOLD_MIN: u32 = 16;
+const HOLD_MAX: u32 = 128;
+/// Catching up starts after CPU time could be spared for this long.
+const CALM_MIN: u32 = 15;
+
+/// How much is compressed on the way to the disk. The number is the value of `jangbu_compression_effort`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Effort {
+    /// Nothing, until the load has passed.
+    Deferred = 0,
+    /// Large batches before the sync, and small ones when they are flushed.
+    #[default]
+    Normal = 1,
+    /// Small batches before the sync too, which shrinks the WAL.
+    Full = 2,
+}
+
+/// What a node did in one window. Rates are bytes per second.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Load {
+    /// Before compression.
+    pub append_rate: u64,
+    pub fetch_rate: u64,
+    pub cpu_percent: u64,
+    /// The time for which batches waited for their compression.
+    pub compressing_percent: u64,
+    pub syncing_percent: u64,
+    /// What the syncs covered, and each on average.
+    pub sync_rate: u64,
+    pub sync_bytes: u64,
+    pub is_space_short: bool,
+}
+
+impl Load {
+    fn is_disk_short(&self) -> bool {
+        self.syncing_percent >= SYNCING_PERCENT
+            && self.sync_bytes >= SYNC_BYTES_MIN
+            && self.sync_rate * 100 / self.syncing_percent < SLOW_DISK_RATE
+    }
+}
+
+#[derive(Debug, Default)]
+pub struct Controller {
+    cores: u64,
+    effort: Effort,
+    /// Windows since the effort changed or the load began.
+    age: u32,
+    last: Load,
+    /// The rate at which compression was last given up for a trial; `None` if CPU time was short.
+    rate_to_beat: Option<u64>,
+    /// Windows until the next trial, and how many that were the last time.
+    hold: u32,
+    backoff: u32,
+    calm: u32,
+}
+
+impl Controller {
+    pub fn new(cores: u64) -> Self {
+        Self { cores: cores.max(1), ..Self::default() }
+    }
+
+    /// Whether what was left uncompressed should be compressed now.
+    pub fn catches_up(&self) -> bool {
+        self.calm >= CALM_MIN || self.last.is_space_short
+    }
+
+    /// The effort for the next window.
+    pub fn observe(&mut self, load: Load) -> Effort {
+        (self.age, self.hold) = (self.age.saturating_add(1), self.hold.saturating_sub(1));
+        let effort = self.choose(&load);
+        if effort != self.effort {
+            (self.effort, self.age) = (effort, 0);
+        }
+        // Catching up uses CPU time itself.
+        let limit = if self.catches_up() { SHORT_PERCENT } else { SPARE_PERCENT };
+        let is_calm = load.append_rate + load.fetch_rate < LOW_RATE
+            || (effort != Effort::Full && load.cpu_percent < limit);
+        self.calm = if is_calm { self.calm.saturating_add(1) } else { 0 };
+        self.last = load;
+        effort
+    }
+
+    fn choose(&mut self, load: &Load) -> Effort {
+        let rate = load.append_rate.midpoint(self.last.append_rate);
+        // The first window of a burst has no measurement.
+        let cpu = match self.last.cpu_percent {
+            0 => load.cpu_percent,
+            last => load.cpu_percent.midpoint(last),
+        };
+        if load.is_space_short {
+            return Effort::Full;
+        }
+        if rate < LOW_RATE {
+            (self.age, self.hold, self.backoff) = (0, 0, 0);
+            return Effort::Normal;
+        }
+        if load.is_disk_short() && self.last.is_disk_short() {
+            if self.hold == 0 || self.effort != Effort::Full {
+                self.back_off();
+            }
+            return Effort::Full;
+        }
+        match self.effort {
+            Effort::Full if self.hold == 0 => Effort::Normal,
+            Effort::Normal if cpu >= SHORT_PERCENT => {
+                self.rate_to_beat = None;
+                Effort::Deferred
+            }
+            // Rates are compared over two whole windows.
+            effort if self.age < 2 => effort,
+            Effort::Normal if self.hold == 0 && load.compressing_percent >= SUSPECT_PERCENT => {
+                self.rate_to_beat = Some(rate.max(load.append_rate));
+                self.back_off();
+                Effort::Deferred
+            }
+            Effort::Deferred => {
+                let is_short = cpu + 100 * rate / (CORE_RATE * self.cores) >= SHORT_PERCENT;
+                let gains = self.rate_to_beat.map(|old| rate > old + old / GAIN_PART);
+                // A trial without a gain has shown that compression keeps up.
+                let stays = gains.map_or(is_short, |gains| gains && self.hold > 0);
+                if stays { Effort::Deferred } else { Effort::Normal }
+            }
+            effort => effort,
+        }
+    }
+
+    fn back_off(&mut self) {
+        self.backoff = (2 * self.backoff).clamp(HOLD_MIN, HOLD_MAX);
+        self.hold = self.backoff;
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,100 @@
+//! Layer 4: who a client or another node is (TLS, SASL), and what it may do (ACLs).
+//!
+//! Invariant: every setting and file is checked before a port is opened; a node never falls back to less security.
+//!
+//! Not here: where users and ACLs are stored (`controller`), which operation a request needs (`api`).
+
+pub mod acl;
+pub mod audit;
+pub mod mapping;
+mod oauth;
+pub mod peer;
+pub mod principal;
+pub mod sasl;
+pub mod scram;
+pub mod stream;
+pub mod tls;
+
+use std::sync::Arc;
+
+use tokio_util::sync::CancellationToken;
+
+use crate::config::security::{ClientAuth, HttpAuth, Protocol, SecurityConfig};
+
+/// How the clients of one Kafka port authenticate.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Listener {
+    /// In upper case.
+    pub name: String,
+    pub protocol: Protocol,
+    /// [`ClientAuth::None`] unless the protocol uses TLS.
+    pub client_auth: ClientAuth,
+}
+
+impl Listener {
+    /// Whether every client has to prove who it is.
+    pub fn authenticates(&self) -> bool {
+        self.protocol.is_sasl() || self.client_auth == ClientAuth::Required
+    }
+}
+
+/// A node's certificates, authenticator, authorizer and audit log.
+#[derive(Debug)]
+pub struct Security {
+    pub config: SecurityConfig,
+    /// For the Kafka and HTTP ports; `None` without a certificate.
+    pub tls: Option<Arc<tls::ServerTls>>,
+    /// For the peer port; `None` if nodes do not authenticate.
+    pub peers: Option<Arc<peer::PeerAuth>>,
+    pub sasl: sasl::Authenticator,
+    pub authorizer: acl::Authorizer,
+    pub audit: audit::Audit,
+    /// Whether an HTTP request without credentials is refused.
+    pub http_requires_auth: bool,
+    /// [`ClientAuth::None`] unless the HTTP port uses TLS.
+    pub http_client_auth: ClientAuth,
+}
+
+impl Security {
+    /// Reads the files that `config` names, for a node with these Kafka listeners.
+    ///
+    /// # Errors
+    /// A message that names the setting and the cause.
+    pub fn load(config: SecurityConfig, listeners: &[Listener]) -> Result<Self, String> {
+        let http_requires_auth = match config.http_auth {
+            HttpAuth::Auto => listeners.iter().all(Listener::authenticates),
+            HttpAuth::Required => true,
+            HttpAuth::Optional => false,
+        };
+        Ok(Self {
+            tls: tls::ServerTls::load(&config)?,
+            peers: peer::PeerAuth::load(&config)?,
+            sasl: sasl::Authenticator::load(&config)?,
+            authorizer: acl::Authorizer::new(&config)?,
+            audit: audit::Audit::default(),
+            http_requires_auth,
+            http_client_auth: config.http_client_auth()?,
+            config,
+        })
+    }
+
+    /// Whether every HTTP client has to prove who it is, by credentials or in the TLS handshake.
+    pub fn http_authenticates(&self) -> bool {
+        self.http_requires_auth || self.http_client_auth == ClientAuth::Required
+    }
+
+    /// Reloads certificates and key sets, and reports dropped audit events, until `stop`.
+    pub async fn watch(self: Arc<Self>, stop: CancellationToken) {
+        let tls = async {
+            if let Some(tls) = self.tls.clone() {
+                tls.watch(stop.clone()).await;
+            }
+        };
+        let peers = async {
+            if let Some(peers) = self.peers.clone() {
+                peers.watch(stop.clone()).await;
+            }
+        };
+        tokio::join!(tls, peers, self.sasl.watch(stop.clone()), self.audit.watch(stop.clone()));
+    }
+}

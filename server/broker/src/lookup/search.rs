@@ -1,0 +1,201 @@
+//! Looks for a key in a range of partitions, on this node and others, and merges what they hold.
+//!
+//! Invariants:
+//! - A key is reported missing or deleted only after every partition has answered.
+//! - At most [`IN_FLIGHT_MAX`] lookups run at a time, and one merged answer is kept.
+//!
+//! Not here: the lookup in one partition (`lookup.rs`). The client applies the same rules in
+//! `client/src/keys/search.rs`.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::{StreamExt, stream};
+use kafka_protocol::ResponseError;
+use tokio::time::{Instant, timeout_at};
+
+use super::{BYTES_MAX, RECORDS_MAX, TIME_MAX, answer_or_ask};
+use crate::Broker;
+use jangbu_base::protocol::proto::get::{GetRequest, GetResponse, KeyRecord};
+
+/// Lookups of one search that run at a time.
+const IN_FLIGHT_MAX: usize = 16;
+/// How long a search waits for the next answer once it has a value.
+const PATIENCE: Duration = Duration::from_secs(3);
+/// Partitions that a warning names.
+const NAMED_MAX: usize = 16;
+
+/// What the partitions hold of a key.
+#[derive(Debug, Default)]
+pub struct Searched {
+    /// The partition of the first record; without records, that of the request.
+    pub partition: i32,
+    /// Of `partition`.
+    pub high_watermark: i64,
+    /// Newest first, each with its partition.
+    pub records: Vec<(i32, KeyRecord)>,
+    /// How many partitions answered.
+    pub answered: usize,
+    /// Partitions other than `partition` that hold a record or tombstone of the key.
+    pub others: BTreeSet<i32>,
+    /// Partitions that have not answered.
+    pub unavailable: BTreeSet<i32>,
+}
+
+impl Searched {
+    /// Why the first record may not be the newest of its key; `None` if it is certain.
+    pub fn warning(&self) -> Option<String> {
+        let mut reasons = Vec::new();
+        if !self.others.is_empty() {
+            reasons.push(format!(
+                "the key also exists in {}; the record from partition {} was chosen by timestamp",
+                named(&self.others),
+                self.partition
+            ));
+        }
+        if !self.unavailable.is_empty() {
+            let named = named(&self.unavailable);
+            reasons.push(format!("{named} did not respond and may hold a newer record"));
+        }
+        (!reasons.is_empty()).then(|| reasons.join("; "))
+    }
+
+    fn has_value(&self) -> bool {
+        self.records.first().is_some_and(|(_, newest)| newest.value.is_some())
+    }
+
+    fn add(&mut self, partition: i32, found: GetResponse, limit: usize) {
+        self.answered += 1;
+        self.unavailable.remove(&partition);
+        let before = self.records.first().map(|(holder, _)| *holder);
+        if !found.records.is_empty() {
+            let records = found.records.into_iter().map(|record| (partition, record)).collect();
+            self.records = merge(std::mem::take(&mut self.records), records, limit);
+            self.partition = self.records.first().map_or(partition, |(holder, _)| *holder);
+            self.others.extend(if self.partition == partition { before } else { Some(partition) });
+        }
+        if self.partition == partition {
+            self.high_watermark = found.high_watermark;
+        }
+    }
+}
+
+/// Looks for the key of `request` in its partition only.
+///
+/// # Errors
+/// The partition's refusal.
+pub async fn search_one(broker: &Broker, request: GetRequest) -> Result<Searched, GetResponse> {
+    let partition = request.partition;
+    let found = answer_or_ask(broker, request).await;
+    if found.error != 0 {
+        return Err(found);
+    }
+    let records = found.records.into_iter().map(|record| (partition, record)).collect();
+    let high_watermark = found.high_watermark;
+    Ok(Searched { partition, high_watermark, records, answered: 1, ..Searched::default() })
+}
+
+/// Looks for the key of `request` in all `count` partitions of its topic.
+///
+/// # Errors
+/// The first refusal that is not retriable. Without a value, also any other.
+pub async fn search_all(
+    broker: &Broker,
+    request: GetRequest,
+    count: i32,
+) -> Result<Searched, GetResponse> {
+    let limit = usize::try_from(request.limit).unwrap_or(RECORDS_MAX).clamp(1, RECORDS_MAX);
+    let unavailable = (0..count).collect();
+    let mut searched =
+        Searched { partition: request.partition, unavailable, ..Searched::default() };
+    let ask = |partition| {
+        let asked = answer_or_ask(broker, GetRequest { partition, ..request.clone() });
+        async move { (partition, asked.await) }
+    };
+    let mut answers = stream::iter(0..count).map(ask).buffer_unordered(IN_FLIGHT_MAX);
+    let (deadline, mut refusal) = (Instant::now() + TIME_MAX + PATIENCE, None);
+    loop {
+        let until =
+            if searched.has_value() { deadline.min(Instant::now() + PATIENCE) } else { deadline };
+        let Ok(Some((partition, found))) = timeout_at(until, answers.next()).await else { break };
+        let code = i16::try_from(found.error).unwrap_or(-1);
+        match ResponseError::try_from_code(code) {
+            None => {
+                // The leader knows of partitions that this node's metadata lacks so far.
+                if i64::from(found.partition_count) > i64::from(count) {
+                    searched.unavailable.insert(count);
+                }
+                searched.add(partition, found, limit);
+            }
+            Some(code) if code.is_retriable() => refusal = refusal.or(Some(found)),
+            Some(_) => return Err(found),
+        }
+    }
+    if searched.unavailable.is_empty() || searched.has_value() {
+        return Ok(searched);
+    }
+    let mut refusal = refusal.unwrap_or_else(|| GetResponse {
+        error: ResponseError::LeaderNotAvailable.code().into(),
+        message: "retry".to_owned(),
+        ..GetResponse::default()
+    });
+    let named = named(&searched.unavailable);
+    refusal.message = format!("{named} did not respond and may hold the key: {}", refusal.message);
+    Err(refusal)
+}
+
+/// Merges two histories by timestamp and keeps the order within each. On a tie a value comes before a
+/// tombstone, and then the higher partition first, since partitions are only ever added.
+fn merge(
+    left: Vec<(i32, KeyRecord)>,
+    right: Vec<(i32, KeyRecord)>,
+    limit: usize,
+) -> Vec<(i32, KeyRecord)> {
+    let rank =
+        |(partition, one): &(i32, KeyRecord)| (one.timestamp, one.value.is_some(), *partition);
+    let (mut left, mut right) = (left.into_iter().peekable(), right.into_iter().peekable());
+    let (mut merged, mut bytes) = (Vec::new(), 0);
+    while merged.len() < limit && bytes <= BYTES_MAX {
+        let is_left = left.peek().map(rank) > right.peek().map(rank);
+        let Some(next) = (if is_left { left.next() } else { right.next() }) else { break };
+        bytes += next.1.value.as_ref().map_or(0, Bytes::len);
+        merged.push(next);
+    }
+    merged
+}
+
+fn named(partitions: &BTreeSet<i32>) -> String {
+    let numbers: Vec<String> = partitions.iter().take(NAMED_MAX).map(i32::to_string).collect();
+    match (partitions.len(), numbers.join(", ")) {
+        (1, list) => format!("partition {list}"),
+        (..=NAMED_MAX, list) => format!("partitions {list}"),
+        (count, list) => format!("partitions {list} and {} more", count - NAMED_MAX),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_result_does_not_depend_on_the_order_of_the_answers() {
+        let held = [Some((7, Some("tie"))), None, Some((7, None)), Some((3, Some("old")))];
+        for order in [[0_u8, 1, 2, 3], [3, 2, 1, 0], [2, 0, 3, 1], [1, 3, 0, 2]] {
+            let mut searched = Searched { partition: 1, ..Searched::default() };
+            for partition in order {
+                let records = held[usize::from(partition)].map(|(timestamp, value)| KeyRecord {
+                    timestamp,
+                    value: value.map(Bytes::from),
+                    ..KeyRecord::default()
+                });
+                let (records, high_watermark) =
+                    (records.into_iter().collect(), 10 + i64::from(partition));
+                let found = GetResponse { records, high_watermark, ..GetResponse::default() };
+                searched.add(partition.into(), found, 1);
+            }
+            let Searched { partition, high_watermark, others, .. } = searched;
+            assert_eq!((partition, high_watermark, others), (0, 10, [2, 3].into()), "{order:?}");
+        }
+    }
+}

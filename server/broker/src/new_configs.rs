@@ -1,0 +1,56 @@
+//! Holds back configs that a broker of an older release would reject, until every broker is upgraded.
+//!
+//! An older broker validates the whole set of a resource, so one unknown name would block all its changes to that resource.
+
+use std::collections::BTreeMap;
+
+use kafka_protocol::ResponseError;
+
+use crate::Broker;
+use crate::topics::Refusal;
+use jangbu_base::protocol::version;
+
+/// The topic and broker configs that version 1 lacks, each with the version that added it.
+const ADDED: [(&str, u32); 13] = [
+    ("confluent.key.schema.validation", version::SCHEMAS),
+    ("confluent.key.subject.name.strategy", version::SCHEMAS),
+    ("confluent.value.schema.validation", version::SCHEMAS),
+    ("confluent.value.subject.name.strategy", version::SCHEMAS),
+    ("jangbu.key.payload.validation", version::SCHEMAS),
+    ("jangbu.metrics.max.series", version::OPERATIONS),
+    ("jangbu.scrub.interval.ms", version::OPERATIONS),
+    ("jangbu.scrub.rate.bytes.per.second", version::OPERATIONS),
+    ("jangbu.storage.compression", version::STORAGE),
+    ("jangbu.storage.compression.level", version::STORAGE),
+    ("jangbu.storage.payload.files", version::STORAGE),
+    ("jangbu.validate.compressed", version::OPERATIONS),
+    ("jangbu.value.payload.validation", version::SCHEMAS),
+];
+
+impl Broker {
+    /// A broker that is not known to support metadata version `needed`.
+    pub fn lacking(&self, needed: u32) -> Option<i32> {
+        let image = self.controller.image();
+        // The metadata version rises only a moment after the last broker has connected.
+        let is_older = |id: &i32| *id != self.id() && self.peers.version(*id) < needed;
+        let mut brokers = image.brokers.keys().copied();
+        if image.metadata_version < needed { brokers.find(is_older) } else { None }
+    }
+
+    /// Checks that every broker knows the names in `configs`.
+    ///
+    /// # Errors
+    /// INVALID_CONFIG.
+    pub fn check_known_to_all(&self, configs: &BTreeMap<String, String>) -> Result<(), Refusal> {
+        for (name, needed) in ADDED.into_iter().filter(|(name, _)| configs.contains_key(*name)) {
+            if let Some(id) = self.lacking(needed) {
+                let text = format!(
+                    "{name} needs metadata version {needed}, but broker {id} is down or runs an \
+                     older release; upgrade every broker first"
+                );
+                return Err(Refusal::new(ResponseError::InvalidConfig, text));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,135 @@
+//! Disk space across the replicas of a partition.
+//!
+//! Markers and log start moves commit only after the batches before them, so a batch that no majority can store would block
+//! the deletion that frees the space. Two rules prevent that:
+//! - A leader accepts a batch only if a majority of the replicas reports room for it.
+//! - A follower uses its reserve only for batches that its partition cannot do without.
+//!
+//! Not here: the budget of this node (`resources/disk.rs`).
+
+use std::time::Instant;
+
+use bytes::Bytes;
+use jangbu_engine::PartitionId;
+
+use super::Broker;
+use super::topics::is_internal;
+use jangbu_base::resources::disk::{Grant, Priority, Shortage};
+use jangbu_replication::consensus::ReplicaBudget;
+use jangbu_replication::partition::Partition;
+
+/// Why a leader cannot accept a batch now.
+#[derive(Debug, thiserror::Error)]
+pub enum NoSpace {
+    #[error(transparent)]
+    Here(#[from] Shortage),
+    #[error(
+        "the disk of broker {node} is nearly full, and the partition has no majority without it"
+    )]
+    Follower { node: i32, since: Option<Instant> },
+}
+
+impl NoSpace {
+    /// Since when the disk is full; `None` if there is only too little room at the moment.
+    pub fn since(&self) -> Option<Instant> {
+        match self {
+            Self::Here(shortage) => shortage.since,
+            Self::Follower { since, .. } => *since,
+        }
+    }
+}
+
+impl Broker {
+    /// Whether a broker, this one or another, refuses records.
+    pub fn is_full(&self, node: i32) -> bool {
+        if node == self.id() {
+            return self.disk.is_short();
+        }
+        self.peers.room(node).full_since.is_some() && self.is_connected_to(node)
+    }
+
+    /// The room that is reported to peers; 0 only if the disk is full.
+    pub fn reported_room(&self) -> u64 {
+        if self.disk.is_short() { 0 } else { self.disk.room(Priority::Records).max(1) }
+    }
+
+    /// Takes space for a produced batch of this `cost`. `replicas` are the brokers of `partition`.
+    ///
+    /// # Errors
+    /// [`NoSpace`].
+    pub fn admit_batch(
+        &self,
+        partition: &Partition,
+        replicas: &[i32],
+        cost: u64,
+    ) -> Result<Grant, NoSpace> {
+        if replicas.len() > 1 {
+            self.check_followers(partition, replicas, cost)?;
+        }
+        let grant = self.disk.admit(Priority::Records, cost)?;
+        self.others(replicas).for_each(|node| self.peers.use_room(node, cost));
+        Ok(grant)
+    }
+
+    fn check_followers(
+        &self,
+        partition: &Partition,
+        replicas: &[i32],
+        cost: u64,
+    ) -> Result<(), NoSpace> {
+        // A report does not include what is still on its way to the follower.
+        let [last, applied] =
+            [partition.last_index(), partition.applied_index()].map(Option::unwrap_or_default);
+        let in_flight = last.0.saturating_sub(applied.0).saturating_mul(cost);
+        let lacks_room = |node: &i32| self.peers.room(*node).bytes <= in_flight;
+        let is_alive = |node: &i32| self.is_connected_to(*node);
+        let short = self.others(replicas).filter(lacks_room).filter(is_alive);
+        // The one whose shortage is newest decides whether waiting may help.
+        let short = short.map(|node| (node, self.peers.room(node).full_since));
+        let Some((node, since)) = short.max_by_key(|(_, since)| (since.is_none(), *since)) else {
+            return Ok(());
+        };
+        let able = self.others(replicas).filter(|node| is_alive(node) && !lacks_room(node));
+        if able.count() >= replicas.len() / 2 {
+            return Ok(());
+        }
+        Err(NoSpace::Follower { node, since })
+    }
+
+    /// The priority of batches that do not fit above this follower's reserve; `None` if the other replicas suffice.
+    fn reserve_priority(&self, replicas: &[i32], committed: bool) -> Option<Priority> {
+        // A full replica still commits markers and deletions, so this one need not catch up to replace it.
+        let is_able =
+            |node: &i32| self.is_connected_to(*node) && (committed || !self.is_full(*node));
+        let is_needed = replicas.contains(&self.id())
+            && self.others(replicas).filter(is_able).count() <= replicas.len() / 2;
+        is_needed.then_some(if committed { Priority::Cleaner } else { Priority::Quorum })
+    }
+
+    fn others(&self, replicas: &[i32]) -> impl Iterator<Item = i32> {
+        replicas.iter().copied().filter(|node| *node != self.id())
+    }
+
+    fn is_connected_to(&self, node: i32) -> bool {
+        self.peers.states().borrow().get(&node).is_some_and(|state| state.alive)
+    }
+}
+
+impl ReplicaBudget for Broker {
+    fn admit(&self, id: PartitionId, batches: &[&Bytes], committed: bool) -> Result<Grant, String> {
+        let (keyed, internal) = {
+            let image = self.controller.image();
+            let topic = image.partition(id).map(|(topic, _)| topic);
+            topic.map_or((false, false), |topic| (topic.settings.keyed(), is_internal(&topic.name)))
+        };
+        let cost = batches.iter().map(|batch| self.disk.cost_of(batch, keyed)).sum();
+        let priority = if internal { Priority::Coordinator } else { Priority::Records };
+        let admitted = self.disk.admit(priority, cost).or_else(|shortage| {
+            let replicas = self.controller.image().placement(id).map(|at| at.brokers.clone());
+            let priority = self.reserve_priority(&replicas.unwrap_or_default(), committed);
+            self.disk.admit(priority.ok_or(shortage)?, cost)
+        });
+        admitted
+            .map_err(|cause| self.disk.refuse(format_args!("follower of partition {id}"), cause))
+    }
+}

@@ -1,0 +1,12 @@
+//! Background tasks that run from the start of the broker until it drains.
+//!
+//! They depend on `Broker`, never the reverse.
+
+pub mod compaction;
+pub mod compression;
+pub mod health;
+pub mod housekeeping;
+pub mod idle;
+pub mod repair;
+pub mod scrub;
+pub mod shared_files;

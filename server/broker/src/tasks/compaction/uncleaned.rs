@@ -1,0 +1,153 @@
+//! The recent end of a compacted log, which is not cleaned so that consumers that keep up see every update.
+//!
+//! It is Kafka's active segment (the engine's `active_segment.rs`), with one addition: Kafka rolls a segment only when a batch is
+//! appended, whereas here a record also becomes cleanable once it has been committed for the segment time. So idle partitions, and
+//! records without usable timestamps, are compacted too.
+//!
+//! Invariant: the state is in memory only. Losing it in a restart never makes a young record cleanable by the clock.
+
+use std::collections::VecDeque;
+
+use jangbu_engine::{ActiveSegment, Error as EngineError, Offset};
+
+use crate::topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use jangbu_controller::Topic;
+use jangbu_replication::partition::{Error, Partition};
+
+/// The high watermark is sampled this many times per segment time, ...
+const SAMPLES: i64 = 8;
+/// ... and at most this many samples are kept.
+const SAMPLES_MAX: usize = 16;
+/// Every replica reads `__consumer_offsets` and `__transaction_state` when it starts, so their uncleaned end is limited to this time ...
+const OFFSETS_MS: i64 = 60_000;
+/// ... and this size.
+const OFFSETS_BYTES: u64 = 1 << 20;
+
+/// The limits of the uncleaned end.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Roll {
+    ms: i64,
+    bytes: u64,
+}
+
+impl Roll {
+    /// As Kafka's `LogConfig.maxSegmentMs` and `segmentSize`. The coordinators' topics have tighter limits unless `segment.ms` is set on them.
+    pub(super) fn of(topic: &Topic) -> Self {
+        let ms = topic.extra.segment_ms.min(topic.settings.max_compaction_lag_ms);
+        let bytes = u64::try_from(topic.extra.segment_bytes).unwrap_or(0);
+        let is_replayed = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC].contains(&topic.name.as_str());
+        if is_replayed && !topic.configs.contains_key("segment.ms") {
+            return Self { ms: ms.min(OFFSETS_MS), bytes: bytes.min(OFFSETS_BYTES) };
+        }
+        Self { ms, bytes }
+    }
+}
+
+/// Tracks where the uncleaned end of one replica begins.
+#[derive(Debug, Default)]
+pub(super) struct UncleanedEnd {
+    segment: ActiveSegment,
+    /// Wall-clock times with the high watermark at each, oldest first.
+    samples: VecDeque<(i64, Offset)>,
+    /// Everything below this offset has been committed for the segment time.
+    aged: Offset,
+}
+
+impl UncleanedEnd {
+    /// The first offset that must not be cleaned; at most `high_watermark`. May read the disk.
+    pub(super) async fn start(
+        &mut self,
+        partition: &Partition,
+        roll: Roll,
+        high_watermark: Offset,
+        now_ms: i64,
+    ) -> Result<Offset, Error> {
+        match partition.roll_segments(&mut self.segment, high_watermark, roll.ms, roll.bytes).await
+        {
+            // The engine reports the damage. The clock still moves past it, and cleaning may not need the damaged batch.
+            Ok(()) | Err(Error::Log(EngineError::Corrupt { .. })) => {}
+            Err(error) => return Err(error),
+        }
+        let aged = self.age(high_watermark, roll.ms, now_ms);
+        Ok(self.segment.start().max(aged).min(high_watermark))
+    }
+
+    /// Makes everything below `high_watermark` cleanable. The active segment can be larger than a small disk.
+    pub(super) fn roll_now(&mut self, high_watermark: Offset) {
+        self.samples.clear();
+        self.aged = high_watermark;
+    }
+
+    /// Samples the high watermark; returns the offset below which everything was committed at least `roll_ms` ago.
+    fn age(&mut self, high_watermark: Offset, roll_ms: i64, now_ms: i64) -> Offset {
+        let age_ms = |at_ms: i64| now_ms.saturating_sub(at_ms);
+        while let Some(&(_, end)) = self.samples.front().filter(|(at, _)| age_ms(*at) >= roll_ms) {
+            self.aged = end;
+            self.samples.pop_front();
+        }
+        let is_new = match self.samples.back() {
+            Some(&(at, end)) => high_watermark > end && age_ms(at) >= roll_ms / SAMPLES,
+            None => high_watermark > self.aged,
+        };
+        if is_new && self.samples.len() < SAMPLES_MAX {
+            self.samples.push_back((now_ms, high_watermark));
+        }
+        self.aged
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+    use jangbu_base::config::kafka::{BrokerConfigs, ExtraSettings, TopicSettings};
+
+    fn roll(name: &str, configs: &[(&str, &str)]) -> (i64, u64) {
+        let configs: BTreeMap<_, _> =
+            configs.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
+        let broker = BrokerConfigs::default();
+        let Roll { ms, bytes } = Roll::of(&Topic {
+            name: name.to_owned(),
+            id: uuid::Uuid::nil(),
+            partitions: Vec::new(),
+            settings: TopicSettings::new(&configs, &broker).unwrap(),
+            extra: ExtraSettings::new(&configs, &broker).unwrap(),
+            configs,
+            traffic: Default::default(),
+        });
+        (ms, bytes)
+    }
+
+    #[test]
+    fn the_limits_are_kafkas_and_those_of_the_offsets_topic_are_small() {
+        assert_eq!(roll("t", &[]), (604_800_000, 1 << 30));
+        assert_eq!(roll("t", &[("segment.ms", "9"), ("max.compaction.lag.ms", "5")]).0, 5);
+        let created = ("segment.bytes", "104857600");
+        assert_eq!(roll(OFFSETS_TOPIC, &[created]), (60_000, 1 << 20));
+        assert_eq!(roll(TRANSACTIONS_TOPIC, &[created]), (60_000, 1 << 20));
+        let overridden = roll(OFFSETS_TOPIC, &[created, ("segment.ms", "90000")]);
+        assert_eq!(overridden, (90_000, 104_857_600));
+    }
+
+    #[test]
+    fn records_become_cleanable_after_the_segment_time_and_never_before() {
+        let mut end = UncleanedEnd::default();
+        // One record per millisecond, then none.
+        for now_ms in 0..5_000 {
+            let aged = end.age(Offset(now_ms.min(3_000)), 800, now_ms).0;
+            assert!(aged <= (now_ms - 800).max(0), "{aged} at {now_ms}");
+            assert!(aged >= (now_ms - 901).min(3_000), "{aged} at {now_ms}");
+            assert!(end.samples.len() <= 9);
+        }
+        assert!(end.samples.is_empty(), "an idle partition keeps no samples");
+    }
+
+    #[test]
+    fn a_clock_that_goes_back_makes_nothing_cleanable() {
+        let mut end = UncleanedEnd::default();
+        assert_eq!(end.age(Offset(5), 100, 10_000), Offset(0));
+        assert_eq!(end.age(Offset(9), 100, 0), Offset(0));
+        assert_eq!(end.age(Offset(9), 100, 10_100), Offset(5));
+    }
+}

@@ -1,0 +1,100 @@
+//! Measures the node's load, and applies the compression effort that follows from it.
+//!
+//! Not here: the decision (`resources/effort.rs`), compression before the sync (`api/produce/at_rest.rs`).
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use jangbu_engine::{BackgroundCompression, EngineStats};
+
+use crate::Broker;
+use jangbu_base::platform::{cores, is_simulated, spawn_blocking};
+use jangbu_base::protocol::version;
+use jangbu_base::resources::cpu::CpuTimes;
+use jangbu_base::resources::effort::{Controller, Effort, Load, WINDOW};
+
+/// Space is short with less than this above the reserve, or less than this part of the disk.
+const ROOM_BYTES_MIN: u64 = 1 << 30;
+const ROOM_PART: u64 = 32;
+/// A node without writes updates its engine once in this many windows.
+const IDLE_WINDOWS: u64 = 5;
+
+/// The node's counters at one time.
+struct Counts {
+    at: Instant,
+    engine: EngineStats,
+    fetched_bytes: u64,
+    compression_nanos: u64,
+    /// Not read while there is no traffic.
+    cpu: Option<CpuTimes>,
+}
+
+impl Counts {
+    fn of(broker: &Broker, before: Option<&Self>) -> Self {
+        let (engine, fetched_bytes) = (broker.engine.stats(), broker.metrics.fetched_bytes.get());
+        let is_idle = before.is_some_and(|old| {
+            (old.engine.appended_bytes, old.fetched_bytes) == (engine.appended_bytes, fetched_bytes)
+        });
+        let cpu = if is_idle { None } else { CpuTimes::read() };
+        let compression_nanos = broker.metrics.compression_nanos.get();
+        Self { at: Instant::now(), engine, fetched_bytes, compression_nanos, cpu }
+    }
+
+    fn since(&self, before: &Self, cores: u64) -> Load {
+        let (new, old) = (&self.engine, &before.engine);
+        let ms = u64::try_from((self.at - before.at).as_millis()).unwrap_or(u64::MAX).max(1);
+        let (rate, percent) = (|bytes: u64| bytes * 1000 / ms, |nanos: u64| nanos / 10_000 / ms);
+        let synced = new.group_bytes.sum - old.group_bytes.sum;
+        Load {
+            append_rate: rate(new.appended_bytes - old.appended_bytes),
+            fetch_rate: rate(self.fetched_bytes - before.fetched_bytes),
+            cpu_percent: self
+                .cpu
+                .zip(before.cpu)
+                .map_or(0, |(new, old)| new.busy_percent(old, cores)),
+            compressing_percent: percent(self.compression_nanos - before.compression_nanos),
+            syncing_percent: percent(new.sync.sum - old.sync.sum),
+            sync_rate: rate(synced),
+            sync_bytes: synced / (new.syncs - old.syncs).max(1),
+            is_space_short: false,
+        }
+    }
+}
+
+/// Runs until the node drains.
+pub async fn run(broker: Arc<Broker>) {
+    if is_simulated() {
+        *broker.effort.lock() = Effort::Full;
+        return;
+    }
+    broker.draining.run_until_cancelled(control(&broker)).await;
+}
+
+async fn control(broker: &Broker) {
+    let (cores, disk) = (cores() as u64, &broker.disk);
+    let (mut controller, mut before) = (Controller::new(cores), Counts::of(broker, None));
+    for window in 0_u64.. {
+        let counts = Counts::of(broker, Some(&before));
+        let room = disk.free_bytes().saturating_sub(disk.reserve_bytes());
+        let is_space_short = room < ROOM_BYTES_MIN.max(disk.total_bytes() / ROOM_PART);
+        let load = Load { is_space_short, ..counts.since(&before, cores) };
+        let effort = controller.observe(load);
+        jangbu_log::trace!(?effort, ?load, "chose the compression effort");
+        *broker.effort.lock() = effort;
+        let mode = match effort {
+            _ if controller.catches_up() => BackgroundCompression::CatchUp,
+            Effort::Deferred => BackgroundCompression::Deferred,
+            Effort::Normal | Effort::Full => BackgroundCompression::Flushes,
+        };
+        let is_due =
+            counts.engine.changes != before.engine.changes || window.is_multiple_of(IDLE_WINDOWS);
+        if is_due && broker.controller.image().metadata_version >= version::STORAGE {
+            let engine = broker.engine.clone();
+            if let Ok(Err(error)) = spawn_blocking(move || engine.tune_compression(mode)).await {
+                jangbu_log::debug!(%error, "failed to tune compression");
+            }
+        }
+        before = counts;
+        tokio::time::sleep(WINDOW).await;
+    }
+}

@@ -1,0 +1,192 @@
+//! What a node does from time to time: move log starts as retention says, and give space back.
+//!
+//! Retention runs at its configured interval, and sooner when much has been written or space is short. Reclamation follows it, follows
+//! any change within about a second, and repeats while it makes progress. A pass that fails is tried again at the next.
+//!
+//! Not here: how much is kept (`retention.rs`), which buckets can go (the engine's `space.rs`).
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use jangbu_engine::{Engine, Index, Offset, PartitionId, ReclaimRules};
+use tokio::task::JoinSet;
+
+use crate::{Broker, now_ms};
+use jangbu_base::platform::spawn_blocking;
+use jangbu_replication::partition::Partition;
+use jangbu_replication::retention::{self, Limits};
+
+/// Partitions worked on at the same time.
+const PARALLEL_MAX: usize = 16;
+/// How often the task checks whether a pass is due.
+const TICK: Duration = Duration::from_millis(250);
+/// An early pass waits at least this long, unless space is short, ...
+const EARLY_PAUSE_MIN: Duration = Duration::from_secs(1);
+/// ... and this many times as long as the last pass took, which bounds the cost on a node with many partitions.
+const EARLY_COST_FACTOR: u32 = 100;
+const PRESSED_COST_FACTOR: u32 = 4;
+/// The longest time between two passes of reclamation.
+const RECLAIM_PERIOD_MAX: Duration = Duration::from_secs(30);
+
+/// The last pass of one kind.
+struct Pass {
+    ended: Instant,
+    /// The wall clock then, which erasure follows.
+    ended_ms: i64,
+    took: Duration,
+    /// The engine's counter of appended bytes or of changes when it began.
+    count: u64,
+}
+
+impl Pass {
+    fn since(begun: Instant, count: u64) -> Self {
+        Self { ended: Instant::now(), ended_ms: now_ms(), took: begun.elapsed(), count }
+    }
+
+    fn is_next_due(&self, period: Duration, pressed: bool, has_changed: bool) -> bool {
+        let pause = match (pressed, has_changed) {
+            (true, _) => self.took * PRESSED_COST_FACTOR,
+            (false, true) => (self.took * EARLY_COST_FACTOR).max(EARLY_PAUSE_MIN),
+            (false, false) => period,
+        };
+        self.ended.elapsed() >= pause.min(period)
+    }
+}
+
+/// Runs until the node drains.
+pub async fn run(broker: Arc<Broker>) {
+    if let Err(error) = broker.engine.create_buckets_ahead() {
+        jangbu_log::warn!(%error, "cannot start a thread; writes will wait while buckets are created");
+    }
+    broker.draining.run_until_cancelled(run_passes(&broker)).await;
+}
+
+async fn run_passes(broker: &Arc<Broker>) {
+    let period = Duration::from_millis(broker.config.retention_check_ms);
+    let erase_deadline = Duration::from_millis(broker.storage.erase_deadline_ms);
+    let (mut expiry, mut reclamation) =
+        (Pass::since(Instant::now(), 0), Pass::since(Instant::now(), 0));
+    let mut has_more = true;
+    tokio::time::sleep(period.min(TICK)).await;
+    loop {
+        let (stats, usage) = (broker.engine.stats(), broker.engine.disk_usage());
+        let pressed = broker.disk.is_pressed();
+        let has_grown = stats.appended_bytes - expiry.count
+            > usage.allowance_bytes / 4 + usage.retained_bytes / 32;
+        // An expired record counts as deleted from the time that it expires.
+        let is_overdue =
+            Duration::from_millis(now_ms().abs_diff(expiry.ended_ms)) >= erase_deadline / 8;
+        if is_overdue || expiry.is_next_due(period, pressed, has_grown) {
+            let begun = Instant::now();
+            expire(broker).await;
+            if let Err(error) = broker.controller.trim_log().await {
+                jangbu_log::debug!(%error, "metadata log purge failed; retrying at the next pass");
+            }
+            (expiry, has_more) = (Pass::since(begun, stats.appended_bytes), true);
+        }
+        if has_more
+            || reclamation.is_next_due(
+                RECLAIM_PERIOD_MAX,
+                pressed,
+                stats.changes != reclamation.count || usage.compressible_bytes > 0,
+            )
+        {
+            let begun = Instant::now();
+            has_more = reclaim(broker, pressed, erase_deadline).await.unwrap_or_else(|error| {
+                jangbu_log::warn!(%error, "failed to reclaim disk space; retrying at the next pass");
+                false
+            });
+            reclamation = Pass::since(begun, stats.changes);
+            broker.disk.look();
+        }
+        if !has_more {
+            tokio::time::sleep(period.min(TICK)).await;
+        }
+    }
+}
+
+/// Moves the log start of every partition that holds more than it may.
+async fn expire(broker: &Broker) {
+    let mut tasks = JoinSet::new();
+    for partition in broker.replicas.all() {
+        let topic =
+            broker.controller.image().partition(partition.id()).map(|(topic, _)| Arc::clone(topic));
+        let Some(topic) = topic else { continue };
+        partition.set_class(retention::class(&topic.settings));
+        let limits = retention::limits(&topic.settings, now_ms());
+        let Some(limits) = limits.filter(|_| partition.leads()) else { continue };
+        let slack_ms = retention::slack_ms(&topic.settings, &topic.extra);
+        if tasks.len() >= PARALLEL_MAX {
+            tasks.join_next().await;
+        }
+        tasks.spawn(async move { expire_partition(&partition, limits, slack_ms).await });
+    }
+    tasks.join_all().await;
+}
+
+async fn expire_partition(partition: &Partition, limits: Limits, slack_ms: i64) {
+    let moved: Result<Option<Offset>, _> = async {
+        match partition.expired(limits, slack_ms).await? {
+            Some(start) => partition.set_log_start(start).await.map(Some),
+            None => Ok(None),
+        }
+    }
+    .await;
+    match moved {
+        Ok(Some(start)) => {
+            jangbu_log::debug!(partition = %partition.id(), %start, "retention advanced the log start offset");
+        }
+        Ok(None) => {}
+        Err(error) => {
+            jangbu_log::debug!(partition = %partition.id(), %error, "retention failed; will retry");
+        }
+    }
+}
+
+/// One step of freeing what lies below log starts or belongs to deleted topics. Returns whether more can be done at once.
+async fn reclaim(
+    broker: &Arc<Broker>,
+    pressed: bool,
+    erase_deadline: Duration,
+) -> jangbu_engine::Result<bool> {
+    let named = move |engine: &Engine| Ok((engine.forgettable(pressed)?, engine.erasable()));
+    let (forgettable, erasable) = blocking(broker, named).await?;
+    purge(broker, forgettable, pressed).await;
+    purge(broker, erasable, true).await;
+    let owner = Arc::downgrade(broker);
+    blocking(broker, move |engine| {
+        let room = &|| owner.upgrade().map_or(0, |broker| broker.disk.reclaim_room());
+        let replica = |id| owner.upgrade()?.replicas.get(id);
+        let last_stable = &|id| replica(id).map_or(Offset(0), |partition| partition.last_stable());
+        let has_more =
+            engine.reclaim(&ReclaimRules { pressed, erase_deadline, room, last_stable })?;
+        engine.merge_small_files().map(|()| has_more)
+    })
+    .await
+}
+
+/// Purges logs. Unless that `is_urgent`, entries are kept for replicas that lag.
+async fn purge(broker: &Broker, logs: Vec<(PartitionId, Index)>, is_urgent: bool) {
+    let mut tasks = JoinSet::new();
+    for (id, upto) in logs {
+        let Some(partition) = broker.replicas.get(id) else { continue };
+        if tasks.len() >= PARALLEL_MAX {
+            tasks.join_next().await;
+        }
+        tasks.spawn(async move {
+            if let Err(error) = partition.forget(upto, is_urgent).await {
+                jangbu_log::debug!(partition = %id, %error, "log purge failed; will retry");
+            }
+        });
+    }
+    tasks.join_all().await;
+}
+
+async fn blocking<T: Send + 'static>(
+    broker: &Broker,
+    work: impl FnOnce(&Engine) -> jangbu_engine::Result<T> + Send + 'static,
+) -> jangbu_engine::Result<T> {
+    let engine = broker.engine.clone();
+    let working = spawn_blocking(move || work(&engine));
+    working.await.unwrap_or(Err(jangbu_engine::Error::Closed))
+}

@@ -1,0 +1,75 @@
+//! The background scrub: finds damage before a client or a follower needs the data.
+//!
+//! A pass has three phases: every SST file is read from the disk; the entries of each log are verified and compared with
+//! the other replicas, bucket by bucket; compacted batches are verified. No phase involves a Raft instance, so idle
+//! partitions stay quiesced.
+//!
+//! Not here: the checks (the engine's `scrub.rs`), the repair (`repair.rs`).
+
+mod compare;
+mod findings;
+mod pace;
+mod pass;
+mod progress;
+mod replica;
+
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+use tokio::time::Instant;
+
+pub use compare::serve;
+
+use crate::{Broker, now_ms};
+use findings::StoredFindings;
+use pace::Settings;
+use pass::Pass;
+use progress::Progress;
+
+/// Startup has the disk to itself for this long, unless the interval is shorter.
+const START_DELAY: Duration = Duration::from_secs(20);
+/// The same on a broker that starts without replicas, and so has no old data to verify.
+const EMPTY_DELAY: Duration = Duration::from_secs(120);
+/// The same when a pass was interrupted.
+const RESUME_DELAY: Duration = Duration::from_secs(2);
+
+/// Runs until the node drains.
+pub async fn run(broker: Arc<Broker>) {
+    let progress = Progress::load(&broker.engine).await;
+    let last_pass = progress.last_pass_ms.and_then(|ms| u64::try_from(ms).ok());
+    let last_pass = last_pass.and_then(|ms| UNIX_EPOCH.checked_add(Duration::from_millis(ms)));
+    broker.scrub.count(|totals| totals.last_pass = last_pass);
+    let mut findings = StoredFindings::restore(&broker, progress.position.is_some()).await;
+    let has_findings = progress.has_findings || broker.scrub.has_findings();
+    let mut pass = Pass::new(&broker, Progress { has_findings, ..progress });
+    tokio::select! {
+        () = broker.draining.cancelled() => {}
+        () = repeat(&broker, &mut pass) => {}
+        () = findings.follow(&broker) => {}
+    }
+    findings.save(&broker).await;
+    if pass.progress.position.is_some() {
+        pass.save().await;
+    }
+}
+
+async fn repeat(broker: &Broker, pass: &mut Pass<'_>) {
+    let started = Instant::now();
+    let Progress { position, cost_bytes, has_findings, last_pass_ms } = pass.progress;
+    let age_ms = last_pass_ms.and_then(|ms| u64::try_from(now_ms().saturating_sub(ms)).ok());
+    // The marks on logs that differ are kept in memory only, so a restart must renew them soon.
+    let age = age_ms.filter(|_| !has_findings).map_or(Duration::MAX, Duration::from_millis);
+    let delay = if broker.replicas.count() == 0 { EMPTY_DELAY } else { START_DELAY };
+    pace::wait(broker, started, |settings: Settings| match position {
+        Some(_) => RESUME_DELAY.min(settings.interval),
+        None => settings.pause(cost_bytes).saturating_sub(age).max(delay.min(settings.interval)),
+    })
+    .await;
+    let mut has_lost_findings = position.is_some() && has_findings;
+    loop {
+        pass.run().await;
+        let is_urgent = std::mem::take(&mut has_lost_findings);
+        let cost_bytes = if is_urgent { 0 } else { pass.progress.cost_bytes };
+        pace::wait(broker, Instant::now(), |settings| settings.pause(cost_bytes)).await;
+    }
+}

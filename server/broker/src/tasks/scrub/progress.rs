@@ -1,0 +1,45 @@
+//! How far the scrub has come, stored in the data directory so that a restart does not begin the pass again.
+
+use jangbu_engine::Engine;
+use serde::{Deserialize, Serialize};
+
+use jangbu_base::platform::spawn_blocking;
+
+const KEY: &str = "scrub.progress";
+
+/// The next thing to verify. Positions are ordered as a pass visits them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) enum Position {
+    File { number: u64, offset: u64 },
+    Entries { bucket: u64, group: u32, index: u64 },
+    Compacted { group: u32, offset: i64 },
+}
+
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+pub(super) struct Progress {
+    /// `None` between passes.
+    pub(super) position: Option<Position>,
+    /// What the current pass, or else the last one, has counted against the rate.
+    pub(super) cost_bytes: u64,
+    pub(super) has_findings: bool,
+    /// When the last pass ended, in ms since the epoch.
+    pub(super) last_pass_ms: Option<i64>,
+}
+
+impl Progress {
+    /// What was stored last; a value that cannot be read only costs a new pass.
+    pub(super) async fn load(engine: &Engine) -> Self {
+        let engine = engine.clone();
+        let stored = spawn_blocking(move || engine.node_value(KEY)).await;
+        let Ok(Ok(Some(stored))) = stored else { return Self::default() };
+        serde_json::from_slice(&stored).unwrap_or_default()
+    }
+
+    pub(super) async fn save(self, engine: &Engine) {
+        let (engine, Ok(value)) = (engine.clone(), serde_json::to_vec(&self)) else { return };
+        let saved = spawn_blocking(move || engine.set_node_value(KEY, &value)).await;
+        if let Ok(Err(error)) = saved {
+            jangbu_log::debug!(%error, "failed to save the scrub position");
+        }
+    }
+}

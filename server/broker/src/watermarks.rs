@@ -1,0 +1,118 @@
+//! The high watermarks of partitions anywhere in the cluster, from which consumer lag is computed.
+//!
+//! Invariants:
+//! - A lookup takes at most [`TIMEOUT`], and does not wait for a node that is known to be down.
+//! - Leaders read their memory only: there is no Raft round, and a quiesced partition stays quiesced.
+//! - The cache holds only the partitions of the last lookup.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use jangbu_engine::{Offset, PartitionId};
+use parking_lot::Mutex;
+
+use super::Broker;
+use jangbu_base::protocol::proto::peer::{HighWatermarks, ReadHighWatermarks};
+use jangbu_replication::peer::{Request, Response};
+
+/// How long a leader may take to respond.
+const TIMEOUT: Duration = Duration::from_millis(1500);
+/// Partitions in one request.
+const PARTITIONS_MAX: usize = 16_384;
+/// In a response: the node does not lead the partition.
+const NOT_LEADER: i64 = -1;
+
+/// The last known high watermarks, used while a leader does not respond.
+#[derive(Debug, Default)]
+pub struct Watermarks(Mutex<HashMap<PartitionId, i64>>);
+
+/// The result of a lookup.
+#[derive(Debug)]
+pub struct Found {
+    /// Lacks the partitions of which nothing is known.
+    pub offsets: HashMap<PartitionId, i64>,
+    /// Partitions whose leader did not respond. Their offset, if any, is a lower bound.
+    pub stale: usize,
+}
+
+impl Broker {
+    /// Asks the leaders of `partitions` for their high watermarks, all at the same time. Lacks those that did not respond.
+    pub async fn reported_high_watermarks(
+        &self,
+        partitions: &BTreeSet<PartitionId>,
+    ) -> HashMap<PartitionId, i64> {
+        let mut by_leader: BTreeMap<i32, Vec<u32>> = BTreeMap::new();
+        for id in partitions {
+            if let Some(leader) = self.leader_of(*id) {
+                by_leader.entry(leader.broker).or_default().push(id.0);
+            }
+        }
+        let mut requests = Vec::new();
+        for (leader, groups) in &by_leader {
+            requests.extend(groups.chunks(PARTITIONS_MAX).map(|some| self.ask(*leader, some)));
+        }
+        join_all(requests).await.into_iter().flatten().collect()
+    }
+
+    /// As [`Self::reported_high_watermarks`], with the last known value where a leader does not respond.
+    pub async fn high_watermarks(&self, partitions: &BTreeSet<PartitionId>) -> Found {
+        let mut offsets = self.reported_high_watermarks(partitions).await;
+        let stale = partitions.len() - offsets.len();
+        let mut cache = self.watermarks.0.lock();
+        for id in partitions {
+            if !offsets.contains_key(id) {
+                let local = self.replicas.get(*id).map(|replica| replica.bounds().high_watermark.0);
+                offsets.extend(local.max(cache.get(id).copied()).map(|offset| (*id, offset)));
+            }
+        }
+        cache.clone_from(&offsets);
+        Found { offsets, stale }
+    }
+
+    /// Responds to another node's lookup.
+    pub fn serve_high_watermarks(&self, groups: &[u32]) -> HighWatermarks {
+        let bounds = |group: &u32| {
+            let led = self.replicas.get(PartitionId(*group)).filter(|replica| replica.leads());
+            let bounds = led.map(|replica| replica.bounds());
+            bounds.map_or((NOT_LEADER, NOT_LEADER), |at| (at.high_watermark.0, at.log_start.0))
+        };
+        let (offsets, log_starts) = groups.iter().take(PARTITIONS_MAX).map(bounds).unzip();
+        HighWatermarks { offsets, log_starts }
+    }
+
+    /// Asks another node for the log start offsets of those of `groups` that it leads.
+    pub(crate) async fn reported_log_starts(
+        &self,
+        leader: i32,
+        groups: &[u32],
+    ) -> Vec<(PartitionId, Offset)> {
+        let mut found = Vec::new();
+        for some in groups.chunks(PARTITIONS_MAX) {
+            let starts = self.ask_peer(leader, some).await.unwrap_or_default().log_starts;
+            let led = some.iter().zip(starts).filter(|(_, start)| *start >= 0);
+            found.extend(led.map(|(group, start)| (PartitionId(*group), Offset(start))));
+        }
+        found
+    }
+
+    async fn ask(&self, leader: i32, groups: &[u32]) -> Vec<(PartitionId, i64)> {
+        let response = if leader == self.id() {
+            self.serve_high_watermarks(groups)
+        } else {
+            self.ask_peer(leader, groups).await.unwrap_or_default()
+        };
+        let pairs = groups.iter().copied().map(PartitionId).zip(response.offsets);
+        pairs.filter(|(_, offset)| *offset >= 0).collect()
+    }
+
+    async fn ask_peer(&self, node: i32, groups: &[u32]) -> Option<HighWatermarks> {
+        let request = Request::ReadHighWatermarks(ReadHighWatermarks { groups: groups.to_vec() });
+        let call = self.peers.forward(node, request, TIMEOUT);
+        // The call's own timeout is extended while large requests occupy the connection.
+        match tokio::time::timeout(TIMEOUT, call).await {
+            Ok(Ok(Response::HighWatermarks(response))) => Some(response),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! Raises the cluster's metadata version once every broker supports the next one.
+//!
+//! The controller decides from its live connections, not from the metadata: an older broker drops unknown fields from its
+//! snapshots, and a broker may have been rolled back since it registered. So a broker that is down delays the upgrade
+//! until it returns or is removed.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::{Command, Controller, Data, Error, outcome, proto};
+use jangbu_base::protocol::version;
+use jangbu_replication::peer::PeerState;
+
+/// How long a change waits for its version. The controller of a new cluster raises it a moment after the last broker connects.
+const RAISE_TIMEOUT: Duration = Duration::from_secs(2);
+
+impl Controller {
+    /// Waits briefly until the metadata version is at least `needed`.
+    ///
+    /// # Errors
+    /// [`Error::MetadataVersion`].
+    pub(super) async fn wait_for_version(&self, needed: u32) -> Result<(), Error> {
+        let mut changes = self.changes();
+        let raised = async {
+            while self.image().metadata_version < needed {
+                changes.changed().await.ok()?;
+            }
+            Some(())
+        };
+        let raised = tokio::time::timeout(RAISE_TIMEOUT, raised).await;
+        raised.ok().flatten().ok_or(Error::MetadataVersion { needed })
+    }
+
+    /// Raises the metadata version if all brokers allow it. For the leader of the metadata group.
+    ///
+    /// # Errors
+    /// [`Error::Consensus`].
+    pub async fn raise_version(&self) -> Result<(), Error> {
+        self.raise_version_with(None).await
+    }
+
+    /// The same, given the version of a broker that is not connected.
+    pub(super) async fn raise_version_with(&self, known: Option<(i32, u32)>) -> Result<(), Error> {
+        if self.image().metadata_version >= version::CURRENT {
+            return Ok(());
+        }
+        let mut peers = BTreeMap::clone(&self.peers.states().borrow());
+        peers.extend(
+            known.map(|(id, version)| {
+                (id, PeerState { alive: true, version, ..PeerState::default() })
+            }),
+        );
+        let (current, mut members) = {
+            let image = self.image();
+            (image.metadata_version, image.brokers.keys().copied().collect::<Vec<_>>())
+        };
+
+        members.extend(self.voters());
+        members.retain(|member| *member != self.broker);
+        let Some(version) = supported(&members, &peers).filter(|version| *version > current) else {
+            return Ok(());
+        };
+        self.submit(Command::SetMetadataVersion(proto::SetMetadataVersion { version })).await?;
+        jangbu_log::info!(version, "raised the metadata version; older releases are refused");
+        Ok(())
+    }
+}
+
+/// Refuses a command about users or ACLs below their version, exactly as a replica that does not know the command does.
+pub(super) fn require_security(data: &Data) -> Result<(), outcome::Error> {
+    if data.metadata_version < version::SECURITY { Err(outcome::Error::Stale) } else { Ok(()) }
+}
+
+/// The highest version that this broker, the other `members` and all connected peers support; `None` while a member is down.
+fn supported(members: &[i32], peers: &BTreeMap<i32, PeerState>) -> Option<u32> {
+    let is_connected = |member| peers.get(member).is_some_and(|peer| peer.alive);
+    let versions = peers.values().filter(|peer| peer.alive).map(|peer| peer.version);
+    members.iter().all(is_connected).then(|| versions.fold(version::CURRENT, u32::min))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_version_is_the_lowest_of_all_brokers_and_unknown_while_one_is_down() {
+        let peer = |alive, version| PeerState { alive, version, ..PeerState::default() };
+        let peers = [(2, peer(true, 2)), (3, peer(false, 2))].into();
+        assert_eq!(supported(&[2], &peers), Some(2));
+        assert_eq!(supported(&[2, 3], &peers), None, "it may come back rolled back");
+        assert_eq!(supported(&[2, 4], &peers), None);
+        let peers = [(2, peer(true, 2)), (3, peer(true, 1))].into();
+        assert_eq!(supported(&[2], &peers), Some(1), "3 is about to register");
+        assert_eq!(supported(&[], &BTreeMap::new()), Some(version::CURRENT));
+    }
+}

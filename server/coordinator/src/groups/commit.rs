@@ -1,0 +1,164 @@
+//! Offset commits, plain and transactional (KIP-447): who may commit, and the records to write.
+//!
+//! Not here: verifying the transaction (the handler), which of several offsets wins (`pending.rs`).
+
+use kafka_protocol::ResponseError;
+
+use super::consumer::group::Group as ConsumerGroup;
+use super::effects::{Effects, Then};
+use super::group::{Group, State};
+use super::machine::Machine;
+use super::offsets::Committed;
+use super::records::Record;
+use super::table::Table;
+use super::{Caller, Now, Token};
+use crate::runtime::Transactional;
+
+/// Offsets to be committed together.
+#[derive(Debug, Clone)]
+pub struct Commit {
+    pub caller: Caller,
+    /// The caller's generation may be a member epoch (version 9).
+    pub tells_epoch: bool,
+    /// Topic, partition, offset: those that passed the checks of each partition.
+    pub offsets: Vec<(String, i32, Committed)>,
+}
+
+impl Machine {
+    /// Takes offsets to be committed; they are answered to `token` when they are stored.
+    ///
+    /// # Errors
+    /// As [`Group::may_commit`]; `ILLEGAL_GENERATION` for a generation of a group that does not exist.
+    pub fn commit(
+        &mut self,
+        id: &str,
+        commit: Commit,
+        token: Token,
+        now: Now,
+        fx: &mut Effects,
+    ) -> Result<(), ResponseError> {
+        let is_full = self.is_full();
+        if let Some(group) = self.consumers.get(id) {
+            group.may_commit(&commit)?;
+        }
+        match self.groups.get_mut(id) {
+            _ if self.consumers.contains_key(id) => {}
+            Some(group) => group.may_commit(&commit.caller, now)?,
+            None if commit.caller.generation >= 0 && commit.tells_epoch => {
+                return Err(ResponseError::GroupIdNotFound);
+            }
+            None if commit.caller.generation >= 0 => return Err(ResponseError::IllegalGeneration),
+            None if is_full => {
+                return Err(ResponseError::CoordinatorNotAvailable);
+            }
+            None => {}
+        }
+        self.write_offsets(id, commit.offsets, None, token, fx);
+        Ok(())
+    }
+
+    /// Writes offsets that the caller may commit. Creates the group if it does not exist.
+    fn write_offsets(
+        &mut self,
+        id: &str,
+        offsets: Vec<(String, i32, Committed)>,
+        transaction: Option<Transactional>,
+        token: Token,
+        fx: &mut Effects,
+    ) {
+        if offsets.is_empty() {
+            return fx.stored(token, Ok(()));
+        }
+        self.ensure_group(id);
+        let record = |(topic, partition, value): (String, i32, Committed)| Record::Offset {
+            group: id.to_owned(),
+            topic,
+            partition,
+            value: Some(value),
+        };
+        self.count_commit(id, |committing| committing + 1);
+        let then = Then::Committed { group: id.to_owned(), token, transaction };
+        fx.write(offsets.into_iter().map(record).collect(), then);
+    }
+
+    /// Answers a commit whose write has succeeded or failed.
+    pub(super) fn finish_commit(
+        &mut self,
+        id: &str,
+        token: Token,
+        result: Result<(), ResponseError>,
+        table: &Table,
+        fx: &mut Effects,
+    ) {
+        self.count_commit(id, |committing| committing.saturating_sub(1));
+        self.settle(id, table);
+        fx.stored(token, result);
+    }
+
+    /// Like [`Machine::commit`], but the offsets stay pending until the transaction ends.
+    ///
+    /// # Errors
+    /// `UNKNOWN_MEMBER_ID`, `FENCED_INSTANCE_ID`; `ILLEGAL_GENERATION`, also for a stale member epoch;
+    /// `COORDINATOR_NOT_AVAILABLE` when there are too many groups or pending offsets.
+    pub fn commit_transactional(
+        &mut self,
+        id: &str,
+        commit: Commit,
+        transaction: Transactional,
+        table: &Table,
+        token: Token,
+        fx: &mut Effects,
+    ) -> Result<(), ResponseError> {
+        match (self.consumers.get(id), self.groups.get(id)) {
+            (Some(group), _) => check_consumer(group, &commit)?,
+            (None, Some(group)) => check_classic(group, &commit.caller)?,
+            _ if commit.caller.generation >= 0 => return Err(ResponseError::IllegalGeneration),
+            _ if self.is_full() => return Err(ResponseError::CoordinatorNotAvailable),
+            _ => {}
+        }
+        if !table.has_room_for(id, transaction.producer_id, &commit.offsets) {
+            return Err(ResponseError::CoordinatorNotAvailable);
+        }
+        self.write_offsets(id, commit.offsets, Some(transaction), token, fx);
+        Ok(())
+    }
+
+    /// Applies a record of an open transaction on the leader.
+    pub(crate) fn apply_pending(&mut self, producer_id: i64, record: Record, table: &mut Table) {
+        if let Record::Offset { group, value: Some(_), .. } = &record {
+            self.ensure_group(group);
+        }
+        table.apply_pending(producer_id, record);
+    }
+
+    /// Applies a marker on the leader. A group that existed only for aborted offsets is forgotten.
+    pub(crate) fn end_transaction(&mut self, producer_id: i64, is_commit: bool, table: &mut Table) {
+        for id in table.end_transaction(producer_id, is_commit) {
+            self.settle(&id, table);
+        }
+    }
+}
+
+/// Whether the request names no member, as before TxnOffsetCommit version 3. Such a commit is always allowed.
+fn is_anonymous(caller: &Caller) -> bool {
+    caller.generation < 0 && caller.member_id.is_empty() && caller.instance.is_none()
+}
+
+/// Unlike a plain commit, a transactional one is allowed during a rebalance and does not count as a heartbeat.
+fn check_classic(group: &Group, caller: &Caller) -> Result<(), ResponseError> {
+    if is_anonymous(caller) || (caller.generation < 0 && group.state == State::Empty) {
+        return Ok(());
+    }
+    group.check_caller(caller)
+}
+
+/// Producers do not know `STALE_MEMBER_EPOCH`.
+fn check_consumer(group: &ConsumerGroup, commit: &Commit) -> Result<(), ResponseError> {
+    if is_anonymous(&commit.caller) {
+        return Ok(());
+    }
+    group.may_commit(commit).map_err(|code| match code {
+        ResponseError::StaleMemberEpoch => ResponseError::IllegalGeneration,
+        code => code,
+    })
+}

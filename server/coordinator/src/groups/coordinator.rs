@@ -1,0 +1,121 @@
+//! The groups of this node: a shard for each replica of `__consumer_offsets` that runs here.
+//!
+//! Not here: running the shards (`coordinator/runtime.rs`), what handlers do with one (`shard.rs`).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use jangbu_engine::clock;
+use kafka_protocol::ResponseError;
+
+use super::driver::{Shared, code};
+use super::trend::Trends;
+use super::{Kept, Limits, Machine, Shard};
+use crate::runtime::Shards;
+use jangbu_base::protocol::STRING_BYTES_MAX;
+use jangbu_broker::Broker;
+
+/// How often the configs and the list of topics are checked.
+const LOOK_EVERY: Duration = Duration::from_millis(500);
+
+/// The groups of this node.
+#[derive(Debug)]
+pub struct Coordinator {
+    shards: Shards<Machine>,
+    shared: Arc<Shared>,
+    pub kept: Kept,
+    pub trends: Trends,
+}
+
+impl Coordinator {
+    /// `kept_bytes_max`: what its members may say about themselves, all together.
+    pub fn new(broker: Arc<Broker>, kept_bytes_max: usize) -> Self {
+        let shared = Arc::new(Shared::new(Arc::clone(&broker)));
+        let shards = Shards::new(broker, Arc::clone(&shared));
+        Self { shards, shared, kept: Kept::new(kept_bytes_max), trends: Trends::default() }
+    }
+
+    pub(super) fn broker(&self) -> &Broker {
+        &self.shared.broker
+    }
+
+    /// What groups are held to at the moment.
+    pub fn limits(&self) -> Limits {
+        self.shared.limits()
+    }
+
+    /// Has consumer groups see the metadata of now.
+    pub fn refresh(&self) {
+        let _newest = self.shared.catalog(true);
+    }
+
+    /// The shard of a group, if its partition runs here.
+    ///
+    /// # Errors
+    /// `INVALID_GROUP_ID` for a name that no record can have; `COORDINATOR_NOT_AVAILABLE` before there is a topic for groups, else
+    /// `NOT_COORDINATOR`.
+    pub fn shard(&self, group: &str) -> Result<Shard, ResponseError> {
+        if group.len() > STRING_BYTES_MAX {
+            return Err(ResponseError::InvalidGroupId);
+        }
+        self.shards.find(group).map(Shard).map_err(code)
+    }
+
+    /// All shards that run here.
+    pub fn shards(&self) -> Vec<Shard> {
+        self.shards.all().into_iter().map(Shard).collect()
+    }
+
+    /// Runs until the node drains.
+    pub async fn run(&self) {
+        tokio::join!(self.maintain(), self.shards.run());
+    }
+
+    /// Follows the broker configs and expires offsets.
+    async fn maintain(&self) {
+        let broker = &self.shared.broker;
+        let mut changes = broker.controller.changes();
+        let mut seen = broker.controller.image().deletions;
+        let mut cleaned = clock::monotonic();
+        loop {
+            self.shared.reload_limits();
+            let is_due = clock::monotonic() >= cleaned.saturating_add(check_interval(broker));
+            let deletions = broker.controller.image().deletions;
+            if std::mem::replace(&mut seen, deletions) != deletions || is_due {
+                cleaned = clock::monotonic();
+                self.clean().await;
+            }
+            tokio::select! {
+                () = broker.draining.cancelled() => return,
+                changed = changes.changed() => if changed.is_err() { return },
+                () = tokio::time::sleep(LOOK_EVERY) => {}
+            }
+        }
+    }
+
+    /// Has every group coordinated here forget offsets that have expired, and those of topics that are no more.
+    async fn clean(&self) {
+        // Metadata that lags would take new topics for deleted ones.
+        if self.shared.broker.controller.linearize().await.is_err() {
+            return;
+        }
+        for shard in self.shards() {
+            let cleaned = shard.act(|ask| {
+                // Read while the shard is locked: no commit in it can be for a topic that came later.
+                ask.machine.learn(self.shared.catalog(true));
+                ask.machine.expire_offsets(ask.table, ask.now, ask.limits, ask.fx);
+            });
+            if let Err(code) = cleaned {
+                jangbu_log::trace!(?code, "skipping offset expiry: not the coordinator");
+            }
+        }
+    }
+}
+
+/// `offsets.retention.check.interval.ms`.
+fn check_interval(broker: &Broker) -> Duration {
+    let image = broker.controller.image();
+    let ms =
+        image.own_configs().number::<i64>("offsets.retention.check.interval.ms").unwrap_or(600_000);
+    Duration::from_millis(u64::try_from(ms).unwrap_or(600_000).max(1))
+}

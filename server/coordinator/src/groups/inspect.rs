@@ -1,0 +1,205 @@
+//! Copies of the groups that this node coordinates, in one form for both protocols.
+//!
+//! Invariant: a copy names only existing topics, and no offset that was committed for an earlier topic of the same name.
+//!
+//! Not here: authorization, which is up to the caller.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+
+use jangbu_engine::PartitionId;
+use kafka_protocol::ResponseError;
+
+use super::consumer::group::Group as ConsumerGroup;
+use super::consumer::member::Member as ConsumerMember;
+use super::embedded::Assigned;
+use super::group::{CONSUMER, Group};
+use super::shard::Ask;
+use super::{Committed, Coordinator, Member};
+use jangbu_broker::Broker;
+use jangbu_controller::Topic;
+
+/// A group without the details of its members.
+#[derive(Debug)]
+pub struct Overview {
+    pub id: String,
+    /// Kafka's name of the state.
+    pub state: &'static str,
+    pub is_classic: bool,
+    pub members: usize,
+    /// The topics that it consumes or has offsets for, by name.
+    pub topics: Vec<TopicOffsets>,
+}
+
+/// A group with its members.
+#[derive(Debug)]
+pub struct Description {
+    pub overview: Overview,
+    pub assignor: Option<String>,
+    pub members: Vec<MemberDescription>,
+}
+
+/// A member of a group of either protocol.
+#[derive(Debug)]
+pub struct MemberDescription {
+    pub id: String,
+    pub instance: Option<String>,
+    pub client_id: String,
+    pub host: String,
+    /// Empty for a member that is no consumer, such as a Connect worker.
+    pub assignment: BTreeMap<String, BTreeSet<i32>>,
+}
+
+/// The committed offsets of one group in one topic.
+#[derive(Debug)]
+pub struct TopicOffsets {
+    pub topic: Arc<Topic>,
+    pub committed: Vec<PartitionOffset>,
+}
+
+/// One committed offset, which is not negative.
+#[derive(Debug, Clone, Copy)]
+pub struct PartitionOffset {
+    pub index: i32,
+    pub id: PartitionId,
+    pub offset: i64,
+}
+
+impl TopicOffsets {
+    /// The partitions whose high watermarks [`Self::lag`] needs.
+    pub fn partitions(&self) -> impl Iterator<Item = PartitionId> {
+        self.committed.iter().map(|committed| committed.id)
+    }
+
+    /// The lag over the partitions with a committed offset; `None` if a high watermark is missing.
+    pub fn lag(&self, ends: &HashMap<PartitionId, i64>) -> Option<i64> {
+        self.committed.iter().try_fold(0_i64, |sum, committed| {
+            Some(sum.saturating_add(partition_lag(committed.offset, *ends.get(&committed.id)?)))
+        })
+    }
+}
+
+/// The records between a committed offset and the high watermark.
+pub fn partition_lag(committed: i64, high_watermark: i64) -> i64 {
+    high_watermark.saturating_sub(committed).max(0)
+}
+
+impl Coordinator {
+    /// The groups whose id `is_wanted` selects, and the number of shards that this node coordinates.
+    pub fn overviews(&self, is_wanted: impl Fn(&str) -> bool) -> (Vec<Overview>, usize) {
+        let (broker, mut groups, mut coordinated) = (self.broker(), Vec::new(), 0);
+        for shard in self.shards() {
+            let read = shard.act(|ask| {
+                let wanted = ask.machine.iter().filter(|group| is_wanted(&group.id));
+                groups.extend(wanted.map(|group| classic(broker, &ask, group)));
+                let wanted = ask.machine.consumers().filter(|group| is_wanted(&group.id));
+                groups.extend(wanted.map(|group| consumer(broker, &ask, group)));
+            });
+            coordinated += usize::from(read.is_ok());
+        }
+        (groups, coordinated)
+    }
+
+    /// One group, with every commit that was acknowledged before the call.
+    ///
+    /// # Errors
+    /// `GROUP_ID_NOT_FOUND`, and those of the shard.
+    pub async fn describe(&self, id: &str) -> Result<Description, ResponseError> {
+        let (broker, shard) = (self.broker(), self.named_shard(id)?);
+        shard.linearize().await?;
+        shard.act(|ask| {
+            if let Some(group) = ask.machine.consumer(id) {
+                let members = group.members.values().map(|member| consumer_member(&ask, member));
+                return Ok(Description {
+                    overview: consumer(broker, &ask, group),
+                    assignor: Some(group.assignor_name(&ask.limits.consumer).to_owned()),
+                    members: members.collect(),
+                });
+            }
+            let group = ask.machine.get(id).ok_or(ResponseError::GroupIdNotFound)?;
+            let members = group.members.values().map(|member| classic_member(group, member));
+            Ok(Description {
+                overview: classic(broker, &ask, group),
+                assignor: group.protocol.clone().filter(|protocol| !protocol.is_empty()),
+                members: members.collect(),
+            })
+        })?
+    }
+}
+
+fn classic(broker: &Broker, ask: &Ask<'_>, group: &Group) -> Overview {
+    let subscribed = group.subscribed.iter().flatten().map(String::as_str);
+    Overview {
+        id: group.id.clone(),
+        state: group.state.name(),
+        is_classic: true,
+        members: group.members.len(),
+        topics: topics(broker, ask, &group.id, subscribed.collect()),
+    }
+}
+
+fn consumer(broker: &Broker, ask: &Ask<'_>, group: &ConsumerGroup) -> Overview {
+    let assigned = group.members.values().flat_map(|member| member.current.assigned.keys());
+    let ids = assigned.chain(group.targets.values().flat_map(BTreeMap::keys));
+    let names = ids.filter_map(|id| ask.machine.catalog().name(*id));
+    Overview {
+        id: group.id.clone(),
+        state: group.state().name(),
+        is_classic: false,
+        members: group.members.len(),
+        topics: topics(broker, ask, &group.id, names.collect()),
+    }
+}
+
+/// The offsets of a group in the topics that it has committed for, and in those of `names`.
+fn topics<'a>(
+    broker: &Broker,
+    ask: &'a Ask<'_>,
+    group: &str,
+    mut names: BTreeSet<&'a str>,
+) -> Vec<TopicOffsets> {
+    let offsets = ask.table.get(group).map(|stored| stored.offsets.topics());
+    let consumed = names.clone();
+    names.extend(offsets.into_iter().flat_map(BTreeMap::keys).map(String::as_str));
+    let resolve = |name: &str| {
+        let topic = broker.topic(name)?;
+        let stored = offsets.and_then(|offsets| offsets.get(name)).into_iter().flatten();
+        let committed: Vec<_> =
+            stored.filter_map(|(index, committed)| current(&topic, *index, committed)).collect();
+        let is_used = !committed.is_empty() || consumed.contains(name);
+        is_used.then_some(TopicOffsets { topic, committed })
+    };
+    names.into_iter().filter_map(resolve).collect()
+}
+
+fn current(topic: &Topic, index: i32, committed: &Committed) -> Option<PartitionOffset> {
+    let placed = topic.partitions.get(usize::try_from(index).ok()?)?;
+    let offset = committed.offset;
+    let is_current = committed.is_of(topic.id) && offset >= 0;
+    is_current.then_some(PartitionOffset { index, id: placed.group, offset })
+}
+
+fn classic_member(group: &Group, member: &Member) -> MemberDescription {
+    let is_consumer = group.protocol_type.as_deref() == Some(CONSUMER);
+    let assigned = if is_consumer { Assigned::decode(&member.assignment) } else { None };
+    MemberDescription {
+        id: member.id.clone(),
+        instance: member.instance.clone(),
+        client_id: member.client_id.clone(),
+        host: member.client_host.clone(),
+        assignment: assigned.unwrap_or_default().partitions,
+    }
+}
+
+fn consumer_member(ask: &Ask<'_>, member: &ConsumerMember) -> MemberDescription {
+    let named = member.assignment().into_iter().filter_map(|(id, partitions)| {
+        Some((ask.machine.catalog().name(id)?.to_owned(), partitions))
+    });
+    MemberDescription {
+        id: member.id.clone(),
+        instance: member.says.instance.clone(),
+        client_id: member.says.client_id.clone(),
+        host: member.says.client_host.clone(),
+        assignment: named.collect(),
+    }
+}

@@ -1,0 +1,61 @@
+//! What members say about themselves, and what their leader gives them: kept for as long as somebody may ask for it, and bounded over
+//! all groups that this node coordinates.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kafka_protocol::ResponseError;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// The room for it.
+#[derive(Debug)]
+pub struct Kept(Arc<Semaphore>);
+
+/// Some of it, which gives its room back when nobody has it any more.
+struct Held {
+    bytes: Box<[u8]>,
+    _room: OwnedSemaphorePermit,
+}
+
+impl AsRef<[u8]> for Held {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+impl Kept {
+    pub(super) fn new(bytes_max: usize) -> Self {
+        Self(Arc::new(Semaphore::new(bytes_max.min(Semaphore::MAX_PERMITS))))
+    }
+
+    /// A copy of `said`, whose own buffer is that of a request.
+    ///
+    /// # Errors
+    /// `COORDINATOR_NOT_AVAILABLE`, upon which members come again, while others take up all the room.
+    pub fn copy(&self, said: &[u8]) -> Result<Bytes, ResponseError> {
+        if said.is_empty() {
+            return Ok(Bytes::new());
+        }
+        let full = ResponseError::CoordinatorNotAvailable;
+        let length = u32::try_from(said.len()).map_err(|_| full)?;
+        let room = Arc::clone(&self.0).try_acquire_many_owned(length).map_err(|_| full)?;
+        Ok(Bytes::from_owner(Held { bytes: said.into(), _room: room }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn room_is_taken_until_the_last_copy_is_gone() {
+        let kept = Kept::new(10);
+        let first = kept.copy(b"range").unwrap();
+        let told = first.slice(1..);
+        assert_eq!(kept.copy(b"sticky"), Err(ResponseError::CoordinatorNotAvailable));
+        drop(first);
+        assert!(kept.copy(b"sticky").is_err());
+        drop(told);
+        assert_eq!(kept.copy(b"sticky").unwrap(), "sticky");
+    }
+}

@@ -1,0 +1,36 @@
+//! Waits for the reply to a request that a shard has accepted.
+
+use kafka_protocol::ResponseError;
+use tokio::sync::oneshot;
+
+use super::effects::Reply;
+use jangbu_broker::Broker;
+
+/// What a request that waits is answered.
+///
+/// # Errors
+/// `NOT_COORDINATOR` when this node ceases to coordinate, or stops.
+pub async fn reply(
+    broker: &Broker,
+    waits: oneshot::Receiver<Reply>,
+) -> Result<Reply, ResponseError> {
+    let clients = broker.clients();
+    tokio::select! {
+        biased;
+        reply = waits => reply.map_err(|_| ResponseError::NotCoordinator),
+        () = clients.cancelled() => Err(ResponseError::NotCoordinator),
+    }
+}
+
+/// Waits until something is stored.
+///
+/// # Errors
+/// Why it is not.
+pub async fn stored(broker: &Broker, waits: oneshot::Receiver<Reply>) -> Result<(), ResponseError> {
+    match reply(broker, waits).await? {
+        Reply::Stored(result) => result,
+        Reply::Joined(_) | Reply::Synced(_) | Reply::Heard(_) => {
+            Err(ResponseError::UnknownServerError)
+        }
+    }
+}

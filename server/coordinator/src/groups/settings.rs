@@ -1,0 +1,138 @@
+//! What the broker configs say about groups.
+//!
+//! A running node takes new values of all of them, for itself or for every broker (`config/kafka/broker.rs`).
+
+use super::Limits;
+use super::consumer::{Assignor, Bounded, ConsumerLimits, Policy};
+use jangbu_base::config::kafka::BrokerConfigs;
+
+impl Limits {
+    /// As the node's configs say now.
+    pub fn of(configs: &BrokerConfigs) -> Self {
+        let number = |name| configs.number::<i64>(name).unwrap_or(0);
+        let int = |name| i32::try_from(number(name)).unwrap_or(i32::MAX);
+        let size = |name| usize::try_from(number(name)).unwrap_or(0);
+        Self {
+            members_max: size("group.max.size"),
+            initial_delay_ms: u64::try_from(number("group.initial.rebalance.delay.ms"))
+                .unwrap_or(0),
+            session_timeout_ms: (
+                int("group.min.session.timeout.ms"),
+                int("group.max.session.timeout.ms"),
+            ),
+            metadata_bytes_max: size("offset.metadata.max.bytes"),
+            retention_ms: number("offsets.retention.minutes").saturating_mul(60_000),
+            consumer: ConsumerLimits::of(configs),
+        }
+    }
+
+    /// What of the configs contradicts something else, in Kafka's words (`GroupCoordinatorConfig`).
+    pub(crate) fn contradiction(&self) -> Option<String> {
+        let consumer = &self.consumer;
+        let (min, max) = self.session_timeout_ms;
+        if min > max {
+            let text = "group.max.session.timeout.ms must be greater than or equal to group.min.session.timeout.ms";
+            return Some(text.to_owned());
+        }
+        for (what, bounded) in [
+            ("heartbeat.interval.ms", consumer.heartbeat_interval_ms),
+            ("session.timeout.ms", consumer.session_timeout_ms),
+            ("assignment.interval.ms", consumer.assignment_interval_ms),
+        ] {
+            let Bounded { value, min, max } = bounded;
+            let at_least = "must be greater than or equal to";
+            if max < min {
+                return Some(format!(
+                    "group.consumer.max.{what} {at_least} group.consumer.min.{what}"
+                ));
+            }
+            if value < min {
+                return Some(format!("group.consumer.{what} {at_least} group.consumer.min.{what}"));
+            }
+            if value > max {
+                let at_most = "must be less than or equal to";
+                return Some(format!("group.consumer.{what} {at_most} group.consumer.max.{what}"));
+            }
+        }
+        let is_heard_in_time =
+            consumer.heartbeat_interval_ms.value < consumer.session_timeout_ms.value;
+        (!is_heard_in_time).then(|| {
+            "group.consumer.heartbeat.interval.ms must be less than group.consumer.session.timeout.ms".to_owned()
+        })
+    }
+}
+
+impl ConsumerLimits {
+    /// As the node's configs say now.
+    fn of(configs: &BrokerConfigs) -> Self {
+        let unset = Self::default();
+        let int = |name: &str, unset| configs.number::<i32>(name).unwrap_or(unset);
+        let bounded = |what: &str, unset: Bounded| {
+            let (min, max) = (int(&format!("group.consumer.min.{what}"), unset.min), unset.max);
+            let max = int(&format!("group.consumer.max.{what}"), max);
+            Bounded { value: int(&format!("group.consumer.{what}"), unset.value), min, max }
+        };
+        let text = |name: &str| configs.number::<String>(name).unwrap_or_default();
+        let assignors = text("group.consumer.assignors");
+        let named = |name: &str| assignors.split(',').any(|given| given.trim() == name);
+        let first = assignors.split(',').find_map(|given| Assignor::find(given.trim()));
+        Self {
+            members_max: usize::try_from(int("group.consumer.max.size", i32::MAX)).unwrap_or(0),
+            session_timeout_ms: bounded("session.timeout.ms", unset.session_timeout_ms),
+            heartbeat_interval_ms: bounded("heartbeat.interval.ms", unset.heartbeat_interval_ms),
+            assignment_interval_ms: bounded("assignment.interval.ms", unset.assignment_interval_ms),
+            assignor: first.unwrap_or(unset.assignor),
+            assignors: (named("uniform"), named("range")),
+            migration: Policy::find(&text("group.consumer.migration.policy")).unwrap_or_default(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unless_told_otherwise_the_limits_are_kafkas() {
+        let limits = Limits::of(&BrokerConfigs::default());
+        assert_eq!(limits.initial_delay_ms, 3_000);
+        assert_eq!(limits.session_timeout_ms, (6_000, 1_800_000));
+        assert_eq!(limits.metadata_bytes_max, 4_096);
+        assert_eq!(limits.retention_ms, 7 * 24 * 3_600_000);
+        assert_eq!(limits.consumer, ConsumerLimits::default());
+        assert_eq!(limits.members_max, i32::MAX.unsigned_abs() as usize);
+    }
+
+    #[test]
+    fn configs_that_contradict_each_other_are_named() {
+        let with = |configs: &[(&str, &str)]| {
+            let every = configs.iter().map(|(name, value)| (name.to_string(), value.to_string()));
+            let every = every.collect();
+            Limits::of(&BrokerConfigs { every, ..BrokerConfigs::default() }).contradiction()
+        };
+        assert_eq!(with(&[]), None);
+        for (name, value, other) in [
+            ("group.min.session.timeout.ms", "1800001", "group.max.session.timeout.ms"),
+            ("group.consumer.session.timeout.ms", "44999", "group.consumer.min.session.timeout.ms"),
+            ("group.consumer.session.timeout.ms", "60001", "group.consumer.max.session.timeout.ms"),
+            (
+                "group.consumer.min.session.timeout.ms",
+                "90000",
+                "group.consumer.max.session.timeout.ms",
+            ),
+            (
+                "group.consumer.heartbeat.interval.ms",
+                "4999",
+                "group.consumer.min.heartbeat.interval.ms",
+            ),
+        ] {
+            let text = with(&[(name, value)]).expect(name);
+            assert!(text.contains(name) && text.contains(other), "{text}");
+        }
+        let slow = [
+            ("group.consumer.heartbeat.interval.ms", "45000"),
+            ("group.consumer.max.heartbeat.interval.ms", "50000"),
+        ];
+        assert!(with(&slow).is_some_and(|text| text.contains("group.consumer.session.timeout.ms")));
+    }
+}

@@ -1,0 +1,173 @@
+//! What the committed records of one partition come to: the newest of each group and of each offset.
+//!
+//! Every replica has one, and they are the same up to the same offset of the log.
+//!
+//! Offsets of open transactions are kept apart until their marker (`pending.rs`).
+//!
+//! Not here: reading the log (`runtime/tail.rs`), the groups' life (`machine.rs`).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::consumer;
+use super::offsets::{Committed, Offsets};
+use super::pending::{self, Pending};
+use super::records::{GroupValue, Record};
+
+/// Memory for the pending offsets of one partition: about 50,000 offsets without metadata. Writes in the runtime's
+/// queue come on top.
+const PENDING_BYTES_MAX: usize = 16 << 20;
+
+/// What is stored of one group.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Stored {
+    /// As a group of the classic protocol.
+    pub group: Option<GroupValue>,
+    /// As a group of the consumer protocol.
+    pub consumer: Option<Box<consumer::stored::Stored>>,
+    pub offsets: Offsets,
+    pub pending: Pending,
+}
+
+impl Stored {
+    /// Each partition that has a committed or a pending offset.
+    pub(super) fn partitions(&self) -> impl Iterator<Item = (&str, i32)> {
+        let committed = self.offsets.iter().map(|(topic, partition, _)| (topic, partition));
+        let is_new =
+            |(topic, partition): &(&str, i32)| self.offsets.get(topic, *partition).is_none();
+        committed.chain(self.pending.partitions().filter(is_new))
+    }
+
+    /// The committed and the pending offsets of a partition.
+    pub(super) fn values(&self, topic: &str, partition: i32) -> impl Iterator<Item = &Committed> {
+        let pending = self.pending.get(topic, partition).iter().map(|offset| &offset.value);
+        self.offsets.get(topic, partition).into_iter().chain(pending)
+    }
+}
+
+/// The groups and offsets of one partition.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Table {
+    groups: BTreeMap<String, Stored>,
+    /// The group, topic and partition of each pending offset, by producer id.
+    transactions: BTreeMap<i64, BTreeSet<(String, String, i32)>>,
+    pending_bytes: usize,
+}
+
+impl Table {
+    /// Applies a committed record.
+    pub fn apply(&mut self, record: Record) {
+        match record {
+            Record::Offset { group, topic, partition, value } => {
+                if value.is_some() || self.groups.contains_key(&group) {
+                    let stored = self.groups.entry(group.clone()).or_default();
+                    let deleted = if value.is_some() {
+                        stored.pending.supersede(&topic, partition);
+                        Vec::new()
+                    } else {
+                        stored.pending.delete(&topic, partition)
+                    };
+                    stored.offsets.set(&topic, partition, value);
+                    self.forget_nothing(&group);
+                    self.release(&(group, topic, partition), &deleted);
+                }
+            }
+            Record::Group { group, value } => {
+                if value.is_some() || self.groups.contains_key(&group) {
+                    self.groups.entry(group.clone()).or_default().group = value;
+                    self.forget_nothing(&group);
+                }
+            }
+            Record::Consumer { group, piece } => {
+                let stored = self.groups.entry(group.clone()).or_default();
+                let pieces = stored.consumer.get_or_insert_default();
+                pieces.apply(piece);
+                if pieces.is_nothing() {
+                    stored.consumer = None;
+                }
+                self.forget_nothing(&group);
+            }
+            Record::Unknown => {}
+        }
+    }
+
+    /// Applies a record of an open transaction. Only offset commits are written in transactions.
+    pub(crate) fn apply_pending(&mut self, producer_id: i64, record: Record) {
+        let Record::Offset { group, topic, partition, value: Some(value) } = record else { return };
+        self.pending_bytes += pending::bytes(&group, &topic, &value);
+        let stored = self.groups.entry(group.clone()).or_default();
+        if let Some(replaced) = stored.pending.add(producer_id, &topic, partition, value) {
+            self.pending_bytes -= pending::bytes(&group, &topic, &replaced);
+        }
+        self.transactions.entry(producer_id).or_default().insert((group, topic, partition));
+    }
+
+    /// Commits or discards the pending offsets of a producer. Returns the groups that had any.
+    pub(crate) fn end_transaction(
+        &mut self,
+        producer_id: i64,
+        is_commit: bool,
+    ) -> BTreeSet<String> {
+        let mut groups = BTreeSet::new();
+        for (group, topic, partition) in self.transactions.remove(&producer_id).unwrap_or_default()
+        {
+            let Some(stored) = self.groups.get_mut(&group) else { continue };
+            let Some(ended) = stored.pending.end(producer_id, &topic, partition, is_commit) else {
+                continue;
+            };
+            self.pending_bytes -= pending::bytes(&group, &topic, &ended.value);
+            if is_commit && !ended.is_superseded {
+                stored.offsets.set(&topic, partition, Some(ended.value));
+            }
+            self.forget_nothing(&group);
+            groups.insert(group);
+        }
+        groups
+    }
+
+    /// Whether these offsets may become pending. Those that replace pending offsets of the same producer count only by
+    /// their growth, so a retry is never refused.
+    pub(super) fn has_room_for(
+        &self,
+        group: &str,
+        producer_id: i64,
+        offsets: &[(String, i32, Committed)],
+    ) -> bool {
+        let stored = self.groups.get(group);
+        let growth = |(topic, partition, value): &(String, i32, Committed)| {
+            let mut known = stored.iter().flat_map(|stored| stored.pending.get(topic, *partition));
+            let own = known.find(|offset| offset.producer_id == producer_id);
+            let replaced = own.map_or(0, |offset| pending::bytes(group, topic, &offset.value));
+            pending::bytes(group, topic, value).saturating_sub(replaced)
+        };
+        offsets.iter().map(growth).sum::<usize>()
+            <= PENDING_BYTES_MAX.saturating_sub(self.pending_bytes)
+    }
+
+    /// Removes pending offsets that a tombstone has deleted from their transactions.
+    fn release(&mut self, key: &(String, String, i32), deleted: &[pending::PendingOffset]) {
+        for offset in deleted {
+            self.pending_bytes -= pending::bytes(&key.0, &key.1, &offset.value);
+            let Some(keys) = self.transactions.get_mut(&offset.producer_id) else { continue };
+            keys.remove(key);
+            if keys.is_empty() {
+                self.transactions.remove(&offset.producer_id);
+            }
+        }
+    }
+
+    fn forget_nothing(&mut self, group: &str) {
+        if self.groups.get(group).is_some_and(|stored| *stored == Stored::default()) {
+            self.groups.remove(group);
+        }
+    }
+
+    /// What is stored of a group.
+    pub fn get(&self, group: &str) -> Option<&Stored> {
+        self.groups.get(group)
+    }
+
+    /// All groups, by name.
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &Stored)> {
+        self.groups.iter().map(|(group, stored)| (group.as_str(), stored))
+    }
+}

@@ -1,0 +1,41 @@
+//! Layer 8: state machines over the partitions of internal topics.
+//!
+//! To add one, implement [`runtime::StateMachine`], give [`Coordinators`] a field that holds its [`runtime::Shards`],
+//! and run them in [`Coordinators::run`].
+
+#![allow(missing_docs, missing_debug_implementations, reason = "internal to the server")]
+
+pub mod auto_create;
+pub mod configs;
+pub mod groups;
+pub mod runtime;
+pub mod schemas;
+pub mod transactions;
+
+use std::sync::Arc;
+
+use jangbu_base::config::memory::Sizes;
+use jangbu_broker::Broker;
+
+/// The coordinators of a node. The node owns them, and handlers reach them through their call.
+#[derive(Debug)]
+pub struct Coordinators {
+    pub groups: groups::Coordinator,
+    pub schemas: Arc<schemas::Registry>,
+    pub transactions: Arc<transactions::Coordinator>,
+}
+
+impl Coordinators {
+    pub fn new(broker: &Arc<Broker>, sizes: &Sizes) -> Self {
+        Self {
+            groups: groups::Coordinator::new(Arc::clone(broker), sizes.members),
+            schemas: Arc::new(schemas::Registry::new(Arc::clone(broker))),
+            transactions: Arc::new(transactions::Coordinator::new(Arc::clone(broker))),
+        }
+    }
+
+    /// Runs until the node drains.
+    pub async fn run(&self) {
+        tokio::join!(self.groups.run(), self.schemas.run(), self.transactions.run());
+    }
+}

@@ -1,0 +1,45 @@
+//! Finds the parsed schema that a record names, for a caller who reads the record through this node.
+
+use std::sync::Arc;
+
+use jangbu_schemas::Schema;
+use jangbu_schemas::frame::Tag;
+use uuid::Uuid;
+
+use super::Registry;
+use super::error::Error;
+use super::request::{Form, Query, Wanted};
+use jangbu_broker::access::Access;
+
+impl Registry {
+    /// The id and schema of `tag`; `None` if it is not registered.
+    ///
+    /// # Errors
+    /// If `access` could not fetch the schema from the registry itself, or the registry is unavailable.
+    pub async fn schema_as(
+        self: &Arc<Self>,
+        access: &Access,
+        tag: Tag,
+    ) -> Result<Option<(i32, Arc<Schema>)>, Error> {
+        let form = Form::default();
+        let (wanted, mut query) = match tag {
+            Tag::Id(id) => (Wanted::Id(id), Query::SchemaById { id, form }),
+            Tag::Guid(guid) => {
+                let guid = Uuid::from_bytes(guid);
+                (Wanted::Guid(guid), Query::SchemaByGuid { guid, form })
+            }
+        };
+        if !access.is_unrestricted() {
+            match self.authorize_query(access, &mut query).await {
+                Ok(_) => {}
+                Err(error) if error.status() == 404 => return Ok(None),
+                Err(error) => return Err(error),
+            }
+        }
+        let binding = match self.cache.binding(&wanted) {
+            Some(binding) => Some(binding),
+            None => self.fetch_binding(&wanted).await?,
+        };
+        Ok(binding.map(|binding| (binding.id, Arc::clone(&binding.schema))))
+    }
+}

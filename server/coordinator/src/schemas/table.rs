@@ -1,0 +1,208 @@
+//! The registry's state: what its committed records add up to.
+//!
+//! Applying a record parses no schema and depends on no other record, so a compacted log gives the same table.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+
+use uuid::Uuid;
+
+use super::error::{Code, Error};
+use super::model::{Config, Level, Mode, Stored, Version};
+use super::records::Record;
+use super::request::{Selector, Visibility};
+
+/// The subject under which global settings are stored.
+pub(super) const GLOBAL: &str = "";
+/// What an entry is assumed to take besides its text.
+const ENTRY_BYTES: usize = 512;
+
+/// Schemas, subjects and settings, with their indexes.
+#[derive(Debug, Default)]
+pub struct Table {
+    schemas: HashMap<i32, Arc<Stored>>,
+    subjects: BTreeMap<String, BTreeMap<i32, Version>>,
+    configs: HashMap<String, Config>,
+    modes: HashMap<String, Mode>,
+    last_id: i32,
+    by_digest: BTreeSet<(Uuid, i32)>,
+    by_guid: BTreeSet<(Uuid, i32)>,
+    /// Id, subject and version.
+    uses: BTreeSet<(i32, String, i32)>,
+    /// Subject, version, and the id of a schema that refers to it.
+    referrers: BTreeSet<(String, i32, i32)>,
+    bytes: usize,
+}
+
+impl Table {
+    pub(super) fn apply(&mut self, record: Record) {
+        match record {
+            Record::Schema(id, stored) => self.set_schema(id, stored),
+            Record::Version(subject, number, version) => self.set_version(subject, number, version),
+            Record::Config(subject, config) => {
+                set(&mut self.configs, &mut self.bytes, subject, config);
+            }
+            Record::Mode(subject, mode) => set(&mut self.modes, &mut self.bytes, subject, mode),
+            Record::LastId(id) => self.last_id = self.last_id.max(id),
+        }
+    }
+
+    fn set_schema(&mut self, id: i32, stored: Option<Arc<Stored>>) {
+        self.last_id = self.last_id.max(id);
+        if let Some(old) = self.schemas.remove(&id) {
+            self.bytes -= old.bytes() + ENTRY_BYTES;
+            self.by_digest.remove(&(old.digest, id));
+            self.by_guid.remove(&(old.guid, id));
+            for reference in &old.references {
+                self.referrers.remove(&(reference.subject.clone(), reference.version, id));
+            }
+        }
+        let Some(new) = stored else { return };
+        self.bytes += new.bytes() + ENTRY_BYTES;
+        self.by_digest.insert((new.digest, id));
+        self.by_guid.insert((new.guid, id));
+        self.referrers.extend(new.references.iter().map(|r| (r.subject.clone(), r.version, id)));
+        self.schemas.insert(id, new);
+    }
+
+    fn set_version(&mut self, subject: String, number: i32, version: Option<Version>) {
+        let bytes = 2 * subject.len() + ENTRY_BYTES;
+        let versions = self.subjects.entry(subject.clone()).or_default();
+        if let Some(old) = versions.remove(&number) {
+            self.bytes -= bytes;
+            self.uses.remove(&(old.id, subject.clone(), number));
+        }
+        if let Some(new) = version {
+            versions.insert(number, new);
+            self.bytes += bytes;
+            self.uses.insert((new.id, subject, number));
+        } else if versions.is_empty() {
+            self.subjects.remove(&subject);
+        }
+    }
+
+    /// An estimate of its memory.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn last_id(&self) -> i32 {
+        self.last_id
+    }
+
+    pub(super) fn schema(&self, id: i32) -> Result<&Arc<Stored>, Error> {
+        let missing = || Code::SchemaNotFound.error(format!("Schema {id} not found"));
+        self.schemas.get(&id).ok_or_else(missing)
+    }
+
+    /// The ids of a schema. There are several only if they were imported.
+    pub(super) fn ids_by_digest(&self, digest: Uuid) -> impl Iterator<Item = i32> {
+        self.by_digest.range((digest, i32::MIN)..=(digest, i32::MAX)).map(|(_, id)| *id)
+    }
+
+    pub(super) fn ids_by_guid(&self, guid: Uuid) -> impl Iterator<Item = i32> {
+        self.by_guid.range((guid, i32::MIN)..=(guid, i32::MAX)).map(|(_, id)| *id)
+    }
+
+    /// The subjects that begin with `prefix`, soft-deleted ones included, in order.
+    pub(super) fn subjects(&self, prefix: &str) -> impl Iterator<Item = &str> {
+        let from = self.subjects.range(prefix.to_owned()..).map(|(name, _)| name.as_str());
+        from.take_while(move |name| name.starts_with(prefix))
+    }
+
+    /// The versions of a subject, oldest first.
+    pub(super) fn versions(
+        &self,
+        subject: &str,
+        visibility: Visibility,
+    ) -> impl DoubleEndedIterator<Item = (i32, Version)> + use<'_> {
+        let all = self.subjects.get(subject).into_iter().flatten();
+        all.map(|(number, version)| (*number, *version))
+            .filter(move |(_, version)| visibility.shows(version.deleted))
+    }
+
+    pub(super) fn has_subject(&self, subject: &str, visibility: Visibility) -> bool {
+        self.versions(subject, visibility).next_back().is_some()
+    }
+
+    /// One version of a subject, with its number.
+    pub(super) fn version(
+        &self,
+        subject: &str,
+        selector: Selector,
+        visibility: Visibility,
+    ) -> Result<(i32, Version), Error> {
+        let latest = self.versions(subject, visibility).next_back();
+        let latest = latest.ok_or_else(|| Error::no_subject(subject))?;
+        let Selector::Number(number) = selector else { return Ok(latest) };
+        let found = self.subjects.get(subject).and_then(|versions| versions.get(&number));
+        let found = found.filter(|version| visibility.shows(version.deleted));
+        let missing = || Code::VersionNotFound.error(format!("Version {number} not found."));
+        Ok((number, *found.ok_or_else(missing)?))
+    }
+
+    /// The subject versions that have schema `id`.
+    pub(super) fn uses(
+        &self,
+        id: i32,
+        visibility: Visibility,
+    ) -> impl Iterator<Item = (&str, i32)> {
+        let from = self.uses.range((id, String::new(), i32::MIN)..);
+        from.take_while(move |(used, ..)| *used == id)
+            .map(|(_, subject, number)| (subject.as_str(), *number))
+            .filter(move |(subject, number)| {
+                let version = self.subjects.get(*subject).and_then(|all| all.get(number));
+                version.is_some_and(|version| visibility.shows(version.deleted))
+            })
+    }
+
+    /// The ids of the schemas that refer to a subject version.
+    pub(super) fn referrers(&self, subject: &str, number: i32) -> impl Iterator<Item = i32> {
+        let bound = |id| (subject.to_owned(), number, id);
+        self.referrers.range(bound(i32::MIN)..=bound(i32::MAX)).map(|(.., id)| *id)
+    }
+
+    pub(super) fn own_config(&self, subject: &str) -> Option<Config> {
+        self.configs.get(subject).copied()
+    }
+
+    /// The settings in effect for a subject.
+    pub(super) fn config(&self, subject: &str) -> Config {
+        let [own, global] = [subject, GLOBAL].map(|name| self.own_config(name).unwrap_or_default());
+        own.or(global).or(Config { level: Some(Level::default()), ..Config::default() })
+    }
+
+    pub(super) fn own_mode(&self, subject: &str) -> Option<Mode> {
+        self.modes.get(subject).copied()
+    }
+
+    /// The mode in effect for a subject.
+    pub(super) fn mode(&self, subject: &str) -> Mode {
+        match self.own_mode(GLOBAL).unwrap_or_default() {
+            Mode::ReadOnlyOverride => Mode::ReadOnlyOverride,
+            global => self.own_mode(subject).unwrap_or(global),
+        }
+    }
+
+    /// Fails if the mode of `subject` forbids changes.
+    pub(super) fn check_writable(&self, subject: &str) -> Result<(), Error> {
+        match self.mode(subject) {
+            Mode::ReadWrite | Mode::Import => Ok(()),
+            _ if subject == GLOBAL => {
+                Err(Code::NotPermitted.error("The registry is in read-only mode"))
+            }
+            _ => Err(Code::NotPermitted.error(format!("Subject {subject} is in read-only mode"))),
+        }
+    }
+}
+
+fn set<T>(map: &mut HashMap<String, T>, total: &mut usize, subject: String, value: Option<T>) {
+    let bytes = subject.len() + ENTRY_BYTES;
+    if map.remove(&subject).is_some() {
+        *total -= bytes;
+    }
+    if let Some(value) = value {
+        *total += bytes;
+        map.insert(subject, value);
+    }
+}

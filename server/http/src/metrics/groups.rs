@@ -1,0 +1,52 @@
+//! Lag and membership of the consumer groups that this node coordinates.
+//!
+//! Not here: computing the lag (`coordinator/groups/lag.rs`).
+
+use super::Sources;
+use super::families::{Family, gauge};
+use super::page::Page;
+use jangbu_coordinator::groups::TopicLag;
+
+pub(super) static FAMILIES: &[Family] = &[
+    gauge(
+        "jangbu_consumer_group_lag_records",
+        "High watermark minus committed offset, summed over the partitions with a committed \
+         offset, by group and topic.",
+        |from, page| each(from, page, |topic| topic.lag),
+    ),
+    gauge(
+        "jangbu_consumer_group_max_lag_records",
+        "The largest lag of one of those partitions, by group and topic.",
+        |from, page| each(from, page, |topic| topic.lag_max),
+    ),
+    gauge(
+        "jangbu_consumer_group_committed_offsets",
+        "Sum of the committed offsets, by group and topic; its slope is the consumption rate.",
+        |from, page| each(from, page, |topic| Some(topic.committed)),
+    ),
+    gauge(
+        "jangbu_consumer_group_members",
+        "Members as of the last stored group state, by group.",
+        |from, page| {
+            for group in &from.lag.groups {
+                page.labelled(&[("group", &group.name)], group.members);
+            }
+        },
+    ),
+    gauge(
+        "jangbu_consumer_group_stale_partitions",
+        "Partitions whose leader did not report its high watermark for this scrape; while \
+         nonzero, the lag from this node is a lower bound.",
+        |from, page| page.value(from.lag.stale_partitions as u64),
+    ),
+];
+
+fn each(from: &Sources<'_>, page: &mut Page, value: fn(&TopicLag) -> Option<i64>) {
+    for group in &from.lag.groups {
+        for topic in &group.topics {
+            if let Some(value) = value(topic) {
+                page.labelled(&[("group", &group.name), ("topic", &topic.topic)], value);
+            }
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! `/registry`: Confluent's Schema Registry REST API.
+//!
+//! Not here: paths (`registry/routes.rs`), parameters and bodies (`registry/input.rs`), what the requests do
+//! (`coordinator/schemas.rs`).
+
+mod input;
+mod routes;
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::{HeaderValue, Request, StatusCode, header};
+use axum::response::Response;
+use bytes::Bytes;
+use serde_json::json;
+
+use self::routes::Route;
+use super::Shared;
+use super::upload::Failure;
+use jangbu_broker::access::Access;
+use jangbu_coordinator::schemas::{Code, Error};
+
+const CONTENT_TYPE: &str = "application/vnd.schemaregistry.v1+json";
+/// Room for the largest schema with its JSON escapes, references and metadata.
+const BODY_BYTES_MAX: usize = 4 << 20;
+/// A response from this size on counts against the node's response memory.
+const LARGE_BYTES: usize = 64 << 10;
+
+/// Serves every path under `/registry`.
+pub(super) async fn serve(State(shared): State<Shared>, request: Request<Body>) -> Response {
+    respond(&shared, request).await.unwrap_or_else(|error| failure(&error))
+}
+
+pub(super) fn status(error: &Error) -> StatusCode {
+    let status = u16::try_from(error.status()).ok().and_then(|s| StatusCode::from_u16(s).ok());
+    status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
+}
+
+pub(super) fn failure(error: &Error) -> Response {
+    let body = json!({"error_code": error.code, "message": error.message}).to_string();
+    response(status(error), body.len(), body.into())
+}
+
+async fn respond(shared: &Shared, request: Request<Body>) -> Result<Response, Error> {
+    let (head, body) = request.into_parts();
+    let upload =
+        shared.uploads.read(body, BODY_BYTES_MAX).await.map_err(|failure| match failure {
+            Failure::TooLarge { .. } => {
+                Code::InvalidSchema.error(format!("Invalid schema: {failure}"))
+            }
+            Failure::Busy => Code::Unavailable.error(failure.to_string()),
+            Failure::Slow | Failure::Broken(_) => Code::BadRequest.error(failure.to_string()),
+        })?;
+    let request = match routes::route(&head.method, &head.uri, &upload.bytes)? {
+        Route::Constant(text) => return Ok(response(StatusCode::OK, text.len(), text.into())),
+        Route::Call(request) => *request,
+    };
+    let starting = || Code::NoLeader.error("the node is starting; retry");
+    let broker = shared.status.broker().ok_or_else(starting)?;
+    let access = head.extensions.get::<Access>().ok_or_else(starting)?;
+    let registry = Arc::clone(&shared.status.coordinators().ok_or_else(starting)?.schemas);
+    // Only reads have large responses, so the request is repeated instead of holding one while waiting for memory.
+    let mut reserved = None;
+    loop {
+        let body: Bytes = registry.call_as(access, request.clone()).await?;
+        let bytes = body.len();
+        if bytes < LARGE_BYTES || request.is_write() {
+            return Ok(response(StatusCode::OK, bytes, body.into()));
+        }
+        if let Some(room) = reserved.or_else(|| broker.answers.reserve_now(bytes)) {
+            let body = super::body::spilling(Arc::clone(broker), body, room);
+            return Ok(response(StatusCode::OK, bytes, body));
+        }
+        drop(body);
+        reserved = Some(broker.answers.reserve(bytes).await);
+    }
+}
+
+fn response(status: StatusCode, bytes: usize, body: Body) -> Response {
+    let mut response = Response::new(body);
+    *response.status_mut() = status;
+    let headers = response.headers_mut();
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(CONTENT_TYPE));
+    headers.insert(header::CONTENT_LENGTH, HeaderValue::from(bytes));
+    headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    response
+}

@@ -1,0 +1,24 @@
+//! The operations that other nodes may ask for.
+//!
+//! Names and JSON forms are part of the peer protocol: changing either needs a new version (`protocol/version.rs`).
+
+use super::{Entry, entry};
+
+pub(super) static OPERATIONS: &[Entry] = &[
+    entry::<crate::v1::cluster::brokers::ReadDisk>(),
+    entry::<crate::v1::cluster::reassignments::ReadExtents>(),
+    entry::<crate::v1::cluster::series::ReadSamples>(),
+    entry::<crate::v1::configs::AlterBroker>(),
+    entry::<crate::v1::configs::DescribeBroker>(),
+    entry::<crate::v1::produce::append::Append>(),
+    entry::<crate::v1::topics::offsets::FindTimes>(),
+    entry::<crate::v1::topics::offsets::ReadBounds>(),
+    entry::<crate::v1::groups::DeleteGroup>(),
+    entry::<crate::v1::groups::detail::DescribeGroup>(),
+    entry::<crate::v1::groups::list::ListGroups>(),
+    entry::<crate::v1::groups::reset::CommitOffsets>(),
+    entry::<crate::v1::transactions::AbortTransaction>(),
+    entry::<crate::v1::transactions::DescribeTransaction>(),
+    entry::<crate::v1::transactions::ListTransactions>(),
+    entry::<crate::v1::records::leader::ReadRecords>(),
+];

@@ -1,0 +1,74 @@
+//! `/cluster`, `/brokers` and `/reassignments`: the state of the cluster as a whole.
+//!
+//! Every route here responds without a metadata quorum, from what this node and its reachable peers know.
+
+pub mod brokers;
+mod health;
+pub(super) mod liveness;
+pub(crate) mod reassignments;
+pub(crate) mod series;
+
+use serde::Serialize;
+use utoipa::ToSchema;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use self::liveness::{controller_id, down_brokers};
+use super::context::Context;
+use super::extract::Json;
+use super::topics::visible;
+use crate::Shared;
+use jangbu_broker::topics::is_internal;
+
+pub(super) fn routes() -> OpenApiRouter<Shared> {
+    OpenApiRouter::default()
+        .routes(routes!(get_cluster))
+        .routes(routes!(health::get_health))
+        .routes(routes!(series::get_metrics))
+        .routes(routes!(brokers::list_brokers))
+        .routes(routes!(brokers::get_broker))
+        .routes(routes!(reassignments::list_reassignments))
+}
+
+/// The cluster as the responding node sees it.
+#[derive(Debug, Serialize, ToSchema)]
+struct Cluster {
+    cluster_id: String,
+    /// The responding node.
+    node_id: i32,
+    /// Null while no controller is known.
+    #[schema(required)]
+    controller_id: Option<i32>,
+    /// The release of the responding node.
+    version: String,
+    metadata_version: u32,
+    brokers: usize,
+    live_brokers: usize,
+    /// The topics that the caller may describe, without internal ones.
+    topics: usize,
+    /// The partitions of those topics.
+    partitions: usize,
+}
+
+/// Describes the cluster.
+#[utoipa::path(get, path = "/cluster", operation_id = "get_cluster", tag = "cluster",
+    responses((status = 200, description = "The cluster", body = Cluster)))]
+async fn get_cluster(context: Context) -> Json<Cluster> {
+    let broker = &context.broker;
+    let mut topics = visible(&context);
+    topics.retain(|topic| !is_internal(&topic.name));
+    let down = down_brokers(broker);
+    let controller_id = controller_id(broker, &down);
+    let image = broker.controller.image();
+    Json(Cluster {
+        cluster_id: image.cluster_id.clone(),
+        node_id: broker.id(),
+        controller_id,
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        metadata_version: image.metadata_version,
+        brokers: image.brokers.len(),
+        live_brokers: image.brokers.keys().filter(|id| !down.contains(id)).count(),
+        topics: topics.len(),
+        partitions: topics.iter().map(|topic| topic.partitions.len()).sum(),
+    })
+}

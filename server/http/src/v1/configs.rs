@@ -1,0 +1,306 @@
+//! The configs of a topic, of one broker and of all brokers.
+//!
+//! Only a broker knows what it was started with, so it serves the requests for its own configs, as in Kafka.
+//!
+//! Not here: validation, authorization of changes and audit events (`coordinator/configs.rs`).
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::cluster::liveness::{down_brokers, registered};
+use super::context::{Context, require};
+use super::error::ApiError;
+use super::extract::{Json, Path};
+use super::topics::{existing, require_quorum};
+use crate::Shared;
+use crate::relay::Operation;
+use jangbu_base::config::kafka::{
+    Ask, BrokerConfigs, Change, DRAINING, Edit, Kind, Row, Source, describe_broker, describe_topic,
+};
+use jangbu_base::security::acl::Operation::{AlterConfigs, DescribeConfigs};
+use jangbu_base::security::acl::Resource;
+use jangbu_broker::configs::{RESOURCE_BROKER, RESOURCE_TOPIC, authorize};
+use jangbu_coordinator::configs::{Wish, change};
+
+const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Outlasts the wait for a controller and the change itself, which may take 10 seconds each.
+const ALTER_TIMEOUT: Duration = Duration::from_secs(25);
+const ALL: Ask<'static> = Ask { keys: None, synonyms: false, documentation: true };
+/// The operation codes of IncrementalAlterConfigs.
+const SET: i8 = 0;
+const DELETE: i8 = 1;
+
+pub(super) fn routes() -> OpenApiRouter<Shared> {
+    OpenApiRouter::default()
+        .routes(routes!(get_topic_configs, alter_topic_configs))
+        .routes(routes!(get_broker_configs, alter_broker_configs))
+        .routes(routes!(get_cluster_configs, alter_cluster_configs))
+}
+
+/// The configs of one resource, by name.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub(crate) struct Configs {
+    configs: Vec<ConfigEntry>,
+}
+
+/// One config and where its value comes from.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+struct ConfigEntry {
+    name: String,
+    /// Null if it has no value or is sensitive.
+    #[schema(required)]
+    value: Option<String>,
+    /// The value that applies without an override on this resource.
+    #[schema(required)]
+    default_value: Option<String>,
+    source: ConfigSource,
+    read_only: bool,
+    sensitive: bool,
+    /// Kafka's type in lower case, such as `long` or `list`.
+    #[serde(rename = "type")]
+    kind: String,
+    #[schema(required)]
+    documentation: Option<String>,
+}
+
+/// Where a value is set, from the highest precedence to the lowest.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum ConfigSource {
+    Topic,
+    Broker,
+    Cluster,
+    Static,
+    Default,
+}
+
+/// Changes that are applied together or not at all.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct ConfigChanges {
+    /// New values by name; null removes the override.
+    configs: BTreeMap<String, Option<String>>,
+}
+
+/// Lists a topic's configs.
+///
+/// Needs DescribeConfigs on the topic.
+#[utoipa::path(get, path = "/topics/{topic}/configs", operation_id = "get_topic_configs", tag = "configs",
+    params(("topic" = String, Path)),
+    responses((status = 200, description = "The configs", body = Configs)))]
+async fn get_topic_configs(
+    context: Context,
+    Path(name): Path<String>,
+) -> Result<Json<Configs>, ApiError> {
+    authorize(&context.access, DescribeConfigs, RESOURCE_TOPIC, &name)?;
+    Ok(Json(topic_configs(&context, &name).await?))
+}
+
+/// Sets or removes overrides of a topic.
+///
+/// Needs AlterConfigs on the topic.
+#[utoipa::path(patch, path = "/topics/{topic}/configs", operation_id = "alter_topic_configs", tag = "configs",
+    params(("topic" = String, Path)), request_body = ConfigChanges,
+    responses((status = 200, description = "The configs after the change", body = Configs)))]
+async fn alter_topic_configs(
+    context: Context,
+    Path(name): Path<String>,
+    Json(changes): Json<ConfigChanges>,
+) -> Result<Json<Configs>, ApiError> {
+    apply(&context, &changes.wish(RESOURCE_TOPIC, &name)).await?;
+    let configs = topic_configs(&context, &name).await?;
+    Ok(Json(configs.shown(&context, Resource::Topic(&name))))
+}
+
+/// Lists a broker's configs.
+///
+/// Needs DescribeConfigs on the cluster, and the broker must be up.
+#[utoipa::path(get, path = "/brokers/{id}/configs", operation_id = "get_broker_configs", tag = "configs",
+    params(("id" = i32, Path)),
+    responses((status = 200, description = "The configs", body = Configs)))]
+async fn get_broker_configs(
+    context: Context,
+    Path(id): Path<i32>,
+) -> Result<Json<Configs>, ApiError> {
+    require(&context.access, DescribeConfigs, Resource::Cluster)?;
+    registered(&context.broker, id)?;
+    let (configs, _) = context.call(id, DescribeBroker {}, Bytes::new(), DESCRIBE_TIMEOUT).await?;
+    Ok(Json(configs))
+}
+
+/// Sets or removes overrides of one broker.
+///
+/// Needs AlterConfigs on the cluster. While the broker is down only `jangbu.draining` can be changed, and the response
+/// lists only the broker's overrides.
+#[utoipa::path(patch, path = "/brokers/{id}/configs", operation_id = "alter_broker_configs", tag = "configs",
+    params(("id" = i32, Path)), request_body = ConfigChanges,
+    responses((status = 200, description = "The configs after the change", body = Configs)))]
+async fn alter_broker_configs(
+    context: Context,
+    Path(id): Path<i32>,
+    Json(changes): Json<ConfigChanges>,
+) -> Result<Json<Configs>, ApiError> {
+    require(&context.access, AlterConfigs, Resource::Cluster)?;
+    registered(&context.broker, id)?;
+    let name = id.to_string();
+    let wish = changes.wish(RESOURCE_BROKER, &name);
+    if wish.is_only(DRAINING) && down_brokers(&context.broker).contains(&id) {
+        apply(&context, &wish).await?;
+        let image = context.broker.controller.image();
+        let (own, every) = (image.set_on(Some(id)), image.set_on(None));
+        let mut configs = broker_configs(BrokerConfigs { own, every, ..BrokerConfigs::default() });
+        configs.configs.retain(|entry| entry.source == ConfigSource::Broker);
+        return Ok(Json(configs.shown(&context, Resource::Cluster)));
+    }
+    let (configs, _) =
+        context.call(id, AlterBroker { changes }, Bytes::new(), ALTER_TIMEOUT).await?;
+    Ok(Json(configs))
+}
+
+/// Lists the configs that can be set for all brokers at run time.
+///
+/// Needs DescribeConfigs on the cluster. Static values are those of the responding node.
+#[utoipa::path(get, path = "/cluster/configs", operation_id = "get_cluster_configs", tag = "configs",
+    responses((status = 200, description = "The configs", body = Configs)))]
+async fn get_cluster_configs(context: Context) -> Result<Json<Configs>, ApiError> {
+    require(&context.access, DescribeConfigs, Resource::Cluster)?;
+    Ok(Json(cluster_configs(own_configs(&context))))
+}
+
+/// Sets or removes the defaults of all brokers.
+///
+/// Needs AlterConfigs on the cluster.
+#[utoipa::path(patch, path = "/cluster/configs", operation_id = "alter_cluster_configs", tag = "configs",
+    request_body = ConfigChanges,
+    responses((status = 200, description = "The configs after the change", body = Configs)))]
+async fn alter_cluster_configs(
+    context: Context,
+    Json(changes): Json<ConfigChanges>,
+) -> Result<Json<Configs>, ApiError> {
+    apply(&context, &changes.wish(RESOURCE_BROKER, "")).await?;
+    Ok(Json(cluster_configs(own_configs(&context)).shown(&context, Resource::Cluster)))
+}
+
+/// Asks a broker for its configs.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct DescribeBroker {}
+
+impl Operation for DescribeBroker {
+    const NAME: &'static str = "describe_broker_configs";
+    type Output = Configs;
+
+    async fn run(self, context: Context, _: Bytes) -> Result<(Configs, Bytes), ApiError> {
+        require(&context.access, DescribeConfigs, Resource::Cluster)?;
+        Ok((broker_configs(own_configs(&context)), Bytes::new()))
+    }
+}
+
+/// Asks a broker to change its configs.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct AlterBroker {
+    changes: ConfigChanges,
+}
+
+impl Operation for AlterBroker {
+    const NAME: &'static str = "alter_broker_configs";
+    type Output = Configs;
+
+    async fn run(self, context: Context, _: Bytes) -> Result<(Configs, Bytes), ApiError> {
+        let name = context.broker.id().to_string();
+        apply(&context, &self.changes.wish(RESOURCE_BROKER, &name)).await?;
+        let configs = broker_configs(own_configs(&context));
+        Ok((configs.shown(&context, Resource::Cluster), Bytes::new()))
+    }
+}
+
+impl ConfigChanges {
+    fn wish<'a>(&'a self, resource_type: i8, name: &'a str) -> Wish<'a> {
+        let edits = self.configs.iter().map(|(name, value)| Edit {
+            name,
+            operation: if value.is_some() { SET } else { DELETE },
+            value: value.as_deref(),
+        });
+        Wish { resource_type, name, change: Change::Edit(edits.collect()) }
+    }
+}
+
+async fn apply(context: &Context, wish: &Wish<'_>) -> Result<(), ApiError> {
+    // Checked before `change` does, so that a denied caller does not wait for the controller.
+    authorize(&context.access, AlterConfigs, wish.resource_type, wish.name)?;
+    require_quorum(&context.broker).await?;
+    Ok(change(&context.broker, &context.coordinators.groups, &context.access, wish, false).await?)
+}
+
+fn own_configs(context: &Context) -> BrokerConfigs {
+    context.broker.controller.image().own_configs().clone()
+}
+
+async fn topic_configs(context: &Context, name: &str) -> Result<Configs, ApiError> {
+    let topic = existing(&context.broker, name).await?;
+    let broker = own_configs(context);
+    let defaults = describe_topic(&BTreeMap::new(), &broker, &ALL);
+    Ok(Configs::new(describe_topic(&topic.configs, &broker, &ALL), defaults))
+}
+
+fn broker_configs(mut broker: BrokerConfigs) -> Configs {
+    let rows = describe_broker(&broker, &ALL);
+    broker.own.clear();
+    Configs::new(rows, describe_broker(&broker, &ALL))
+}
+
+fn cluster_configs(mut broker: BrokerConfigs) -> Configs {
+    broker.own.clear();
+    let rows = describe_broker(&broker, &ALL);
+    broker.every.clear();
+    let mut configs = Configs::new(rows, describe_broker(&broker, &ALL));
+    configs.configs.retain(|entry| !entry.read_only && entry.name != DRAINING);
+    configs
+}
+
+impl Configs {
+    /// `defaults` has the same configs in the same order.
+    fn new(rows: Vec<Row>, defaults: Vec<Row>) -> Self {
+        let entry = |(row, default): (Row, Row)| ConfigEntry {
+            name: row.name.to_owned(),
+            value: row.value,
+            default_value: default.value,
+            source: match row.source {
+                Source::Topic => ConfigSource::Topic,
+                Source::DynamicBroker => ConfigSource::Broker,
+                Source::DynamicDefault => ConfigSource::Cluster,
+                Source::StaticBroker => ConfigSource::Static,
+                Source::Default | Source::Group => ConfigSource::Default,
+            },
+            read_only: row.read_only,
+            sensitive: row.sensitive,
+            kind: type_name(row.kind).to_owned(),
+            documentation: row.documentation.map(str::to_owned),
+        };
+        Self { configs: rows.into_iter().zip(defaults).map(entry).collect() }
+    }
+
+    /// The response to a change: empty if an ACL denies DescribeConfigs, which AlterConfigs otherwise implies.
+    fn shown(self, context: &Context, resource: Resource<'_>) -> Self {
+        if context.access.allows(DescribeConfigs, resource) { self } else { Self::default() }
+    }
+}
+
+fn type_name(kind: Kind) -> &'static str {
+    match kind {
+        Kind::Boolean => "boolean",
+        Kind::String => "string",
+        Kind::Int => "int",
+        Kind::Short => "short",
+        Kind::Long => "long",
+        Kind::Double => "double",
+        Kind::List => "list",
+        Kind::Class => "class",
+        Kind::Password => "password",
+    }
+}

@@ -1,0 +1,136 @@
+//! `/groups`: consumer groups of both protocols, with their members, offsets and lag.
+//!
+//! Coordinators compute the lag and apply the caller's ACLs, so a list takes one request per broker.
+
+pub(crate) mod detail;
+pub mod list;
+pub(crate) mod reset;
+
+use axum::http::StatusCode;
+use bytes::Bytes;
+use kafka_protocol::ResponseError;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::context::{Context, require};
+use super::coordinators::{self, Coordinated};
+use super::error::ApiError;
+use super::extract::Path;
+use crate::Shared;
+use crate::relay::Operation;
+use jangbu_base::protocol::STRING_BYTES_MAX;
+use jangbu_base::security::acl::{self, Resource};
+use jangbu_broker::access::Access;
+use jangbu_broker::topics::OFFSETS_TOPIC;
+use jangbu_coordinator::groups::Overview;
+
+const UNKNOWN_LAG: &str = "some lag is unknown because a partition's leader did not respond";
+
+pub(super) fn routes() -> OpenApiRouter<Shared> {
+    OpenApiRouter::default()
+        .routes(routes!(list::list_groups))
+        .routes(routes!(detail::describe_group, delete_group))
+        .routes(routes!(reset::preview_offsets))
+        .routes(routes!(reset::reset_offsets))
+}
+
+/// How a group's members agree on their partitions.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum GroupProtocol {
+    Classic,
+    /// KIP-848.
+    Consumer,
+}
+
+impl GroupProtocol {
+    fn of(group: &Overview) -> Self {
+        if group.is_classic { Self::Classic } else { Self::Consumer }
+    }
+}
+
+/// Delete a group and its offsets.
+///
+/// Needs Delete on the group. A group with members gives 409.
+#[utoipa::path(
+    delete,
+    path = "/groups/{group}",
+    operation_id = "delete_group",
+    tag = "groups",
+    params(("group" = String, Path, description = "The group id")),
+    responses((status = 204, description = "The group is deleted"))
+)]
+async fn delete_group(context: Context, Path(group): Path<String>) -> Result<StatusCode, ApiError> {
+    authorize(&context.access, acl::Operation::Delete, &group)?;
+    require_coordinators(&context, &group).await?;
+    coordinators::call(&context, DeleteGroup { group }).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Deletes a group on its coordinator.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct DeleteGroup {
+    group: String,
+}
+
+impl Operation for DeleteGroup {
+    const NAME: &'static str = "delete_group";
+    type Output = ();
+
+    async fn run(self, context: Context, _: Bytes) -> Result<((), Bytes), ApiError> {
+        let deleted = context.coordinators.groups.delete(&context.access, &self.group).await;
+        deleted.map_err(|code| failure(code, &self.group))?;
+        Ok(((), Bytes::new()))
+    }
+}
+
+impl Coordinated for DeleteGroup {
+    const TOPIC: &'static str = OFFSETS_TOPIC;
+    const IS_IDEMPOTENT: bool = false;
+
+    fn key(&self) -> &str {
+        &self.group
+    }
+}
+
+/// Checks the caller's ACL on a group, then the group's id.
+fn authorize(access: &Access, operation: acl::Operation, group: &str) -> Result<(), ApiError> {
+    require(access, operation, Resource::Group(group))?;
+    if !(1..=STRING_BYTES_MAX).contains(&group.len()) {
+        return Err(ApiError::invalid(format!("a group id has 1 to {STRING_BYTES_MAX} bytes")));
+    }
+    Ok(())
+}
+
+/// No group exists before the offsets topic does, and a request for one must not create it.
+async fn require_coordinators(context: &Context, group: &str) -> Result<(), ApiError> {
+    match coordinators::partitions(&context.broker, OFFSETS_TOPIC).await {
+        Some(_) => Ok(()),
+        None => Err(failure(ResponseError::GroupIdNotFound, group)),
+    }
+}
+
+fn failure(code: ResponseError, group: &str) -> ApiError {
+    let message = match code {
+        ResponseError::GroupIdNotFound => format!("group '{group:.249}' does not exist"),
+        ResponseError::NonEmptyGroup => {
+            format!("group '{group:.249}' is in use; stop its consumers first")
+        }
+        ResponseError::InvalidCommitOffsetSize => {
+            "too many offsets for one commit; reset fewer partitions at a time".to_owned()
+        }
+        _ => return code.into(),
+    };
+    ApiError::kafka(code, message)
+}
+
+fn may_describe(access: &Access, topic: &str) -> bool {
+    access.allows(acl::Operation::Describe, Resource::Topic(topic))
+}
+
+/// The sum of some lags; `None` if there is none, or if one is unknown.
+fn total(lags: impl Iterator<Item = Option<i64>>) -> Option<i64> {
+    lags.reduce(|sum, lag| Some(sum?.saturating_add(lag?))).flatten()
+}

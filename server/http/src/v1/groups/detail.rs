@@ -1,0 +1,247 @@
+//! `GET /groups/{group}`: members, the offset and lag of each partition, and the trend of the lag.
+//!
+//! Invariant: nothing in the response depends on a topic that the caller may not describe, except whether members are withheld.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use bytes::Bytes;
+use jangbu_engine::PartitionId;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::{
+    GroupProtocol, UNKNOWN_LAG, authorize, failure, may_describe, require_coordinators, total,
+};
+use crate::relay::Operation;
+use crate::v1::context::Context;
+use crate::v1::coordinators::{self, Coordinated};
+use crate::v1::error::ApiError;
+use crate::v1::extract::{Json, Path};
+use jangbu_base::security::acl;
+use jangbu_broker::access::Access;
+use jangbu_broker::topics::OFFSETS_TOPIC;
+use jangbu_coordinator::groups::{Description, MemberDescription, TopicOffsets, partition_lag};
+
+const MEMBERS_WITHHELD: &str =
+    "members are not shown: that needs Describe on every topic that is assigned to them";
+
+/// A consumer group.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct Group {
+    id: String,
+    /// Kafka's name of the state, such as `Stable` or `Empty`.
+    state: String,
+    protocol: GroupProtocol,
+    #[schema(required)]
+    assignor: Option<String>,
+    /// The id of the coordinating broker.
+    coordinator: i32,
+    /// Over the partitions with a committed offset; null if there is none, or if a leader did not respond.
+    #[schema(required)]
+    lag: Option<i64>,
+    members: Vec<Member>,
+    /// The partitions that are assigned or have a committed offset, by topic and number.
+    pub(super) offsets: Vec<GroupOffset>,
+    /// The total lag every 15 s for up to 15 minutes, oldest first. A new coordinator starts without samples.
+    trend: Vec<LagSample>,
+    /// Why a part is missing.
+    warnings: Vec<String>,
+}
+
+/// A member of a group.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct Member {
+    id: String,
+    /// The `group.instance.id` of a static member.
+    #[schema(required)]
+    instance_id: Option<String>,
+    client_id: String,
+    host: String,
+    assignment: Vec<TopicPartitions>,
+}
+
+/// Some partitions of one topic.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct TopicPartitions {
+    pub(crate) topic: String,
+    pub(crate) partitions: Vec<i32>,
+}
+
+/// A group's position in one partition.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct GroupOffset {
+    pub(super) topic: String,
+    pub(super) partition: i32,
+    #[schema(required)]
+    pub(super) committed: Option<i64>,
+    /// The high watermark; null if the leader did not respond.
+    #[schema(required)]
+    end_offset: Option<i64>,
+    #[schema(required)]
+    lag: Option<i64>,
+    /// The member that the partition is assigned to.
+    #[schema(required)]
+    member_id: Option<String>,
+    /// The lag at each time of the group's `trend`. Empty without samples, and in a group of more than 1,000 partitions.
+    trend: Vec<Option<i64>>,
+}
+
+/// A group's total lag at one time.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct LagSample {
+    time_ms: i64,
+    lag: i64,
+}
+
+/// Describe a group.
+///
+/// Needs Describe on the group. Topics without Describe are left out.
+#[utoipa::path(
+    get,
+    path = "/groups/{group}",
+    operation_id = "describe_group",
+    tag = "groups",
+    params(("group" = String, Path, description = "The group id")),
+    responses((status = 200, description = "The group", body = Group))
+)]
+pub(super) async fn describe_group(
+    context: Context,
+    Path(group): Path<String>,
+) -> Result<Json<Group>, ApiError> {
+    describe(&context, &group).await.map(Json)
+}
+
+/// Asks the group's coordinator.
+pub(super) async fn describe(context: &Context, group: &str) -> Result<Group, ApiError> {
+    authorize(&context.access, acl::Operation::Describe, group)?;
+    require_coordinators(context, group).await?;
+    coordinators::call(context, DescribeGroup { group: group.to_owned() }).await
+}
+
+/// Describes a group on its coordinator.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct DescribeGroup {
+    group: String,
+}
+
+impl Coordinated for DescribeGroup {
+    const TOPIC: &'static str = OFFSETS_TOPIC;
+    const IS_IDEMPOTENT: bool = true;
+
+    fn key(&self) -> &str {
+        &self.group
+    }
+}
+
+impl Operation for DescribeGroup {
+    const NAME: &'static str = "describe_group";
+    type Output = Group;
+
+    async fn run(self, context: Context, _: Bytes) -> Result<(Group, Bytes), ApiError> {
+        let (id, groups) = (self.group, &context.coordinators.groups);
+        authorize(&context.access, acl::Operation::Describe, &id)?;
+        let mut description = groups.describe(&id).await.map_err(|code| failure(code, &id))?;
+        let mut warnings = Vec::from_iter(hide_denied(&context.access, &mut description));
+        let Description { overview, assignor, members } = description;
+        let rows = rows(&overview.topics, &members);
+        let partitions: BTreeSet<PartitionId> = rows.iter().map(|(id, _)| *id).collect();
+        let ends = context.broker.reported_high_watermarks(&partitions).await;
+        if ends.len() < partitions.len() {
+            warnings.push(UNKNOWN_LAG.to_owned());
+        }
+        let topics = overview.topics.iter().map(|offsets| offsets.topic.id);
+        let mut trend = groups.trends.of(&id, topics);
+        let complete = |(id, row): (PartitionId, GroupOffset)| GroupOffset {
+            trend: trend.partitions.remove(&id).unwrap_or_default(),
+            ..row.with_end(ends.get(&id))
+        };
+        let offsets: Vec<_> = rows.into_iter().map(complete).collect();
+        let samples = trend.totals.into_iter().map(|(time_ms, lag)| LagSample { time_ms, lag });
+        let group = Group {
+            id,
+            state: overview.state.to_owned(),
+            protocol: GroupProtocol::of(&overview),
+            assignor,
+            coordinator: context.broker.id(),
+            lag: total(offsets.iter().filter(|row| row.committed.is_some()).map(|row| row.lag)),
+            members: members.into_iter().map(Member::from).collect(),
+            offsets,
+            trend: samples.collect(),
+            warnings,
+        };
+        Ok((group, Bytes::new()))
+    }
+}
+
+/// Removes the topics that the caller may not describe. Returns a warning if the members had to go too, because
+/// ConsumerGroupDescribe would refuse them.
+fn hide_denied(access: &Access, group: &mut Description) -> Option<String> {
+    group.overview.topics.retain(|offsets| may_describe(access, &offsets.topic.name));
+    let mut is_denied = false;
+    for member in &mut group.members {
+        let assigned = member.assignment.len();
+        member.assignment.retain(|topic, _| may_describe(access, topic));
+        is_denied |= member.assignment.len() < assigned;
+    }
+    if group.overview.is_classic || !is_denied {
+        return None;
+    }
+    group.members.clear();
+    Some(MEMBERS_WITHHELD.to_owned())
+}
+
+/// One row, without its end offset and trend, for each existing partition that is assigned or has a committed offset.
+fn rows(topics: &[TopicOffsets], members: &[MemberDescription]) -> Vec<(PartitionId, GroupOffset)> {
+    let mut owners: HashMap<&str, BTreeMap<i32, &str>> = HashMap::new();
+    for member in members {
+        for (topic, partitions) in &member.assignment {
+            let owned = partitions.iter().map(|partition| (*partition, member.id.as_str()));
+            owners.entry(topic.as_str()).or_default().extend(owned);
+        }
+    }
+    let mut rows = Vec::new();
+    for TopicOffsets { topic, committed } in topics {
+        let owners = owners.remove(topic.name.as_str()).unwrap_or_default();
+        let offsets: BTreeMap<_, _> = committed.iter().map(|one| (one.index, one.offset)).collect();
+        for (partition, placed) in (0..).zip(&topic.partitions) {
+            let (committed, owner) = (offsets.get(&partition).copied(), owners.get(&partition));
+            if committed.is_some() || owner.is_some() {
+                let row = GroupOffset {
+                    topic: topic.name.clone(),
+                    partition,
+                    committed,
+                    end_offset: None,
+                    lag: None,
+                    member_id: owner.map(|id| (*id).to_owned()),
+                    trend: Vec::new(),
+                };
+                rows.push((placed.group, row));
+            }
+        }
+    }
+    rows
+}
+
+impl GroupOffset {
+    fn with_end(self, end: Option<&i64>) -> Self {
+        let lag = self.committed.zip(end).map(|(committed, end)| partition_lag(committed, *end));
+        Self { end_offset: end.copied(), lag, ..self }
+    }
+}
+
+impl From<MemberDescription> for Member {
+    fn from(member: MemberDescription) -> Self {
+        let assignment = member.assignment.into_iter().map(|(topic, partitions)| TopicPartitions {
+            topic,
+            partitions: partitions.into_iter().collect(),
+        });
+        Self {
+            id: member.id,
+            instance_id: member.instance,
+            client_id: member.client_id,
+            // Kafka reports an address as Java prints it.
+            host: member.host.trim_start_matches('/').to_owned(),
+            assignment: assignment.collect(),
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! `GET /groups`: the groups of all coordinators, with their total lag.
+
+use std::cmp::Ordering;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use super::{GroupProtocol, UNKNOWN_LAG, may_describe, total};
+use crate::relay::Operation;
+use crate::v1::context::Context;
+use crate::v1::coordinators::{self, Share};
+use crate::v1::error::ApiError;
+use crate::v1::extract::{Json, Query};
+use crate::v1::page::{Page, Paging, matches};
+use jangbu_base::security::acl::{self, Resource};
+use jangbu_broker::topics::OFFSETS_TOPIC;
+use jangbu_coordinator::groups::{Overview, TopicOffsets, listable};
+
+/// The JSON of a summary without its id and topics.
+const SUMMARY_BYTES: usize = 128;
+
+/// A consumer group in a list.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct GroupSummary {
+    id: String,
+    /// Kafka's name of the state, such as `Stable` or `Empty`.
+    state: String,
+    protocol: GroupProtocol,
+    members: usize,
+    /// The topics that it consumes or has committed offsets for.
+    topics: Vec<String>,
+    /// Over the partitions with a committed offset; null if there is none, or if a leader did not respond.
+    #[schema(required)]
+    lag: Option<i64>,
+    /// The id of the coordinating broker.
+    coordinator: i32,
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct Listing {
+    /// Only groups whose id contains this, ignoring case.
+    q: Option<String>,
+    /// Only groups that consume this topic or have offsets for it. `lag` is then that in this topic.
+    topic: Option<String>,
+    /// The sort key; `name` by default. Unknown lag sorts last.
+    #[param(inline)]
+    sort: Option<GroupSort>,
+    /// `asc` by default.
+    #[param(inline)]
+    order: Option<GroupOrder>,
+}
+
+#[derive(Debug, Clone, Copy, Default, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum GroupSort {
+    #[default]
+    Name,
+    Lag,
+    Members,
+}
+
+#[derive(Debug, Clone, Copy, Default, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum GroupOrder {
+    #[default]
+    Asc,
+    Desc,
+}
+
+/// List groups.
+///
+/// Lists all groups with Describe on the cluster, else those with Describe on the group. Topics and lag need Describe on the
+/// group and on the topic.
+#[utoipa::path(
+    get,
+    path = "/groups",
+    operation_id = "list_groups",
+    tag = "groups",
+    params(Listing, Paging),
+    responses((status = 200, description = "A page of groups", body = Page<GroupSummary>))
+)]
+pub(super) async fn list_groups(
+    context: Context,
+    Query(listing): Query<Listing>,
+    Query(paging): Query<Paging>,
+) -> Result<Json<Page<GroupSummary>>, ApiError> {
+    let Listing { q, topic, sort, order } = listing;
+    let operation = ListGroups { q, topic };
+    let (mut groups, warnings) =
+        coordinators::gather(&context, OFFSETS_TOPIC, operation, GroupSummary::id).await;
+    groups.sort_by(|a, b| compare(a, b, sort.unwrap_or_default(), order.unwrap_or_default()));
+    paging.page(groups, warnings).map(Json)
+}
+
+impl GroupSummary {
+    fn id(&self) -> &str {
+        &self.id
+    }
+
+    fn bytes(&self) -> usize {
+        SUMMARY_BYTES + self.id.len() + self.topics.iter().map(|name| name.len() + 3).sum::<usize>()
+    }
+}
+
+fn compare(a: &GroupSummary, b: &GroupSummary, sort: GroupSort, order: GroupOrder) -> Ordering {
+    let directed = |ordering: Ordering| match order {
+        GroupOrder::Asc => ordering,
+        GroupOrder::Desc => ordering.reverse(),
+    };
+    match sort {
+        GroupSort::Name => directed(a.id.cmp(&b.id)),
+        GroupSort::Lag => a.lag.is_none().cmp(&b.lag.is_none()).then(directed(a.lag.cmp(&b.lag))),
+        GroupSort::Members => directed(a.members.cmp(&b.members)),
+    }
+}
+
+/// Lists the groups that one broker coordinates.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct ListGroups {
+    q: Option<String>,
+    topic: Option<String>,
+}
+
+impl ListGroups {
+    /// The matching groups by id, with only the topics that the caller may see, and the number of shards read.
+    fn select(&self, context: &Context) -> (Vec<Overview>, usize) {
+        let access = &context.access;
+        let is_listable = listable(access);
+        let is_wanted = |id: &str| matches(self.q.as_deref(), id) && is_listable(id);
+        let (mut groups, coordinated) = context.coordinators.groups.overviews(is_wanted);
+        groups.retain_mut(|group| {
+            let has_offsets = access.allows(acl::Operation::Describe, Resource::Group(&group.id));
+            group.topics.retain(|offsets| has_offsets && may_describe(access, &offsets.topic.name));
+            self.topic.is_none() || group.topics.iter().any(|offsets| self.covers(offsets))
+        });
+        groups.sort_unstable_by(|a, b| a.id.cmp(&b.id));
+        (groups, coordinated)
+    }
+
+    fn covers(&self, offsets: &TopicOffsets) -> bool {
+        self.topic.as_ref().is_none_or(|topic| *topic == offsets.topic.name)
+    }
+
+    /// The offsets that make up a group's lag.
+    fn counted<'a>(&self, group: &'a Overview) -> impl Iterator<Item = &'a TopicOffsets> {
+        group.topics.iter().filter(|offsets| self.covers(offsets) && !offsets.committed.is_empty())
+    }
+}
+
+impl Operation for ListGroups {
+    const NAME: &'static str = "list_groups";
+    type Output = Share<GroupSummary>;
+
+    async fn run(self, context: Context, _: Bytes) -> Result<(Self::Output, Bytes), ApiError> {
+        let (filter, caller) = (self.clone(), context.clone());
+        let (groups, coordinated) = coordinators::scan(move || filter.select(&caller)).await?;
+        let partitions = groups
+            .iter()
+            .flat_map(|group| self.counted(group))
+            .flat_map(TopicOffsets::partitions)
+            .collect();
+        let ends = context.broker.reported_high_watermarks(&partitions).await;
+        let summary = |group: Overview| GroupSummary {
+            state: group.state.to_owned(),
+            protocol: GroupProtocol::of(&group),
+            members: group.members,
+            topics: group.topics.iter().map(|offsets| offsets.topic.name.clone()).collect(),
+            lag: total(self.counted(&group).map(|offsets| offsets.lag(&ends))),
+            coordinator: context.broker.id(),
+            id: group.id,
+        };
+        let summaries = groups.into_iter().map(summary).collect();
+        let mut share = Share::new(summaries, coordinated, GroupSummary::bytes);
+        if ends.len() < partitions.len() {
+            share.warn(UNKNOWN_LAG);
+        }
+        Ok((share, Bytes::new()))
+    }
+}

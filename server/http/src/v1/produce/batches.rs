@@ -1,0 +1,345 @@
+//! Collects the records of a request in one buffer, partitions them, and packs them into record batches.
+//!
+//! Invariants:
+//! - The records of a partition keep the order of the request, within a batch and across batches.
+//! - A batch exceeds its size limit only if it has a single record.
+//! - Nothing is allocated per record.
+
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use bytes::{BufMut, Bytes};
+use jangbu_engine::batch::{self, HEADER_BYTES, MAGIC};
+
+use jangbu_broker::lookup::Partitioner;
+
+/// The keys, values and headers of a request, once encoded. Schema defaults can make them larger than its body.
+pub(crate) const ENCODED_BYTES_MAX: usize = 16 << 20;
+/// A schema can make a small record slow to encode.
+const ENCODE_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// A key, a value or the encoded headers of a record, as a range of [`Staged`].
+pub(crate) type Span = Range<usize>;
+
+/// A record whose bytes are in [`Staged`].
+#[derive(Debug, Default)]
+pub(crate) struct Entry {
+    pub(crate) partition: Option<i32>,
+    /// Not negative.
+    pub(crate) timestamp: Option<i64>,
+    pub(crate) key: Option<Span>,
+    pub(crate) value: Option<Span>,
+    pub(crate) headers: Option<Span>,
+}
+
+/// Encoded records that have no partition yet.
+#[derive(Debug)]
+pub(crate) struct Staged {
+    bytes: Vec<u8>,
+    entries: Vec<Entry>,
+    deadline: Instant,
+}
+
+/// How records become batches.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Packing {
+    pub(super) partition_count: usize,
+    /// For records with neither a partition nor a key.
+    pub(super) default_partition: i32,
+    pub(super) batch_bytes_max: usize,
+    pub(super) now_ms: i64,
+}
+
+/// A record batch.
+#[derive(Debug)]
+pub(super) struct Batch {
+    pub(super) partition: i32,
+    /// Its records, as a range of [`Packed::positions`].
+    pub(super) records: Range<usize>,
+    pub(super) bytes: Bytes,
+}
+
+/// The batches of a request, by partition and then in order.
+#[derive(Debug)]
+pub(super) struct Packed {
+    pub(super) batches: Vec<Batch>,
+    /// The position in the request of each record of the batches.
+    pub(super) positions: Vec<usize>,
+}
+
+impl Staged {
+    pub(crate) fn with_capacity(records: usize, bytes: usize) -> Self {
+        let deadline = Instant::now() + ENCODE_TIME_MAX;
+        Self { bytes: Vec::with_capacity(bytes), entries: Vec::with_capacity(records), deadline }
+    }
+
+    /// Stages the key or value that `write` appends.
+    pub(crate) fn field<E>(
+        &mut self,
+        write: impl FnOnce(&mut Vec<u8>) -> Result<(), E>,
+    ) -> Result<Span, E> {
+        let start = self.bytes.len();
+        write(&mut self.bytes)?;
+        Ok(start..self.bytes.len())
+    }
+
+    pub(super) fn headers<'a>(
+        &mut self,
+        headers: impl ExactSizeIterator<Item = (&'a [u8], Option<&'a [u8]>)>,
+    ) -> Span {
+        let start = self.bytes.len();
+        put_varint(&mut self.bytes, signed(headers.len()));
+        for (key, value) in headers {
+            put_field(&mut self.bytes, Some(key));
+            put_field(&mut self.bytes, value);
+        }
+        start..self.bytes.len()
+    }
+
+    /// Adds a record.
+    ///
+    /// # Errors
+    /// A message, once the records exceed [`ENCODED_BYTES_MAX`] or [`ENCODE_TIME_MAX`].
+    pub(crate) fn push(&mut self, entry: Entry) -> Result<(), String> {
+        if self.bytes.len() > ENCODED_BYTES_MAX {
+            return Err(format!("the encoded records exceed {ENCODED_BYTES_MAX} bytes"));
+        }
+        if Instant::now() >= self.deadline {
+            let seconds = ENCODE_TIME_MAX.as_secs();
+            return Err(format!("the records take more than {seconds} s to encode; send fewer"));
+        }
+        self.entries.push(entry);
+        Ok(())
+    }
+
+    pub(super) fn encoded_bytes(&self) -> usize {
+        self.bytes.len()
+    }
+
+    /// A partition that a record names and a topic of `count` partitions lacks.
+    pub(super) fn unknown_partition(&self, count: usize) -> Option<i32> {
+        let mut named = self.entries.iter().filter_map(|entry| entry.partition);
+        named.find(|index| !usize::try_from(*index).is_ok_and(|index| index < count))
+    }
+
+    pub(super) fn pack(&self, packing: Packing) -> Packed {
+        let partition_of = |entry: &Entry| match (entry.partition, self.get(entry.key.as_ref())) {
+            (Some(partition), _) => partition,
+            (None, Some(key)) => Partitioner::Murmur2.partition(key, packing.partition_count),
+            (None, None) => packing.default_partition,
+        };
+        let partitions: Vec<i32> = self.entries.iter().map(partition_of).collect();
+        let mut positions: Vec<usize> = (0..partitions.len()).collect();
+        positions.sort_by_key(|position| partitions[*position]);
+        let (mut batches, mut start) = (Vec::new(), 0);
+        for mut rest in positions.chunk_by(|a, b| partitions[*a] == partitions[*b]) {
+            let partition = partitions[rest[0]];
+            while !rest.is_empty() {
+                let (count, size) = self.fitting(rest, packing);
+                let bytes = self.batch(&rest[..count], size, packing.now_ms);
+                batches.push(Batch { partition, records: start..start + count, bytes });
+                (rest, start) = (&rest[count..], start + count);
+            }
+        }
+        Packed { batches, positions }
+    }
+
+    fn get(&self, span: Option<&Span>) -> Option<&[u8]> {
+        span.map(|span| &self.bytes[span.clone()])
+    }
+
+    /// How many of the records at `positions` fit in one batch, and its size.
+    fn fitting(&self, positions: &[usize], packing: Packing) -> (usize, usize) {
+        let mut size = HEADER_BYTES;
+        for (count, record) in self.records(positions, packing.now_ms).enumerate() {
+            let body = record.body_bytes();
+            let grown = size + varint_bytes(signed(body)) + body;
+            if count > 0 && grown > packing.batch_bytes_max {
+                return (count, size);
+            }
+            size = grown;
+        }
+        (positions.len(), size)
+    }
+
+    fn base_timestamp(&self, positions: &[usize], now_ms: i64) -> i64 {
+        self.entries[positions[0]].timestamp.unwrap_or(now_ms)
+    }
+
+    fn records(&self, positions: &[usize], now_ms: i64) -> impl Iterator<Item = Record<'_>> {
+        let base = self.base_timestamp(positions, now_ms);
+        (0..).zip(positions).map(move |(offset_delta, position)| {
+            let entry = &self.entries[*position];
+            Record {
+                timestamp_delta: entry.timestamp.unwrap_or(now_ms) - base,
+                offset_delta,
+                key: self.get(entry.key.as_ref()),
+                value: self.get(entry.value.as_ref()),
+                headers: self.get(entry.headers.as_ref()).unwrap_or(&[0]),
+            }
+        })
+    }
+
+    fn batch(&self, positions: &[usize], size: usize, now_ms: i64) -> Bytes {
+        let base = self.base_timestamp(positions, now_ms);
+        let mut out = Vec::with_capacity(size);
+        put_header(&mut out, i32::try_from(positions.len()).unwrap_or(i32::MAX), base);
+        let mut delta_max = 0;
+        for record in self.records(positions, now_ms) {
+            delta_max = delta_max.max(record.timestamp_delta);
+            record.put(&mut out);
+        }
+        batch::rewrite(&mut out, 0, base + delta_max);
+        out.into()
+    }
+}
+
+/// A record of a batch.
+struct Record<'a> {
+    timestamp_delta: i64,
+    offset_delta: i64,
+    key: Option<&'a [u8]>,
+    value: Option<&'a [u8]>,
+    /// Encoded, with their count.
+    headers: &'a [u8],
+}
+
+impl Record<'_> {
+    fn body_bytes(&self) -> usize {
+        let field = |bytes: Option<&[u8]>| {
+            bytes.map_or(1, |bytes| varint_bytes(signed(bytes.len())) + bytes.len())
+        };
+        let deltas = varint_bytes(self.timestamp_delta) + varint_bytes(self.offset_delta);
+        1 + deltas + field(self.key) + field(self.value) + self.headers.len()
+    }
+
+    fn put(&self, out: &mut Vec<u8>) {
+        put_varint(out, signed(self.body_bytes()));
+        out.push(0); // attributes
+        put_varint(out, self.timestamp_delta);
+        put_varint(out, self.offset_delta);
+        put_field(out, self.key);
+        put_field(out, self.value);
+        out.extend_from_slice(self.headers);
+    }
+}
+
+/// Leaves the length, CRC, attributes and max timestamp to [`batch::rewrite`].
+fn put_header(out: &mut Vec<u8>, count: i32, base_timestamp: i64) {
+    out.put_i64(0); // base offset
+    out.put_i32(0); // length
+    out.put_i32(-1); // leader epoch
+    out.put_i8(MAGIC);
+    out.put_u32(0); // CRC
+    out.put_i16(0); // attributes
+    out.put_i32(count - 1); // last offset delta
+    out.put_i64(base_timestamp);
+    out.put_i64(0); // max timestamp
+    out.put_i64(-1); // producer id
+    out.put_i16(-1); // producer epoch
+    out.put_i32(-1); // base sequence
+    out.put_i32(count);
+}
+
+fn put_field(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
+    put_varint(out, bytes.map_or(-1, |bytes| signed(bytes.len())));
+    out.extend_from_slice(bytes.unwrap_or_default());
+}
+
+fn put_varint(out: &mut Vec<u8>, value: i64) {
+    let mut rest = zigzag(value);
+    while rest >= 0x80 {
+        out.push(rest.to_le_bytes()[0] | 0x80);
+        rest >>= 7;
+    }
+    out.push(rest.to_le_bytes()[0]);
+}
+
+fn varint_bytes(value: i64) -> usize {
+    (zigzag(value) | 1).ilog2() as usize / 7 + 1
+}
+
+fn zigzag(value: i64) -> u64 {
+    ((value << 1) ^ (value >> 63)).cast_unsigned()
+}
+
+fn signed(length: usize) -> i64 {
+    i64::try_from(length).unwrap_or(i64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+
+    use jangbu_engine::records;
+    use proptest::collection::vec;
+    use proptest::option;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    type Field = Option<Vec<u8>>;
+
+    fn field() -> impl Strategy<Value = Field> {
+        option::of(vec(any::<u8>(), 0..150))
+    }
+
+    fn stage(staged: &mut Staged, bytes: Option<&Vec<u8>>) -> Option<Span> {
+        let Ok(span) = staged.field(|out| {
+            out.extend(bytes.into_iter().flatten());
+            Ok::<_, Infallible>(())
+        });
+        bytes.map(|_| span)
+    }
+
+    #[test]
+    fn no_record_is_added_after_the_deadline() {
+        let mut staged = Staged::with_capacity(0, 0);
+        staged.push(Entry::default()).unwrap();
+        staged.deadline = Instant::now();
+        assert!(staged.push(Entry::default()).unwrap_err().contains("to encode"));
+    }
+
+    proptest! {
+        #[test]
+        fn batches_hold_every_record_once_in_order_and_within_the_limit(
+            given in vec((option::of(0..3), option::of(0..=i64::MAX), field(), field(), field()), 1..80),
+            batch_bytes_max in 0_usize..2_000,
+        ) {
+            let mut staged = Staged::with_capacity(0, 0);
+            for (partition, timestamp, key, value, header) in &given {
+                let (key, value) = (stage(&mut staged, key.as_ref()), stage(&mut staged, value.as_ref()));
+                let headers = Some(staged.headers([(&b"h"[..], header.as_deref())].into_iter()));
+                staged.push(Entry { partition: *partition, timestamp: *timestamp, key, value, headers }).unwrap();
+            }
+            let packing = Packing { partition_count: 3, default_partition: 1, batch_bytes_max, now_ms: 7 };
+            let Packed { batches, positions } = staged.pack(packing);
+            let mut seen = Vec::new();
+            for batch in &batches {
+                let header = batch::verify(&batch.bytes).unwrap();
+                prop_assert!(header.record_count == 1 || batch.bytes.len() <= batch_bytes_max);
+                let read: Vec<_> = records::each(&batch.bytes[HEADER_BYTES..], header.record_count).flatten().collect();
+                prop_assert_eq!(read.len(), batch.records.len());
+                for (record, position) in read.iter().zip(&positions[batch.records.clone()]) {
+                    let (partition, timestamp, key, value, header_value) = &given[*position];
+                    let hashed = key.as_ref().map(|key| Partitioner::Murmur2.partition(key, 3));
+                    prop_assert_eq!(batch.partition, partition.or(hashed).unwrap_or(1));
+                    prop_assert_eq!(header.base_timestamp + record.head.timestamp_delta, timestamp.unwrap_or(7));
+                    prop_assert!(header.max_timestamp >= timestamp.unwrap_or(7));
+                    prop_assert_eq!((record.key, record.value), (key.as_deref(), value.as_deref()));
+                    prop_assert_eq!(records::headers(record.headers).unwrap(), [(&b"h"[..], header_value.as_deref())]);
+                    seen.push((batch.partition, *position));
+                }
+            }
+            prop_assert_eq!(seen.len(), given.len());
+            prop_assert!(seen.is_sorted_by(|a, b| a < b));
+        }
+
+        #[test]
+        fn a_varint_has_the_predicted_size(value in any::<i64>(), shift in 0..64) {
+            let mut out = Vec::new();
+            put_varint(&mut out, value >> shift);
+            prop_assert_eq!(out.len(), varint_bytes(value >> shift));
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! Encodes JSON or XML text with a registered schema, in Confluent's wire format.
+
+use std::sync::Arc;
+
+use jangbu_schemas::{EncodeOptions, Schema, SchemaType, frame};
+use serde::Deserialize;
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use super::json::put_compact;
+use crate::v1::context::Context;
+use crate::v1::error::{ApiError, Kind};
+use jangbu_coordinator::schemas::{Code, Error, Form, Query, Request, Selector, Visibility};
+
+/// How Avro values are spelled.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Notation<'a> {
+    /// As the API returns records; with the name of the Protobuf message, if it is not the first.
+    Plain { message: Option<&'a str> },
+    /// In the JSON encoding of Avro's specification.
+    AvroJson,
+}
+
+/// A registered schema.
+#[derive(Debug, Clone)]
+pub(crate) struct Encoder {
+    pub(crate) id: i32,
+    schema: Arc<Schema>,
+}
+
+impl Encoder {
+    /// The schema with this id, if the caller may read it.
+    pub(crate) async fn by_id(context: &Context, id: i32) -> Result<Self, Error> {
+        let registry = &context.coordinators.schemas;
+        let found = registry.schema_as(&context.access, frame::Tag::Id(id)).await?;
+        let missing = || Code::SchemaNotFound.error(format!("schema id {id} is not registered"));
+        let (id, schema) = found.ok_or_else(missing)?;
+        Ok(Self { id, schema })
+    }
+
+    /// The schema whose id the registry returns for `request`.
+    pub(crate) async fn by_request(context: &Context, request: Request) -> Result<Self, Error> {
+        #[derive(Deserialize)]
+        struct Found {
+            id: i32,
+        }
+        let response = context.coordinators.schemas.call_as(&context.access, request).await?;
+        let Found { id } = serde_json::from_slice(&response)
+            .map_err(|error| Code::Store.error(format!("malformed response: {error}")))?;
+        Self::by_id(context, id).await
+    }
+
+    /// A version of `subject`; by default the latest.
+    pub(crate) async fn by_subject(
+        context: &Context,
+        subject: String,
+        version: Option<i32>,
+    ) -> Result<Self, Error> {
+        let selector = version.map_or(Selector::Latest, Selector::Number);
+        let (visibility, form) = (Visibility::Live, Form::default());
+        let query = Query::Version { subject, selector, visibility, form };
+        Self::by_request(context, Request::Query(query)).await
+    }
+
+    pub(crate) fn kind(&self) -> SchemaType {
+        self.schema.kind()
+    }
+
+    /// Appends the schema id and the payload for `text`.
+    ///
+    /// # Errors
+    /// Why `text` is malformed or does not match the schema.
+    pub(crate) fn encode(
+        &self,
+        text: &str,
+        notation: Notation<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), String> {
+        frame::put_prefix(self.id, out);
+        let malformed = |error| format!("invalid JSON: {error}");
+        let value = match self.kind() {
+            // The text keeps every digit, which a parsed value does not.
+            SchemaType::Json => {
+                let start = out.len();
+                put_compact(serde_json::from_str::<&RawValue>(text).map_err(malformed)?, out);
+                return self.schema.validate(&out[start..]).map_err(|error| error.to_string());
+            }
+            SchemaType::Xml => Value::from(text),
+            SchemaType::Avro | SchemaType::Protobuf => {
+                serde_json::from_str(text).map_err(malformed)?
+            }
+        };
+        let encoded = match notation {
+            Notation::AvroJson => self.schema.encode_avro_json(&value, out),
+            Notation::Plain { message } => {
+                self.schema.encode(&value, EncodeOptions { message, is_text: false }, out)
+            }
+        };
+        encoded.map_err(|violation| violation.to_string())
+    }
+}
+
+/// The API's error for one of the registry. It has the `kind` if the request named a wrong schema.
+pub(crate) fn refusal(error: Error, kind: Kind) -> ApiError {
+    match error.status() {
+        403 => ApiError::forbidden(error.message),
+        500.. => ApiError::unavailable(error.message),
+        _ => kind.error(error.message),
+    }
+}

@@ -1,0 +1,157 @@
+//! `/users`: the users that log in with a password.
+//!
+//! Invariant: a password is hashed on the node that receives it, and is never stored, relayed or logged.
+
+use std::sync::Arc;
+
+use axum::http::StatusCode;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+use zeroize::Zeroizing;
+
+use super::authorize;
+use crate::Shared;
+use crate::v1::context::{Context, catch_up};
+use crate::v1::error::ApiError;
+use crate::v1::extract::{Json, Path, Query};
+use crate::v1::page::{Page, Paging, matches};
+use jangbu_base::security::acl::Operation;
+use jangbu_base::security::principal::Principal;
+use jangbu_base::security::scram::{self, Mechanism};
+use jangbu_broker::users;
+use jangbu_controller::CredentialChange;
+
+const PASSWORD_BYTES_MAX: usize = 1024;
+
+pub(super) fn routes() -> OpenApiRouter<Shared> {
+    OpenApiRouter::default().routes(routes!(list_users)).routes(routes!(set_user, delete_user))
+}
+
+/// A user that has a password.
+#[derive(Debug, Serialize, ToSchema)]
+struct User {
+    name: String,
+    /// `SCRAM-SHA-256`, `SCRAM-SHA-512` or both.
+    mechanisms: Vec<String>,
+    /// Whether ACLs do not restrict it: it is the bootstrap user, or among the serving node's super users.
+    is_super: bool,
+}
+
+/// A new password.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct Password {
+    /// 1 to 1,024 bytes, without NUL.
+    #[schema(min_length = 1, max_length = 1024)]
+    password: String,
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct Listing {
+    /// Only users whose name contains this, ignoring case.
+    q: Option<String>,
+}
+
+impl User {
+    fn new(context: &Context, name: &str, mechanisms: &[Mechanism], is_bootstrap: bool) -> Self {
+        let authorizer = &context.broker.security.authorizer;
+        Self {
+            name: name.to_owned(),
+            mechanisms: mechanisms.iter().map(|mechanism| mechanism.name().to_owned()).collect(),
+            is_super: is_bootstrap || authorizer.is_super_user(&Principal::user(name)),
+        }
+    }
+}
+
+fn mechanisms(user: &scram::User) -> Vec<Mechanism> {
+    Mechanism::ALL.into_iter().filter(|mechanism| user.credential(*mechanism).is_some()).collect()
+}
+
+/// List users.
+///
+/// Needs Describe on the cluster.
+#[utoipa::path(
+    get,
+    path = "/users",
+    operation_id = "list_users",
+    tag = "security",
+    params(Listing, Paging),
+    responses((status = 200, description = "A page of users, by name", body = Page<User>))
+)]
+async fn list_users(
+    context: Context,
+    Query(listing): Query<Listing>,
+    Query(paging): Query<Paging>,
+) -> Result<Json<Page<User>>, ApiError> {
+    authorize(&context, Operation::Describe)?;
+    catch_up(&context.broker).await;
+    let users = Arc::clone(&context.broker.controller.image().users);
+    let listed = users
+        .iter()
+        .filter(|(name, _)| matches(listing.q.as_deref(), name))
+        .map(|(name, user)| User::new(&context, name, &mechanisms(user), user.is_super));
+    paging.page(listed.collect(), Vec::new()).map(Json)
+}
+
+/// Create a user or change its password.
+///
+/// Sets the password for both SCRAM mechanisms, and ends the user's console sessions. Needs Alter on the cluster.
+#[utoipa::path(
+    put,
+    path = "/users/{name}",
+    operation_id = "set_user",
+    tag = "security",
+    params(("name" = String, Path, description = "The user name, without `User:`")),
+    request_body = Password,
+    responses((status = 200, description = "The user", body = User))
+)]
+async fn set_user(
+    context: Context,
+    Path(name): Path<String>,
+    Json(Password { password }): Json<Password>,
+) -> Result<Json<User>, ApiError> {
+    let password = Zeroizing::new(password);
+    authorize(&context, Operation::Alter)?;
+    users::check_name(&name)?;
+    // A login refuses an empty password and one with NUL.
+    if !(1..=PASSWORD_BYTES_MAX).contains(&password.len()) || password.contains('\0') {
+        let message = format!("a password has 1 to {PASSWORD_BYTES_MAX} bytes, without NUL");
+        return Err(ApiError::invalid(message));
+    }
+    let hashed = context.broker.security.sasl.hash(&password).await;
+    let hashed = hashed.map_err(|_| ApiError::busy("too many passwords are being hashed"))?;
+    let [first, second] = hashed.map(|(mechanism, credential)| CredentialChange {
+        user: name.clone(),
+        mechanism,
+        credential: Some(credential),
+    });
+    let is_bootstrap =
+        users::current(&context.broker).await?.get(&name).is_some_and(|it| it.is_super);
+    users::alter(&context.broker, &context.access, &[&first, &second]).await?;
+    Ok(Json(User::new(&context, &name, &Mechanism::ALL, is_bootstrap)))
+}
+
+/// Delete a user.
+///
+/// Its ACLs stay. Needs Alter on the cluster.
+#[utoipa::path(
+    delete,
+    path = "/users/{name}",
+    operation_id = "delete_user",
+    tag = "security",
+    params(("name" = String, Path, description = "The user name, without `User:`")),
+    responses((status = 204, description = "The user is deleted"))
+)]
+async fn delete_user(context: Context, Path(name): Path<String>) -> Result<StatusCode, ApiError> {
+    authorize(&context, Operation::Alter)?;
+    let stored = users::current(&context.broker).await?.get(&name).map(mechanisms);
+    let missing = || ApiError::not_found(format!("user '{name:.255}' does not exist"));
+    let deletion = |mechanism| CredentialChange { user: name.clone(), mechanism, credential: None };
+    let changes: Vec<_> = stored.ok_or_else(missing)?.into_iter().map(deletion).collect();
+    let changes: Vec<&CredentialChange> = changes.iter().collect();
+    users::alter(&context.broker, &context.access, &changes).await?;
+    Ok(StatusCode::NO_CONTENT)
+}

@@ -1,0 +1,151 @@
+//! `/api/v1/session`: who the caller is, and login and logout for browsers.
+//!
+//! Not here: which credentials count for a request (`authenticate.rs`).
+
+pub(crate) mod cookie;
+pub(crate) mod grant;
+pub(crate) mod store;
+
+use std::time::SystemTime;
+
+use axum::extract::{ConnectInfo, Request, State};
+use axum::http::{HeaderMap, StatusCode, header};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+use zeroize::Zeroizing;
+
+use super::context::starting;
+use super::error::ApiError;
+use super::extract::Json;
+use crate::Shared;
+use crate::authenticate::{authenticate, is_secured, verify};
+use crate::clients::Source;
+use crate::credentials::Credentials;
+use crate::status::Status;
+use jangbu_base::security::principal::Principal;
+
+/// Room for a large token, and too little for anonymous requests to draw on the budget for bodies.
+const LOGIN_BYTES_MAX: usize = 48 << 10;
+
+/// The caller, and what the node offers it.
+#[derive(Debug, Serialize, ToSchema)]
+struct Session {
+    /// `User:NAME`; null if the caller has to log in.
+    #[schema(required)]
+    principal: Option<String>,
+    /// Whether the principal is other than `User:ANONYMOUS`.
+    authenticated: bool,
+    /// Whether other requests fail with 401 until the caller logs in.
+    login_required: bool,
+    /// Whether the node checks credentials.
+    login_available: bool,
+    /// Whether the node accepts OAuth tokens.
+    token_login: bool,
+    /// Whether the node refuses writes.
+    read_only: bool,
+    /// Null while the node starts.
+    #[schema(required)]
+    node_id: Option<i32>,
+    /// The node's release.
+    version: String,
+}
+
+/// Either `user` and `password`, or `token`.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct Login {
+    user: Option<String>,
+    password: Option<String>,
+    token: Option<String>,
+}
+
+pub(super) fn routes() -> OpenApiRouter<Shared> {
+    OpenApiRouter::default().routes(routes!(get_session, log_in, log_out))
+}
+
+fn describe(status: &Status, principal: Option<Principal>) -> Json<Session> {
+    let (security, is_secured) = (status.security(), is_secured(status.security()));
+    Json(Session {
+        authenticated: principal.as_ref().is_some_and(|principal| !principal.is_anonymous()),
+        login_required: principal.is_none(),
+        principal: principal.map(|principal| principal.to_string()),
+        login_available: is_secured,
+        token_login: is_secured && security.config.oauth_jwks.is_some(),
+        read_only: status.services().settings.console_read_only,
+        node_id: status.broker().map(|broker| broker.id()),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+    })
+}
+
+/// Describe the caller
+///
+/// Never fails with 401. Removes the cookie of a session that has ended.
+#[utoipa::path(get, path = "/session", tag = "session",
+    responses((status = 200, description = "The caller", body = Session)))]
+async fn get_session(
+    State(shared): State<Shared>,
+    ConnectInfo(Source(connection)): ConnectInfo<Source>,
+    mut headers: HeaderMap,
+) -> Result<(HeaderMap, Json<Session>), ApiError> {
+    let (status, mut cookies) = (&shared.status, HeaderMap::new());
+    let Some(broker) = status.broker().filter(|_| is_secured(status.security())) else {
+        let principal = (!status.security().http_requires_auth).then(Principal::anonymous);
+        return Ok((cookies, describe(status, principal)));
+    };
+    let sessions = &status.services().sessions;
+    if cookie::read(broker, &headers).is_some_and(|id| sessions.resume(broker, id).is_err()) {
+        cookies = cookie::write(broker, &headers, None);
+        headers.remove(header::COOKIE);
+    }
+    match authenticate(broker, sessions, &connection, &headers).await {
+        Err(error) if error.is_retriable() => Err(error),
+        outcome => Ok((cookies, describe(status, outcome.ok().map(|(principal, _)| principal)))),
+    }
+}
+
+/// Log in
+///
+/// Sets a session cookie that this node accepts for 12 hours, also under `/registry`. 409 if the node checks no credentials.
+#[utoipa::path(post, path = "/session", tag = "session", request_body = Login,
+    responses((status = 200, description = "The new session", body = Session)))]
+async fn log_in(
+    State(shared): State<Shared>,
+    ConnectInfo(Source(connection)): ConnectInfo<Source>,
+    headers: HeaderMap,
+    request: Request,
+) -> Result<(HeaderMap, Json<Session>), ApiError> {
+    let Json(login) = Json::<Login>::read(request, &shared, LOGIN_BYTES_MAX).await?;
+    let status = &shared.status;
+    if !is_secured(status.security()) {
+        return Err(ApiError::conflict("this node checks no credentials, so there is no login"));
+    }
+    let credentials = match (login.user, login.password.map(Zeroizing::new), &login.token) {
+        (Some(user), Some(password), None) => Credentials::Basic { user, password },
+        (None, None, Some(token)) => Credentials::Bearer(token.trim()),
+        _ => return Err(ApiError::invalid("give either user and password, or token")),
+    };
+    let broker = status.broker().ok_or_else(|| starting(status))?;
+    let (principal, grant) = verify(broker, &connection, &credentials).await?;
+    let sessions = &status.services().sessions;
+    if let Some(former) = cookie::read(broker, &headers) {
+        sessions.close(former);
+    }
+    let id = sessions.open(principal.clone(), grant, SystemTime::now());
+    Ok((cookie::write(broker, &headers, Some(&id)), describe(status, Some(principal))))
+}
+
+/// Log out
+#[utoipa::path(delete, path = "/session", tag = "session",
+    responses((status = 204, description = "The session has ended, if there was one")))]
+async fn log_out(
+    State(shared): State<Shared>,
+    headers: HeaderMap,
+) -> Result<(StatusCode, HeaderMap), ApiError> {
+    let broker = shared.status.broker().ok_or_else(|| starting(&shared.status))?;
+    if let Some(id) = cookie::read(broker, &headers) {
+        shared.status.services().sessions.close(id);
+    }
+    Ok((StatusCode::NO_CONTENT, cookie::write(broker, &headers, None)))
+}

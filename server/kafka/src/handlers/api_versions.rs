@@ -1,0 +1,90 @@
+//! ApiVersions (18), versions 0 to 4: what this node answers, straight from the dispatch table, and its features.
+//!
+//! A version that is not known is answered in version 0 with error 35 and the full list, so that the
+//! client can choose again (KIP-511). The response header is always version 0.
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::api_versions_response::{
+    ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
+};
+use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
+
+use super::features::{Feature, features};
+use super::groups::text;
+use crate::call::{Answer, Call, Refused};
+use jangbu_broker::Broker;
+
+/// Features are told from this version on.
+const VERSION_FEATURES: i16 = 3;
+/// A feature that may be at level 0 is told as it is from this version on; older clients would not take it.
+const VERSION_LEVEL_ZERO: i16 = 4;
+
+pub(crate) fn handle(
+    broker: &Broker,
+    call: &Call,
+    request: &ApiVersionsRequest,
+    keys: Vec<ApiVersion>,
+) -> ApiVersionsResponse {
+    if call.version >= 3 && !is_named(request) {
+        return ApiVersionsResponse::default()
+            .with_error_code(ResponseError::InvalidRequest.code());
+    }
+    if call.version >= 3 {
+        call.origin.set_software(&request.client_software_name, &request.client_software_version);
+    }
+    let response = ApiVersionsResponse::default().with_api_keys(keys);
+    if call.version >= VERSION_FEATURES {
+        with_features(broker, response, call.version)
+    } else {
+        response
+    }
+}
+
+/// Adds this broker's supported features and the cluster's finalized levels.
+fn with_features(
+    broker: &Broker,
+    response: ApiVersionsResponse,
+    version: i16,
+) -> ApiVersionsResponse {
+    let (features, epoch) = features(broker);
+    let supported = |feature: &Feature| {
+        SupportedFeatureKey::default()
+            .with_name(text(feature.name))
+            .with_min_version(feature.min.max(i16::from(version < VERSION_LEVEL_ZERO)))
+            .with_max_version(feature.max)
+    };
+    let finalized = |feature: &Feature| {
+        FinalizedFeatureKey::default()
+            .with_name(text(feature.name))
+            .with_min_version_level(feature.finalized)
+            .with_max_version_level(feature.finalized)
+    };
+    // Kafka does not list a feature at level 0 as finalized.
+    let enabled = features.iter().filter(|feature| feature.finalized > 0);
+    response
+        .with_supported_features(features.iter().map(supported).collect())
+        .with_finalized_features(enabled.map(finalized).collect())
+        .with_finalized_features_epoch(epoch)
+}
+
+/// From version 3 on a client says what it is (KIP-511).
+fn is_named(request: &ApiVersionsRequest) -> bool {
+    let allowed = |text: &str| {
+        let inner = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'.');
+        let outer = |b: Option<u8>| b.is_some_and(|b| b.is_ascii_alphanumeric());
+        let bytes = text.as_bytes();
+        outer(bytes.first().copied()) && outer(bytes.last().copied()) && text.bytes().all(inner)
+    };
+    allowed(&request.client_software_name) && allowed(&request.client_software_version)
+}
+
+/// The answer to a version of ApiVersions that is not known.
+///
+/// # Errors
+/// [`Refused::Answer`].
+pub(crate) fn unsupported(call: &Call, keys: Vec<ApiVersion>) -> Result<Answer, Refused> {
+    let response = ApiVersionsResponse::default()
+        .with_error_code(ResponseError::UnsupportedVersion.code())
+        .with_api_keys(keys);
+    call.respond_as(&response, 0).map(|response| Answer::Now(Some(response)))
+}

@@ -1,0 +1,143 @@
+//! One pass over the partitions of a fetch that have records, within the limits of the response.
+//!
+//! Rules that clients depend on: the batch that holds the fetch offset comes whole, and the first non-empty partition gives at
+//! least one batch, whatever the limits.
+//!
+//! Not here: how many partitions are read at the same time (`window.rs`).
+
+use futures_util::future::join_all;
+use jangbu_engine::{Aborted, Entry, Offset};
+use kafka_protocol::messages::FetchRequest;
+
+use super::committed::ABORTED_BYTES;
+use super::source::{Notice, Source};
+use super::window::window;
+use jangbu_base::resources::answers::Reserved;
+use jangbu_broker::Broker;
+
+/// A response holds no more than this. Clients ask for twice that, but while one response is sent the next is read.
+const RESPONSE_BYTES_MAX: usize = 24 << 20;
+/// A response is full when no more than this part of it is left: what is read for the partitions behind would hardly
+/// fit, and be read in vain.
+const FULL_PART: usize = 16;
+/// It is also full when a batch as large as the largest so far would not fit, but not as long as more than this part
+/// of it is left: other partitions may have smaller ones.
+const LARGE_PART: usize = 4;
+
+/// What one partition adds to the response.
+#[derive(Debug, Default)]
+pub(super) struct Records {
+    pub(super) batches: Vec<Entry>,
+    pub(super) aborted: Vec<Aborted>,
+    /// Of the batches.
+    pub(super) bytes: usize,
+}
+
+impl Records {
+    pub(super) fn new(batches: Vec<Entry>, aborted: Vec<Aborted>) -> Self {
+        Self { bytes: batches.iter().map(|batch| batch.payload.len()).sum(), batches, aborted }
+    }
+
+    pub(super) fn end(&self) -> Option<Offset> {
+        self.batches.last().map(Entry::next_offset)
+    }
+}
+
+/// What one pass has read.
+#[derive(Default)]
+pub(super) struct Read {
+    /// By the position of their partition in the fetch, ascending. None is empty.
+    pub(super) records: Vec<(usize, Records)>,
+    /// Of the batches and the lists of aborted transactions.
+    pub(super) bytes: usize,
+    /// The bytes of the batches, and of partitions that have more than their limit allowed, that limit.
+    pub(super) worth: usize,
+    /// What the response could hold beyond its first batch.
+    pub(super) bytes_max: usize,
+    /// For `records`.
+    pub(super) room: Reserved,
+    /// A partition has something to tell that does not wait.
+    pub(super) failed: bool,
+    /// A partition has returned nothing because its records are being repaired.
+    pub(super) is_repairing: bool,
+    /// It is not what there was when the request came.
+    pub(super) waited: bool,
+    /// Something did not fit any more: whatever else is read would be read in vain.
+    pub(super) full: bool,
+    /// The largest batch found: each partition gives one at least, which may be larger than what is asked for.
+    pub(super) largest_batch: usize,
+}
+
+/// Reads the partitions that had records when they were last inspected, in their order, window by window.
+pub(super) async fn read_all(
+    broker: &Broker,
+    request: &FetchRequest,
+    sources: &mut [Source<'_>],
+) -> Read {
+    let most = RESPONSE_BYTES_MAX.min(broker.answers.share_bytes());
+    let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).min(most);
+    let mut read = Read { bytes_max, ..Read::default() };
+    let mut ready: Vec<_> =
+        sources.iter_mut().enumerate().filter(|(_, source)| source.is_ready()).collect();
+    let mut rest = &mut ready[..];
+    while !rest.is_empty() && !read.is_full() {
+        let before = read.bytes;
+        let batch = match read.largest_batch {
+            0 => broker.answers.batch_bytes(),
+            largest => largest,
+        };
+        let limits = rest.iter().map(|(_, source)| source.bytes_max());
+        let (count, asked) = window(limits, bytes_max.saturating_sub(before), batch);
+        // Whoever holds room does not wait for more.
+        let room = match before {
+            0 => Some(broker.answers.reserve(asked).await),
+            _ => broker.answers.reserve_now(asked),
+        };
+        let Some(mut room) = room else { break };
+        let now;
+        (now, rest) = rest.split_at_mut(count);
+        let found =
+            join_all(now.iter_mut().map(|(_, source)| source.read(asked, before > 0))).await;
+        for ((at, source), found) in now.iter().zip(found) {
+            read.take(*at, source, found, (before + asked).saturating_sub(read.bytes));
+        }
+        room.shrink(read.bytes - before);
+        read.room.add(room);
+    }
+    for notice in sources.iter().filter_map(|source| source.status.notice) {
+        read.is_repairing |= notice == Notice::Repairing;
+        read.failed |= notice != Notice::Repairing;
+    }
+    broker.answers.note_batch(read.largest_batch);
+    read
+}
+
+impl Read {
+    /// The records of the partition at this position in the fetch.
+    pub(super) fn of(&self, position: usize) -> Option<&Records> {
+        let found = self.records.binary_search_by_key(&position, |(at, _)| *at).ok()?;
+        Some(&self.records[found].1)
+    }
+
+    fn is_full(&self) -> bool {
+        let in_vain =
+            self.largest_batch.min(self.bytes_max / LARGE_PART).max(self.bytes_max / FULL_PART);
+        self.bytes > 0 && (self.full || self.bytes_max.saturating_sub(self.bytes) <= in_vain)
+    }
+
+    /// Adds the records of one partition, if they fit into the `left` bytes.
+    fn take(&mut self, position: usize, source: &Source<'_>, found: Records, left: usize) {
+        let Some(end) = found.end() else { return };
+        let bytes = found.bytes + found.aborted.len() * ABORTED_BYTES;
+        let sizes = found.batches.iter().map(|batch| batch.payload.len());
+        self.largest_batch = sizes.fold(self.largest_batch, usize::max);
+        // Beyond the first batch of the whole response the limits are strict.
+        if self.bytes > 0 && (bytes > left || source.bytes_max() == 0) {
+            self.full = true;
+            return;
+        }
+        self.bytes += bytes;
+        self.worth += found.bytes.max(if end < source.end() { source.bytes_max() } else { 0 });
+        self.records.push((position, found));
+    }
+}

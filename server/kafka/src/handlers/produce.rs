@@ -1,0 +1,275 @@
+//! Produce (0), versions 3 to 13: one batch per partition, each judged by itself.
+//!
+//! Two steps: [`begin`] checks the batches and proposes them, in the order of the connection's requests;
+//! the answer comes once all of them are durable on a majority. acks=1 waits as long as acks=all: nothing
+//! is acknowledged that a power cut could take back. As in Kafka, `timeout_ms` is for acks=all only.
+//!
+//! Validation and appending are in `api/produce.rs`, transactions in `produce/verify.rs`.
+//!
+//! ApiVersions says 0 as the smallest version, though requests below 3 are refused: librdkafka before
+//! 2.11.1 turns compression off when it sees 3 (KAFKA-18659).
+
+mod verify;
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::{join, poll_immediate};
+use futures_util::{StreamExt, stream};
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::produce_request::TopicProduceData;
+use kafka_protocol::messages::produce_response::{
+    BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
+    TopicProduceResponse,
+};
+use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
+use kafka_protocol::protocol::StrBytes;
+
+use super::leaders::Leaders;
+use super::metadata::rack;
+use verify::{Producer, Verdicts};
+
+use crate::call::{Answer, Call, Refused, Response};
+use jangbu_base::resources::quotas::{Kind, as_number};
+use jangbu_base::security::acl::{Operation, Resource};
+use jangbu_broker::Broker;
+use jangbu_broker::access::Access;
+use jangbu_broker::topics::Refusal;
+use jangbu_controller::Topic;
+use jangbu_produce::append::Context;
+use jangbu_produce::check::Rejection;
+use jangbu_produce::order::Target;
+use jangbu_produce::{Destination, Proposed};
+
+/// A topic is named by id from this version on (KIP-516).
+const VERSION_TOPIC_IDS: i16 = 13;
+
+/// Topics of a request, and partitions of a topic, that are worked on at the same time: one without a majority is waited for.
+const TOGETHER_MAX: usize = 32;
+
+/// How long an answer waits for its batches where the request sets no limit.
+const WAIT_MAX: Duration = Duration::from_secs(30);
+
+/// One partition's batch, proposed or refused.
+struct Begun {
+    index: i32,
+    outcome: Result<Proposed, Rejection>,
+}
+
+/// One topic of the request with its partitions begun.
+struct BegunTopic {
+    topic: Option<Arc<Topic>>,
+    response: TopicProduceResponse,
+    partitions: Vec<Begun>,
+}
+
+/// Checks and proposes every batch; the answer follows when they are durable.
+///
+/// # Errors
+/// [`Refused`] when the request does not decode.
+pub(crate) async fn begin(broker: Arc<Broker>, mut call: Call) -> Result<Answer, Refused> {
+    let request: ProduceRequest = call.decode()?;
+    let acks = request.acks;
+    let timeout = match u64::try_from(request.timeout_ms) {
+        Ok(limit @ 1..) if acks == -1 => Duration::from_millis(limit),
+        _ => WAIT_MAX,
+    };
+    let deadline = tokio::time::Instant::now() + timeout;
+    let order = call.order.take().unwrap_or_default();
+    let context = Context { broker: &broker, order: &order, acks, deadline };
+    let verdicts = match check_request(&request, call.access()) {
+        // Boxed, so that plain requests do not pay for the size of this future.
+        Ok(Some(producer)) => {
+            Ok(Box::pin(verify::verify(context, &call, &request, producer)).await)
+        }
+        checked => checked.map(|_| Verdicts::default()),
+    };
+    let quotas = broker.quotas_set();
+    let bytes = as_number(call.body.len());
+    let topics =
+        together(request.topic_data, |data| begin_topic(context, &call, data, verdicts.as_ref()))
+            .await;
+    // Batches that had to wait before they were proposed still get time to commit.
+    let deadline = tokio::time::Instant::now() + timeout;
+    Ok(Answer::Later(Box::pin(async move {
+        let context = Context { broker: &broker, order: &order, acks, deadline };
+        let response = finish(context, &call, topics).await;
+        let pause = quotas.map_or(Duration::ZERO, |table| {
+            broker.quotas.charge(&table, Kind::Produce, call.quota_client(), bytes)
+        });
+        if acks == 0 {
+            let mut answered = response.responses.iter().flat_map(|t| &t.partition_responses);
+            if answered.any(|partition| partition.error_code != 0) {
+                // So that the client looks for the leader.
+                return Some(Response::hang_up().with_errors_of(&response));
+            }
+            return (!pause.is_zero()).then(|| Response::silent(pause));
+        }
+        // Encoding our own answer fails only on lengths that no request of bounded size leads to.
+        let encoded = call.respond(&response).inspect_err(|error| jangbu_log::error!(%error)).ok();
+        encoded.map(|response| response.resting(pause))
+    })))
+}
+
+/// The results of `work` for each item, in order. Items run in place until one has to wait, and concurrently from then on.
+async fn together<T, F: Future>(items: Vec<T>, work: impl Fn(T) -> F) -> Vec<F::Output> {
+    let (mut results, mut items) = (Vec::with_capacity(items.len()), items.into_iter());
+    while let Some(item) = items.next() {
+        let mut current = pin!(work(item));
+        if let Some(result) = poll_immediate(&mut current).await {
+            results.push(result);
+            continue;
+        }
+        let rest = stream::iter(items).map(work).buffered(TOGETHER_MAX - 1).collect::<Vec<_>>();
+        let (result, rest) = join(current, rest).await;
+        results.push(result);
+        results.extend(rest);
+        break;
+    }
+    results
+}
+
+/// The request's transactional producer, if any. An error applies to every partition.
+fn check_request(request: &ProduceRequest, access: &Access) -> Result<Option<Producer>, Refusal> {
+    if !matches!(request.acks, -1..=1) {
+        return Err(Refusal::new(ResponseError::InvalidRequiredAcks, "acks must be 0, 1 or -1"));
+    }
+    let producer = verify::producer_of(request)?;
+    if producer.is_some() {
+        let id = request.transactional_id.as_ref().map_or("", |id| id.as_str());
+        let allowed = access.check(Operation::Write, Resource::TransactionalId(id));
+        allowed.map_err(|code| Refusal::new(code, ""))?;
+    }
+    Ok(producer)
+}
+
+/// The topic that `data` is for, if the caller may write to it.
+fn find_topic(
+    broker: &Broker,
+    call: &Call,
+    data: &TopicProduceData,
+) -> Result<Arc<Topic>, ResponseError> {
+    if call.version >= VERSION_TOPIC_IDS {
+        broker.authorized_topic_by_id(call.access(), Operation::Write, data.topic_id)
+    } else {
+        broker.authorized_topic(call.access(), Operation::Write, &data.name)
+    }
+}
+
+async fn begin_topic(
+    context: Context<'_>,
+    call: &Call,
+    data: TopicProduceData,
+    verdicts: Result<&Verdicts, &Refusal>,
+) -> BegunTopic {
+    let topic = find_topic(context.broker, call, &data);
+    let (found, name, id) = (topic.as_ref(), data.name.as_str(), data.topic_id);
+    let partitions = together(data.partition_data, |part| async move {
+        let target = Target::new(name, id, part.index);
+        let outcome = match (verdicts, found) {
+            (Err(refusal), _) => Err(refusal.clone().into()),
+            (Ok(_), Err(missing)) => Err(Rejection::new(*missing, "")),
+            (Ok(verdicts), Ok(topic)) => {
+                let records = part.records.unwrap_or_default();
+                let to = (topic, part.index, target);
+                begin_partition(context, call, to, records, verdicts).await
+            }
+        };
+        let outcome = outcome.inspect_err(|rejection| context.rejected(target, rejection));
+        Begun { index: part.index, outcome }
+    })
+    .await;
+    let response =
+        TopicProduceResponse::default().with_name(data.name).with_topic_id(data.topic_id);
+    BegunTopic { topic: topic.ok(), response, partitions }
+}
+
+async fn begin_partition(
+    context: Context<'_>,
+    call: &Call,
+    (topic, index, target): (&Arc<Topic>, i32, Target),
+    records: Bytes,
+    verdicts: &Verdicts,
+) -> Result<Proposed, Rejection> {
+    jangbu_produce::check_writable(&topic.name)?;
+    let partition = jangbu_produce::find_partition(context.broker, topic, index)?;
+    let guard = verdicts.of(&partition)?;
+    let to = Destination { topic, index, partition, target, guard };
+    jangbu_produce::propose(context, call.schemas(), to, call.version, records).await
+}
+
+async fn finish(context: Context<'_>, call: &Call, topics: Vec<BegunTopic>) -> ProduceResponse {
+    let broker = context.broker;
+    let mut responses = Vec::with_capacity(topics.len());
+    let mut leaders = Leaders::default();
+    for topic in topics {
+        let mut partitions = Vec::with_capacity(topic.partitions.len());
+        for begun in topic.partitions {
+            let mut response = finish_partition(context, topic.topic.as_deref(), begun).await;
+            let code = response.error_code;
+            if let Some(leader) = leaders.find(broker, topic.topic.as_deref(), response.index, code)
+            {
+                response.current_leader = LeaderIdAndEpoch::default()
+                    .with_leader_id(leader.broker.into())
+                    .with_leader_epoch(leader.epoch);
+            }
+            partitions.push(response);
+        }
+        responses.push(topic.response.with_partition_responses(partitions));
+    }
+    let endpoint = |broker: jangbu_controller::Broker| {
+        NodeEndpoint::default()
+            .with_node_id(broker.id.into())
+            .with_rack(rack(&broker))
+            .with_port(i32::from(broker.port))
+            .with_host(StrBytes::from_string(broker.host))
+    };
+    let endpoints =
+        leaders.brokers(broker, &call.origin.listener).into_iter().map(endpoint).collect();
+    ProduceResponse::default().with_responses(responses).with_node_endpoints(endpoints)
+}
+
+async fn finish_partition(
+    context: Context<'_>,
+    topic: Option<&Topic>,
+    begun: Begun,
+) -> PartitionProduceResponse {
+    let response = PartitionProduceResponse::default()
+        .with_index(begun.index)
+        .with_base_offset(-1)
+        .with_log_append_time_ms(-1)
+        .with_log_start_offset(-1);
+    let Proposed { batch, proposal, append_time } = match begun.outcome {
+        Ok(proposed) => proposed,
+        Err(rejection) => return refuse(response, rejection),
+    };
+    match context.commit(&batch, proposal).await {
+        Ok(appended) => {
+            context.broker.metrics.produced(&batch.header, topic.map(|topic| &*topic.traffic));
+            response
+                .with_base_offset(appended.offset.0)
+                // A batch sent again has the time it was first stamped with.
+                .with_log_append_time_ms(
+                    append_time.map_or(-1, |now| appended.known_timestamp.unwrap_or(now)),
+                )
+                .with_log_start_offset(batch.partition.bounds().log_start.0)
+        }
+        Err(rejection) => refuse(response, rejection),
+    }
+}
+
+fn refuse(response: PartitionProduceResponse, rejection: Rejection) -> PartitionProduceResponse {
+    let Rejection { refusal, records, .. } = rejection;
+    let message = (!refusal.message.is_empty()).then(|| StrBytes::from_string(refusal.message));
+    let record = |(index, text): (i32, String)| {
+        BatchIndexAndErrorMessage::default()
+            .with_batch_index(index)
+            .with_batch_index_error_message(Some(StrBytes::from_string(text)))
+    };
+    response
+        .with_error_code(refusal.code.code())
+        .with_error_message(message)
+        .with_record_errors(records.into_iter().map(record).collect())
+}

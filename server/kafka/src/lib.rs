@@ -1,0 +1,12 @@
+//! The Kafka port: `listener` accepts, `connection` reads and writes, `dispatch` picks one of the `handlers`.
+
+#![allow(missing_docs, missing_debug_implementations, reason = "internal to the server")]
+
+mod access;
+pub mod call;
+pub(crate) mod connection;
+pub mod dispatch;
+pub(crate) mod handlers;
+pub mod listener;
+mod origin;
+pub mod starting;

@@ -1,0 +1,169 @@
+//! Accepts client connections on every Kafka listener, a bounded number at a time.
+//!
+//! The bound is `connections_max`, or the descriptors that storage and peers leave if those are fewer. Storage needs more of
+//! them as data grows; the newest connections are then closed. Unauthenticated ones have a share (`resources/slots.rs`).
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use tokio_util::task::TaskTracker;
+
+use crate::connection;
+use crate::starting::Starting;
+use jangbu_base::config::security::Protocol;
+use jangbu_base::platform::net::TcpStream;
+use jangbu_base::resources::descriptors::Descriptors;
+use jangbu_base::resources::slots::{Admitted, Slots};
+use jangbu_base::security::Listener;
+use jangbu_broker::Broker;
+use jangbu_coordinator::Coordinators;
+
+/// After a failed accept (out of file descriptors, say), wait this long before the next.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// How often the bound is checked while no client connects.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// Refused and evicted connections are logged at most this often; a metric counts all of them.
+const WARN_EVERY: Duration = Duration::from_secs(10);
+
+/// A connection's entry in [`Slots`], removed on drop.
+struct Slot {
+    id: u64,
+    acceptor: Arc<Acceptor>,
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        self.acceptor.slots.lock().release(self.id);
+        self.acceptor.broker.metrics.connections_open.subtract(1);
+    }
+}
+
+struct Acceptor {
+    broker: Arc<Broker>,
+    coordinators: Arc<Coordinators>,
+    tasks: TaskTracker,
+    has_peers: bool,
+    slots: Mutex<Slots>,
+    warned: Mutex<Option<Instant>>,
+}
+
+/// Accepts on each port until the node drains. The ports and their connections run as tasks of `tasks`.
+pub fn spawn(
+    broker: Arc<Broker>,
+    coordinators: Arc<Coordinators>,
+    ports: Vec<(Arc<Listener>, Starting)>,
+    tasks: TaskTracker,
+    has_peers: bool,
+) {
+    let (slots, warned) = Default::default();
+    let acceptor = Arc::new(Acceptor { broker, coordinators, tasks, has_peers, slots, warned });
+    acceptor.log_bound();
+    for (listener, port) in ports {
+        acceptor.tasks.spawn(Arc::clone(&acceptor).run(listener, port));
+    }
+}
+
+impl Acceptor {
+    async fn run(self: Arc<Self>, listener: Arc<Listener>, port: Starting) {
+        let Some((socket, waiting)) = port.finish().await else { return };
+        for (stream, peer) in waiting {
+            self.admit(&listener, stream, peer).await;
+        }
+        loop {
+            self.close_surplus();
+            let accepted = tokio::select! {
+                () = self.broker.draining.cancelled() => return,
+                () = tokio::time::sleep(CHECK_EVERY) => continue,
+                accepted = socket.accept() => accepted,
+            };
+            match accepted {
+                Ok((stream, peer)) => self.admit(&listener, stream, peer).await,
+                Err(error) => {
+                    jangbu_log::warn!(%error, "failed to accept a connection");
+                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                }
+            }
+        }
+    }
+
+    fn bound(&self) -> usize {
+        let others = self.has_peers.then(|| self.broker.peers.count());
+        let left = Descriptors::of_process().clients(self.broker.engine.descriptors(), others);
+        // The process's own share covers one listener.
+        let left = left.saturating_sub(self.broker.views.len() - 1);
+        left.min(self.broker.config.connections_max)
+    }
+
+    fn log_bound(&self) {
+        let (bound, wanted) = (self.bound(), self.broker.config.connections_max);
+        if bound < wanted {
+            let limit = Descriptors::of_process().limit;
+            jangbu_log::warn!(
+                "the open files limit of {limit} allows {bound} client connections, fewer than \
+                 connections_max ({wanted}); raise it with `ulimit -n` or LimitNOFILE"
+            );
+        }
+    }
+
+    fn close_surplus(&self) {
+        let bound = self.bound();
+        self.broker.metrics.connections_limit.set(bound as u64);
+        let closed = self.slots.lock().close_surplus(bound);
+        for _ in 0..closed {
+            jangbu_log::warn!(
+                bound,
+                "closing a client connection to free a file descriptor for storage or peers"
+            );
+        }
+    }
+
+    /// Counts a refused or evicted connection, and returns whether to log it.
+    fn count_refusal(&self) -> bool {
+        self.broker.metrics.connections_refused.add(1);
+        let mut warned = self.warned.lock();
+        let is_due = warned.is_none_or(|at| at.elapsed() >= WARN_EVERY);
+        if is_due {
+            *warned = Some(Instant::now());
+        }
+        is_due
+    }
+
+    async fn admit(
+        self: &Arc<Self>,
+        listener: &Arc<Listener>,
+        stream: TcpStream,
+        peer: SocketAddr,
+    ) {
+        let (bound, close) = (self.bound(), self.broker.clients().child_token());
+        let pending = (listener.protocol != Protocol::Plaintext).then(|| peer.ip());
+        let admitted = self.slots.lock().admit(bound, pending, close.clone());
+        let Some(Admitted { id, evicted }) = admitted else {
+            if self.count_refusal() {
+                jangbu_log::warn!(%peer, "connection refused: the limit of {bound} client connections is reached");
+            }
+            return;
+        };
+        self.broker.metrics.connections_accepted.add(1);
+        self.broker.metrics.connections_open.add(1);
+        let (broker, coordinators) = (Arc::clone(&self.broker), Arc::clone(&self.coordinators));
+        let (slot, listener) = (Slot { id, acceptor: Arc::clone(self) }, Arc::clone(listener));
+        self.tasks.spawn(async move {
+            let authenticated = || slot.acceptor.slots.lock().authenticated(id);
+            connection::serve(broker, coordinators, stream, peer, listener, authenticated, close)
+                .await;
+            drop(slot);
+        });
+        if evicted {
+            if self.count_refusal() {
+                jangbu_log::warn!(
+                    "closed an unauthenticated connection to make room for a new one; too many \
+                     clients are connecting at once"
+                );
+            }
+            // Lets the evicted connection free its descriptor before the next accept.
+            tokio::task::yield_now().await;
+        }
+    }
+}

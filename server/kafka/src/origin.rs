@@ -1,0 +1,43 @@
+//! The client of a connection: its address, listener and principal, and its software (KIP-511, KIP-714).
+
+use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock};
+
+use jangbu_base::resources::metrics::bounded_label;
+use jangbu_base::security::Listener;
+use jangbu_base::security::principal::Principal;
+
+/// Kafka's name and version for a client that has not sent them.
+const UNKNOWN: &str = "unknown";
+
+/// The client of one connection.
+#[derive(Debug)]
+pub(crate) struct Origin {
+    pub(crate) address: SocketAddr,
+    pub(crate) listener: Arc<Listener>,
+    /// On a SASL listener, the one of the login, even if the client has a certificate.
+    pub(crate) principal: Principal,
+    software: OnceLock<(String, String)>,
+}
+
+impl Origin {
+    pub(crate) fn new(address: SocketAddr, listener: Arc<Listener>, principal: Principal) -> Self {
+        Self { address, listener, principal, software: OnceLock::new() }
+    }
+
+    /// The same client after its SASL login.
+    pub(crate) fn authenticated(&self, principal: Principal) -> Self {
+        let (listener, software) = (Arc::clone(&self.listener), self.software.clone());
+        Self { address: self.address, listener, principal, software }
+    }
+
+    /// Records the software of the first ApiVersions request that names one (KIP-511).
+    pub(crate) fn set_software(&self, name: &str, version: &str) {
+        self.software.get_or_init(|| (bounded_label(name), bounded_label(version)));
+    }
+
+    /// The name and version of the client's software.
+    pub(crate) fn software(&self) -> (&str, &str) {
+        self.software.get().map_or((UNKNOWN, UNKNOWN), |(name, version)| (name, version))
+    }
+}

@@ -1,0 +1,231 @@
+//! What a node observes of its replicas, and what it can make them do. Groups have no timers of their own.
+//!
+//! Nothing here affects safety: Raft allows an election or a heartbeat at any time, and no read relies on a lease.
+//!
+//! Not here: the decisions (`broker/leadership/decide.rs`).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use jangbu_engine::Index;
+use openraft::ServerState;
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft::raft::TransferLeaderRequest;
+
+use super::instance::Instance;
+use super::log::Log;
+use super::replica::{Replica, Seat, stored_vote};
+use super::router::Router;
+use super::types::{LogId, StoredMembership, Vote};
+use super::{ReplicaId, StateMachine};
+use crate::peer::NO_NODE;
+
+/// How often a group is observed while its log changes.
+pub const TICK: Duration = Duration::from_millis(500);
+
+/// Faster voters do not wait for a candidate that is slower than this.
+const CANDIDATE_LATENCY_MAX: Duration = Duration::from_millis(1500);
+
+/// Where a replica stands in its term.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Phase {
+    /// It knows neither a leader nor an election in progress.
+    #[default]
+    Vacant,
+    /// Its vote is not durable yet.
+    Syncing,
+    /// It has voted for the replica on this node.
+    Electing(i32),
+    /// It follows the replica on this node.
+    Following(i32),
+    Leading,
+}
+
+/// The state of a running replica. Other replicas are named by their nodes.
+#[derive(Debug, Clone, Default)]
+pub struct Observation {
+    pub term: u64,
+    pub phase: Phase,
+    /// The voters; two sets during a membership change. A retired voter is on no node, unless it has a proxy on this one.
+    pub configs: Vec<Vec<i32>>,
+    /// Voters and learners. On the leader, with the entries that each is known to lack.
+    pub members: BTreeMap<i32, Option<u64>>,
+    /// Whether it is a voter, or its removal is not committed.
+    pub may_stand: bool,
+    pub last: Option<Index>,
+    pub applied: Option<Index>,
+    /// How long ago a leader last sent it something, if one has since it started.
+    pub heard: Option<Duration>,
+    /// See [`super::Group::sync_latency`]. During an election, at least the candidate's round trip and sync time.
+    pub latency: Duration,
+}
+
+/// A replica, whatever its state machine. No method waits.
+pub trait Control: Send + Sync {
+    /// `None` if it does not run, and for a quiesced sole voter, which needs no supervision.
+    fn observe(&self) -> Option<Observation>;
+
+    /// See [`super::Group::has_quorum`] and [`super::Group::has_abdicated`].
+    fn restrict(&self, has_quorum: bool, abdicated: bool);
+
+    /// Starts an election with a pre-vote.
+    fn stand(self: Arc<Self>);
+
+    /// Sends the term and the commit index to the followers, if it leads.
+    fn send_heartbeat(self: Arc<Self>);
+    /// Truncates the faulty entries that the repair has found to be uncommitted. A leader steps down.
+    fn discard_uncommitted(self: Arc<Self>);
+}
+
+impl<M: StateMachine> Control for Replica<M> {
+    fn observe(&self) -> Option<Observation> {
+        let (view, latency) = (self.view()?, self.sync_latency());
+        let (vote, last) = (stored_vote(self.applier.log()), self.applier.log().state().last);
+        let (last, applied) = (last.map(|id| id.index), self.applier.applied_index());
+        let node = |id: &u64| ReplicaId(*id).broker();
+        let phase = match vote.map(|vote| (vote, vote.leader_id().voted_for)) {
+            Some((vote, _)) if vote != view.vote => Phase::Syncing,
+            _ if view.leads => Phase::Leading,
+            Some((vote, id))
+                if vote.is_committed()
+                    && node(&id) != self.id.broker()
+                    && !self.flags.retired.contains(ReplicaId(id)) =>
+            {
+                Phase::Following(node(&id))
+            }
+            Some((vote, id)) if !vote.is_committed() && Some(vote) != self.first_vote => {
+                Phase::Electing(node(&id))
+            }
+            _ => Phase::Vacant,
+        };
+        let latency = match phase {
+            Phase::Electing(candidate) => {
+                latency.max(self.disks.of(candidate).min(CANDIDATE_LATENCY_MAX))
+            }
+            _ => latency,
+        };
+        let lag = |id: &u64| {
+            Some(last?.0.saturating_sub(view.progress.get(&ReplicaId(*id))?.as_ref()?.index))
+        };
+        let (effective, committed) = (&view.effective, &view.committed);
+        let (configs, retired) = (effective.membership().get_joint_config(), &self.flags.retired);
+        let voter = |id: &u64| match ReplicaId(*id) {
+            id if !retired.contains(id) => id.broker(),
+            id if retired.proxy_in(configs, id).is_some() => self.id.broker(),
+            _ => NO_NODE,
+        };
+        Some(Observation {
+            term: vote.map_or(0, |vote| vote.leader_id().term),
+            phase,
+            configs: configs.iter().map(|voters| voters.iter().map(voter).collect()).collect(),
+            members: effective.nodes().map(|(id, ())| (node(id), lag(id))).collect(),
+            may_stand: effective.voter_ids().chain(committed.voter_ids()).any(|id| id == self.id.0),
+            last,
+            applied,
+            heard: self.flags.heard().map(|(_, at)| at.elapsed()),
+            latency,
+        })
+    }
+
+    fn restrict(&self, has_quorum: bool, abdicated: bool) {
+        self.flags.restrict(has_quorum, abdicated);
+    }
+
+    fn stand(self: Arc<Self>) {
+        let Ok(permit) = Arc::clone(&self.waiting).try_acquire_owned() else { return };
+        tokio::spawn(async move { (self.elect().await, permit) });
+    }
+
+    fn discard_uncommitted(self: Arc<Self>) {
+        if let Some(switch) = self.switch.get().and_then(std::sync::Weak::upgrade) {
+            tokio::spawn(switch.discard_uncommitted());
+        }
+    }
+
+    fn send_heartbeat(self: Arc<Self>) {
+        if let Some(steady) = self.quiesced() {
+            return steady.send_heartbeat();
+        }
+        let Ok(permit) = Arc::clone(&self.waiting).try_acquire_owned() else { return };
+        let Some(raft) = self.running() else { return };
+        tokio::spawn(raft.call(|core| async move { (core.trigger().heartbeat().await, permit) }));
+    }
+}
+
+/// What an instance and a quiesced replica both know.
+struct View {
+    vote: Vote,
+    leads: bool,
+    progress: BTreeMap<ReplicaId, Option<LogId>>,
+    effective: Arc<StoredMembership>,
+    committed: Arc<StoredMembership>,
+}
+
+impl<M: StateMachine> Replica<M> {
+    fn view(&self) -> Option<View> {
+        match &*self.seat.read() {
+            Seat::Awake(raft) => {
+                let (progress, metrics) = (raft.progress(), raft.metrics());
+                let metrics = metrics.borrow_watched();
+                metrics.running_state.as_ref().ok()?;
+                Some(View {
+                    vote: metrics.vote,
+                    leads: metrics.state == ServerState::Leader,
+                    progress,
+                    effective: Arc::clone(&metrics.membership_config),
+                    committed: Arc::clone(&metrics.committed_membership_config),
+                })
+            }
+            Seat::Asleep(steady) if steady.observe() => Some(View {
+                vote: steady.vote,
+                leads: steady.leads(),
+                progress: steady.progress(),
+                effective: Arc::clone(&steady.members),
+                committed: Arc::clone(&steady.members),
+            }),
+            Seat::Asleep(_) | Seat::Stopped => None,
+        }
+    }
+
+    pub(super) async fn elect(&self) {
+        let Ok(raft) = self.awake().await else { return };
+        self.release_lease(&raft).await;
+        // It fails only if the replica has stopped.
+        let _ = raft.call(|core| async move { core.trigger().elect(true).await }).await;
+    }
+
+    /// Lets a follower stand and vote. Its lease never expires, and openraft ends it only on notice of a leadership transfer.
+    pub(super) async fn release_lease(&self, raft: &Instance<M>) {
+        let Some(vote) = stored_vote(self.applier.log()).filter(|vote| vote.is_committed()) else {
+            return;
+        };
+        let leader = vote.leader_id().voted_for;
+        if leader != self.id.0 {
+            let notice = TransferLeaderRequest::new(vote, leader, None);
+            let _ =
+                raft.call(|core| async move { core.handle_transfer_leader(notice).await }).await;
+        }
+    }
+}
+
+/// Marks a group at once when its vote or members change, and every [`TICK`] while its log does. Ends with the instance.
+pub(super) fn watch<M: StateMachine>(group: u32, raft: &Instance<M>, router: &Router) {
+    let (mut server, mut data) = (raft.server_metrics(), raft.data_metrics());
+    let dirty = Arc::clone(&router.dirty);
+    tokio::spawn(async move {
+        let mut runs = true;
+        while runs {
+            let written = async {
+                let _ = data.changed().await;
+                tokio::time::sleep(TICK).await;
+            };
+            tokio::select! {
+                biased;
+                changed = server.changed() => runs = changed.is_ok(),
+                () = written => {}
+            }
+            dirty.mark([group]);
+        }
+    });
+}

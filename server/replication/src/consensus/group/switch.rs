@@ -1,0 +1,231 @@
+//! Which Raft instance runs a group: started, put to sleep, woken, begun anew, stopped.
+//!
+//! Invariants:
+//! - At most one instance runs on a log at a time.
+//! - What is begun here is done to the end, even when whoever asked for it is gone: else an instance could be left
+//!   behind that nobody knows, and another one be started on its log.
+
+mod quiesce;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use jangbu_engine::Index;
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft::{Raft, ServerState};
+
+pub(in crate::consensus) use self::quiesce::Pace;
+use super::super::faults::{self, Patience};
+use super::super::flags::Flags;
+use super::super::instance::Instance;
+use super::super::log::Log;
+use super::super::log_store::{LogStore, durably};
+use super::super::network::Network;
+use super::super::replica::{Replica, Seat};
+use super::super::state_machine::Applier;
+use super::super::transfer::Settled;
+use super::super::turns::Turns;
+use super::super::{Error, ReplicaId, StateMachine};
+use super::super::{config, control};
+use super::memory::untouched;
+use jangbu_base::platform::spawn_blocking;
+
+/// How long a group may take to lead again when it wakes; it waits for no disk.
+pub(super) const WAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often a start is repeated because the fault that it met is already gone.
+const START_TRIES_MAX: u32 = 8;
+
+/// Starts and stops the instances of one replica.
+#[derive(Debug)]
+pub(in crate::consensus) struct Switch<M: StateMachine> {
+    pub(super) replica: Arc<Replica<M>>,
+    /// Held while the group falls asleep, wakes, begins anew or stops.
+    pub(in crate::consensus) changing: tokio::sync::Mutex<()>,
+    pub(super) network: Network,
+    pub(super) turns: Arc<Turns>,
+    /// Set when the replica is to stop for good.
+    pub(super) is_closing: AtomicBool,
+}
+
+impl<M: StateMachine> Switch<M> {
+    fn log(&self) -> &M::Log {
+        self.replica.applier.log()
+    }
+
+    fn failed(&self, what: &'static str, reason: &str) -> Error {
+        jangbu_log::error!(log = %self.log().id(), reason, what);
+        Error::Stopped
+    }
+
+    async fn instance(&self, mut same_leader: bool) -> Result<Instance<M>, String> {
+        let Replica { id, applier, flags, .. } = &*self.replica;
+        let repairs = &self.network.repairs;
+        let waits = || repairs.is_held(self.log().id()) && !self.is_closing.load(Ordering::Acquire);
+        loop {
+            match instance(*id, applier, (&self.turns, flags), &self.network, same_leader).await {
+                Err(_) if waits() => {
+                    same_leader = false;
+                    self.network.router().dirty.mark([self.log().id().0]);
+                    repairs.progress().await;
+                }
+                started => return started,
+            }
+        }
+    }
+
+    /// Stops the instance and starts another one, which leads only once it was elected anew.
+    pub(in crate::consensus) async fn begin_anew(self: Arc<Self>) -> Result<(), Error> {
+        let _changing = self.changing.lock().await;
+        let Some(before) = self.replica.running() else { return Ok(()) };
+        // Whatever waits for the old one is answered that it has stopped.
+        before.shutdown().await;
+        self.restart().await
+    }
+
+    /// Restarts the replica without the faulty entries that can never be committed, if it has any.
+    pub(in crate::consensus) async fn discard_uncommitted(self: Arc<Self>) {
+        if self.replica.quiesced().is_some_and(|steady| steady.is_open())
+            && faults::discardable(&self.replica.applier, &self.network.repairs).is_some()
+        {
+            // Every start discards them.
+            return drop(self.awake().await);
+        }
+        let Ok(_changing) = self.changing.try_lock() else { return };
+        if faults::discardable(&self.replica.applier, &self.network.repairs).is_some()
+            && let Some(before) = self.replica.running()
+        {
+            before.shutdown().await;
+            // A failure is logged, and leaves the replica broken.
+            let _ = self.restart().await;
+        }
+    }
+
+    /// Starts another instance after the last one was shut down.
+    async fn restart(&self) -> Result<(), Error> {
+        let failed = |reason: &str| self.failed("failed to restart a Raft group", reason);
+        self.replica.applier.abandon_proposals();
+        // The new one takes all of the log for durable.
+        if let Some(vote) = self.log().vote() {
+            let synced = durably(|done| self.log().save_vote(vote, done)).await;
+            synced.map_err(|error| failed(&error.to_string()))?;
+        }
+        let raft = self.instance(false).await.map_err(|reason| {
+            self.break_down();
+            failed(&reason)
+        })?;
+        self.seat(raft);
+        Ok(())
+    }
+
+    /// Restarts the replica with the entries from `first` on no longer committed or applied. If that is not possible, the
+    /// replica stops and counts as corrupt, so that it is rebuilt.
+    pub(in crate::consensus) async fn roll_back(self: Arc<Self>, first: Index) {
+        // The leader resends its request, which asks for this again if it is still needed.
+        let Ok(_changing) = self.changing.try_lock() else { return };
+        let Some(before) = self.replica.running() else { return };
+        before.shutdown().await;
+        let (applier, log) = (self.replica.applier.clone(), self.log().id());
+        let rolled = spawn_blocking(move || applier.roll_back(first)).await;
+        match rolled.map_err(std::io::Error::other).flatten() {
+            Ok(offset) => {
+                jangbu_log::warn!(
+                    partition = %log, %offset,
+                    "the leader lacks committed records, which a power cut can cause with relaxed \
+                     durability; truncating this replica to match"
+                );
+                if self.restart().await.is_ok() {
+                    return;
+                }
+            }
+            Err(error) => jangbu_log::error!(
+                %error, partition = %log,
+                "this replica differs from its leader and cannot be truncated; it must be rebuilt"
+            ),
+        }
+        self.break_down();
+    }
+
+    /// Stops the replica after storing a checkpoint, so that a restart has nothing to apply again.
+    pub(super) async fn shutdown(self: Arc<Self>) {
+        self.is_closing.store(true, Ordering::Release);
+        let _changing = self.changing.lock().await;
+        self.network.router().remove(self.log().id().0, &self.replica);
+        let (running, steady) = (self.replica.running(), self.replica.quiesced());
+        *self.replica.seat.write() = Seat::Stopped;
+        if let Some(steady) = steady
+            && let Err(error) = steady.close().await
+        {
+            jangbu_log::debug!(%error, "failed to apply the last writes; they will be applied at the next startup");
+        }
+        if let Some(raft) = running
+            && !raft.shutdown().await
+        {
+            jangbu_log::debug!(replica = self.replica.id.0, "Raft task had already stopped");
+        }
+        self.replica.applier.abandon_proposals();
+        self.replica.save_checkpoint();
+    }
+}
+
+/// A Raft instance on the applier's log and state. If it needs a faulty entry, this fails and the replica is held.
+pub(super) async fn instance<M: StateMachine>(
+    replica: ReplicaId,
+    applier: &Applier<M>,
+    (turns, flags): (&Arc<Turns>, &Arc<Flags>),
+    network: &Network,
+    same_leader: bool,
+) -> Result<Instance<M>, String> {
+    let (log, repairs) = (applier.log(), &network.repairs);
+    if faults::stays_held(applier, repairs) {
+        return Err("it waits for the repair of corrupt entries".to_owned());
+    }
+    let last = log.state().last;
+    if let Err(error) = faults::discard(applier, repairs).await {
+        jangbu_log::debug!(%error, log = %log.id(), "failed to truncate corrupt entries; will retry");
+    }
+    // A leader must not write other entries in place of those that it has discarded.
+    let config = config::config(log.id(), same_leader && log.state().last == last);
+    let config = Arc::new(config.validate().map_err(|e| e.to_string())?);
+    let mut tries = 0;
+    let started = loop {
+        let source = Settled::new(log.clone(), applier.transfers().clone());
+        let ways = network.of(log.id().0, replica, Arc::new(source), Arc::clone(flags));
+        let (applied, lost) = (applier.applied_index(), repairs.lost(log.id()));
+        let patience =
+            Arc::new(Patience { repairs: Arc::clone(repairs), applied, ..Patience::default() });
+        let store = LogStore::new(log.clone(), Arc::clone(turns), Arc::clone(&network.write_gate));
+        let store = store.with_patience(Arc::clone(&patience));
+        let raft = Raft::new(replica.0, Arc::clone(&config), ways, store, applier.clone());
+        match untouched(raft).await.map_err(|error| error.to_string()) {
+            Err(error)
+                if patience.met_damage.load(Ordering::Acquire) && tries < START_TRIES_MAX =>
+            {
+                if faults::hold(replica, lost, applier, repairs) {
+                    return Err(error);
+                }
+                tries += 1;
+            }
+            started => break started.map(|raft| Instance::new(raft, patience)),
+        }
+    };
+    repairs.release(log.id());
+    started.inspect(|raft| {
+        flags.retired.watch(Some(raft.server_metrics()));
+        control::watch(log.id().0, raft, network.router());
+    })
+}
+
+/// Waits until `raft` leads.
+async fn leads<M: StateMachine>(raft: &Instance<M>, timeout: Duration) -> bool {
+    let mut metrics = raft.server_metrics();
+    let waiting = async {
+        while metrics.borrow_watched().state != ServerState::Leader {
+            if metrics.changed().await.is_err() {
+                return false;
+            }
+        }
+        true
+    };
+    tokio::time::timeout(timeout, waiting).await.unwrap_or(false)
+}

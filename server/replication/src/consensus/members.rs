@@ -1,0 +1,305 @@
+//! Who belongs to a group and who leads it: elections, transfers, changes of members.
+//!
+//! Not here: who decides that any of this happens (`broker/leadership.rs`, `replicas.rs`).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use jangbu_engine::{EntryKind, Index};
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft::errors::{ClientWriteError, RaftError};
+use openraft::{ChangeMembers, Instant as _, ServerState};
+use tokio::time::Instant;
+
+use super::control::TICK;
+use super::instance::{Instance, to_the_end};
+use super::log::Log;
+use super::replica::{Replica, Seat};
+use super::types::{Payload, StoredMembership, Types};
+use super::{Error, Group, Members, ReplicaId, StateMachine};
+
+/// For so long, at most, a write that came while the leadership is handed over is not answered.
+const HANDING_MAX: Duration = Duration::from_millis(500);
+/// The syncs and round trips that a transfer may take: each of its steps can queue behind another.
+const TRANSFER_SYNCS: u32 = 10;
+/// Bounds that allowance, because the leader accepts no writes meanwhile.
+const TRANSFER_EXTRA_MAX: Duration = Duration::from_secs(15);
+
+impl<M: StateMachine> Group<M> {
+    /// Stands for election, in tests without a supervisor.
+    #[cfg(test)]
+    pub async fn elect(&self) {
+        self.replica.elect().await;
+    }
+
+    /// Whether a majority of the voters is reachable and, if this replica leads, still follows it.
+    pub fn has_quorum(&self) -> bool {
+        self.replica.flags.has_quorum()
+    }
+
+    /// Whether the replica has stopped acting as a leader or candidate, because the local disk hangs.
+    pub fn has_abdicated(&self) -> bool {
+        self.replica.flags.has_abdicated()
+    }
+
+    /// How long a majority of the voters, this replica included, currently needs for a sync and a round trip.
+    pub fn sync_latency(&self) -> Duration {
+        self.replica.sync_latency()
+    }
+
+    /// Hands the leadership to another voter; done once that one is seen to lead. When it is not in time, this
+    /// replica stands for election again.
+    ///
+    /// # Errors
+    /// [`Error::NotLeader`], [`Error::Stopped`], [`Error::Timeout`]; [`Error::Members`] for no voter.
+    pub async fn transfer(&self, to: ReplicaId, timeout: Duration) -> Result<(), Error> {
+        let raft = self.awake().await?;
+        if !self.leadership().local {
+            return Err(Error::NotLeader);
+        }
+        if to == self.replica.id {
+            return Ok(());
+        }
+        if !self.members().voters.contains(&to) {
+            return Err(Error::Members(format!("replica {:#x} is not a voter", to.0)));
+        }
+        let deadline = Instant::now() + timeout;
+        self.replica
+            .within_transfer(to, deadline, self.lets_catch_up(to))
+            .await
+            .ok_or(Error::Timeout)??;
+        let _handing = self.handing.write().await;
+        if !self.leadership().local {
+            return Err(Error::NotLeader);
+        }
+        let term = self.leadership().term.0;
+        let (replica, switch) = (Arc::clone(&self.replica), Arc::clone(&self.switch));
+        // openraft takes no more writes once it was told to hand over, until somebody is elected. So this must not be cancelled.
+        to_the_end(async move {
+            let begun =
+                raft.call(move |core| async move { core.trigger().transfer_leader(to.0).await });
+            begun.await.map_err(|_| Error::Stopped)?;
+            if let Some(led) = replica.within_transfer(to, deadline, led_by(&raft, to, term)).await
+            {
+                return led;
+            }
+            if raft.server_metrics().borrow_watched().state == ServerState::Leader {
+                switch.begin_anew().await?;
+                replica.elect().await;
+            }
+            Err(Error::Timeout)
+        })
+        .await
+    }
+
+    /// Waits until no leadership is being handed over, for as long as that takes a replica that is there: who was refused
+    /// a write meanwhile can then be told who leads.
+    pub(crate) async fn handed_over(&self) {
+        let _ = tokio::time::timeout(HANDING_MAX, self.handing.read()).await;
+    }
+
+    /// Waits until another replica can take over: it has all that was in the log when this began. An empty entry comes
+    /// last, because openraft takes a replica that was started since for one that has nothing until it has written
+    /// something under the current leader.
+    async fn lets_catch_up(&self, replica: ReplicaId) -> Result<(), Error> {
+        let raft = self.awake().await?;
+        self.renew_lease().await?;
+        let empty = Payload::new(EntryKind::Blank, Bytes::new());
+        let written = raft.call(|core| async move { core.client_write(empty).await });
+        written.await.map_err(|error| refused(&error))?;
+        let end = self.last_index();
+        let (mut server, mut data) = (raft.server_metrics(), raft.data_metrics());
+        loop {
+            if self.replication().get(&replica).copied().flatten() >= end {
+                return Ok(());
+            }
+            if !self.leadership().local {
+                return Err(Error::NotLeader);
+            }
+            let changed = tokio::select! {
+                biased;
+                changed = server.changed() => changed,
+                changed = data.changed() => changed,
+            };
+            changed.map_err(|_| Error::Stopped)?;
+        }
+    }
+
+    /// Lets a replica be sent the log, without waiting for it to catch up.
+    ///
+    /// # Errors
+    /// [`Error::NotLeader`], [`Error::Stopped`], [`Error::Members`].
+    pub async fn add_learner(&self, replica: ReplicaId) -> Result<(), Error> {
+        let Members { voters, learners, .. } = self.members();
+        if voters.contains(&replica) || learners.contains(&replica) {
+            return Ok(());
+        }
+        let raft = self.awake().await?;
+        self.renew_lease().await?;
+        let added =
+            raft.call(move |core| async move { core.add_learner(replica.0, (), false).await });
+        added.await.map(|_| ()).map_err(|error| refused(&error))
+    }
+
+    /// Makes these the voters, in one joint step; voters that are not among them leave the group. Done once it is
+    /// committed.
+    ///
+    /// # Errors
+    /// [`Error::NotLeader`], [`Error::Stopped`], [`Error::Members`].
+    pub async fn change_members(&self, voters: &[ReplicaId]) -> Result<(), Error> {
+        let voters: BTreeSet<u64> = voters.iter().map(|replica| replica.0).collect();
+        let raft = self.awake().await?;
+        self.renew_lease().await?;
+        change(&raft, ChangeMembers::ReplaceAllVoters(voters)).await
+    }
+
+    /// Lets all learners leave the group.
+    ///
+    /// # Errors
+    /// [`Error::NotLeader`], [`Error::Stopped`], [`Error::Members`].
+    pub async fn remove_learners(&self) -> Result<(), Error> {
+        let learners: BTreeSet<u64> = self.members().learners.iter().map(|r| r.0).collect();
+        if learners.is_empty() {
+            return Ok(());
+        }
+        let raft = self.awake().await?;
+        change(&raft, ChangeMembers::RemoveNodes(learners)).await
+    }
+
+    /// A learner leaves the group.
+    ///
+    /// # Errors
+    /// [`Error::NotLeader`], [`Error::Stopped`], [`Error::Members`].
+    pub async fn remove_learner(&self, replica: ReplicaId) -> Result<(), Error> {
+        let raft = self.awake().await?;
+        self.renew_lease().await?;
+        change(&raft, ChangeMembers::RemoveNodes([replica.0].into())).await
+    }
+
+    /// Who belongs to the group.
+    pub fn members(&self) -> Members {
+        match self.running() {
+            Some(raft) => members(&raft.server_metrics().borrow_watched().membership_config),
+            None => members(&self.replica.applier.membership()),
+        }
+    }
+
+    /// Who belongs to the group, by the entries that are applied here.
+    pub fn applied_members(&self) -> Members {
+        members(&self.replica.applier.membership())
+    }
+
+    /// The voters of the current configuration; of both sides if it is joint.
+    #[cfg(feature = "simulation")]
+    pub fn voter_sets(&self) -> Vec<Vec<ReplicaId>> {
+        let sets = |stored: &StoredMembership| {
+            let sides = stored.membership().get_joint_config().iter();
+            sides.map(|side| side.iter().copied().map(ReplicaId).collect()).collect()
+        };
+        match self.running() {
+            Some(raft) => sets(&raft.server_metrics().borrow_watched().membership_config),
+            None => sets(&self.replica.applier.membership()),
+        }
+    }
+
+    /// On the leader, how far the log of each other replica is known to match; empty elsewhere.
+    pub fn replication(&self) -> BTreeMap<ReplicaId, Option<Index>> {
+        let progress = match &*self.replica.seat.read() {
+            Seat::Awake(raft) => raft.progress(),
+            Seat::Asleep(steady) => steady.progress(),
+            Seat::Stopped => BTreeMap::new(),
+        };
+        progress.into_iter().map(|(id, at)| (id, at.map(|at| Index(at.index)))).collect()
+    }
+
+    /// On the leader, how long ago each other replica last answered; empty elsewhere.
+    pub fn answered(&self) -> BTreeMap<ReplicaId, Duration> {
+        let Some(raft) = self.running() else { return BTreeMap::new() };
+        let data = raft.data_metrics();
+        let data = data.borrow_watched();
+        let told = data.heartbeat.iter().flatten();
+        let others = told.filter(|(id, _)| **id != self.replica.id.0);
+        others.filter_map(|(id, at)| Some((ReplicaId(*id), at.as_ref()?.elapsed()))).collect()
+    }
+
+    /// The end of this replica's log.
+    pub fn last_index(&self) -> Option<Index> {
+        self.replica.applier.log().state().last.map(|last| last.index)
+    }
+}
+
+/// Who a stored configuration names.
+pub(super) fn members(stored: &StoredMembership) -> Members {
+    Members {
+        voters: stored.voter_ids().map(ReplicaId).collect(),
+        learners: stored.membership().learner_ids().map(ReplicaId).collect(),
+        joint: stored.membership().get_joint_config().len() > 1,
+    }
+}
+
+async fn change<M: StateMachine>(
+    raft: &Instance<M>,
+    change: ChangeMembers<u64, ()>,
+) -> Result<(), Error> {
+    let changed = raft.call(|core| async move { core.change_membership(change, false).await });
+    changed.await.map(|_| ()).map_err(|error| refused(&error))
+}
+
+/// Waits until a term after `term` has a leader, which should be `leader`.
+async fn led_by<M: StateMachine>(
+    raft: &Instance<M>,
+    leader: ReplicaId,
+    term: u64,
+) -> Result<(), Error> {
+    let mut metrics = raft.server_metrics();
+    loop {
+        {
+            let seen = metrics.borrow_watched();
+            if seen.vote.is_committed() && seen.vote.leader_id().term > term {
+                return if seen.current_leader == Some(leader.0) {
+                    Ok(())
+                } else {
+                    Err(Error::NotLeader)
+                };
+            }
+        }
+        metrics.changed().await.map_err(|_| Error::Stopped)?;
+    }
+}
+
+impl<M: StateMachine> Replica<M> {
+    /// Runs a step of a transfer to `to` until `deadline`, and longer while the disks are slow. Their latency is read again and
+    /// again, because that of a disk that hung a moment ago says nothing about the election.
+    async fn within_transfer<T>(
+        &self,
+        to: ReplicaId,
+        deadline: Instant,
+        step: impl Future<Output = T>,
+    ) -> Option<T> {
+        let (mut step, mut next) = (std::pin::pin!(step), deadline);
+        loop {
+            if let Ok(done) = tokio::time::timeout_at(next, &mut step).await {
+                return Some(done);
+            }
+            let latency = self.sync_latency().max(self.disks.of(to.broker()));
+            let (end, now) =
+                (deadline + (TRANSFER_SYNCS * latency).min(TRANSFER_EXTRA_MAX), Instant::now());
+            if now >= end {
+                return None;
+            }
+            next = end.min(now + TICK);
+        }
+    }
+}
+
+fn refused(error: &RaftError<Types, ClientWriteError<Types>>) -> Error {
+    match error.api_error() {
+        None => Error::Stopped,
+        Some(ClientWriteError::ForwardToLeader(_) | ClientWriteError::LogEntryDiscarded(_)) => {
+            Error::NotLeader
+        }
+        Some(other) => Error::Members(other.to_string()),
+    }
+}

@@ -1,0 +1,511 @@
+//! The way to the other replicas of a group: openraft's requests as messages to other nodes.
+//!
+//! Invariants:
+//! - Appends to one replica are sent in the order in which openraft yields them, a bounded number at a time, and
+//!   their answers are given to openraft in that order.
+//! - Heartbeats to one node go together in few frames, whatever groups they are of (`beats.rs`).
+//! - A replica that cannot be asked grants nothing.
+//! - Replicas that are being added are sent entries no faster than allowed (`throttle.rs`), which keeps their order.
+//!
+//! Not here: what comes before a snapshot (`network/settled.rs`), what the messages are (`wire.rs`), the other end (`router.rs`), connections (`peer`).
+
+mod proxy;
+mod settled;
+
+use std::future::Future;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::{Stream, StreamExt};
+use openraft::base::{BoxFuture, BoxStream};
+use openraft::errors::{
+    NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable,
+};
+use openraft::network::{RPCOption, RaftNetworkFactory, v2::RaftNetworkV2};
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
+    StreamAppendResult, TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
+};
+use openraft::{EntryPayload, OptionalSend, RPCTypes};
+
+use super::ReplicaId;
+use super::beats::Beats;
+use super::config::METADATA;
+use super::disks::Disks;
+use super::faults::is_stand_in;
+use super::flags::Flags;
+use super::outbox::Outboxes;
+use super::router::Router;
+use super::space::{PAUSE_STEP, Refusals};
+use super::throttle::Throttle;
+use super::transfer::Source;
+use super::transport::Transport;
+use super::types::{Entry, LogId, Types, Vote};
+use super::wire::{self, To};
+use super::write_gate::WriteGate;
+use crate::peer::{self, Lane, Peers, Request, Response};
+use crate::repair::Repairs;
+
+/// Appends to one replica that are not answered yet. What comes up meanwhile goes into one request.
+const APPENDS_MAX: usize = 32;
+/// How long an append may take, plus [`APPEND_SYNCS`] on the follower. A node that is gone is known to be gone before that.
+const APPEND_TIMEOUT: Duration = Duration::from_secs(5);
+/// The first append of a term syncs the vote and then the entries, and each may queue behind another sync.
+const APPEND_SYNCS: u32 = 4;
+/// See [`Way::connected`].
+const CONNECT_WAIT: Duration = Duration::from_secs(1);
+
+type Refused = RPCError<Types>;
+
+/// The ways to the other nodes, and what runs on this one. Clones share both.
+#[derive(Debug, Clone)]
+pub struct Network {
+    pub(super) transport: Transport,
+    router: Arc<Router>,
+    pub(super) beats: Arc<Beats>,
+    pub(super) outboxes: Arc<Outboxes>,
+    throttle: Arc<Throttle>,
+    /// Counts the streams of settled batches that are sent from here.
+    streams: Arc<AtomicU64>,
+    /// Bytes of settled batches sent to replicas that lacked them.
+    settled_bytes: Arc<AtomicU64>,
+    pub(super) write_gate: Arc<WriteGate>,
+    pub disks: Arc<Disks>,
+    pub repairs: Arc<Repairs>,
+}
+
+impl Network {
+    /// Sends through `peers`.
+    pub fn new(peers: Peers) -> Self {
+        Self::over(Transport::Peers(peers))
+    }
+
+    /// Sends through `transport`.
+    pub(super) fn over(transport: Transport) -> Self {
+        let beats = Arc::new(Beats::new(transport.clone()));
+        let (router, throttle, streams, settled_bytes, write_gate, disks, repairs) =
+            Default::default();
+        let outboxes = Arc::new(Outboxes::new(transport.clone(), Arc::clone(&disks)));
+        Self {
+            transport,
+            router,
+            beats,
+            outboxes,
+            throttle,
+            streams,
+            settled_bytes,
+            write_gate,
+            disks,
+            repairs,
+        }
+    }
+
+    /// What runs on this node; requests of other nodes go to [`Router::serve`].
+    pub fn router(&self) -> &Arc<Router> {
+        &self.router
+    }
+
+    /// How fast replicas that are being added are sent the log.
+    pub fn throttle(&self) -> &Arc<Throttle> {
+        &self.throttle
+    }
+
+    /// Bytes of settled batches sent to replicas that lacked them.
+    pub fn settled_bytes(&self) -> u64 {
+        self.settled_bytes.load(Ordering::Relaxed)
+    }
+
+    /// The ways from one replica of a group.
+    pub(super) fn of(
+        &self,
+        group: u32,
+        replica: ReplicaId,
+        source: Arc<dyn Source>,
+        flags: Arc<Flags>,
+    ) -> Ways {
+        Ways { network: self.clone(), group, replica, source, flags }
+    }
+}
+
+/// The ways from one replica to the others of its group.
+#[derive(Debug)]
+pub(super) struct Ways {
+    network: Network,
+    group: u32,
+    replica: ReplicaId,
+    source: Arc<dyn Source>,
+    flags: Arc<Flags>,
+}
+
+impl Ways {
+    fn way(&self, target: u64, beats: bool) -> Way {
+        let to = To { group: self.group, replica: ReplicaId(target) };
+        let (network, source) = (self.network.clone(), Arc::clone(&self.source));
+        let (flags, refusals) = (Arc::clone(&self.flags), Arc::default());
+        Way { network, to, from: self.replica, beats, source, flags, refusals }
+    }
+}
+
+impl RaftNetworkFactory<Types> for Ways {
+    type Network = Way;
+
+    async fn new_client(&mut self, target: u64, (): &()) -> Way {
+        self.way(target, false)
+    }
+
+    async fn new_heartbeat_client(&mut self, target: u64, (): &()) -> Way {
+        self.way(target, true)
+    }
+}
+
+/// The way to one replica.
+#[derive(Debug, Clone)]
+pub(super) struct Way {
+    network: Network,
+    to: To,
+    from: ReplicaId,
+    /// Whether appends without entries may wait for others.
+    beats: bool,
+    source: Arc<dyn Source>,
+    flags: Arc<Flags>,
+    refusals: Arc<Refusals>,
+}
+
+impl Way {
+    /// The metadata log goes around a broken link, because a broker without it can serve nobody. Partitions move their leader instead.
+    fn detour(&self) -> Option<&Peers> {
+        (self.to.group == METADATA.0)
+            .then(|| self.network.transport.detour(self.to.replica.broker()))?
+    }
+
+    async fn call(
+        &self,
+        lane: Lane,
+        request: Request,
+        payloads: Vec<Bytes>,
+        timeout: Duration,
+    ) -> Result<Response, peer::Error> {
+        let to = self.to.replica.broker();
+        let Some(peers) = self.detour() else {
+            return self.network.transport.call(to, lane, request, payloads, timeout).await;
+        };
+        let response = peers.route(to, lane, request, payloads, timeout).await;
+        response.map_err(|error| peer::Error::Unreachable { node: to, reason: error.to_string() })
+    }
+
+    async fn control(
+        &self,
+        action: RPCTypes,
+        request: Request,
+        timeout: Duration,
+    ) -> Result<Response, Refused> {
+        let answer = self.call(Lane::Control, request, Vec::new(), timeout).await;
+        answer.map_err(|error| self.refused(&error, action, timeout))
+    }
+
+    /// What openraft makes of a call that failed: it waits before it tries one again that nobody took.
+    fn refused(&self, error: &peer::Error, action: RPCTypes, timeout: Duration) -> Refused {
+        match error {
+            peer::Error::Timeout { .. } => {
+                let (id, target) = (self.from.0, self.to.replica.0);
+                RPCError::Timeout(Timeout { action, id, target, timeout })
+            }
+            peer::Error::Unreachable { .. } | peer::Error::Refused { .. } => {
+                RPCError::Unreachable(Unreachable::new(error))
+            }
+        }
+    }
+
+    /// Takes the place of an append to a follower whose disk is full, without reading the log.
+    async fn pause(self) -> Result<StreamAppendResult<Types>, Refused> {
+        tokio::time::sleep(PAUSE_STEP).await;
+        let (node, reason) = (self.to.replica.broker(), "its disk is nearly full".to_owned());
+        Err(RPCError::Unreachable(Unreachable::new(&peer::Error::Refused { node, reason })))
+    }
+
+    /// Waits for the connection, so that nothing is read for a follower that is down. It gives up now and then, because
+    /// openraft does not purge the log meanwhile.
+    async fn connected(&self) -> Result<(), Refused> {
+        if self.detour().is_some() || self.proxy().is_some() {
+            return Ok(());
+        }
+        if self.flags.retired.contains(self.to.replica) {
+            // openraft does not back off after this error.
+            tokio::time::sleep(PAUSE_STEP).await;
+            let error = std::io::Error::other("the replica is retired");
+            return Err(RPCError::Unreachable(Unreachable::new(&error)));
+        }
+        let node = self.to.replica.broker();
+        let open = tokio::time::timeout(CONNECT_WAIT, self.network.transport.until_open(node));
+        open.await.map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))
+    }
+
+    /// A request, once it may be sent.
+    async fn in_turn(self, request: AppendEntriesRequest<Types>) -> AppendEntriesRequest<Types> {
+        self.network.throttle.room(self.to.group, self.to.replica, payload_bytes(&request)).await;
+        request
+    }
+
+    /// One of several appends on their way.
+    async fn append_of_many(
+        self,
+        request: AppendEntriesRequest<Types>,
+    ) -> Result<StreamAppendResult<Types>, Refused> {
+        let (to, network, bytes) = (self.to, self.network.clone(), payload_bytes(&request));
+        let timeout = append_timeout(network.disks.of(to.replica.broker()));
+        if has_stand_in(&request) {
+            return Box::pin(self.pass_fault(request, timeout)).await;
+        }
+        let (vote, flags) = (request.vote, (!self.beats).then(|| Arc::clone(&self.flags)));
+        let mut answer = self.append(request, timeout).await;
+        if let Ok(result) = &mut answer
+            && let Some(known) = flags.and_then(|flags| flags.take_inherited(vote, to.replica))
+            && let Ok(matching) = result
+        {
+            *matching = Some(known).max(*matching);
+        }
+        if matches!(answer, Err(RPCError::Unreachable(_))) {
+            network.throttle.give_back(to.group, to.replica, bytes);
+        }
+        answer
+    }
+
+    /// Takes the place of an append whose entry the leader cannot read. It succeeds if the follower has that entry, which is
+    /// usual: a new leader resends old entries to find out where the logs match.
+    async fn pass_fault(
+        self,
+        request: AppendEntriesRequest<Types>,
+        timeout: Duration,
+    ) -> Result<StreamAppendResult<Types>, Refused> {
+        let AppendEntriesRequest { vote, prev_log_id, leader_commit, entries } = request;
+        let probe = |prev_log_id| {
+            let empty =
+                AppendEntriesRequest { vote, prev_log_id, leader_commit, entries: Vec::new() };
+            self.clone().append(empty, timeout)
+        };
+        match probe(entries.last().map(|entry| entry.log_id)).await? {
+            Err(StreamAppendError::Conflict(_)) => {}
+            held => return Ok(held),
+        }
+        // The follower may lack earlier entries too, and those can be sent.
+        if let Err(conflict) = probe(prev_log_id).await? {
+            return Ok(Err(conflict));
+        }
+        self.network.repairs.progress().await;
+        let error = std::io::Error::other("the follower needs an entry that is corrupt here");
+        Err(RPCError::Unreachable(Unreachable::new(&error)))
+    }
+
+    async fn ask_for_vote(
+        &self,
+        request: &VoteRequest<Types>,
+        is_pre_vote: bool,
+        timeout: Duration,
+    ) -> Result<VoteResponse<Types>, Refused> {
+        let kind = if is_pre_vote { Request::PreVote } else { Request::Vote };
+        match self
+            .control(RPCTypes::Vote, kind(wire::to_vote_request(self.to, request)), timeout)
+            .await?
+        {
+            Response::Voted(voted) => read(Some(voted), wire::voted),
+            _ => read(None, wire::voted),
+        }
+    }
+
+    /// One append, or with `beats` one heartbeat.
+    async fn append(
+        self,
+        request: AppendEntriesRequest<Types>,
+        timeout: Duration,
+    ) -> Result<StreamAppendResult<Types>, Refused> {
+        let Some(proxy) = self.proxy() else { return self.send_append(request, timeout).await };
+        let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
+        Box::pin(proxy.confirm(request.vote, last)).await.map(|()| Ok(last))
+    }
+
+    async fn send_append(
+        self,
+        request: AppendEntriesRequest<Types>,
+        timeout: Duration,
+    ) -> Result<StreamAppendResult<Types>, Refused> {
+        if self.flags.has_abdicated() {
+            let reason = "the local disk hangs, so this replica has stopped leading".to_owned();
+            let error = peer::Error::Unreachable { node: self.to.replica.broker(), reason };
+            return Err(self.refused(&error, RPCTypes::AppendEntries, timeout));
+        }
+        let previous = request.prev_log_id;
+        let last = request.entries.last().map(|entry| entry.log_id).or(previous);
+        let is_empty = request.entries.is_empty();
+        let lone = self.beats && is_empty && self.detour().is_none();
+        let (append, payloads) = wire::to_append(self.to, request, !self.flags.is_relaxed());
+        let answer = if lone {
+            self.network.beats.send(self.to.replica.broker(), append).await
+        } else {
+            let request = Request::Append(append);
+            self.call(Lane::Append, request, payloads, timeout).await.map(|answer| match answer {
+                Response::Appended(appended) => Some(appended),
+                _ => None,
+            })
+        };
+        if !is_empty {
+            self.refusals.note(&answer);
+        }
+        let answer =
+            answer.map_err(|error| self.refused(&error, RPCTypes::AppendEntries, timeout))?;
+        read(answer, |appended| wire::appended(appended, previous, last))
+    }
+}
+
+/// How long an append to a node with this latency may take.
+pub(super) fn append_timeout(latency: Duration) -> Duration {
+    APPEND_TIMEOUT + APPEND_SYNCS * latency
+}
+
+fn has_stand_in(request: &AppendEntriesRequest<Types>) -> bool {
+    request.entries.first().is_some_and(is_stand_in)
+}
+
+/// The bytes of the records in a request.
+fn payload_bytes(request: &AppendEntriesRequest<Types>) -> usize {
+    let size = |entry: &Entry| match &entry.payload {
+        EntryPayload::Normal(payload) => payload.bytes.len(),
+        EntryPayload::Blank | EntryPayload::Membership(_) => 0,
+    };
+    request.entries.iter().map(size).sum()
+}
+
+/// Reads an answer that must be of one kind and make sense.
+fn read<A, T>(answer: Option<A>, read: impl FnOnce(A) -> Result<T, String>) -> Result<T, Refused> {
+    let answer = answer.ok_or_else(|| "unexpected response type".to_owned());
+    let understood = answer.and_then(read);
+    understood.map_err(|why| RPCError::Network(NetworkError::from_string(why)))
+}
+
+/// openraft's answer to a single append.
+fn unary(result: StreamAppendResult<Types>, last: Option<LogId>) -> AppendEntriesResponse<Types> {
+    match result {
+        Ok(matching) if matching == last => AppendEntriesResponse::Success,
+        Ok(matching) => AppendEntriesResponse::PartialSuccess(matching),
+        Err(StreamAppendError::Conflict(_)) => AppendEntriesResponse::Conflict,
+        Err(StreamAppendError::HigherVote(vote)) => AppendEntriesResponse::HigherVote(vote),
+    }
+}
+
+impl RaftNetworkV2<Types> for Way {
+    type SnapshotData = Bytes;
+
+    async fn append_entries(
+        &mut self,
+        request: AppendEntriesRequest<Types>,
+        option: RPCOption,
+    ) -> Result<AppendEntriesResponse<Types>, Refused> {
+        let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
+        let result = self.clone().append(request, option.soft_ttl()).await?;
+        Ok(unary(result, last))
+    }
+
+    /// Several requests on their way at once. The connection keeps their order, and the other end does too.
+    fn stream_append<'s, S>(
+        &'s mut self,
+        input: S,
+        _option: RPCOption,
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<Types>, Refused>>, Refused>>
+    where
+        S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
+    {
+        let (throttled, way) = (self.clone(), self.clone());
+        let retry_at = self.refusals.retry_at();
+        if retry_at.is_some_and(|at| tokio::time::Instant::now() < at)
+            && self.network.disks.is_full(self.to.replica.broker())
+        {
+            let paused: BoxStream<'s, _> = Box::pin(futures_util::stream::once(way.pause()));
+            return Box::pin(async move { Ok(paused) });
+        }
+        // Nothing is read beyond a corrupt entry until the follower is known to have it.
+        let input = futures_util::stream::unfold(Some(input), |input| async move {
+            let mut input = input?;
+            let request = input.next().await?;
+            let rest = (!has_stand_in(&request)).then_some(input);
+            Some((request, rest))
+        });
+        // After a refusal, one request finds out whether there is room.
+        let answers = input
+            .take(if retry_at.is_some() { 1 } else { usize::MAX })
+            .then(move |request| throttled.clone().in_turn(request))
+            .map(move |request| way.clone().append_of_many(request))
+            .buffered(APPENDS_MAX);
+        let answers: BoxStream<'s, _> = Box::pin(answers);
+        Box::pin(async move {
+            if !self.beats {
+                self.connected().await?;
+            }
+            Ok(answers)
+        })
+    }
+
+    async fn vote(
+        &mut self,
+        request: VoteRequest<Types>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<Types>, Refused> {
+        match self.proxy() {
+            Some(proxy) => proxy.vote(&request, false, option.soft_ttl()).await,
+            None => self.ask_for_vote(&request, false, option.soft_ttl()).await,
+        }
+    }
+
+    /// openraft's default would grant the pre-vote of a replica that was never asked.
+    async fn pre_vote(
+        &mut self,
+        request: VoteRequest<Types>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<Types>, Refused> {
+        match self.proxy() {
+            Some(proxy) => proxy.vote(&request, true, option.soft_ttl()).await,
+            None => self.ask_for_vote(&request, true, option.soft_ttl()).await,
+        }
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        vote: Vote,
+        snapshot: openraft::type_config::alias::SnapshotOf<Types, Bytes>,
+        cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
+        option: RPCOption,
+    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+        let sending = async {
+            if let Some(proxy) = self.proxy() {
+                return proxy
+                    .confirm(vote, snapshot.meta.last_log_id)
+                    .await
+                    .map(|()| SnapshotResponse::new(vote));
+            }
+            self.connected().await?;
+            self.send(vote, snapshot, option.soft_ttl()).await
+        };
+        tokio::select! {
+            biased;
+            sent = sending => Ok(sent?),
+            closed = cancel => Err(StreamingError::Closed(closed)),
+        }
+    }
+
+    async fn transfer_leader(
+        &mut self,
+        request: TransferLeaderRequest<Types>,
+        option: RPCOption,
+    ) -> Result<TransferLeaderResponse<Types>, Refused> {
+        let expected = request.last_log_id().copied();
+        let request = Request::Transfer(wire::to_transfer(self.to, &request));
+        match self.control(RPCTypes::TransferLeader, request, option.soft_ttl()).await? {
+            Response::Transferred(transferred) if transferred.accepted => Ok(Ok(())),
+            Response::Transferred(_) => {
+                Ok(Err(TransferLeaderError::LogNotFlushed { expected, actual: None }))
+            }
+            _ => read(None::<()>, |()| Ok(Ok(()))),
+        }
+    }
+}

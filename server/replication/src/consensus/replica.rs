@@ -1,0 +1,353 @@
+//! What runs a replica, and what it does for the other replicas of its group.
+
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use jangbu_engine::Term;
+use openraft::ServerState;
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft::base::{BoxFuture, BoxStream};
+use openraft::raft::{
+    AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
+};
+use openraft::storage::Snapshot;
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::{Notify, Semaphore, oneshot};
+
+use super::appends::Append;
+use super::disks::Disks;
+use super::flags::Flags;
+use super::group::{Pace, Switch};
+use super::instance::{Instance, to_the_end};
+use super::log::{self, Log};
+use super::responder::{Destination, Responder};
+use super::router::{Answers, Remote};
+use super::staging::{self, Piece, StageAnswer, Staging};
+use super::state_machine::{Applier, check_snapshot};
+use super::steady::Steady;
+use super::types::{LogId, SnapshotMeta, StoredMembership, Types, Vote, log_id};
+use super::{Error, Leadership, ReplicaId, StateMachine};
+use super::{codec, divergence};
+
+/// See [`Replica::waiting`].
+pub(super) const WAITING_MAX: usize = 64;
+
+/// The vote that was last handed to the log. openraft's metrics show it only after its sync.
+pub(super) fn stored_vote(log: &impl Log) -> Option<Vote> {
+    codec::decode_vote(&log.vote()?).ok()
+}
+
+/// What runs the replica.
+#[derive(Debug)]
+pub(super) enum Seat<M: StateMachine> {
+    Awake(Instance<M>),
+    Asleep(Arc<Steady<M>>),
+    Stopped,
+}
+
+/// What takes work for a replica.
+pub(super) enum Runner<M: StateMachine> {
+    Instance(Instance<M>),
+    Steady(Arc<Steady<M>>),
+}
+
+/// One replica of one group, as its owner and the other replicas share it.
+#[derive(Debug)]
+pub(super) struct Replica<M: StateMachine> {
+    pub(super) id: ReplicaId,
+    pub(super) applier: Applier<M>,
+    pub(super) seat: RwLock<Seat<M>>,
+    pub(super) pace: Mutex<Pace>,
+    /// Ends the pipeline of appends, which keeps the instance in use.
+    pub(super) quiescing: Notify,
+    /// What it is sent before a snapshot.
+    pub(super) staging: Staging,
+    pub(super) flags: Arc<Flags>,
+    /// The vote with which it started.
+    pub(super) first_vote: Option<Vote>,
+    /// Bounds the heartbeats and triggers that wait for a Raft instance whose disk hangs.
+    pub(super) waiting: Arc<Semaphore>,
+    pub(super) disks: Arc<Disks>,
+    /// Restarts its Raft instance for a rollback.
+    pub(super) switch: OnceLock<Weak<Switch<M>>>,
+    /// It has stopped because its log differs from the leader's and could not be rolled back, or because it failed to restart.
+    pub(super) diverged: AtomicBool,
+}
+
+impl<M: StateMachine> Replica<M> {
+    /// The running instance, if the group is awake.
+    pub(super) fn running(&self) -> Option<Instance<M>> {
+        match &*self.seat.read() {
+            Seat::Awake(raft) => Some(raft.clone()),
+            Seat::Asleep(_) | Seat::Stopped => None,
+        }
+    }
+
+    pub(super) fn quiesced(&self) -> Option<Arc<Steady<M>>> {
+        match &*self.seat.read() {
+            Seat::Asleep(steady) => Some(Arc::clone(steady)),
+            Seat::Awake(_) | Seat::Stopped => None,
+        }
+    }
+
+    fn switch(&self) -> Result<Arc<Switch<M>>, Error> {
+        self.switch.get().and_then(Weak::upgrade).ok_or(Error::Stopped)
+    }
+
+    /// Waits for the end of a transition, but starts none.
+    pub(super) async fn runner(&self) -> Result<Runner<M>, Error> {
+        loop {
+            match &*self.seat.read() {
+                Seat::Awake(raft) => return Ok(Runner::Instance(raft.clone())),
+                Seat::Asleep(steady) if steady.is_open() => {
+                    return Ok(Runner::Steady(Arc::clone(steady)));
+                }
+                Seat::Asleep(_) => {}
+                Seat::Stopped => return Err(Error::Stopped),
+            }
+            drop(self.switch()?.changing.lock().await);
+        }
+    }
+
+    /// The running instance, which then stays for a while. A quiesced replica is woken.
+    pub(super) async fn awake(&self) -> Result<Instance<M>, Error> {
+        self.pace.lock().need();
+        match self.running() {
+            Some(raft) => Ok(raft),
+            None => to_the_end(self.switch()?.awake()).await,
+        }
+    }
+
+    /// See [`super::Group::sync_latency`].
+    pub(super) fn sync_latency(&self) -> Duration {
+        let voters =
+            |members: &StoredMembership| Vec::from_iter(members.voter_ids().map(ReplicaId));
+        let voters = match &*self.seat.read() {
+            Seat::Awake(raft) => voters(&raft.server_metrics().borrow_watched().membership_config),
+            Seat::Asleep(steady) => voters(&steady.members),
+            Seat::Stopped => return Duration::ZERO,
+        };
+        self.disks.of_majority(self.id, &voters)
+    }
+
+    /// Whether the group sleeps.
+    pub(super) fn is_asleep(&self) -> bool {
+        matches!(&*self.seat.read(), Seat::Asleep(_))
+    }
+
+    /// See [`super::Group::leadership`].
+    pub(super) fn leadership(&self) -> Leadership {
+        let (vote, leader, leads, is_ready) = match &*self.seat.read() {
+            Seat::Awake(raft) => {
+                let metrics = raft.server_metrics();
+                let metrics = metrics.borrow_watched();
+                (metrics.vote, metrics.current_leader, metrics.state == ServerState::Leader, false)
+            }
+            Seat::Asleep(steady) => {
+                (steady.vote, Some(steady.vote.leader_id().voted_for), steady.leads(), true)
+            }
+            Seat::Stopped => return Leadership::default(),
+        };
+        let term = vote.leader_id().term;
+        let abdicated = self.flags.has_abdicated();
+        // With a hung disk, openraft cannot take in a new term.
+        if abdicated
+            && let Some((newer, _)) = self.flags.heard()
+            && newer.leader_id().term > term
+        {
+            let (term, leader) = (newer.leader_id().term, ReplicaId(newer.leader_id().voted_for));
+            return Leadership { term: Term(term), leader: Some(leader), local: false };
+        }
+        let leads = leads && !abdicated;
+        Leadership {
+            term: Term(term),
+            // What it led before it was stopped it does not lead now.
+            leader: leader.map(ReplicaId).filter(|leader| leads || *leader != self.id),
+            local: leads && (is_ready || self.applier.applied_term() == Some(Term(term))),
+        }
+    }
+
+    /// Stores a checkpoint if anything was applied since the last.
+    pub(super) fn save_checkpoint(&self) {
+        if let Err(error) = self.applier.save_checkpoint() {
+            jangbu_log::debug!(%error, "failed to save a checkpoint; the next startup will replay more entries");
+        }
+    }
+
+    /// The instance, for a request of another replica. None has anything to ask of a quiesced sole voter.
+    async fn asked(&self) -> Result<Instance<M>, String> {
+        let stopped = || format!("replica {:#x} is not running", self.id.0);
+        if self.quiesced().is_some_and(|steady| steady.is_sole()) {
+            return Err(stopped());
+        }
+        self.awake().await.map_err(|_| stopped())
+    }
+
+    /// Hands an append to the quiesced replica, or returns it with the instance that must take it.
+    async fn offer(&self, mut append: Append) -> Option<(Append, Instance<M>)> {
+        match self.runner().await {
+            Ok(Runner::Instance(raft)) => return Some((append, raft)),
+            Ok(Runner::Steady(steady)) => append = steady.follow(append).await?,
+            Err(_) => {}
+        }
+        match self.asked().await {
+            Ok(raft) => Some((append, raft)),
+            Err(reason) => {
+                append.responder.send(Err(reason));
+                None
+            }
+        }
+    }
+}
+
+impl<M: StateMachine> Remote for Replica<M> {
+    fn try_append(&self, append: Append) -> Option<Append> {
+        match self.quiesced() {
+            Some(steady) => steady.try_follow(append),
+            None => Some(append),
+        }
+    }
+
+    fn appends(
+        self: Arc<Self>,
+        first: Append,
+        requests: BoxStream<'static, AppendEntriesRequest<Types>>,
+    ) -> BoxFuture<'static, Option<(Append, Answers)>> {
+        Box::pin(async move {
+            let (first, raft) = self.offer(first).await?;
+            Some((first, raft.appends(divergence::guard(self, raft.clone(), requests))))
+        })
+    }
+
+    fn quiescing(&self) -> &Notify {
+        &self.quiescing
+    }
+
+    fn latency(&self) -> Duration {
+        self.sync_latency()
+    }
+
+    fn arrived(&self, leader: Vote, strict: bool) {
+        if self.flags.hear(leader) {
+            self.flags.follow_leader(self.applier.log(), strict);
+        }
+    }
+
+    fn holds(&self, id: &LogId) -> bool {
+        let (log, id) = (self.applier.log(), codec::engine_log_id(id));
+        // Nearly every entry is beyond the end, which is cheaper to see.
+        log.state().last.is_some_and(|last| last.index >= id.index) && log::holds(log, id)
+    }
+
+    fn heartbeat(
+        self: Arc<Self>,
+        request: AppendEntriesRequest<Types>,
+    ) -> BoxFuture<'static, Result<StreamAppendResult<Types>, String>> {
+        Box::pin(async move {
+            self.flags.hear(request.vote);
+            let (matching, busy) = (request.prev_log_id, "the replica is waiting for its disk");
+            let (caller, outcome) = oneshot::channel();
+            let append =
+                Append { request, responder: Responder::new(Destination::Caller(caller), None) };
+            let taken = async {
+                if let Some(append) = self.try_append(append) {
+                    let permit = Arc::clone(&self.waiting).try_acquire_owned().map_err(|_| busy)?;
+                    if let Some((Append { request, .. }, raft)) = self.offer(append).await {
+                        let asked = raft.call(|core| async move {
+                            (core.append_entries(request).await, permit)
+                        });
+                        let response = asked.await.0.map_err(|e| e.to_string())?;
+                        return Ok(response.into_stream_result(matching, matching));
+                    }
+                }
+                outcome.await.map_err(|_| busy)?
+            };
+            tokio::time::timeout(super::beats::TIMEOUT, taken).await.map_err(|_| busy)?
+        })
+    }
+
+    fn vote(
+        self: Arc<Self>,
+        request: VoteRequest<Types>,
+        pre: bool,
+    ) -> BoxFuture<'static, Result<VoteResponse<Types>, String>> {
+        Box::pin(async move {
+            self.asked().await?;
+            // An openraft leader grants no vote, but a candidate may need that of a leader that has lost its majority.
+            if !self.flags.has_quorum()
+                && self.leadership().leader == Some(self.id)
+                && request.last_log_id >= self.applier.log().state().last.map(log_id)
+                && let Some(switch) = self.switch.get().and_then(Weak::upgrade)
+            {
+                to_the_end(switch.begin_anew()).await.map_err(|e| e.to_string())?;
+            }
+            self.release_lease(&self.asked().await?).await;
+            let asked = self.asked().await?.call(|core| async move {
+                if pre { core.pre_vote(request).await } else { core.vote(request).await }
+            });
+            asked.await.map_err(|e| e.to_string())
+        })
+    }
+
+    /// It goes on to its end once begun, so that nobody takes over in the middle of it.
+    fn stage(self: Arc<Self>, piece: Piece) -> BoxFuture<'static, Result<StageAnswer, String>> {
+        Box::pin(to_the_end(async move {
+            let staging = Arc::clone(&self.staging).lock_owned().await;
+            let known = self.asked().await?.server_metrics().borrow_watched().vote;
+            let vote = if known > piece.vote { known } else { piece.vote };
+            let held = log::holds(self.applier.log(), codec::engine_log_id(&piece.last));
+            if vote == piece.vote && !held {
+                staging::take(staging, self.applier.log(), piece).await?;
+            }
+            Ok(StageAnswer { vote, held })
+        }))
+    }
+
+    fn snapshot(
+        self: Arc<Self>,
+        vote: Vote,
+        meta: SnapshotMeta,
+        data: Bytes,
+        staged: bool,
+    ) -> BoxFuture<'static, Result<SnapshotResponse<Types>, String>> {
+        Box::pin(async move {
+            let next_offset = check_snapshot(&meta, &data)?;
+            let staging = Arc::clone(&self.staging).lock_owned().await;
+            let inherited = divergence::accept(&self.asked().await?, vote).await;
+            if self.rolls_back_for(meta.last_log_id.into_iter(), inherited) {
+                return Err("the replica is rolling back lost entries; retry".to_owned());
+            }
+            let log = self.applier.log();
+            let held =
+                meta.last_log_id.is_some_and(|id| log::holds(log, codec::engine_log_id(&id)));
+            if staged && !held && log.staged() != Some(next_offset) {
+                return Err(format!(
+                    "compacted data is not fully staged up to offset {next_offset}"
+                ));
+            }
+            let snapshot = Snapshot { meta, snapshot: data };
+            let raft = self.asked().await?;
+            let installed = raft.call(|core| async move {
+                let installed = core.install_full_snapshot(vote, snapshot).await;
+                drop(staging);
+                installed
+            });
+            installed.await.map_err(|e| e.to_string())
+        })
+    }
+
+    fn transfer(
+        self: Arc<Self>,
+        request: TransferLeaderRequest<Types>,
+    ) -> BoxFuture<'static, Result<TransferLeaderResponse<Types>, String>> {
+        Box::pin(async move {
+            let raft = self.asked().await?;
+            let handed =
+                raft.call(|core| async move { core.handle_transfer_leader(request).await });
+            handed.await.map_err(|e| e.to_string())
+        })
+    }
+}

@@ -1,0 +1,378 @@
+//! Takes the requests of other nodes to the replicas they are for.
+//!
+//! Invariants:
+//! - A request reaches a replica only if it names that replica: one that was sent to an earlier replica of the same
+//!   group on this node is refused, because what that one had promised is gone.
+//! - Appends to a group are taken in the order in which they came (`appends.rs`).
+//! - Taking a request in never waits.
+//!
+//! Not here: what the messages are (`wire.rs`), who sends them (`network.rs`).
+
+use std::collections::HashMap;
+use std::fmt;
+use std::future::Future;
+use std::ptr;
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::join_all;
+use jangbu_engine::{PartitionId, plug};
+use openraft::base::{BoxFuture, BoxStream};
+use openraft::errors::Fatal;
+use openraft::raft::{
+    AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
+};
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::Notify;
+
+use super::ReplicaId;
+use super::appends::{Append, Appends};
+use super::chunks::Assembly;
+use super::control::Control;
+use super::responder::{self, Destination, Responder, SharedResponse};
+use super::space::{self, ReplicaBudget};
+use super::staging::{Piece, StageAnswer};
+use super::types::{LogId, SnapshotMeta, Types, Vote};
+use super::wire;
+use crate::peer::{Dirty, Incoming, Reply, Request, Response};
+use jangbu_base::protocol::proto::peer as proto;
+use jangbu_base::resources::disk::{Disk, Grant};
+
+/// How long the other groups of a frame wait for one that is not quiesced, plus four syncs.
+const STRAGGLER: Duration = Duration::from_secs(1);
+
+/// The answers of a replica to appends, in their order.
+pub(super) type Answers = BoxStream<'static, Result<StreamAppendResult<Types>, Fatal<Types>>>;
+
+/// Why a replica did not do what another one asked.
+type Outcome<T> = Result<T, String>;
+
+/// What a replica does for the others of its group.
+pub(super) trait Remote: Control + fmt::Debug {
+    /// Takes an append if it is quiesced and need not wait, and otherwise returns it.
+    fn try_append(&self, append: Append) -> Option<Append>;
+
+    /// Handles `first` without an instance, or returns it with a pipeline that takes `requests` until one is not accepted.
+    fn appends(
+        self: Arc<Self>,
+        first: Append,
+        requests: BoxStream<'static, AppendEntriesRequest<Types>>,
+    ) -> BoxFuture<'static, Option<(Append, Answers)>>;
+
+    /// Notified when its pipeline is to end.
+    fn quiescing(&self) -> &Notify;
+
+    /// See [`super::Group::sync_latency`].
+    fn latency(&self) -> Duration;
+
+    /// Notes that a leader's append has arrived, before it is queued. `strict` is the leader's durability.
+    fn arrived(&self, leader: Vote, strict: bool);
+
+    /// Whether its log has this entry already.
+    fn holds(&self, id: &LogId) -> bool;
+
+    /// Takes in a heartbeat.
+    fn heartbeat(
+        self: Arc<Self>,
+        request: AppendEntriesRequest<Types>,
+    ) -> BoxFuture<'static, Outcome<StreamAppendResult<Types>>>;
+
+    /// Votes, or with `pre` tells how it would.
+    fn vote(
+        self: Arc<Self>,
+        request: VoteRequest<Types>,
+        pre: bool,
+    ) -> BoxFuture<'static, Outcome<VoteResponse<Types>>>;
+
+    /// Takes in a part of what was settled below a snapshot.
+    fn stage(self: Arc<Self>, piece: Piece) -> BoxFuture<'static, Outcome<StageAnswer>>;
+
+    /// Begins anew behind a snapshot; with `staged` only on top of what was staged for it.
+    fn snapshot(
+        self: Arc<Self>,
+        vote: Vote,
+        meta: SnapshotMeta,
+        data: Bytes,
+        staged: bool,
+    ) -> BoxFuture<'static, Outcome<SnapshotResponse<Types>>>;
+
+    /// Makes way for another leader, or becomes it.
+    fn transfer(
+        self: Arc<Self>,
+        request: TransferLeaderRequest<Types>,
+    ) -> BoxFuture<'static, Outcome<TransferLeaderResponse<Types>>>;
+}
+
+/// A replica that takes requests.
+#[derive(Debug)]
+struct Running {
+    replica: ReplicaId,
+    remote: Arc<dyn Remote>,
+    appends: Appends,
+}
+
+/// The replicas that run on this node, by group.
+#[derive(Debug, Default)]
+pub struct Router {
+    running: RwLock<HashMap<u32, Arc<Running>>>,
+    /// The groups whose local replica has changed.
+    pub dirty: Arc<Dirty>,
+    /// The quiesced groups whose log has grown. They need no prompt decision.
+    pub written: Dirty,
+    snapshots: Mutex<Assembly>,
+    space: OnceLock<(Arc<Disk>, Weak<dyn ReplicaBudget>)>,
+}
+
+impl Router {
+    /// Subjects the replicas to the node's space budget.
+    pub fn set_budget(&self, disk: Arc<Disk>, budget: Weak<impl ReplicaBudget + 'static>) {
+        // A node starts once.
+        let _ = self.space.set((disk, budget));
+    }
+
+    pub(super) fn disk(&self) -> Option<&Disk> {
+        self.space.get().map(|(disk, _)| &**disk)
+    }
+
+    /// See [`Disk::check`]; for writes that are never refused.
+    pub(super) fn check_disk(&self) {
+        if let Some(disk) = self.disk() {
+            disk.check();
+        }
+    }
+
+    fn admit(&self, group: u32, batches: &[&Bytes], committed: bool) -> Outcome<Option<Grant>> {
+        let budget = self.space.get().filter(|_| !batches.is_empty());
+        let budget = budget.and_then(|(_, budget)| budget.upgrade());
+        budget.map(|budget| budget.admit(PartitionId(group), batches, committed)).transpose()
+    }
+
+    /// Hands on an append if there is space for it. Returns whether it may wait for more than a sync.
+    fn queue(
+        &self,
+        group: u32,
+        to: &Running,
+        request: AppendEntriesRequest<Types>,
+        reply: Destination,
+    ) -> bool {
+        // A new leader sends entries that the replica has, to find out where their logs match.
+        let held = request.entries.iter().take_while(|entry| to.remote.holds(&entry.log_id));
+        let new = &request.entries[held.count()..];
+        let committed =
+            new.first().is_some_and(|first| Some(first.log_id) <= request.leader_commit);
+        let batches: Vec<_> = new.iter().filter_map(space::data_batch).collect();
+        match self.admit(group, &batches, committed) {
+            Ok(grant) => to
+                .appends
+                .put(&*to.remote, Append { request, responder: Responder::new(reply, grant) }),
+            Err(why) => {
+                // The replica must still learn who leads, or it would start elections.
+                let beat = AppendEntriesRequest {
+                    vote: request.vote,
+                    prev_log_id: None,
+                    entries: Vec::new(),
+                    leader_commit: None,
+                };
+                let heard = Arc::clone(&to.remote).heartbeat(beat);
+                tokio::spawn(async move { reply.send(heard.await.and(Err(why))) });
+                true
+            }
+        }
+    }
+
+    /// Lets a replica take requests.
+    pub(super) fn insert<R: Remote + 'static>(
+        &self,
+        group: u32,
+        replica: ReplicaId,
+        remote: Arc<R>,
+    ) {
+        let remote: Arc<dyn Remote> = remote;
+        let appends = Appends::start(Arc::clone(&remote));
+        self.running.write().insert(group, Arc::new(Running { replica, remote, appends }));
+        self.dirty.mark([group]);
+    }
+
+    /// The local replica of a group.
+    pub fn control(&self, group: u32) -> Option<Arc<dyn Control>> {
+        Some(Arc::clone(&self.running.read().get(&group)?.remote) as _)
+    }
+
+    /// Takes no more requests for a replica; another one of the group is left alone.
+    pub(super) fn remove<R: Remote>(&self, group: u32, remote: &Arc<R>) {
+        let mut running = self.running.write();
+        let it = Arc::as_ptr(remote);
+        if running.get(&group).is_some_and(|known| ptr::addr_eq(Arc::as_ptr(&known.remote), it)) {
+            running.remove(&group);
+            self.dirty.mark([group]);
+        }
+    }
+
+    fn find(&self, group: u32, replica: u64) -> Result<Arc<Running>, String> {
+        match self.running.read().get(&group) {
+            Some(running) if running.replica == ReplicaId(replica) => Ok(Arc::clone(running)),
+            Some(running) => {
+                let own = running.replica.0;
+                Err(format!(
+                    "this node's replica of Raft group {group} is {own:#x}, not {replica:#x}"
+                ))
+            }
+            None => Err(format!("Raft group {group} is not running on this node")),
+        }
+    }
+
+    /// Answers Append, Appends, Heartbeats, Vote, PreVote, Stage, Snapshot, Transfer and Behind. Never waits.
+    pub fn serve(&self, incoming: Incoming) {
+        let Incoming { request, payloads, reply, .. } = incoming;
+        self.check_disk();
+        match request {
+            Request::Append(append) => drop(self.append(append, payloads, Destination::Own(reply))),
+            Request::Appends(all) => plug::hold(|| self.appends(all.appends, payloads, reply)),
+            Request::Heartbeats(beats) => self.heartbeats(beats, reply),
+            Request::Vote(vote) => self.vote(vote, false, reply),
+            Request::PreVote(vote) => self.vote(vote, true, reply),
+            Request::Stage(stage) => self.stage(stage, payloads, reply),
+            Request::Snapshot(snapshot) => self.snapshot(snapshot, reply),
+            Request::Transfer(transfer) => self.transfer(transfer, reply),
+            Request::Behind(behind) => self.behind(&behind, reply),
+            _ => reply.send(Err("not a Raft request".to_owned())),
+        }
+    }
+
+    fn appends(&self, appends: Vec<proto::Append>, payloads: Vec<Bytes>, reply: Reply) {
+        let (response, mut payloads) =
+            (SharedResponse::new(reply, appends.len()), payloads.into_iter());
+        let mut straggler = None;
+        for (at, append) in appends.into_iter().enumerate() {
+            let payloads = payloads.by_ref().take(append.entries.len()).collect();
+            let reply = Destination::Shared(Arc::clone(&response), at);
+            straggler = self.append(append, payloads, reply).or(straggler);
+        }
+        if let Some(straggler) = straggler {
+            response.expire(STRAGGLER + 4 * straggler.remote.latency());
+        }
+    }
+
+    /// Returns the replica if its response may wait for more than a sync.
+    fn append(
+        &self,
+        append: proto::Append,
+        payloads: Vec<Bytes>,
+        reply: Destination,
+    ) -> Option<Arc<Running>> {
+        let (group, strict) = (append.group, append.strict);
+        let found = self.find(group, append.replica);
+        let understood = found
+            .and_then(|running| wire::append(append, payloads).map(|request| (running, request)));
+        match understood {
+            Ok((running, request)) => {
+                running.remote.arrived(request.vote, strict);
+                self.queue(group, &running, request, reply).then_some(running)
+            }
+            Err(why) => {
+                reply.send(Err(why));
+                None
+            }
+        }
+    }
+
+    fn heartbeats(&self, beats: proto::Heartbeats, reply: Reply) {
+        let answers = beats.appends.into_iter().map(|beat| self.heartbeat(beat));
+        let answers: Vec<_> = answers.collect();
+        tokio::spawn(async move {
+            let results = join_all(answers).await;
+            reply.send(Ok(Response::Heartbeats(proto::HeartbeatResults { results })));
+        });
+    }
+
+    fn heartbeat(
+        &self,
+        beat: proto::Append,
+    ) -> impl Future<Output = proto::heartbeat_results::Result> + use<> {
+        let found = self.find(beat.group, beat.replica);
+        let understood = found.and_then(|running| {
+            if !beat.entries.is_empty() {
+                return Err("a heartbeat must not contain entries".to_owned());
+            }
+            wire::append(beat, Vec::new()).map(|request| (Arc::clone(&running.remote), request))
+        });
+        async move {
+            let result = match understood {
+                Ok((remote, request)) => remote.heartbeat(request).await,
+                Err(why) => Err(why),
+            };
+            responder::to_result(result)
+        }
+    }
+
+    fn vote(&self, vote: proto::Vote, pre: bool, reply: Reply) {
+        let asked = self.find(vote.group, vote.replica).and_then(|running| {
+            Ok(Arc::clone(&running.remote).vote(wire::vote_request(vote)?, pre))
+        });
+        answer(asked, reply, |response| Response::Voted(wire::to_voted(&response)));
+    }
+
+    fn stage(&self, stage: proto::Stage, payloads: Vec<Bytes>, reply: Reply) {
+        let asked = self.find(stage.group, stage.replica).and_then(|running| {
+            let piece = wire::piece(&stage, payloads)?;
+            let grant = self.admit(stage.group, &Vec::from_iter(&piece.batches), true)?;
+            Ok(Arc::clone(&running.remote).stage(piece).inspect(|_| drop(grant)).boxed())
+        });
+        answer(asked, reply, |answer| Response::Staged(wire::to_staged(&answer)));
+    }
+
+    fn snapshot(&self, snapshot: proto::Snapshot, reply: Reply) {
+        let complete = self.find(snapshot.group, snapshot.replica).and_then(|running| {
+            let whole = self.snapshots.lock().add(snapshot, tokio::time::Instant::now())?;
+            Ok(whole.map(|whole| (running, whole)))
+        });
+        let Some(complete) = complete.transpose() else {
+            return reply.send(Ok(Response::Installed(proto::Installed { vote: None })));
+        };
+        let asked = complete.and_then(|(running, snapshot)| {
+            let staged = snapshot.staged;
+            let (vote, meta, data) = wire::snapshot(snapshot)?;
+            Ok(Arc::clone(&running.remote).snapshot(vote, meta, data, staged))
+        });
+        answer(asked, reply, |response| {
+            let vote = Some(wire::to_vote(&response.vote));
+            Response::Installed(proto::Installed { vote })
+        });
+    }
+
+    fn transfer(&self, transfer: proto::Transfer, reply: Reply) {
+        let asked = self.find(transfer.group, transfer.replica).and_then(|running| {
+            Ok(Arc::clone(&running.remote).transfer(wire::transfer(transfer)?))
+        });
+        answer(asked, reply, |response| {
+            Response::Transferred(proto::Transferred { accepted: response.is_ok() })
+        });
+    }
+
+    /// Followers of release 0.2.0 and earlier request the commit index this way.
+    fn behind(&self, behind: &proto::Behind, reply: Reply) {
+        behind
+            .groups
+            .iter()
+            .filter_map(|group| self.control(*group))
+            .for_each(Control::send_heartbeat);
+        reply.send(Ok(Response::Told(proto::Told {})));
+    }
+}
+
+/// Answers when the replica does, on a task of its own: how many there are the senders bound.
+fn answer<T: Send + 'static>(
+    asked: Result<BoxFuture<'static, Outcome<T>>, String>,
+    reply: Reply,
+    response: impl FnOnce(T) -> Response + Send + 'static,
+) {
+    match asked {
+        Ok(asked) => {
+            tokio::spawn(async move { reply.send(asked.await.map(response)) });
+        }
+        Err(why) => reply.send(Err(why)),
+    }
+}

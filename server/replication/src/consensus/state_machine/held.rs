@@ -1,0 +1,68 @@
+//! Installs a snapshot whose entries the log holds already.
+//!
+//! Such a log keeps its unsettled batches below the snapshot, aborted ones included. The snapshot says nothing about those, so
+//! the replica applies its own entries and stores its own state instead.
+
+use std::io;
+
+use jangbu_engine::{Index, PayloadPart};
+
+use super::Applier;
+use crate::consensus::StateMachine;
+use crate::consensus::boundary::Boundary;
+use crate::consensus::codec::{self, Checkpoint};
+use crate::consensus::log::Log;
+use crate::consensus::log_store::{APPLY_BYTES_MAX, durably, from_engine, to_io};
+use crate::consensus::types::LogId;
+use jangbu_base::platform::spawn_blocking;
+
+impl<M: StateMachine> Applier<M> {
+    /// Moves the state and the boundary to `last`, where `snapshot` stands. Durable on return.
+    pub(super) async fn install_held(&self, last: LogId, snapshot: &Checkpoint) -> io::Result<()> {
+        self.apply_held(Index(last.index)).await?;
+        {
+            let mut state = self.shared.lock();
+            let next_offset = state.next_offset;
+            let merged = state.machine.merge(&snapshot.machine, next_offset);
+            merged.map_err(|why| codec::invalid("snapshot", why))?;
+            state.memberships.forget_before(&last);
+            state.boundary = Some(Boundary { id: last, next_offset });
+            state.entries_since_checkpoint = 0;
+            state.bytes_since_checkpoint = 0;
+        }
+        durably(|done| {
+            let _saving = self.saving.lock();
+            let checkpoint = self.shared.lock().checkpoint();
+            self.log.save_checkpoint(checkpoint.encode(), Some(done))
+        })
+        .await
+    }
+
+    /// Applies the entries up to and including `last`, which a snapshot has shown to be committed.
+    async fn apply_held(&self, last: Index) -> io::Result<()> {
+        let end = Index(last.0.saturating_add(1));
+        loop {
+            let start = Index(self.applied_index().map_or(0, |applied| applied.0 + 1));
+            if start >= end {
+                return Ok(());
+            }
+            let log = self.log.clone();
+            let read = move || log.entries(start, end, APPLY_BYTES_MAX, PayloadPart::Header);
+            let found = if self.log.is_index_cached(start) {
+                read()
+            } else {
+                spawn_blocking(read).await.map_err(io::Error::other)?
+            };
+            let found = found.map_err(to_io)?;
+            if found.first().is_none_or(|first| first.index != start) {
+                return Err(codec::invalid("log", format!("entry {start} is missing")));
+            }
+            for entry in found {
+                self.apply_committed(from_engine(entry)?);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

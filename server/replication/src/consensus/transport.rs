@@ -1,0 +1,75 @@
+//! How requests get to other nodes: over connections, or in a simulation.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+#[cfg(test)]
+use super::simulation::Link;
+use crate::peer::{self, Lane, Peers, Request, Response};
+
+/// The way to the other nodes. Clones share it.
+#[derive(Debug, Clone)]
+pub(super) enum Transport {
+    /// Connections.
+    Peers(Peers),
+    /// Links of a simulation.
+    #[cfg(test)]
+    Simulated(Link),
+}
+
+impl Transport {
+    /// The peers, if only a third node reaches node `to`.
+    pub(super) fn detour(&self, to: i32) -> Option<&Peers> {
+        match self {
+            Self::Peers(peers) => {
+                (!peers.is_direct(to) && peers.is_within_two_hops(to)).then_some(peers)
+            }
+            #[cfg(test)]
+            Self::Simulated(_) => None,
+        }
+    }
+
+    /// Whether entries can be sent to node `to`.
+    pub(super) fn is_open(&self, to: i32) -> bool {
+        match self {
+            Self::Peers(peers) => peers.is_open(to, Lane::Append),
+            #[cfg(test)]
+            Self::Simulated(_) => true,
+        }
+    }
+
+    /// Waits until entries can be sent to node `to`.
+    pub(super) async fn until_open(&self, to: i32) {
+        match self {
+            Self::Peers(peers) => peers.until_open(to, Lane::Append).await,
+            #[cfg(test)]
+            Self::Simulated(_) => {}
+        }
+    }
+
+    /// See [`Peers::version`].
+    pub(super) fn version(&self, node: i32) -> u32 {
+        match self {
+            Self::Peers(peers) => peers.version(node),
+            #[cfg(test)]
+            Self::Simulated(_) => jangbu_base::protocol::version::CURRENT,
+        }
+    }
+
+    /// See [`Peers::call`].
+    pub(super) async fn call(
+        &self,
+        to: i32,
+        lane: Lane,
+        request: Request,
+        payloads: Vec<Bytes>,
+        timeout: Duration,
+    ) -> Result<Response, peer::Error> {
+        match self {
+            Self::Peers(peers) => peers.call(to, lane, request, payloads, timeout).await,
+            #[cfg(test)]
+            Self::Simulated(link) => link.call(to, lane, request, payloads, timeout).await,
+        }
+    }
+}

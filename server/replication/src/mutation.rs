@@ -1,0 +1,61 @@
+//! Deliberate bugs, with which the transaction tests show that their checkers can fail.
+//!
+//! `JANGBU_TEST_MUTATION` selects one, in builds with the engine's `failpoints` feature only. In any other build
+//! [`is_on`] is constant false and the variable is never read.
+
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// [`Mutation::SkipMarker`] skips one marker in this many.
+const SKIP_EVERY: u64 = 5;
+
+/// A deliberate bug.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Mutation {
+    /// Some markers are acknowledged but not written.
+    SkipMarker,
+    /// A replica that installs a snapshot does not index the aborted transactions that its sender had.
+    NoAbortedAfterSnapshot,
+    /// Transactional writes are accepted with a stale epoch and without verification.
+    NoFencing,
+    /// A quiesced follower confirms entries before their sync.
+    ConfirmUnsynced,
+}
+
+static SELECTED: LazyLock<Option<Mutation>> = LazyLock::new(|| {
+    let name = std::env::var("JANGBU_TEST_MUTATION").ok().filter(|name| !name.is_empty())?;
+    let mutation = match name.as_str() {
+        "skip-marker" => Mutation::SkipMarker,
+        "no-aborted-after-snapshot" => Mutation::NoAbortedAfterSnapshot,
+        "no-fencing" => Mutation::NoFencing,
+        _ => {
+            jangbu_log::error!(name, "ignoring an unknown JANGBU_TEST_MUTATION");
+            return None;
+        }
+    };
+    jangbu_log::warn!(name, "test mutation is active; transactions are not safe");
+    Some(mutation)
+});
+
+#[cfg(test)]
+thread_local! {
+    /// The mutation of the simulation that runs on this thread.
+    pub(crate) static SIMULATED: std::cell::Cell<Option<Mutation>> =
+        const { std::cell::Cell::new(None) };
+}
+
+/// Whether this process runs with `mutation`.
+pub fn is_on(mutation: Mutation) -> bool {
+    #[cfg(test)]
+    if let Some(simulated) = SIMULATED.get() {
+        return simulated == mutation;
+    }
+    fail::has_failpoints() && *SELECTED == Some(mutation)
+}
+
+/// Whether the next marker is to be skipped.
+pub(super) fn skips_marker() -> bool {
+    static MARKERS: AtomicU64 = AtomicU64::new(1);
+    is_on(Mutation::SkipMarker)
+        && MARKERS.fetch_add(1, Ordering::Relaxed).is_multiple_of(SKIP_EVERY)
+}

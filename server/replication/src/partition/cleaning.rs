@@ -1,0 +1,96 @@
+//! Cleaning one replica's log: how dirty it is, and the steps.
+//!
+//! Not here: when and how far (`compaction.rs`), how (the engine's `table.rs`).
+
+use std::sync::Arc;
+
+use jangbu_engine::{ActiveSegment, CleanRules, CleanStep, Cleanliness, Offset};
+
+use super::{Error, Partition};
+
+impl Partition {
+    /// Moves a follower's log start to its leader's, as far as the log is applied here.
+    ///
+    /// # Errors
+    /// [`Error::Log`], [`Error::Stopped`].
+    pub async fn follow_log_start(&self, start: Offset) -> Result<(), Error> {
+        let bounds = self.bounds();
+        let start = start.min(bounds.high_watermark);
+        if start <= bounds.log_start {
+            return Ok(());
+        }
+        self.on_disk(move |log| log.set_log_start(start)).await
+    }
+
+    /// Enters a little more of what was there before the key index was turned on; true once it is whole.
+    ///
+    /// # Errors
+    /// [`Error::Log`], [`Error::Stopped`].
+    pub async fn build_key_index(&self, bytes_max: u64) -> Result<bool, Error> {
+        let until = self.bounds().high_watermark;
+        self.on_disk(move |log| log.build_key_index(until, bytes_max)).await
+    }
+
+    /// Advances `segment` to `until`: see [`jangbu_engine::PartitionLog::roll_segments`].
+    ///
+    /// # Errors
+    /// [`Error::Log`], [`Error::Stopped`].
+    pub async fn roll_segments(
+        &self,
+        segment: &mut ActiveSegment,
+        until: Offset,
+        span_ms_max: i64,
+        bytes_max: u64,
+    ) -> Result<(), Error> {
+        loop {
+            let mut next = *segment;
+            let rolling = self.on_disk(move |log| {
+                Ok((log.roll_segments(&mut next, until, span_ms_max, bytes_max)?, next))
+            });
+            let is_done;
+            (is_done, *segment) = rolling.await?;
+            if is_done {
+                return Ok(());
+            }
+        }
+    }
+
+    /// How dirty the log is, and up to where it may be cleaned: to `end`, the first transaction that is open or not indexed,
+    /// or the first record that is younger than `lag_ms`, of those that are not settled.
+    ///
+    /// # Errors
+    /// [`Error::Log`], [`Error::Stopped`].
+    pub async fn dirt(
+        &self,
+        end: Offset,
+        lag_ms: i64,
+        now_ms: i64,
+    ) -> Result<(Offset, Cleanliness), Error> {
+        let end = end.min(self.indexed());
+        self.on_disk(move |log| {
+            let settled = log.settled().map_or(Offset(0), |settled| settled.next_offset);
+            let mut until = end;
+            if lag_ms > 0 {
+                let since_ms = now_ms.saturating_sub(lag_ms);
+                let young = log.find_timestamp(since_ms, settled, end)?;
+                let young = young.map_or(end, |young| young.base_offset);
+                until = log.first_appended_since(since_ms, young)?.max(settled).min(end);
+            }
+            Ok((until, log.cleanliness(until)?))
+        })
+        .await
+    }
+
+    /// One step of cleaning; `None` while another replica is sent what is settled.
+    ///
+    /// # Errors
+    /// [`Error::Log`], [`Error::Stopped`].
+    pub async fn clean_step(
+        self: &Arc<Self>,
+        rules: CleanRules,
+    ) -> Result<Option<CleanStep>, Error> {
+        let rules = CleanRules { until: rules.until.min(self.indexed()), ..rules };
+        let partition = Arc::clone(self);
+        self.on_disk(move |_| partition.clean(&rules)).await
+    }
+}

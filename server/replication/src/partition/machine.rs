@@ -1,0 +1,377 @@
+//! A partition's state machine: committed batches move the high watermark, the last stable offset (LSO) and the producers'
+//! state; commands move the log start.
+//!
+//! Invariants:
+//! - An aborted transaction is in the log's aborted index before the LSO passes its first offset.
+//! - Producer state may be newer than the applied entry; the open transactions never are. A snapshot at an older boundary
+//!   starts without any: what lies below a boundary is deleted or settled, so it has no aborted or undecided record.
+//!
+//! Not here: which batches may be proposed (`tables.rs`).
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+
+use bytes::Bytes;
+use jangbu_engine::batch::{Header, Marker};
+use jangbu_engine::{Aborted, EntryKind, Offset, Term};
+use parking_lot::Mutex;
+use prost::Message;
+
+use super::Terms;
+use super::guards::Guard;
+use super::tables::{Judgement, Tables};
+use super::waiters::Waiters;
+use crate::consensus::{Committed, Log, StateMachine};
+use crate::mutation::{self, Mutation};
+use crate::producers::{
+    Described, MarkerTime, OpenTransactions, Producers, Refused, Seen, Verdict,
+};
+use jangbu_base::protocol::proto::partition as proto;
+
+/// What applying has reached; shared with the partition.
+#[derive(Debug, Default)]
+pub(super) struct Progress {
+    high_watermark: AtomicI64,
+    /// The LSO. Stored after the high watermark.
+    stable: AtomicI64,
+    /// The offset after the last transactional data batch. Stored before the high watermark.
+    transactional_end: AtomicI64,
+    pub(super) tables: Mutex<Tables>,
+    doubtful: AtomicBool,
+    /// The high watermark when it was last looked for silent producers.
+    looked_at: AtomicI64,
+    /// How often the state was taken from a snapshot: the log may have begun anew each time.
+    restored: AtomicU64,
+    pub(super) waiters: Waiters,
+}
+
+impl Progress {
+    pub(super) fn high_watermark(&self) -> Offset {
+        Offset(self.high_watermark.load(Ordering::Acquire))
+    }
+
+    pub(super) fn stable(&self) -> Offset {
+        Offset(self.stable.load(Ordering::Acquire))
+    }
+
+    /// No applied transactional data batch ends after this offset.
+    pub(super) fn transactional_end(&self) -> Offset {
+        Offset(self.transactional_end.load(Ordering::Acquire))
+    }
+
+    /// How often the state was taken from a snapshot.
+    pub(super) fn restored(&self) -> u64 {
+        self.restored.load(Ordering::Acquire)
+    }
+
+    /// See [`Tables::judge`].
+    pub(super) fn judge(
+        &self,
+        batch: &Header,
+        guard: Option<Guard>,
+        term: Term,
+        follows_lost: impl Fn() -> bool,
+    ) -> Result<Judgement, Refused> {
+        if batch.producer_id < 0 {
+            return Ok(Judgement::Append);
+        }
+        let mut tables = self.tables.lock();
+        if tables.enter(term) {
+            tables.judge(batch, guard, follows_lost)
+        } else {
+            Ok(Judgement::Retry)
+        }
+    }
+
+    /// Whether a batch of this producer is in flight, or committed at `offset` or behind it.
+    pub(super) fn has_taken_since(&self, producer_id: i64, offset: Offset) -> bool {
+        let tables = self.tables.lock();
+        tables.has_in_flight(producer_id) || tables.committed.has_written_since(producer_id, offset)
+    }
+
+    /// Notes that a proposal came to nothing while its leader may still lead: what is remembered as in flight is
+    /// not to be relied on.
+    pub(super) fn doubt(&self) {
+        self.doubtful.store(true, Ordering::Release);
+    }
+
+    /// Whether what is in flight is in doubt.
+    pub(super) fn is_doubtful(&self) -> bool {
+        self.doubtful.load(Ordering::Acquire)
+    }
+
+    /// Forgets what was in flight when nothing is any more: what is not in the log by now never will be.
+    pub(super) fn forget_in_flight(&self) {
+        self.tables.lock().forget_in_flight();
+        self.doubtful.store(false, Ordering::Release);
+    }
+
+    /// Where a batch is that was sent before, once it is committed.
+    pub(super) fn committed(&self, batch: &Header) -> Option<Seen> {
+        match self.tables.lock().committed.check_duplicate(batch) {
+            Verdict::Duplicate(seen) => Some(seen),
+            Verdict::Append => None,
+        }
+    }
+
+    /// The producers whose batches are applied, by their ids.
+    pub(super) fn described(&self) -> Vec<Described> {
+        let tables = self.tables.lock();
+        tables.committed.described(&tables.open)
+    }
+
+    /// What is known of producers by what is applied.
+    #[cfg(test)]
+    pub(super) fn producers(&self) -> Producers {
+        self.tables.lock().committed.clone()
+    }
+
+    /// Forgets producers that have written nothing since this was called last, nor since `since_ms` by their batches' timestamps:
+    /// each replica does so by itself, as in Kafka.
+    pub(super) fn forget_silent_producers(&self, since_ms: i64) {
+        let end = self.looked_at.swap(self.high_watermark().0, Ordering::Relaxed);
+        self.tables.lock().forget_silent(Offset(end), since_ms);
+    }
+
+    /// The last offset of each producer's last committed batch, ascending.
+    pub(super) fn last_offsets(&self) -> Vec<Offset> {
+        self.tables.lock().committed.last_offsets()
+    }
+
+    fn advance(&self, next_offset: Offset, stable: Offset) {
+        self.high_watermark.store(next_offset.0, Ordering::Release);
+        self.stable.store(stable.0, Ordering::Release);
+        self.waiters.notify_all();
+    }
+}
+
+/// The LSO of a log that is applied up to `next_offset`, regardless of its start.
+fn stable_at(next_offset: Offset, first_open: Option<Offset>) -> Offset {
+    first_open.map_or(next_offset, |first| first.min(next_offset))
+}
+
+/// Applies a partition's entries.
+#[derive(Debug)]
+pub(crate) struct PartitionMachine<L> {
+    progress: Arc<Progress>,
+    log: L,
+    /// Notified when the first entry of a new leader is applied.
+    terms: Arc<Terms>,
+    /// Where the log is to begin once it is long enough: a snapshot said so.
+    owed_start: Option<Offset>,
+    /// A copy of [`OpenTransactions::first`], so that batches without a producer take no lock.
+    first_open: Option<Offset>,
+    /// A copy of the log start, for the same reason.
+    log_start: Offset,
+    /// The term of the newest entry that the state includes; 0 if a checkpoint did not say.
+    newest_term: Term,
+    /// How far the restored producer state reaches. Only a snapshot's lies beyond the high watermark.
+    restored_end: Offset,
+}
+
+/// The command that moves the log start to `offset`.
+pub(super) fn set_log_start(offset: Offset) -> Bytes {
+    let command = proto::command::Command::SetLogStart(proto::SetLogStart { offset: offset.0 });
+    proto::Command { command: Some(command) }.encode_to_vec().into()
+}
+
+impl<L: Log> PartitionMachine<L> {
+    pub(super) fn new(progress: Arc<Progress>, log: L, terms: Arc<Terms>) -> Self {
+        let machine = Self {
+            progress,
+            log_start: log.state().log_start_offset,
+            log,
+            terms,
+            owed_start: None,
+            first_open: None,
+            newest_term: Term(0),
+            restored_end: Offset(0),
+        };
+        machine.advance(Offset(0));
+        machine
+    }
+
+    /// Publishes the high watermark and the LSO, and wakes whoever waits for them.
+    fn advance(&self, next_offset: Offset) {
+        let stable = stable_at(next_offset, self.first_open).max(self.log_start);
+        self.progress.advance(next_offset, stable);
+    }
+
+    /// Carries out a command that stands at `next_offset` of the log. Applied again after a restart it
+    /// does the same, or nothing.
+    fn command(&mut self, payload: &[u8], next_offset: Offset) {
+        match proto::Command::decode(payload).map(|command| command.command) {
+            Ok(Some(proto::command::Command::SetLogStart(asked))) => {
+                self.move_start(Offset(asked.offset).min(next_offset));
+            }
+            Ok(None) => jangbu_log::warn!("skipping a command from a newer version"),
+            Err(error) => jangbu_log::error!(%error, "cannot decode a committed command"),
+        }
+    }
+
+    fn move_start(&mut self, start: Offset) {
+        // A log that is closed or deleted meanwhile has nobody left to see its start.
+        if let Err(error) = self.log.set_log_start(start) {
+            jangbu_log::debug!(%error, "failed to advance the log start offset");
+        }
+        self.log_start = self.log.state().log_start_offset;
+        self.advance(self.progress.high_watermark());
+    }
+
+    fn move_owed_start(&mut self, next_offset: Offset) {
+        if let Some(start) = self.owed_start.take_if(|start| *start <= next_offset) {
+            self.move_start(start);
+        }
+    }
+
+    /// Takes over a checkpoint's log start: at once up to `next_offset`, the rest when the log is long enough.
+    fn owe_start(&mut self, start: Offset, next_offset: Offset) {
+        self.owed_start = (start > next_offset).then_some(start);
+        self.move_start(start.min(next_offset));
+    }
+
+    fn apply_batch(&mut self, header: &Header, entry: &Committed) {
+        let mut tables = self.progress.tables.lock();
+        tables.apply(header, entry.base_offset);
+        if header.is_transactional() {
+            self.first_open = tables.open.first();
+            self.progress.transactional_end.fetch_max(entry.next_offset.0, Ordering::AcqRel);
+        }
+    }
+
+    fn apply_marker(&mut self, time: MarkerTime, entry: &Committed) {
+        let offset = entry.base_offset;
+        let Some(marker) = Marker::parse(&entry.payload) else {
+            return jangbu_log::error!(%offset, "cannot decode a committed transaction marker");
+        };
+        let mut tables = self.progress.tables.lock();
+        let ended = tables.apply_marker(&marker, time, offset);
+        self.first_open = tables.open.first();
+        drop(tables);
+        let Some(first) = ended.filter(|_| !marker.is_commit) else { return };
+        if offset < self.restored_end && mutation::is_on(Mutation::NoAbortedAfterSnapshot) {
+            return;
+        }
+        let stable = stable_at(entry.next_offset, self.first_open);
+        let aborted = Aborted { producer_id: marker.producer_id, first, marker: offset, stable };
+        // Fails only for a closed or deleted log, which serves no reads and stores no checkpoint.
+        if let Err(error) = self.log.add_aborted(aborted) {
+            jangbu_log::debug!(%error, "failed to index an aborted transaction");
+        }
+    }
+
+    /// Forgets the producers' batches from `next_offset` on, which the log has lost.
+    fn truncate(&mut self, next_offset: Offset) {
+        let mut tables = self.progress.tables.lock();
+        tables.committed.truncate(next_offset);
+        tables.forget_in_flight();
+        self.progress.transactional_end.fetch_min(next_offset.0, Ordering::AcqRel);
+        self.restored_end = self.restored_end.min(next_offset);
+    }
+}
+
+impl<L: Log> StateMachine for PartitionMachine<L> {
+    type Log = L;
+
+    /// Recording a batch again, and moving the log start where it is, change nothing.
+    const IDEMPOTENT: bool = true;
+    const QUIESCES: bool = true;
+
+    fn new_term(&mut self, term: Term, next_offset: Offset) {
+        let is_newer = self.newest_term != Term(0) && term > self.newest_term;
+        if is_newer && next_offset < self.restored_end {
+            // A snapshot included entries that this leader lacks, after a forced recovery or a relaxed topic's power cut.
+            self.truncate(next_offset);
+        }
+        if self.newest_term != Term(0) || next_offset >= self.restored_end {
+            self.newest_term = self.newest_term.max(term);
+        }
+        self.terms.note(self.log.id());
+        // Whoever waits here for what another replica gives now.
+        self.progress.waiters.notify_all();
+    }
+
+    fn apply(&mut self, entry: &Committed) -> Bytes {
+        if entry.kind == EntryKind::Command {
+            self.command(&entry.payload, entry.next_offset);
+        }
+        if entry.kind != EntryKind::Batch {
+            return Bytes::new();
+        }
+        match Header::parse_prefix(&entry.payload) {
+            Ok(header) if header.producer_id < 0 => {}
+            Ok(header) if header.is_control() => self.apply_marker(MarkerTime::of(&header), entry),
+            Ok(header) => self.apply_batch(&header, entry),
+            Err(error) => {
+                jangbu_log::error!(%error, "cannot decode the header of a committed batch")
+            }
+        }
+        self.move_owed_start(entry.next_offset);
+        self.advance(entry.next_offset);
+        Bytes::new()
+    }
+
+    /// Transactional batches and markers are synced before they commit, so a power cut loses none. Their effects cannot be undone.
+    fn roll_back(&mut self, next_offset: Offset) -> bool {
+        let is_final = self.log.state().log_start_offset > next_offset
+            || self.progress.transactional_end() > next_offset
+            || self.progress.tables.lock().committed.has_unsequenced_since(next_offset);
+        if is_final {
+            return false;
+        }
+        self.truncate(next_offset);
+        self.progress.restored.fetch_add(1, Ordering::AcqRel);
+        self.advance(next_offset);
+        true
+    }
+
+    fn checkpoint(&self) -> Bytes {
+        let log_start = self.log.state().log_start_offset.max(self.owed_start.unwrap_or_default());
+        let position = self.progress.high_watermark();
+        let tables = self.progress.tables.lock();
+        let checkpoint = proto::Checkpoint {
+            producers: tables.committed.encode(),
+            log_start: log_start.0,
+            open: tables.open.encode(),
+            position: position.0,
+            transactional_end: self.progress.transactional_end().0,
+            newest_term: self.newest_term.0,
+            newest_end: self.restored_end.max(position).0,
+        };
+        drop(tables);
+        checkpoint.encode_to_vec().into()
+    }
+
+    fn restore(&mut self, checkpoint: &[u8], next_offset: Offset) -> Result<(), String> {
+        let stored = proto::Checkpoint::decode(checkpoint).map_err(|e| e.to_string())?;
+        let committed = Producers::decode(stored.producers)?;
+        let open = if stored.position == next_offset.0 {
+            OpenTransactions::decode(&stored.open)?
+        } else {
+            OpenTransactions::default()
+        };
+        self.owe_start(Offset(stored.log_start), next_offset);
+        self.first_open = open.first();
+        (self.newest_term, self.restored_end) =
+            (Term(stored.newest_term), Offset(stored.newest_end));
+        *self.progress.tables.lock() = Tables::new(committed, open);
+        self.progress.transactional_end.store(stored.transactional_end, Ordering::Release);
+        self.progress.restored.fetch_add(1, Ordering::AcqRel);
+        self.advance(next_offset);
+        Ok(())
+    }
+
+    /// This replica keeps unsettled batches below the snapshot, so it must keep the transactions that they opened too.
+    fn merge(&mut self, snapshot: &[u8], next_offset: Offset) -> Result<(), String> {
+        let stored = proto::Checkpoint::decode(snapshot).map_err(|e| e.to_string())?;
+        let start = Offset(stored.log_start).max(self.owed_start.unwrap_or_default());
+        self.owe_start(start, next_offset);
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod fuzz;
+
+#[cfg(test)]
+mod tests;

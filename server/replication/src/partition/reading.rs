@@ -1,0 +1,186 @@
+//! Reading what is committed: from the caches, else from the disk, on a bounded number of threads for blocking work.
+//!
+//! Not here: what may be read ([`Partition::bounds`]), which reads are in progress (`loads.rs`).
+
+use std::sync::Arc;
+
+use jangbu_engine::{Cached, Entry, KeyIndex, LogSize, Offset, PartitionLog, RetentionClass};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::{Bounds, Error, Partition};
+use crate::retention::Limits;
+use jangbu_base::config::kafka::Durability;
+use jangbu_base::platform::spawn_blocking;
+
+/// The bytes that are prefetched and not yet served, over all partitions.
+const AHEAD_BYTES_MAX: usize = 16 << 20;
+/// How many loads of others a read waits for. They may fail, or be too short for it.
+const WAITS_MAX: usize = 2;
+
+impl Partition {
+    /// Says when batches that are appended from now on are acknowledged.
+    pub fn set_durability(&self, durability: Durability) {
+        self.group.set_relaxed(durability == Durability::Relaxed);
+    }
+
+    /// Says whether the log keeps a key index from now on.
+    ///
+    /// # Errors
+    /// [`Error::Log`], [`Error::Stopped`].
+    pub async fn set_keyed(&self, keyed: bool) -> Result<(), Error> {
+        if (self.log.key_index() != KeyIndex::Off) == keyed {
+            return Ok(());
+        }
+        self.on_disk(move |log| log.set_keyed(keyed)).await
+    }
+
+    /// Where the log would begin by these limits, if that is behind where it begins. Expired batches are left until the
+    /// first of them is overdue by `slack_ms`. May read the disk.
+    ///
+    /// # Errors
+    /// [`Error::Log`].
+    pub async fn expired(&self, limits: Limits, slack_ms: i64) -> Result<Option<Offset>, Error> {
+        let Bounds { log_start, high_watermark: until } = self.bounds();
+        if log_start == until {
+            return Ok(None);
+        }
+        self.on_disk(move |log| {
+            let by_time = limits.expired_before_ms.map(|before| {
+                let overdue = log.start_by_time(before.saturating_sub(slack_ms), until)?;
+                overdue.map_or(Ok(None), |_| log.start_by_time(before, until))
+            });
+            let by_size = limits.kept_bytes.map(|kept| log.start_by_size(kept, until));
+            Ok(by_time.transpose()?.flatten().max(by_size.transpose()?.flatten()))
+        })
+        .await
+    }
+
+    /// Allows the engine to compress the log at a zstd `level`, or forbids it.
+    pub fn set_compression(&self, level: Option<i32>) {
+        self.log.set_compression(level);
+    }
+
+    /// Lets new batches go to the buckets of `class`.
+    pub fn set_class(&self, class: RetentionClass) {
+        if let Err(error) = self.log.set_class(class) {
+            jangbu_log::debug!(%error, "failed to change the retention class");
+        }
+    }
+
+    /// The bytes the log holds, before and after compression at rest. May read the disk.
+    ///
+    /// # Errors
+    /// [`Error::Log`].
+    pub async fn sizes(&self) -> Result<(LogSize, LogSize), Error> {
+        self.on_disk(|log| Ok((log.size()?, log.compressed_size()?))).await
+    }
+
+    /// Like [`Partition::sizes`], on the calling thread, which may block.
+    pub fn sizes_blocking(&self) -> Result<(LogSize, LogSize), Error> {
+        Ok((self.log.size()?, self.log.compressed_size()?))
+    }
+
+    /// Whole batches from the one that holds `from`, below the high watermark; from memory when they are
+    /// there and need little decompression, else on a bounded number of threads for blocking work. Empty batches are skipped as in
+    /// [`PartitionLog::read_records`].
+    ///
+    /// # Errors
+    /// [`Error::Log`].
+    pub async fn read(&self, from: Offset, bytes_max: usize) -> Result<Vec<Entry>, Error> {
+        self.read_below(from, self.bounds().high_watermark, bytes_max).await
+    }
+
+    /// The same below `until`, which is at most the high watermark.
+    pub async fn read_below(
+        &self,
+        from: Offset,
+        until: Offset,
+        bytes_max: usize,
+    ) -> Result<Vec<Entry>, Error> {
+        let is_recent = from == until || self.log.is_cached(from);
+        let reads = if is_recent { &self.metrics.cached_reads } else { &self.metrics.disk_reads };
+        reads.add(1);
+        let mut waits = 0;
+        let load = loop {
+            let missing = match self.log.read_cached(from, until, bytes_max)? {
+                Cached::Hit(batches) => return Ok(batches),
+                Cached::Miss(offset) => offset,
+            };
+            match self.disk.loads.begin((self.id, missing), 0) {
+                Err(end) if waits < WAITS_MAX => end.cancelled().await,
+                load => break load.ok(),
+            }
+            waits += 1;
+        };
+        let read = move |log: PartitionLog| {
+            let _load = load;
+            log.read_shared(from, until, bytes_max)
+        };
+        if is_recent {
+            // Not on the readers, which may all be waiting for the disk.
+            return self.on_disk(read).await;
+        }
+        let log = self.log.clone();
+        let reading = AbortOnDropHandle::new(self.disk.readers.spawn(move || read(log)));
+        Ok(reading.await.map_err(|_| Error::Stopped)??)
+    }
+
+    /// Prefetches up to `bytes_max` unless `enough` bytes from `from` on are cached.
+    /// False when the prefetch budget is used up.
+    pub fn read_ahead(&self, from: Offset, enough: usize, bytes_max: usize) -> bool {
+        let Some(from) = self.log.first_uncached(from, enough) else { return true };
+        let Bounds { log_start, high_watermark: until } = self.bounds();
+        if from >= until || from < log_start || self.log.is_cached(from) {
+            return true;
+        }
+        let Ok(load) = self.disk.loads.begin((self.id, from), bytes_max) else { return true };
+        if self.disk.loads.prefetch_bytes() + self.log.prefetched_bytes() > AHEAD_BYTES_MAX {
+            return false;
+        }
+        let log = self.log.clone();
+        self.disk.readers.spawn(move || {
+            // The fetch that needs these batches meets the error again.
+            let _ = log.prefetch(from, until, bytes_max);
+            drop(load);
+        });
+        true
+    }
+
+    /// The first committed batch with a record at `timestamp` or later, among the one that holds `from` and those behind
+    /// it.
+    ///
+    /// # Errors
+    /// [`Error::Log`].
+    pub async fn find_timestamp(
+        &self,
+        timestamp: i64,
+        from: Offset,
+    ) -> Result<Option<Entry>, Error> {
+        let until = self.bounds().high_watermark;
+        self.across_repairs(|| self.on_disk(move |log| log.find_timestamp(timestamp, from, until)))
+            .await
+    }
+
+    /// The committed batch with the largest timestamp.
+    ///
+    /// # Errors
+    /// [`Error::Log`].
+    pub async fn find_max_timestamp(&self) -> Result<Option<Entry>, Error> {
+        let until = self.bounds().high_watermark;
+        self.across_repairs(|| self.on_disk(move |log| log.find_max_timestamp(until))).await
+    }
+
+    pub(super) async fn on_disk<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(PartitionLog) -> jangbu_engine::Result<T> + Send + 'static,
+    ) -> Result<T, Error> {
+        let (log, reads) = (self.log.clone(), Arc::clone(&self.disk.reads));
+        let permit = reads.acquire_owned().await.map_err(|_| Error::Stopped)?;
+        let reading = spawn_blocking(move || {
+            let result = read(log);
+            drop(permit);
+            result
+        });
+        Ok(reading.await.map_err(|_| Error::Stopped)??)
+    }
+}

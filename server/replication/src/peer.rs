@@ -1,0 +1,409 @@
+//! The wire between the nodes of a cluster, and whether the other nodes are there.
+//!
+//! Each node keeps one connection per [`Lane`] to each other node, for its own requests; the other node's
+//! requests come over connections of its own. Requests of one lane are answered in any order.
+//!
+//! Invariants:
+//! - If peer authentication is required, mutual TLS precedes every frame.
+//! - Nothing is sent to, or taken from, a node of another cluster or data directory, or without a common version.
+//! - Frames are bounded and checksummed; bytes in flight per lane are bounded.
+//! - Requests of one lane reach [`Service::serve`] in the order in which [`Peers::call`] was first polled.
+//!
+//! Not here: what the messages mean (`consensus`, `controller`).
+
+mod accept;
+mod answers;
+mod book;
+mod caller;
+mod causes;
+mod connect;
+mod detour;
+mod dial;
+mod elements;
+mod frame;
+mod generation;
+mod handshake;
+pub mod lineage;
+mod link;
+mod listener;
+#[cfg(test)]
+pub(crate) mod loopback;
+mod pings;
+mod resolver;
+mod room;
+mod routes;
+mod status;
+#[cfg(test)]
+mod tests;
+mod writer;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::watch;
+
+pub use self::accept::AUTHENTICATION_REQUIRED;
+pub use self::answers::Reply;
+pub use self::detour::{Envelope, ForwardError};
+pub use self::elements::bounded_keys;
+pub use self::frame::{BATCH_BYTES_MAX, PAYLOAD_BYTES_MAX};
+pub use self::handshake::{DUPLICATE_ID, OTHER_DIRECTORY};
+pub use self::listener::serve;
+pub use self::routes::is_address;
+pub(crate) use self::status::Dirty;
+pub use self::status::{Claim, Role};
+
+use jangbu_base::platform::net::TcpStream;
+pub use jangbu_base::protocol::proto::peer::{
+    request::Body as Request, response::Body as Response,
+};
+use jangbu_base::security::peer::PeerAuth;
+
+/// Stands for a node without an ID, or for an unknown node, as in Kafka.
+pub const NO_NODE: i32 = -1;
+/// The first version in which 0 is a node ID.
+const NODE_ZERO_VERSION: u32 = 2;
+
+/// Connections of their own, so that bulk data keeps nothing waiting.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Lane {
+    /// Log entries.
+    Append,
+    /// Pings and heartbeats.
+    Heartbeat,
+    /// Votes, snapshots, commands, and what clients of other nodes ask for.
+    Control,
+    /// Requests of the HTTP API, from version 7. It is connected only once [`Peers::open_relay`] asks for it.
+    Relay,
+}
+
+/// Who this node is. A node that has not joined a cluster has no id and no cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Identity {
+    /// [`NO_NODE`] for none.
+    pub node: i32,
+    /// Empty for none.
+    pub cluster_id: String,
+    /// Stands for the data directory.
+    pub directory: [u8; 16],
+    /// Drawn anew at every start of the process.
+    pub incarnation: u64,
+    /// Peers that do not support this version are refused.
+    pub version_min: u32,
+}
+
+/// What is known of another node.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct PeerState {
+    /// It answers pings.
+    pub alive: bool,
+    /// Of its process; another one means that it was started again in between.
+    pub incarnation: u64,
+    /// It asks the others to lead what it could lead.
+    pub steps_back: bool,
+    /// The version negotiated on the last connection; 0 before the first.
+    pub version: u32,
+}
+
+/// Why a call got no answer.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// Nothing was carried out, or nobody knows whether it was.
+    #[error("node {node} is unreachable: {reason}")]
+    Unreachable { node: i32, reason: String },
+    /// It did not answer in time; whether it will is unknown.
+    #[error("request to node {node} timed out")]
+    Timeout { node: i32 },
+    /// It answered that it will not, or the request is one that cannot be sent at all.
+    #[error("node {node} rejected the request: {reason}")]
+    Refused { node: i32, reason: String },
+}
+
+/// Bounds and intervals of the connections between nodes. Tests make them smaller.
+#[derive(Debug, Clone)]
+pub struct Settings {
+    /// From the answer to one ping to the next ping.
+    pub ping_interval: Duration,
+    /// A node that has answered nothing for so long, plus two round trips, is not alive.
+    pub silence_max: Duration,
+    /// For each of: a name's first resolution, connecting to one address, and the TLS and the peer handshake on both sides.
+    pub connect_max: Duration,
+    pub(crate) resolver: resolver::Resolver,
+    /// How long requests wait for a connection that is just being made.
+    pub patience: Duration,
+    /// Between attempts to connect: doubles from the first to the second.
+    pub(crate) backoff_min: Duration,
+    pub(crate) backoff_max: Duration,
+    /// What one lane has sent and got no answer for.
+    pub(crate) flight: link::Bounds,
+    /// What one connection of another node has sent and got no answer for.
+    pub held: answers::Bounds,
+    /// A ceiling for the connections of other nodes, whose limit follows the cluster's size.
+    pub connections_max: usize,
+    /// How long a connection for one request may last.
+    pub(crate) once_max: Duration,
+    /// How long requests taken in are still answered when the node stops.
+    pub(crate) drain_max: Duration,
+    /// `None` if this node has no peer credentials.
+    pub auth: Option<Arc<PeerAuth>>,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            ping_interval: Duration::from_millis(200),
+            silence_max: Duration::from_millis(1200),
+            connect_max: Duration::from_secs(2),
+            resolver: resolver::Resolver::default(),
+            patience: Duration::from_millis(100),
+            backoff_min: Duration::from_millis(20),
+            backoff_max: Duration::from_millis(500),
+            flight: link::Bounds { requests: 4096, bytes: 64 << 20, waiting: 16 << 10 },
+            held: answers::Bounds { requests: 4096, bytes: 32 << 20 },
+            connections_max: 16_384,
+            once_max: Duration::from_secs(60),
+            drain_max: Duration::from_secs(1),
+            auth: None,
+        }
+    }
+}
+
+/// A request of another node.
+#[derive(Debug)]
+pub struct Incoming {
+    /// [`NO_NODE`] when it has no id.
+    pub from: i32,
+    pub request: Request,
+    /// The payloads of an Append's entries, in their order.
+    pub payloads: Vec<Bytes>,
+    pub reply: Reply,
+}
+
+/// Answers the requests of other nodes.
+pub trait Service: Send + Sync + 'static {
+    /// Called for one request after the other of a connection; must not wait: work that waits is spawned or queued.
+    fn serve(&self, incoming: Incoming);
+    /// The directory that a node id is known to have, if any; a connection with another one is refused.
+    fn known_directory(&self, node: i32) -> Option<[u8; 16]>;
+
+    /// The generation of that directory. A node with a higher one has rejoined since, and is accepted.
+    fn known_generation(&self, _node: i32) -> u32 {
+        0
+    }
+    /// Whether others should lead what this node could lead, as the others are told with every answer to a ping.
+    fn steps_back(&self) -> bool;
+
+    /// Whether a replica here should not lead. Nodes that read no claims are told that the whole node steps back, or they would
+    /// keep returning the leadership to it.
+    fn has_unfit_replica(&self) -> bool {
+        false
+    }
+    /// How long this node's WAL syncs currently take; sent with every ping response.
+    fn sync_latency(&self) -> Duration {
+        Duration::ZERO
+    }
+    /// The disk space that this node has for records, if known; sent with every ping response.
+    fn room_bytes(&self) -> Option<u64> {
+        None
+    }
+    /// A connection from `host` was refused because it did not authenticate as a node.
+    fn authentication_failed(&self, _host: IpAddr, _reason: &str) {}
+}
+
+/// The ways to the other nodes. Clones share them; the connections are closed with the last one.
+#[derive(Debug, Clone)]
+pub struct Peers {
+    book: Arc<book::Book>,
+}
+
+impl Peers {
+    /// No ways yet, and no credentials.
+    pub fn new(identity: Identity) -> Self {
+        Self::with_auth(identity, None)
+    }
+
+    /// No ways yet. With `auth`, connections in both directions are authenticated.
+    pub fn with_auth(identity: Identity, auth: Option<Arc<PeerAuth>>) -> Self {
+        Self::with_settings(identity, Settings { auth, ..Settings::default() })
+    }
+
+    /// No ways yet, with other bounds and intervals than usual.
+    pub fn with_settings(identity: Identity, settings: Settings) -> Self {
+        Self { book: Arc::new(book::Book::new(identity, settings)) }
+    }
+
+    fn core(&self) -> &Arc<book::Core> {
+        &self.book.core
+    }
+
+    /// This node has formed or joined a cluster: connections are made anew with that identity. Must be called on a
+    /// runtime.
+    pub fn identify(&self, node: i32, cluster_id: String) {
+        self.book.identify(node, cluster_id);
+    }
+
+    /// Refuses and disconnects peers that do not support `version`.
+    pub fn require_version(&self, version: u32) {
+        self.book.require_version(version);
+    }
+
+    /// The version negotiated with `node`; 0 if it was never connected.
+    pub fn version(&self, node: i32) -> u32 {
+        self.states().borrow().get(&node).map_or(0, |state| state.version)
+    }
+
+    /// The WAL sync latency that `node` last reported; zero if it reports none.
+    pub fn sync_latency(&self, node: i32) -> Duration {
+        self.book.peer(node).map_or(Duration::ZERO, |peer| *peer.sync_latency.lock())
+    }
+
+    /// The duration of the last ping of `node`.
+    pub(crate) fn round_trip(&self, node: i32) -> Duration {
+        self.book.peer(node).map_or(Duration::ZERO, |peer| *peer.round_trip.lock())
+    }
+
+    /// The disk space that `node` has for records.
+    pub fn room(&self, node: i32) -> room::Room {
+        self.book.peer(node).map(|peer| *peer.room.lock()).unwrap_or_default()
+    }
+
+    /// Deducts `bytes` from it until its next report.
+    pub fn use_room(&self, node: i32, bytes: u64) {
+        if let Some(peer) = self.book.peer(node) {
+            let mut room = peer.room.lock();
+            room.bytes = room.bytes.saturating_sub(bytes);
+        }
+    }
+
+    /// Who this node is to others.
+    pub fn identity(&self) -> Identity {
+        self.core().identity()
+    }
+
+    /// Where the other nodes are (`host:port`), replacing what was known; connections to new ones are opened and kept
+    /// open, those to nodes that are gone are closed. This node's own entry is passed over. Must be called on a runtime.
+    pub fn set_addresses(&self, addresses: BTreeMap<i32, String>) {
+        if addresses.contains_key(&0) {
+            self.require_version(NODE_ZERO_VERSION);
+        }
+        self.book.set_addresses(addresses);
+    }
+
+    /// Announces `address` as this node's in every hello from now on. Only the first call counts.
+    pub fn advertise(&self, address: String) {
+        let _ = self.core().advertised.set(address);
+    }
+
+    /// Also tries `address` for `node`, until that node announces its own.
+    pub fn suggest(&self, node: i32, address: &str) {
+        self.book.suggest(node, address);
+    }
+
+    /// Where each node most likely listens, including this one.
+    pub fn addresses(&self) -> BTreeMap<i32, String> {
+        self.book.addresses()
+    }
+
+    /// A plain TCP connection to `host:port`, with the name cache and staggered attempts that peer connections use.
+    ///
+    /// # Errors
+    /// Of kind `ConnectionRefused` if none of the name's addresses accepts and one refuses.
+    pub async fn connect(&self, address: &str) -> io::Result<TcpStream> {
+        let settings = &self.core().settings;
+        let mut dial = dial::Dial::new(settings, vec![address.to_owned()], settings.connect_max);
+        dial.next().await.ok_or_else(|| dial.into_error())
+    }
+
+    /// Sends a request and waits for its answer. `payloads` are those of an Append's entries. The timeout
+    /// grows with the time that large requests need on the wire.
+    ///
+    /// # Errors
+    /// [`Error`]. A lane that is not connected fails at once.
+    pub async fn call(
+        &self,
+        to: i32,
+        lane: Lane,
+        request: Request,
+        payloads: Vec<Bytes>,
+        timeout: Duration,
+    ) -> Result<Response, Error> {
+        let Some(peer) = self.book.peer(to) else {
+            let reason = "the peer address is unknown".to_owned();
+            return Err(Error::Unreachable { node: to, reason });
+        };
+        let _turn = match request {
+            Request::Get(_) => {
+                let turn = tokio::time::timeout(timeout, peer.lookups.acquire()).await;
+                Some(turn.map_err(|_| Error::Timeout { node: to })?)
+            }
+            _ => None,
+        };
+        peer.link(lane).call(request, payloads, timeout).await
+    }
+
+    /// Waits, at most for `timeout`, until [`Lane::Relay`] to node `to` is connected. `false` at once if that node is down.
+    pub(crate) async fn open_relay(&self, to: i32, timeout: Duration) -> bool {
+        let Some(peer) = self.book.peer(to) else { return false };
+        let mut states = self.states();
+        let opened = async {
+            peer.relay_wanted.cancel();
+            peer.link(Lane::Relay).until_open().await;
+        };
+        tokio::select! {
+            biased;
+            _ = states.wait_for(|all| all.get(&to).is_none_or(|state| !state.alive)) => false,
+            () = opened => true,
+            () = tokio::time::sleep(timeout.min(3 * self.core().settings.connect_max)) => false,
+        }
+    }
+
+    /// One request to whoever listens at an address, over a connection of its own: to join, or to form a cluster.
+    ///
+    /// # Errors
+    /// [`Error`], with [`NO_NODE`] as long as nobody has answered.
+    pub async fn ask(
+        &self,
+        address: &str,
+        request: Request,
+        timeout: Duration,
+    ) -> Result<Response, Error> {
+        let answer = tokio::time::timeout(timeout, caller::ask(self.core(), address, request));
+        answer.await.unwrap_or(Err(Error::Timeout { node: NO_NODE }))
+    }
+
+    /// Whether a lane to `node` is connected. A broken connection shows here before the node counts as lost.
+    pub fn is_open(&self, node: i32, lane: Lane) -> bool {
+        self.book.peer(node).is_some_and(|peer| peer.link(lane).is_open())
+    }
+
+    /// Waits until a lane to `node` is connected; for ever if the node is unknown.
+    pub(crate) async fn until_open(&self, node: i32, lane: Lane) {
+        match self.book.peer(node) {
+            Some(peer) => peer.link(lane).until_open().await,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Whether a node is there, by what is known, or was `lately`: it was lost no longer ago, or it has not been looked
+    /// for any longer. This node may just have started, and the other one may have gone before it was found.
+    pub fn was_alive(&self, node: i32, lately: Duration) -> bool {
+        let alive = self.states().borrow().get(&node).is_some_and(|state| state.alive);
+        let lost = || self.core().lost_at(node).is_some_and(|at| at.elapsed() < lately);
+        let heard = || self.book.peer(node).is_some_and(|peer| peer.heard_at().elapsed() < lately);
+        alive || lost() || heard()
+    }
+
+    /// Whether a node was lost no longer ago than `lately`.
+    pub fn lost_since(&self, lately: Duration) -> bool {
+        self.core().last_lost_at().is_some_and(|at| at.elapsed() < lately)
+    }
+
+    /// The other nodes by id; changes when one comes, goes or was started again.
+    pub fn states(&self) -> watch::Receiver<Arc<BTreeMap<i32, PeerState>>> {
+        self.book.states()
+    }
+}

@@ -1,0 +1,89 @@
+//! Pings on every lane. Those on the heartbeat lane detect a failed node and fetch its status; the others detect a connection
+//! that a firewall or proxy has forgotten.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep, timeout};
+
+use super::book::Core;
+use super::caller::Peer;
+use super::link::Link;
+use super::{Error, Lane, Request, Response};
+use jangbu_base::protocol::proto::peer::Ping;
+
+/// With more peers than this, those that share no group with this node are pinged [`SLOWDOWN`] times less often.
+const FAST_PEERS_MAX: usize = 16;
+const SLOWDOWN: u32 = 10;
+/// Timeouts grow with the round trip up to this.
+const ROUND_TRIP_MAX: Duration = Duration::from_secs(2);
+/// How often another lane is checked, and pinged if nothing has arrived.
+const IDLE: Duration = Duration::from_secs(1);
+/// How long it may then stay silent, plus the time that the network and the peer's disk need.
+const SILENCE_MAX: Duration = Duration::from_secs(3);
+/// The timeouts here expire before that of the request.
+const UNLIMITED: Duration = Duration::from_secs(3600);
+
+fn slowdown(core: &Core, peer: &Peer) -> u32 {
+    let shares = core.published.lock().get(&peer.node).is_some_and(|it| !it.claims.is_empty());
+    if shares || core.states.borrow().len() <= FAST_PEERS_MAX { 1 } else { SLOWDOWN }
+}
+
+/// Returns when the peer no longer responds.
+pub(super) async fn exchange_status(core: &Core, peer: &Peer) {
+    let (interval, link) = (core.settings.ping_interval, peer.link(Lane::Heartbeat));
+    loop {
+        let claims_seen = Some(peer.status.lock().as_ref().map_or(0, |it| it.table.version));
+        let limit =
+            core.settings.silence_max.saturating_sub(interval) + 2 * *peer.round_trip.lock();
+        let sent = Instant::now();
+        let mut ping = pin!(link.call(Request::Ping(Ping { claims_seen }), Vec::new(), UNLIMITED));
+        let mut response = timeout(limit, &mut ping).await;
+        if response.is_err() {
+            // If it was this process that stood still, the response has arrived and only has to be read.
+            response = timeout(interval / 4, &mut ping).await;
+        }
+        match response {
+            Ok(Ok(Response::Pong(pong))) => {
+                *peer.sync_latency.lock() = Duration::from_millis(pong.sync_ms.into());
+                peer.room.lock().report(pong.room_bytes);
+                if let Some(status) = pong.status {
+                    peer.status.lock().get_or_insert_default().update(status, &core.changed_claims);
+                }
+                core.told(peer, pong.steps_back);
+            }
+            Ok(Ok(_) | Err(Error::Refused { .. })) => {}
+            Ok(Err(_)) | Err(_) => return,
+        }
+        *peer.heard.lock() = Instant::now();
+        *peer.round_trip.lock() = sent.elapsed().min(ROUND_TRIP_MAX);
+        sleep(interval * slowdown(core, peer)).await;
+    }
+}
+
+/// Returns when nothing arrives on `link` although a ping is outstanding.
+pub(super) async fn keep_alive(core: &Core, peer: &Peer, link: &Link) {
+    loop {
+        let (responses, _) = link.progress();
+        sleep(IDLE * slowdown(core, peer)).await;
+        let (later, transfer) = link.progress();
+        if later != responses {
+            continue;
+        }
+        let mut ping = pin!(link.call(Request::Ping(Ping::default()), Vec::new(), UNLIMITED));
+        // Counted in steps, so that a pause of this process does not count.
+        let mut silent = Duration::ZERO;
+        while timeout(IDLE, &mut ping).await.is_err() && link.progress().0 == responses {
+            silent += IDLE;
+            // A peer stops reading while its disk is behind.
+            let latency = *peer.sync_latency.lock() + *peer.round_trip.lock();
+            if silent + IDLE / 2 > SILENCE_MAX + transfer + 2 * latency {
+                return jangbu_log::warn!(
+                    node = peer.node,
+                    ?silent,
+                    "replacing a silent peer connection"
+                );
+            }
+        }
+    }
+}
