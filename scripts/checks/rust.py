@@ -2,23 +2,26 @@
 
 Usage: python3 -m checks.rust build                  build all test executables
        python3 -m checks.rust run SUITE [ARG...]     run one executable of the last build, such as server/node
-       python3 -m checks.rust one NAME [ARG...]      build, then run the tests whose name contains NAME
+       python3 -m checks.rust one NAME [ARG...]      build and run the tests whose name contains NAME
        python3 -m checks.rust sim [ARG...]           build and run the cluster simulation
        python3 -m checks.rust scale [ARG...]         build and run the scale test
 """
 
 import json
 import os
+import re
 import subprocess
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
 ROOT = Path(__file__).resolve().parents[2]
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR") or ROOT / "target").resolve()
-# Always the whole workspace: selecting a package changes the features of dependencies and recompiles them.
 FEATURES = "jangbu-engine/failpoints,jangbu-simulation/simulation"
 FLAGS = f"--release --workspace --locked --features {FEATURES} --config scripts/tests.toml".split()
+# Selecting only some packages changes the features of dependencies and recompiles them, unless these are among them.
+ALL_FEATURES = ["--package=jangbu-tools", "--package=jangbu-simulation", "--package=jangbu-benches"]
 # The test build shares compiled dependencies with the optimised build, but must not replace its release/jangbu.
 TEST_BUILD = TARGET / "test-build"
 CARGO_TEST = ["env", f"CARGO_BUILD_BUILD_DIR={TARGET}", f"CARGO_TARGET_DIR={TEST_BUILD}", "cargo", "test", *FLAGS]
@@ -41,26 +44,50 @@ def suite_name(manifest: str, target: dict[str, Any]) -> str:
     return f"{Path(manifest).parent.relative_to(ROOT)}/{target['name'] if kind == 'test' else kind}"
 
 
-def suites() -> list[str]:
-    """Lists the test executables of the workspace without building them."""
+def targets() -> list[tuple[dict[str, Any], dict[str, Any]]]:
+    """The package and the target of each test executable of the workspace."""
     command = ["cargo", "metadata", "--no-deps", "--format-version", "1"]
     packages = json.loads(subprocess.check_output(command, cwd=ROOT))["packages"]
-    return [
-        suite_name(each["manifest_path"], target) for each in packages for target in each["targets"] if target["test"]
-    ]
+    return [(each, target) for each in packages for target in each["targets"] if target["test"]]
 
 
-def build() -> dict[str, str]:
-    """Builds the test executables, and records and returns their paths by suite."""
-    command = [*CARGO_TEST, "--no-run", "--message-format", "json-render-diagnostics"]
+def suites() -> list[str]:
+    """Lists the test executables of the workspace without building them."""
+    return [suite_name(package["manifest_path"], target) for package, target in targets()]
+
+
+def may_have(source: Path, name: str) -> bool:
+    """Whether each part of a test's name is in the name of a module or function under `source`."""
+    text = "\n".join(file.read_text("utf-8") for file in source.rglob("*.rs"))
+    declared = " ".join(re.findall(r"\b(?:fn|mod) (\$?\w+)", text))
+    # A macro can name a test after any identifier.
+    names = text if re.search(r"test\b.*\]\s*(async )?fn \$|\bmod \$", text) else declared
+    return all(part in names for part in name.split(":"))
+
+
+def selections(name: str) -> list[list[str]]:
+    """Options for the cargo commands that build only the executables which may have a test of this name."""
+    libraries, others = [], []
+    for package, target in targets():
+        if may_have(Path(target["src_path"]).parent, name):
+            if target["kind"] == ["lib"]:
+                libraries.append(f"--package={package['name']}")
+            else:
+                others.append(f"--{target['kind'][0]}={target['name']}")
+    choices = [(["--lib", *ALL_FEATURES], libraries), (["--workspace"], others)]
+    return [common + chosen for common, chosen in choices if chosen]
+
+
+def build(selection: Sequence[str] = ("--workspace",)) -> dict[str, str]:
+    """Builds test executables, and returns their paths by suite."""
+    cargo = [each for each in CARGO_TEST if each != "--workspace"]
+    command = [*cargo, *selection, "--no-run", "--message-format", "json-render-diagnostics"]
     done = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, text=True)
     if done.returncode:
         sys.exit(done.returncode)
     messages = [json.loads(line) for line in done.stdout.splitlines() if line.startswith("{")]
     built = [each for each in messages if each.get("executable") and each["profile"]["test"]]
-    paths = {suite_name(each["manifest_path"], each["target"]): each["executable"] for each in built}
-    EXECUTABLES.write_text(json.dumps(paths))
-    return paths
+    return {suite_name(each["manifest_path"], each["target"]): each["executable"] for each in built}
 
 
 def run(suite: str, executable: str, arguments: list[str]) -> int:
@@ -72,7 +99,7 @@ def run(suite: str, executable: str, arguments: list[str]) -> int:
 
 def run_matching(name: str, arguments: list[str]) -> int:
     codes = []
-    for suite, executable in sorted(build().items()):
+    for suite, executable in sorted(each for selection in selections(name) for each in build(selection).items()):
         if ": test\n" in subprocess.check_output([executable, "--list", name, *arguments], text=True):
             print(f"=== {suite}", flush=True)
             codes.append(run(suite, executable, [name, *arguments]))
@@ -90,7 +117,7 @@ def simulate(program: str, arguments: list[str]) -> int:
 def main() -> int:
     match sys.argv[1:]:
         case ["build"]:
-            build()
+            EXECUTABLES.write_text(json.dumps(build()))
             return 0
         case ["run", suite, *arguments]:
             return run(suite, json.loads(EXECUTABLES.read_text())[suite], arguments)
