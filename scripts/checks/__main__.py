@@ -7,6 +7,7 @@ import os
 import shutil
 import sys
 import tempfile
+from pathlib import Path
 
 from checks import plan, rust
 from checks.runner import Runner, Step, as_root
@@ -22,6 +23,16 @@ def select(steps: list[Step], text: str) -> list[Step]:
     return [step for step in steps if step.name in wanted]
 
 
+def keep_logs(temporary: Path, kept: Path) -> None:
+    """Saves the logs that failed suites have left behind. RocksDB's write-ahead logs have numbers for names."""
+    shutil.rmtree(kept, ignore_errors=True)
+    for log in temporary.rglob("*.log"):
+        if not log.stem.isdigit() and log.is_file() and os.access(log, os.R_OK):
+            copy = kept / log.relative_to(temporary)
+            copy.parent.mkdir(parents=True, exist_ok=True)
+            shutil.copyfile(log, copy)
+
+
 def main(name: str, text: str = "") -> int:
     steps = select(plan.PLANS[name](), text)
     if not steps:
@@ -34,7 +45,10 @@ def main(name: str, text: str = "") -> int:
     temporary = os.environ["TMPDIR"] = tempfile.mkdtemp(prefix="jangbu-")
     os.chmod(temporary, 0o711)
     try:
-        return Runner(steps, capacity, logs, uses_sudo).run()
+        code = Runner(steps, capacity, logs, uses_sudo).run()
+        if code:
+            keep_logs(Path(temporary), logs / "failed")
+        return code
     finally:
         shutil.rmtree(temporary, ignore_errors=True)
         if uses_sudo and os.path.exists(temporary):

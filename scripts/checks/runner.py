@@ -225,7 +225,8 @@ class Runner:
         return f"{status:<7}{result.seconds:5.0f}s  {step.name}{detail}"
 
     def summarise(self) -> int:
-        print("\n=== Result", *map(self.line, self.steps), sep="\n")
+        failures_last = sorted(self.steps, key=lambda step: bool(self.results[step.name].problem))
+        print("\n=== Result", *map(self.line, failures_last), sep="\n")
         self.say(f"logs are in {self.logs}")
         failed = sum(result.failed for result in self.results.values())
         print(f"{sum(result.passed for result in self.results.values())} passed, {failed} failed", flush=True)
