@@ -1,4 +1,4 @@
-//! DiscardLost: gives up records that no replica can read. `server/proto/health.proto` defines the messages.
+//! DiscardLost: gives up records that no replica can read. `server/base/proto/health.proto` defines the messages.
 
 use jangbu_wire::protobuf::health::{DiscardRequest, DiscardResponse};
 use prost::Message;

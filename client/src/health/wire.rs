@@ -1,4 +1,4 @@
-//! The response of DescribeHealth. `server/proto/health.proto` defines and documents the fields.
+//! The response of DescribeHealth. `server/base/proto/health.proto` defines and documents the fields.
 //!
 //! Invariant: a response is decoded only if it holds at most [`ELEMENTS_MAX`] nodes, topics and partitions.
 

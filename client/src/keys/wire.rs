@@ -1,4 +1,4 @@
-//! The messages of jangbu's own API 10000, as `server/proto/get.proto` has them, and their bounds.
+//! The messages of jangbu's own API 10000, as `server/base/proto/get.proto` has them, and their bounds.
 //!
 //! Invariant: an answer is decoded only once it is known to hold no more than [`ELEMENTS_MAX`] records and headers.
 

@@ -9,7 +9,6 @@
 //! Not here: the key index (the engine's `table.rs`), what a partition makes of it (`partition/keys.rs`), the wire
 //! (`handlers/get_keys.rs`, `http/keys.rs`), searching all partitions (`lookup/search.rs`).
 
-mod partitioner;
 mod search;
 
 use std::sync::Arc;
@@ -17,6 +16,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use jangbu_engine::{KeyIndex, KeyRecord, Offset};
+use jangbu_wire::key_search::BYTES_MAX;
+pub use jangbu_wire::key_search::RECORDS_MAX;
 use kafka_protocol::ResponseError;
 use prost::Message;
 
@@ -29,15 +30,11 @@ use jangbu_base::resources::metrics::LookupResult;
 use jangbu_controller::Topic;
 use jangbu_replication::partition::{Error, Partition, Wanted};
 use jangbu_replication::peer::{self, Request, Response};
-pub use partitioner::Partitioner;
+pub use jangbu_wire::partitioner::Partitioner;
 pub use search::{Searched, search_all, search_one};
 
-/// Records of one answer.
-pub const RECORDS_MAX: usize = 1_000;
 /// Keys of one answer, unless the request says how many.
 const KEYS_DEFAULT: usize = 100;
-/// Bytes of one answer, about.
-const BYTES_MAX: usize = 1 << 20;
 /// How long a request may take: one for a time may have to look at every record of its key.
 const TIME_MAX: Duration = Duration::from_secs(10);
 /// How long a majority may take to confirm that this broker leads.

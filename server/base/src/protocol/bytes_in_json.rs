@@ -1,5 +1,7 @@
 //! How bytes that may be text are shown in JSON, wherever records are: over HTTP and by the tools.
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use serde_json::{Value, json};
 
@@ -16,17 +18,7 @@ pub fn text_or_base64(bytes: Option<&Bytes>) -> Value {
 /// RFC 4648 §4, with padding.
 #[must_use]
 pub fn base64(bytes: &[u8]) -> String {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for chunk in bytes.chunks(3) {
-        let byte = |index: usize| u32::from(chunk.get(index).copied().unwrap_or(0));
-        let bits = byte(0) << 16 | byte(1) << 8 | byte(2);
-        for position in 0..4 {
-            let six = usize::try_from(bits >> (18 - 6 * position) & 63).unwrap_or(0);
-            text.push(if position <= chunk.len() { char::from(ALPHABET[six]) } else { '=' });
-        }
-    }
-    text
+    STANDARD.encode(bytes)
 }
 
 #[cfg(test)]

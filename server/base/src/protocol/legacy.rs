@@ -18,6 +18,7 @@ mod reader;
 pub mod topics;
 
 use bytes::{BufMut, BytesMut};
+use jangbu_wire::varint::put_varint;
 
 /// Why a body of an old version cannot be read or written; the connection is closed either way.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -62,16 +63,8 @@ fn put_compact_length(
 ) -> Result<(), Error> {
     let length = length.map_or(Some(0), |length| length.checked_add(1));
     let length = length.and_then(|length| u32::try_from(length).ok());
-    let mut rest = length.ok_or(Error::TooLong(what))?;
-    loop {
-        let [byte, ..] = rest.to_le_bytes();
-        rest >>= 7;
-        if rest == 0 {
-            out.put_u8(byte);
-            return Ok(());
-        }
-        out.put_u8(byte | 0x80);
-    }
+    put_varint(out, length.ok_or(Error::TooLong(what))?.into());
+    Ok(())
 }
 
 /// Writes a string of the flexible format, or that there is none.

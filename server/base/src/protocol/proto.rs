@@ -13,14 +13,6 @@ pub mod consensus {
     include!(concat!(env!("OUT_DIR"), "/jangbu.consensus.rs"));
 }
 
-pub mod get {
-    include!(concat!(env!("OUT_DIR"), "/jangbu.get.rs"));
-}
-
-pub mod health {
-    include!(concat!(env!("OUT_DIR"), "/jangbu.health.rs"));
-}
-
 pub mod metadata {
     include!(concat!(env!("OUT_DIR"), "/jangbu.metadata.rs"));
 }
@@ -41,5 +33,27 @@ pub mod recovery {
 impl std::fmt::Debug for metadata::Credential {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Credential").field("iterations", &self.iterations).finish_non_exhaustive()
+    }
+}
+
+pub use jangbu_wire::protobuf::{get, health};
+
+#[cfg(test)]
+mod tests {
+    use std::fs::read_to_string;
+
+    #[test]
+    fn the_messages_of_the_wire_crate_are_up_to_date() {
+        for (name, committed) in [
+            ("get", include_str!("../../../../client/wire/src/protobuf/get.rs")),
+            ("health", include_str!("../../../../client/wire/src/protobuf/health.rs")),
+        ] {
+            let generated = format!("{}/jangbu.{name}.rs", env!("OUT_DIR"));
+            let (_header, code) = committed.split_once("\n\n").unwrap();
+            assert!(
+                code == read_to_string(&generated).unwrap(),
+                "replace what follows the header of client/wire/src/protobuf/{name}.rs with {generated}"
+            );
+        }
     }
 }

@@ -1,11 +1,9 @@
-//! Kafka's ACL model and the decision that follows from it.
+//! The decision that follows from ACLs ([`jangbu_wire::acl`]).
 //!
 //! The order is that of Kafka's `StandardAuthorizer`: a super user, then any Deny, then any Allow; otherwise denied.
 //!
 //! Not here: where ACLs are stored (`controller`), what a request needs (`api/kafka/dispatch.rs`), who asks (`broker/access.rs`).
 
-mod binding;
-mod codes;
 mod set;
 mod shared;
 #[cfg(test)]
@@ -13,19 +11,14 @@ mod tests;
 
 use std::collections::HashSet;
 
+pub use jangbu_wire::acl::{Acl, Codes, Filter, Operation, PatternType, Permission, ResourceType};
+use jangbu_wire::acl::{CLUSTER_NAME, WILDCARD};
 use kafka_protocol::ResponseError;
 
 use super::principal::{Caller, Principal};
 use crate::config::security::SecurityConfig;
-pub use binding::{Acl, Codes, Filter};
-pub use codes::{Operation, PatternType, Permission, ResourceType};
 use set::Verdict;
 pub use set::{ACLS_MAX, AclSet};
-
-/// The name of the only cluster resource.
-const CLUSTER_NAME: &str = "kafka-cluster";
-/// Matches every resource as a literal name, and every address as a host.
-const WILDCARD: &str = "*";
 
 /// What a request acts on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -4,27 +4,22 @@
 //! - A key is reported missing or deleted only after every partition has answered.
 //! - At most [`IN_FLIGHT_MAX`] lookups run at a time, and one merged answer is kept.
 //!
-//! Not here: the lookup in one partition (`lookup.rs`). The client applies the same rules in
-//! `client/src/keys/search.rs`.
+//! Not here: the lookup in one partition (`lookup.rs`), the merge order ([`key_search`]).
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
+use jangbu_wire::key_search::{self, PATIENCE, Summary};
 use kafka_protocol::ResponseError;
 use tokio::time::{Instant, timeout_at};
 
-use super::{BYTES_MAX, RECORDS_MAX, TIME_MAX, answer_or_ask};
+use super::{TIME_MAX, answer_or_ask};
 use crate::Broker;
 use jangbu_base::protocol::proto::get::{GetRequest, GetResponse, KeyRecord};
 
 /// Lookups of one search that run at a time.
 const IN_FLIGHT_MAX: usize = 16;
-/// How long a search waits for the next answer once it has a value.
-const PATIENCE: Duration = Duration::from_secs(3);
-/// Partitions that a warning names.
-const NAMED_MAX: usize = 16;
 
 /// What the partitions hold of a key.
 #[derive(Debug, Default)]
@@ -46,32 +41,21 @@ pub struct Searched {
 impl Searched {
     /// Why the first record may not be the newest of its key; `None` if it is certain.
     pub fn warning(&self) -> Option<String> {
-        let mut reasons = Vec::new();
-        if !self.others.is_empty() {
-            reasons.push(format!(
-                "the key also exists in {}; the record from partition {} was chosen by timestamp",
-                named(&self.others),
-                self.partition
-            ));
-        }
-        if !self.unavailable.is_empty() {
-            let named = named(&self.unavailable);
-            reasons.push(format!("{named} did not respond and may hold a newer record"));
-        }
-        (!reasons.is_empty()).then(|| reasons.join("; "))
+        key_search::warning(self.partition, &listed(&self.others), &listed(&self.unavailable))
     }
 
     fn has_value(&self) -> bool {
         self.records.first().is_some_and(|(_, newest)| newest.value.is_some())
     }
 
-    fn add(&mut self, partition: i32, found: GetResponse, limit: usize) {
+    fn add(&mut self, partition: i32, found: GetResponse, limit: u32) {
         self.answered += 1;
         self.unavailable.remove(&partition);
         let before = self.records.first().map(|(holder, _)| *holder);
         if !found.records.is_empty() {
             let records = found.records.into_iter().map(|record| (partition, record)).collect();
-            self.records = merge(std::mem::take(&mut self.records), records, limit);
+            self.records =
+                key_search::merge(std::mem::take(&mut self.records), records, limit, summary);
             self.partition = self.records.first().map_or(partition, |(holder, _)| *holder);
             self.others.extend(if self.partition == partition { before } else { Some(partition) });
         }
@@ -105,7 +89,6 @@ pub async fn search_all(
     request: GetRequest,
     count: i32,
 ) -> Result<Searched, GetResponse> {
-    let limit = usize::try_from(request.limit).unwrap_or(RECORDS_MAX).clamp(1, RECORDS_MAX);
     let unavailable = (0..count).collect();
     let mut searched =
         Searched { partition: request.partition, unavailable, ..Searched::default() };
@@ -126,7 +109,7 @@ pub async fn search_all(
                 if i64::from(found.partition_count) > i64::from(count) {
                     searched.unavailable.insert(count);
                 }
-                searched.add(partition, found, limit);
+                searched.add(partition, found, request.limit);
             }
             Some(code) if code.is_retriable() => refusal = refusal.or(Some(found)),
             Some(_) => return Err(found),
@@ -140,38 +123,21 @@ pub async fn search_all(
         message: "retry".to_owned(),
         ..GetResponse::default()
     });
-    let named = named(&searched.unavailable);
+    let named = key_search::named(&listed(&searched.unavailable));
     refusal.message = format!("{named} did not respond and may hold the key: {}", refusal.message);
     Err(refusal)
 }
 
-/// Merges two histories by timestamp and keeps the order within each. On a tie a value comes before a
-/// tombstone, and then the higher partition first, since partitions are only ever added.
-fn merge(
-    left: Vec<(i32, KeyRecord)>,
-    right: Vec<(i32, KeyRecord)>,
-    limit: usize,
-) -> Vec<(i32, KeyRecord)> {
-    let rank =
-        |(partition, one): &(i32, KeyRecord)| (one.timestamp, one.value.is_some(), *partition);
-    let (mut left, mut right) = (left.into_iter().peekable(), right.into_iter().peekable());
-    let (mut merged, mut bytes) = (Vec::new(), 0);
-    while merged.len() < limit && bytes <= BYTES_MAX {
-        let is_left = left.peek().map(rank) > right.peek().map(rank);
-        let Some(next) = (if is_left { left.next() } else { right.next() }) else { break };
-        bytes += next.1.value.as_ref().map_or(0, Bytes::len);
-        merged.push(next);
+fn summary((partition, record): &(i32, KeyRecord)) -> Summary {
+    Summary {
+        timestamp: record.timestamp,
+        value_bytes: record.value.as_ref().map(Bytes::len),
+        partition: *partition,
     }
-    merged
 }
 
-fn named(partitions: &BTreeSet<i32>) -> String {
-    let numbers: Vec<String> = partitions.iter().take(NAMED_MAX).map(i32::to_string).collect();
-    match (partitions.len(), numbers.join(", ")) {
-        (1, list) => format!("partition {list}"),
-        (..=NAMED_MAX, list) => format!("partitions {list}"),
-        (count, list) => format!("partitions {list} and {} more", count - NAMED_MAX),
-    }
+fn listed(partitions: &BTreeSet<i32>) -> Vec<i32> {
+    partitions.iter().copied().collect()
 }
 
 #[cfg(test)]

@@ -3,16 +3,8 @@
 //! Batches are written uncompressed; those of an existing topic are read in every codec.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use jangbu_engine::batch::{HEADER_BYTES, Header, LENGTH_OVERHEAD, MAGIC};
-use jangbu_engine::records::{codec, zigzag_varint};
-
-use super::wire::put_varint;
-
-/// Where a batch's checksum stands, and from where on it covers the batch.
-const CRC_AT: usize = 17;
-const CRC_FROM: usize = 21;
-/// The attribute bit of a transactional batch.
-const TRANSACTIONAL: i16 = 0x10;
+use jangbu_wire::batch::{self, HEADER_BYTES, Header, TRANSACTIONAL};
+use jangbu_wire::records::{Head, NO_HEADERS, NewRecord, Record, codec};
 
 /// A key, and a value unless it is a tombstone.
 pub type Pair = (Bytes, Option<Bytes>);
@@ -23,48 +15,14 @@ pub(crate) fn encode(pairs: &[&Pair], producer: Option<(i64, i16)>, now_ms: i64)
     let (producer_id, producer_epoch) = producer.unwrap_or((-1, -1));
     let count = i32::try_from(pairs.len()).unwrap_or(i32::MAX);
     let mut to = BytesMut::with_capacity(HEADER_BYTES + 128 * pairs.len());
-    to.put_i64(0);
-    to.put_i32(0);
-    to.put_i32(-1);
-    to.put_i8(MAGIC);
-    to.put_u32(0);
-    to.put_i16(if producer.is_some() { TRANSACTIONAL } else { 0 });
-    to.put_i32(count - 1);
-    to.put_i64(now_ms);
-    to.put_i64(now_ms);
-    to.put_i64(producer_id);
-    to.put_i16(producer_epoch);
-    to.put_i32(-1);
-    to.put_i32(count);
-    for (index, (key, value)) in pairs.iter().enumerate() {
-        let mut record =
-            BytesMut::with_capacity(key.len() + value.as_ref().map_or(0, Bytes::len) + 16);
-        record.put_u8(0);
-        put_zigzag(&mut record, 0);
-        put_zigzag(&mut record, index);
-        put_zigzag(&mut record, key.len());
-        record.put_slice(key);
-        match value {
-            Some(value) => {
-                put_zigzag(&mut record, value.len());
-                record.put_slice(value);
-            }
-            // -1
-            None => record.put_u8(1),
-        }
-        record.put_u8(0);
-        put_zigzag(&mut to, record.len());
-        to.put_slice(&record);
+    to.put_slice(&Header { producer_id, producer_epoch, ..Header::new(count, now_ms) }.encode());
+    for (offset_delta, (key, value)) in (0..).zip(pairs) {
+        let head = Head { timestamp_delta: 0, offset_delta };
+        NewRecord { head, key: Some(key), value: value.as_deref() }
+            .put_encoded(&mut to, NO_HEADERS);
     }
-    let length = u32::try_from(to.len() - LENGTH_OVERHEAD).unwrap_or(u32::MAX);
-    to[8..12].copy_from_slice(&length.to_be_bytes());
-    let crc = crc32c::crc32c(&to[CRC_FROM..]);
-    to[CRC_AT..CRC_FROM].copy_from_slice(&crc.to_be_bytes());
+    batch::rewrite(&mut to, if producer.is_some() { TRANSACTIONAL } else { 0 }, now_ms);
     to.freeze()
-}
-
-fn put_zigzag(to: &mut BytesMut, value: usize) {
-    put_varint(to, (value as u64) << 1);
 }
 
 /// Shows the key and the value of each record of a stored batch, of which cleaning may have left some.
@@ -82,41 +40,15 @@ pub(crate) fn decode(
     let body = codec::decompress(header.codec(), batch.get(HEADER_BYTES..).unwrap_or_default())?;
     let mut rest: &[u8] = &body;
     for index in 0..header.record_count {
-        let torn = || format!("record {index} is malformed");
-        let (record, next) = record(rest).ok_or_else(torn)?;
+        let (Record { key, value, .. }, next) =
+            Record::first(rest).map_err(|_| format!("record {index} is malformed"))?;
         rest = next;
-        let (key, value) = pair(record).ok_or_else(torn)?;
         // A record without a key is not one of ours.
         if let Some(key) = key {
             show(key, value);
         }
     }
     Ok(())
-}
-
-fn record(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (length, rest) = zigzag_varint(bytes, 5)?;
-    rest.split_at_checked(usize::try_from(length).ok()?)
-}
-
-/// A key or a value, which may be missing.
-type Field<'a> = Option<&'a [u8]>;
-
-fn pair(record: &[u8]) -> Option<(Field<'_>, Field<'_>)> {
-    let (_, rest) = zigzag_varint(record.get(1..)?, 10)?;
-    let (_, rest) = zigzag_varint(rest, 10)?;
-    let (key, rest) = field(rest)?;
-    let (value, _) = field(rest)?;
-    Some((key, value))
-}
-
-fn field(bytes: &[u8]) -> Option<(Field<'_>, &[u8])> {
-    let (length, rest) = zigzag_varint(bytes, 5)?;
-    if length < 0 {
-        return Some((None, rest));
-    }
-    let (field, rest) = rest.split_at_checked(usize::try_from(length).ok()?)?;
-    Some((Some(field), rest))
 }
 
 #[cfg(test)]

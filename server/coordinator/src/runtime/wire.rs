@@ -3,7 +3,8 @@
 //! Every read checks what is left; nothing is allocated on the word of a length.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use jangbu_engine::records::unsigned_varint;
+pub(crate) use jangbu_wire::varint::put_varint;
+use jangbu_wire::varint::unsigned_varint;
 use uuid::Uuid;
 
 use jangbu_base::protocol::STRING_BYTES_MAX;
@@ -122,14 +123,6 @@ pub(crate) fn put_nullable(to: &mut BytesMut, text: Option<&str>) {
 pub(crate) fn put_bytes(to: &mut BytesMut, bytes: &[u8]) {
     to.put_i32(i32::try_from(bytes.len()).unwrap_or(i32::MAX));
     to.put_slice(bytes);
-}
-
-pub(crate) fn put_varint(to: &mut BytesMut, mut value: u64) {
-    while value >= 0x80 {
-        to.put_u8(u8::try_from(value & 0x7f).unwrap_or(0) | 0x80);
-        value >>= 7;
-    }
-    to.put_u8(u8::try_from(value).unwrap_or(0));
 }
 
 pub(crate) fn put_compact(to: &mut BytesMut, text: &str) {

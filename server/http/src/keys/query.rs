@@ -3,6 +3,7 @@
 //! Invariant: bytes from the network never panic here; what is not understood is a sentence.
 
 use bytes::Bytes;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 
 use jangbu_base::protocol::proto::get::GetRequest;
 use jangbu_broker::lookup::Partitioner;
@@ -140,42 +141,20 @@ pub(crate) fn parse_path(path: &str) -> Result<(String, Option<Bytes>), String> 
 
 /// Percent-decodes.
 fn decode(text: &str) -> Result<Bytes, String> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let Some((&byte, after)) = rest.split_first() {
-        rest = after;
-        if byte != b'%' {
-            bytes.push(byte);
-            continue;
-        }
-        let digits = after.split_at_checked(2).and_then(|(digits, after)| {
-            rest = after;
-            let text = std::str::from_utf8(digits).ok()?;
-            let is_hex = text.bytes().all(|digit| digit.is_ascii_hexdigit());
-            u8::from_str_radix(text, 16).ok().filter(|_| is_hex)
-        });
-        let wrong = || {
-            format!(
-                "invalid percent-encoding in '{text}': % must be followed by two hexadecimal digits"
-            )
-        };
-        bytes.push(digits.ok_or_else(wrong)?);
+    let is_escape = |after: &str| after.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    if !text.split('%').skip(1).all(is_escape) {
+        return Err(format!(
+            "invalid percent-encoding in '{text}': % must be followed by two hexadecimal digits"
+        ));
     }
-    Ok(bytes.into())
+    Ok(percent_decode_str(text).collect())
 }
 
 /// Percent-encodes all but letters, digits and `-._~` (RFC 3986).
 pub(super) fn encode(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len());
-    for &byte in bytes {
-        match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' => {
-                text.push(char::from(byte));
-            }
-            _ => text.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    text
+    const ESCAPED: &AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    percent_encode(bytes, ESCAPED).to_string()
 }
 
 #[cfg(test)]

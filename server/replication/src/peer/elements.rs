@@ -3,8 +3,7 @@
 //!
 //! Not here: what the counted elements mean (`server/base/proto/peer.proto`).
 
-use bytes::Buf;
-use prost::encoding::{WireType, decode_key, decode_varint};
+use jangbu_wire::protobuf::{count, count_keys};
 
 /// Entries, appends, results or addresses of one message.
 pub(super) const ELEMENTS_MAX: usize = 1 << 16;
@@ -25,56 +24,15 @@ pub(super) const OF_REQUEST: &[&[u32]] = &[
 /// Those of a `Response`: results of heartbeats, addresses of peers and copies for a repair.
 pub(super) const OF_RESPONSE: &[&[u32]] = &[&[5, 1], &[10, 4], &[30, 1], &[61, 1]];
 
-/// Those of a `jangbu.get.GetResponse`: records and their headers.
-const OF_KEYS: &[&[u32]] = &[&[4], &[4, 5]];
-
 /// Whether an answer about keys can be decoded.
 pub fn bounded_keys(message: &[u8]) -> bool {
-    bounded(message, OF_KEYS)
+    count_keys(message).is_some_and(|total| total <= ELEMENTS_MAX)
 }
 
 /// Whether a message can be decoded without more memory than its elements may take; `false` as well when it is no
 /// message at all.
 pub(super) fn bounded(message: &[u8], paths: &[&[u32]]) -> bool {
-    let mut total = 0;
-    for path in paths {
-        match count(message, path) {
-            Some(elements) => total += elements,
-            None => return false,
-        }
-    }
-    total <= ELEMENTS_MAX
-}
-
-/// How many fields there are at a path; `None` when the bytes are no message.
-fn count(mut message: &[u8], path: &[u32]) -> Option<usize> {
-    let Some((wanted, deeper)) = path.split_first() else { return Some(1) };
-    let mut total = 0;
-    while message.has_remaining() {
-        let (number, value) = field(&mut message)?;
-        if let (true, Some(value)) = (number == *wanted, value) {
-            total += count(value, deeper)?;
-        }
-    }
-    Some(total)
-}
-
-/// The next field's number, and its value where that can be a message.
-fn field<'a>(message: &mut &'a [u8]) -> Option<(u32, Option<&'a [u8]>)> {
-    let (number, wire) = decode_key(message).ok()?;
-    let bytes = match wire {
-        WireType::Varint => {
-            decode_varint(message).ok()?;
-            return Some((number, None));
-        }
-        WireType::LengthDelimited => usize::try_from(decode_varint(message).ok()?).ok()?,
-        WireType::ThirtyTwoBit => 4,
-        WireType::SixtyFourBit => 8,
-        WireType::StartGroup | WireType::EndGroup => return None,
-    };
-    let (value, rest) = message.split_at_checked(bytes)?;
-    *message = rest;
-    Some((number, (wire == WireType::LengthDelimited).then_some(value)))
+    count(message, paths).is_some_and(|total| total <= ELEMENTS_MAX)
 }
 
 #[cfg(test)]
@@ -96,11 +54,11 @@ mod tests {
     #[test]
     fn elements_are_counted_at_their_depth() {
         let message = encoded(Body::Append(append(12)));
-        assert_eq!(count(&message, &[3, 6]), Some(12));
-        assert_eq!(count(&message, &[4, 1]), Some(0));
+        assert_eq!(count(&message, &[&[3, 6]]), Some(12));
+        assert_eq!(count(&message, &[&[4, 1]]), Some(0));
         let message = encoded(Body::Heartbeats(Heartbeats { appends: vec![append(2); 5] }));
-        assert_eq!(count(&message, &[4, 1]), Some(5));
-        assert_eq!(count(&message, &[4, 1, 6]), Some(10));
+        assert_eq!(count(&message, &[&[4, 1]]), Some(5));
+        assert_eq!(count(&message, &[&[4, 1, 6]]), Some(10));
     }
 
     #[test]

@@ -16,6 +16,8 @@
 
 use std::collections::BTreeMap;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jangbu_engine::{Engine, RetentionClass};
 use uuid::Uuid;
 
@@ -249,11 +251,7 @@ fn undecodable(key: &str) -> Error {
 
 /// 16 random bytes in URL-safe base64 without padding, as Kafka writes its ids.
 pub(crate) fn new_cluster_id() -> String {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    let bits = Uuid::new_v4().as_u128();
-    // 128 bits are 21 digits of 6 bits and one of 2, which stand at the top of the last digit.
-    let digit = |i: u32| if i < 21 { bits >> (122 - 6 * i) } else { bits << 4 };
-    (0..22).map(|i| char::from(ALPHABET[(digit(i) & 0x3f) as usize])).collect()
+    URL_SAFE_NO_PAD.encode(Uuid::new_v4())
 }
 
 #[cfg(test)]

@@ -19,12 +19,12 @@ pub fn throttle_time_at(key: Key, version: i16, body: &[u8]) -> Option<usize> {
         return None;
     }
     let flexible = requests::find(key, version)?.is_flexible(version);
-    let mut walker = Walker::new(body, version, flexible);
+    let mut walker = Walker::new(jangbu_wire::layout::Message::Response, body, version, flexible);
     for kind in before(key) {
         walker.kind(kind).ok()?;
     }
-    let at = walker.at;
-    walker.take(size_of::<i32>()).ok()?;
+    let at = walker.at();
+    walker.kind(&INT32).ok()?;
     Some(at)
 }
 

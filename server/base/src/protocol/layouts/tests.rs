@@ -6,12 +6,11 @@
 mod samples;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use jangbu_wire::layout::{ELEMENTS_MAX, Fault, Malformed, Message, TAGS_MAX, Walker, Width};
 use kafka_protocol::messages::{ApiKey, RequestHeader};
 use proptest::{collection::vec, prelude::any, prop_assert_eq, proptest, sample::Index};
 
-use super::{
-    ELEMENTS_MAX, Fault, Malformed, TAGS_MAX, Walker, Width, check, check_header, requests,
-};
+use super::{check, check_header, requests};
 
 /// Every request there is a layout of.
 fn every() -> impl Iterator<Item = (ApiKey, i16)> {
@@ -31,13 +30,14 @@ fn every_body() -> impl Iterator<Item = (ApiKey, i16, Bytes)> {
 /// The walker after all of a body.
 fn walk(key: ApiKey, version: i16, body: &[u8]) -> Result<Walker<'_>, Malformed> {
     let request = requests::find(key, version).unwrap();
-    let mut walker = Walker::new(body, version, request.is_flexible(version));
+    let mut walker =
+        Walker::new(Message::Request, body, version, request.is_flexible(version)).recording();
     walker.layout(&request.body).map(|()| walker)
 }
 
 fn walk_header(version: i16, frame: &[u8]) -> Result<Walker<'_>, Malformed> {
-    let mut walker = Walker::new(frame, version, version >= 2);
-    walker.header().map(|()| walker)
+    let mut walker = Walker::new(Message::Request, frame, version, version >= 2).recording();
+    walker.request_header().map(|()| walker)
 }
 
 /// What the walker accepts, kafka-protocol decodes from the same bytes. (What the walker refuses must
@@ -48,8 +48,8 @@ fn assert_agreement(key: ApiKey, version: i16, body: &Bytes) {
     match (key, version) {
         // `legacy` decodes it.
         (ApiKey::ListOffsets, 0) => return,
-        (ApiKey::CreateTopics, 0) => body = Bytes::from([&body[..walker.at], &[0]].concat()),
-        _ => body.truncate(walker.at),
+        (ApiKey::CreateTopics, 0) => body = Bytes::from([&body[..walker.at()], &[0]].concat()),
+        _ => body.truncate(walker.at()),
     }
     let decoded = samples::decode(key, version, &body);
     assert_eq!(decoded, Ok(body.len()), "{key:?} version {version}: {body:?}");
@@ -90,13 +90,13 @@ fn a_version_without_a_layout_is_refused() {
 #[test]
 fn what_kafka_protocol_writes_is_walked_to_its_end() {
     for (key, version, body) in every_body() {
-        let walked = walk(key, version, &body).map(|walker| walker.at);
+        let walked = walk(key, version, &body).map(|walker| walker.at());
         assert_eq!(walked, Ok(body.len()), "{key:?} {version}: {body:?}");
         assert_agreement(key, version, &body);
     }
     for version in [1, 2] {
         for frame in samples::headers(version) {
-            let walked = walk_header(version, &frame).map(|walker| walker.at);
+            let walked = walk_header(version, &frame).map(|walker| walker.at());
             assert_eq!(walked, Ok(frame.len()), "header {version}: {frame:?}");
         }
     }
@@ -129,7 +129,7 @@ fn every_truncation_is_refused() {
 fn every_length_that_nothing_backs_is_refused() {
     let mut lengths = 0;
     for (key, version, body) in every_body() {
-        for (range, width) in walk(key, version, &body).unwrap().lengths {
+        for (range, width) in walk(key, version, &body).unwrap().lengths() {
             lengths += 1;
             for forged in forge(&body, &range, width) {
                 let refused = check(key, version, &forged).is_err();
@@ -140,7 +140,7 @@ fn every_length_that_nothing_backs_is_refused() {
     assert!(lengths > 1_000, "{lengths} lengths prove nothing");
     for version in [1, 2] {
         for frame in samples::headers(version) {
-            for (range, width) in walk_header(version, &frame).unwrap().lengths {
+            for (range, width) in walk_header(version, &frame).unwrap().lengths() {
                 for forged in forge(&frame, &range, width) {
                     assert!(check_header(version, &forged).is_err(), "{version}: {forged:?}");
                 }
@@ -285,7 +285,7 @@ proptest! {
         for (at, value) in changes {
             *at.get_mut(&mut frame) = value;
         }
-        let walked = walk_header(version, &frame).map(|walker| walker.at);
+        let walked = walk_header(version, &frame).map(|walker| walker.at());
         if let Ok(end) = walked {
             let decoded = samples::decode_as::<RequestHeader>(version, &frame.into());
             prop_assert_eq!(decoded, Ok(end));

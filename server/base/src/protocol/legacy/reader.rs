@@ -5,6 +5,7 @@
 //! - Strings are slices of the input, not copies.
 
 use bytes::{Buf, Bytes};
+use jangbu_wire::varint;
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
@@ -116,19 +117,10 @@ impl<'a> Reader<'a> {
 
     fn varint(&mut self) -> Result<usize, Error> {
         let malformed = Error::Malformed("varint");
-        let mut value = 0u32;
-        for shift in [0, 7, 14, 21, 28] {
-            let byte = self.rest.try_get_u8().map_err(|_| malformed)?;
-            let bits = u32::from(byte & 0x7f);
-            if bits.leading_zeros() < shift {
-                return Err(malformed);
-            }
-            value |= bits << shift;
-            if byte & 0x80 == 0 {
-                return usize::try_from(value).map_err(|_| malformed);
-            }
-        }
-        Err(malformed)
+        let (value, rest) = varint::checked::<32>(self.rest).map_err(|_| malformed)?;
+        let read = self.rest.len() - rest.len();
+        self.rest.advance(read);
+        usize::try_from(value).map_err(|_| malformed)
     }
 
     fn utf8(&mut self, length: usize) -> Result<StrBytes, Error> {

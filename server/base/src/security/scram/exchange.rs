@@ -9,7 +9,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use zeroize::Zeroizing;
+use jangbu_wire::scram::salt_of;
 
 use super::{Credential, Mechanism};
 use crate::security::sasl::Error;
@@ -68,7 +68,7 @@ impl Challenge {
         credential: Credential,
         entropy: &[u8],
     ) -> (Self, String) {
-        let server_nonce: String = super::salt_of(entropy).into_iter().map(char::from).collect();
+        let server_nonce: String = salt_of(entropy).into_iter().map(char::from).collect();
         Self::with_nonce(mechanism, first, credential, &server_nonce)
     }
 
@@ -110,13 +110,8 @@ impl Challenge {
             return Err(FINAL);
         }
         let transcript = format!("{transcript},{signed}");
-        let signature = mechanism.sign(&credential.stored_key, transcript.as_bytes());
-        let client_key = proof.iter().zip(signature.as_ref()).map(|(a, b)| a ^ b);
-        let client_key = Zeroizing::new(client_key.collect::<Vec<u8>>());
-        if !credential.has_client_key(mechanism, &client_key) {
-            return Err(Error::Credentials);
-        }
-        let signature = mechanism.sign(&credential.server_key, transcript.as_bytes());
+        let signature =
+            credential.verify(mechanism, &transcript, &proof).ok_or(Error::Credentials)?;
         Ok(format!("v={}", STANDARD.encode(signature)))
     }
 }
@@ -124,6 +119,7 @@ impl Challenge {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::{any, prop_assert, proptest};
+    use zeroize::Zeroizing;
 
     use super::*;
 
@@ -150,10 +146,7 @@ mod tests {
     fn prove(signed: &str) -> Result<String, Error> {
         let (challenge, _) = challenge();
         let transcript = format!("{},{signed}", challenge.transcript);
-        let signature = MECHANISM.sign(&challenge.credential.stored_key, transcript.as_bytes());
-        let key = MECHANISM.sign(&salted(), b"Client Key");
-        let proof: Vec<u8> =
-            key.as_ref().iter().zip(signature.as_ref()).map(|(a, b)| a ^ b).collect();
+        let proof = MECHANISM.proof(&salted(), &transcript);
         challenge.verify(format!("{signed},p={}", STANDARD.encode(proof)).as_bytes())
     }
 

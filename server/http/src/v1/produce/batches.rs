@@ -8,8 +8,9 @@
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use bytes::{BufMut, Bytes};
-use jangbu_engine::batch::{self, HEADER_BYTES, MAGIC};
+use bytes::Bytes;
+use jangbu_wire::batch::{self, HEADER_BYTES, Header};
+use jangbu_wire::records::{Head, NO_HEADERS, NewRecord, put_headers};
 
 use jangbu_broker::lookup::Partitioner;
 
@@ -88,11 +89,7 @@ impl Staged {
         headers: impl ExactSizeIterator<Item = (&'a [u8], Option<&'a [u8]>)>,
     ) -> Span {
         let start = self.bytes.len();
-        put_varint(&mut self.bytes, signed(headers.len()));
-        for (key, value) in headers {
-            put_field(&mut self.bytes, Some(key));
-            put_field(&mut self.bytes, value);
-        }
+        put_headers(&mut self.bytes, headers);
         start..self.bytes.len()
     }
 
@@ -151,9 +148,8 @@ impl Staged {
     /// How many of the records at `positions` fit in one batch, and its size.
     fn fitting(&self, positions: &[usize], packing: Packing) -> (usize, usize) {
         let mut size = HEADER_BYTES;
-        for (count, record) in self.records(positions, packing.now_ms).enumerate() {
-            let body = record.body_bytes();
-            let grown = size + varint_bytes(signed(body)) + body;
+        for (count, (record, headers)) in self.records(positions, packing.now_ms).enumerate() {
+            let grown = size + record.encoded_bytes(headers);
             if count > 0 && grown > packing.batch_bytes_max {
                 return (count, size);
             }
@@ -166,105 +162,35 @@ impl Staged {
         self.entries[positions[0]].timestamp.unwrap_or(now_ms)
     }
 
-    fn records(&self, positions: &[usize], now_ms: i64) -> impl Iterator<Item = Record<'_>> {
+    /// Each record with its encoded headers.
+    fn records(
+        &self,
+        positions: &[usize],
+        now_ms: i64,
+    ) -> impl Iterator<Item = (NewRecord<'_>, &[u8])> {
         let base = self.base_timestamp(positions, now_ms);
         (0..).zip(positions).map(move |(offset_delta, position)| {
             let entry = &self.entries[*position];
-            Record {
-                timestamp_delta: entry.timestamp.unwrap_or(now_ms) - base,
-                offset_delta,
-                key: self.get(entry.key.as_ref()),
-                value: self.get(entry.value.as_ref()),
-                headers: self.get(entry.headers.as_ref()).unwrap_or(&[0]),
-            }
+            let head =
+                Head { timestamp_delta: entry.timestamp.unwrap_or(now_ms) - base, offset_delta };
+            let (key, value) = (self.get(entry.key.as_ref()), self.get(entry.value.as_ref()));
+            (NewRecord { head, key, value }, self.get(entry.headers.as_ref()).unwrap_or(NO_HEADERS))
         })
     }
 
     fn batch(&self, positions: &[usize], size: usize, now_ms: i64) -> Bytes {
         let base = self.base_timestamp(positions, now_ms);
         let mut out = Vec::with_capacity(size);
-        put_header(&mut out, i32::try_from(positions.len()).unwrap_or(i32::MAX), base);
+        let count = i32::try_from(positions.len()).unwrap_or(i32::MAX);
+        out.extend_from_slice(&Header::new(count, base).encode());
         let mut delta_max = 0;
-        for record in self.records(positions, now_ms) {
-            delta_max = delta_max.max(record.timestamp_delta);
-            record.put(&mut out);
+        for (record, headers) in self.records(positions, now_ms) {
+            delta_max = delta_max.max(record.head.timestamp_delta);
+            record.put_encoded(&mut out, headers);
         }
         batch::rewrite(&mut out, 0, base + delta_max);
         out.into()
     }
-}
-
-/// A record of a batch.
-struct Record<'a> {
-    timestamp_delta: i64,
-    offset_delta: i64,
-    key: Option<&'a [u8]>,
-    value: Option<&'a [u8]>,
-    /// Encoded, with their count.
-    headers: &'a [u8],
-}
-
-impl Record<'_> {
-    fn body_bytes(&self) -> usize {
-        let field = |bytes: Option<&[u8]>| {
-            bytes.map_or(1, |bytes| varint_bytes(signed(bytes.len())) + bytes.len())
-        };
-        let deltas = varint_bytes(self.timestamp_delta) + varint_bytes(self.offset_delta);
-        1 + deltas + field(self.key) + field(self.value) + self.headers.len()
-    }
-
-    fn put(&self, out: &mut Vec<u8>) {
-        put_varint(out, signed(self.body_bytes()));
-        out.push(0); // attributes
-        put_varint(out, self.timestamp_delta);
-        put_varint(out, self.offset_delta);
-        put_field(out, self.key);
-        put_field(out, self.value);
-        out.extend_from_slice(self.headers);
-    }
-}
-
-/// Leaves the length, CRC, attributes and max timestamp to [`batch::rewrite`].
-fn put_header(out: &mut Vec<u8>, count: i32, base_timestamp: i64) {
-    out.put_i64(0); // base offset
-    out.put_i32(0); // length
-    out.put_i32(-1); // leader epoch
-    out.put_i8(MAGIC);
-    out.put_u32(0); // CRC
-    out.put_i16(0); // attributes
-    out.put_i32(count - 1); // last offset delta
-    out.put_i64(base_timestamp);
-    out.put_i64(0); // max timestamp
-    out.put_i64(-1); // producer id
-    out.put_i16(-1); // producer epoch
-    out.put_i32(-1); // base sequence
-    out.put_i32(count);
-}
-
-fn put_field(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
-    put_varint(out, bytes.map_or(-1, |bytes| signed(bytes.len())));
-    out.extend_from_slice(bytes.unwrap_or_default());
-}
-
-fn put_varint(out: &mut Vec<u8>, value: i64) {
-    let mut rest = zigzag(value);
-    while rest >= 0x80 {
-        out.push(rest.to_le_bytes()[0] | 0x80);
-        rest >>= 7;
-    }
-    out.push(rest.to_le_bytes()[0]);
-}
-
-fn varint_bytes(value: i64) -> usize {
-    (zigzag(value) | 1).ilog2() as usize / 7 + 1
-}
-
-fn zigzag(value: i64) -> u64 {
-    ((value << 1) ^ (value >> 63)).cast_unsigned()
-}
-
-fn signed(length: usize) -> i64 {
-    i64::try_from(length).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]
@@ -333,13 +259,6 @@ mod tests {
             }
             prop_assert_eq!(seen.len(), given.len());
             prop_assert!(seen.is_sorted_by(|a, b| a < b));
-        }
-
-        #[test]
-        fn a_varint_has_the_predicted_size(value in any::<i64>(), shift in 0..64) {
-            let mut out = Vec::new();
-            put_varint(&mut out, value >> shift);
-            prop_assert_eq!(out.len(), varint_bytes(value >> shift));
         }
     }
 }

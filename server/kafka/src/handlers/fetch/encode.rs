@@ -3,6 +3,7 @@
 //! Most partitions of a response only repeat their offsets, so they are written directly, without kafka-protocol's structures.
 
 use bytes::{BufMut, Bytes, BytesMut};
+use jangbu_wire::varint::put_varint;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_response::{EpochEndOffset, LeaderIdAndEpoch, NodeEndpoint};
 use kafka_protocol::protocol::Encodable;
@@ -205,7 +206,7 @@ impl Encoder {
         }
         let bytes = field.compute_size(self.version).map_err(|e| Error::Protocol(e.to_string()))?;
         self.current.put_slice(&[1, tag]);
-        self.varint(u32::try_from(bytes).map_err(|_| Error::Length)?)?;
+        put_varint(&mut self.current, u32::try_from(bytes).map_err(|_| Error::Length)?.into());
         field.encode(&mut self.current, self.version).map_err(|e| Error::Protocol(e.to_string()))
     }
 
@@ -222,7 +223,10 @@ impl Encoder {
             encoded.map_err(|e| Error::Protocol(e.to_string()))?;
         }
         self.current.put_slice(&[1, 0]);
-        self.varint(u32::try_from(field.current.len()).map_err(|_| Error::Length)?)?;
+        put_varint(
+            &mut self.current,
+            u32::try_from(field.current.len()).map_err(|_| Error::Length)?.into(),
+        );
         self.current.put_slice(&field.current);
         Ok(())
     }
@@ -234,15 +238,7 @@ impl Encoder {
             return Ok(());
         }
         let length = u32::try_from(length).map_err(|_| Error::Length)?;
-        self.varint(length.checked_add(1).ok_or(Error::Length)?)
-    }
-
-    fn varint(&mut self, mut rest: u32) -> Result<(), Error> {
-        while rest >= 0x80 {
-            self.current.put_u8(u8::try_from(rest & 0x7f).map_err(|_| Error::Length)? | 0x80);
-            rest >>= 7;
-        }
-        self.current.put_u8(u8::try_from(rest).map_err(|_| Error::Length)?);
+        put_varint(&mut self.current, length.checked_add(1).ok_or(Error::Length)?.into());
         Ok(())
     }
 
