@@ -114,7 +114,7 @@ pub(super) mod tests {
     use super::*;
 
     /// Allows alice to read a topic.
-    pub fn reading(topic: &str) -> proto::Acl {
+    pub(crate) fn reading(topic: &str) -> proto::Acl {
         proto::Acl {
             resource_type: 2,
             name: topic.to_owned(),

@@ -23,11 +23,11 @@ pub struct TopicPartition {
     /// The epoch of each of `brokers`.
     pub epochs: Vec<u32>,
     /// The next epoch that no replica has had.
-    pub(crate) next_epoch: u32,
+    pub next_epoch: u32,
     /// Where the replicas are moving; empty when they are not.
     pub target: Vec<i32>,
     /// The epoch of each of `target`.
-    pub(crate) target_epochs: Vec<u32>,
+    pub target_epochs: Vec<u32>,
     /// Where it moves on to from the target. Only controllers of release 0.2.0 and earlier set it, to rebuild a replica.
     pub then: Vec<i32>,
     /// Replicas of targets given up, which may be members of the group until the target is reached.

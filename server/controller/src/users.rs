@@ -154,13 +154,13 @@ pub(super) mod tests {
     }
 
     /// A super user with a SCRAM-SHA-256 credential.
-    pub fn first(name: &str, key: u8) -> proto::User {
+    pub(crate) fn first(name: &str, key: u8) -> proto::User {
         let sha256 = Some(credential(key));
         proto::User { name: name.to_owned(), sha256, sha512: None, is_super: true }
     }
 
     /// Sets a credential, or without a key deletes it.
-    pub fn change(user: &str, mechanism: i32, key: Option<u8>) -> proto::AlterCredentials {
+    pub(crate) fn change(user: &str, mechanism: i32, key: Option<u8>) -> proto::AlterCredentials {
         let (user, credential) = (user.to_owned(), key.map(credential));
         let change = proto::alter_credentials::Change { user, mechanism, credential };
         proto::AlterCredentials { changes: vec![change] }

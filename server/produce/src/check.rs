@@ -219,7 +219,7 @@ pub(super) mod tests {
         assert_eq!(refused, Err(ResponseError::MessageTooLarge));
     }
 
-    pub fn rules(settings: &TopicSettings) -> Rules<'_> {
+    pub(crate) fn rules(settings: &TopicSettings) -> Rules<'_> {
         Rules {
             version: 9,
             settings,
@@ -248,7 +248,7 @@ pub(super) mod tests {
         batch
     }
 
-    pub fn header() -> Header {
+    pub(crate) fn header() -> Header {
         Header::parse_first(&sealed(0, &RECORDS)).unwrap()
     }
 

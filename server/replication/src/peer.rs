@@ -132,22 +132,22 @@ pub struct Settings {
     pub silence_max: Duration,
     /// For each of: a name's first resolution, connecting to one address, and the TLS and the peer handshake on both sides.
     pub connect_max: Duration,
-    pub(crate) resolver: resolver::Resolver,
+    pub resolver: resolver::Resolver,
     /// How long requests wait for a connection that is just being made.
     pub patience: Duration,
     /// Between attempts to connect: doubles from the first to the second.
-    pub(crate) backoff_min: Duration,
-    pub(crate) backoff_max: Duration,
+    pub backoff_min: Duration,
+    pub backoff_max: Duration,
     /// What one lane has sent and got no answer for.
-    pub(crate) flight: link::Bounds,
+    pub flight: link::Bounds,
     /// What one connection of another node has sent and got no answer for.
     pub held: answers::Bounds,
     /// A ceiling for the connections of other nodes, whose limit follows the cluster's size.
     pub connections_max: usize,
     /// How long a connection for one request may last.
-    pub(crate) once_max: Duration,
+    pub once_max: Duration,
     /// How long requests taken in are still answered when the node stops.
-    pub(crate) drain_max: Duration,
+    pub drain_max: Duration,
     /// `None` if this node has no peer credentials.
     pub auth: Option<Arc<PeerAuth>>,
 }

@@ -25,7 +25,7 @@ const BYTES_PER_SECOND_MIN: usize = 2 << 20;
 
 /// How much of one lane may be under way.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Bounds {
+pub struct Bounds {
     /// Requests sent and not yet answered.
     pub(crate) requests: usize,
     /// Their bytes. A request that is larger is sent alone.

@@ -35,7 +35,7 @@ type Lookup = dyn Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync;
 
 /// A cache in front of a blocking lookup function. Clones share it.
 #[derive(Clone)]
-pub(crate) struct Resolver {
+pub struct Resolver {
     lookup: Arc<Lookup>,
     names: Arc<Mutex<HashMap<String, Name>>>,
 }
