@@ -9,6 +9,7 @@ mod cgroup;
 mod cluster;
 pub mod http;
 pub mod kafka;
+#[doc(hidden)]
 pub mod memory;
 pub mod security;
 mod settings;
@@ -20,12 +21,14 @@ use std::path::PathBuf;
 
 use serde::Deserialize;
 
+#[doc(hidden)]
 pub use cluster::{Role, parse_nodes, voter_count, write_nodes};
 pub use settings::Settings;
 pub use storage::StorageConfig;
 pub use units::{parse_bytes, parse_duration_ms};
 
 /// A topic may not have more partitions than this on one node: each is a Raft group.
+#[doc(hidden)]
 pub const PARTITIONS_MAX: u32 = 10_000;
 
 /// A node's configuration. Unknown keys are refused. In a file, a size or a duration is a number of bytes or
@@ -328,6 +331,7 @@ impl Config {
 }
 
 /// Splits `HOST:PORT`; an IPv6 host stands in brackets.
+#[doc(hidden)]
 pub fn parse_host_port(text: &str) -> Option<(String, u16)> {
     let (host, port) = text.rsplit_once(':')?;
     let host = host.trim_start_matches('[').trim_end_matches(']');

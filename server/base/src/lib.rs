@@ -1,4 +1,6 @@
 //! Layers 0 to 4 of the server: what every other part of it builds on. Nothing here knows partitions or requests.
+//!
+//! `jangbu-server` re-exports [`config`]. What is hidden from its documentation serves only the other crates, and may change.
 
 #![allow(missing_docs, missing_debug_implementations, reason = "internal to the server")]
 

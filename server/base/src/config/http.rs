@@ -42,6 +42,7 @@ impl HttpConfig {
         !self.no_console && !self.no_http_api
     }
 
+    #[doc(hidden)]
     pub fn validate(&self) -> Result<(), String> {
         self.http_allowed_hosts.iter().try_for_each(|text| text.parse::<AllowedHost>().map(drop))
     }
@@ -58,6 +59,7 @@ pub fn from_toml(text: &str) -> Result<(Config, SecurityConfig, HttpConfig), Err
 
 /// An entry of [`HttpConfig::http_allowed_hosts`], in lower case.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[doc(hidden)]
 pub enum AllowedHost {
     Any,
     Name(String),
@@ -109,6 +111,7 @@ impl FromStr for AllowedHost {
 }
 
 /// `HOST[:PORT]` in lower case, without its port and final dot.
+#[doc(hidden)]
 pub fn host_name(authority: &str) -> String {
     let split = authority.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok());
     let name = split.map_or(authority, |(name, _)| name);
@@ -116,6 +119,7 @@ pub fn host_name(authority: &str) -> String {
 }
 
 /// Whether an origin is https, and its `HOST[:PORT]` in lower case without a default port. `None` for other schemes.
+#[doc(hidden)]
 pub fn split_origin(origin: &str) -> Option<(bool, String)> {
     let origin = origin.to_ascii_lowercase();
     let (is_https, authority, port) = match origin.split_once("://")? {

@@ -22,11 +22,14 @@ mod topic;
 mod value;
 
 pub use broker::{BrokerConfigs, BrokerValues, broker_config, broker_configs, is_dynamic};
+#[doc(hidden)]
 pub use broker::{
     DRAINING, FOLLOWER_RATE, LEADER_RATE, PAYLOAD_FILES, SCRUB_INTERVAL, SCRUB_RATE, says_draining,
 };
+#[doc(hidden)]
 pub use change::normal;
 pub use change::{Change, Edit, Operation, Rejected, Scope};
+#[doc(hidden)]
 pub use client_metrics::{
     ALL_METRICS, INTERVAL_MS_DEFAULT, InvalidSubscription, Selectors, Subscription,
     change_subscription, describe_subscription,
@@ -34,15 +37,20 @@ pub use client_metrics::{
 pub use describe::{
     Ask, Row, Source, Synonym, describe_broker, describe_every_broker, describe_topic,
 };
+#[doc(hidden)]
 pub use effective::OFFSETS_PARTITIONS_MAX;
+#[doc(hidden)]
 pub use group::{ASSIGNMENT_INTERVAL, HEARTBEAT_INTERVAL, SESSION_TIMEOUT, describe_group};
 pub use jangbu_engine::records::codec::Compression;
 pub use settings::{Durability, TimestampType, TopicSettings};
+#[doc(hidden)]
 pub use settings::{Enforcement, ExtraSettings, SubjectStrategy};
 pub use topic::{
     Accept, Policy, Standing, topic_config, topic_configs, topic_policies, validate_broker_config,
     validate_topic_config, validate_topic_configs,
 };
+#[doc(hidden)]
 pub use topic::{FOLLOWER_REPLICAS, LEADER_REPLICAS};
+#[doc(hidden)]
 pub use value::names_replica;
 pub use value::{ConfigDef, Invalid, Kind, Valid};

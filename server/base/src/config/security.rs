@@ -19,11 +19,13 @@ use zeroize::Zeroizing;
 
 pub use file::from_toml;
 pub use listeners::check_addresses;
+#[doc(hidden)]
 pub use listeners::{ListenerConfig, PLAINTEXT};
 
 /// The SASL mechanisms that a node implements.
 pub const MECHANISMS: [&str; 4] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"];
 /// The largest frame that a client may send before it has authenticated.
+#[doc(hidden)]
 pub const SASL_FRAME_BYTES_MAX: usize = 64 << 10;
 
 /// A node's security settings; see [`Node::start_with`](crate::Node::start_with). Lists hold one item per element.
@@ -104,6 +106,7 @@ pub struct SecurityConfig {
 
 impl SecurityConfig {
     /// The enabled SASL mechanisms, with the default applied.
+    #[doc(hidden)]
     pub fn mechanisms(&self) -> Vec<&'static str> {
         let is_enabled = |name: &&str| match self.sasl_mechanisms.as_slice() {
             [] => *name != "OAUTHBEARER" || self.oauth_jwks.is_some(),
@@ -113,11 +116,13 @@ impl SecurityConfig {
     }
 
     /// Whether this node has a certificate or a secret for other nodes.
+    #[doc(hidden)]
     pub fn has_peer_credentials(&self) -> bool {
         self.peer_cert.is_some() || self.peer_secret.is_some() || self.peer_secret_file.is_some()
     }
 
     /// Whether nodes that do not authenticate are refused.
+    #[doc(hidden)]
     pub fn requires_peer_auth(&self) -> bool {
         self.has_peer_credentials() && self.peer_auth != Some(PeerAuthMode::Optional)
     }

@@ -28,6 +28,7 @@ impl Default for StorageConfig {
 }
 
 impl StorageConfig {
+    #[doc(hidden)]
     pub fn validate(&self) -> Result<(), Error> {
         let ms = self.erase_deadline_ms;
         let is_valid = (1_000..=3_650 * DAY_MS).contains(&ms);

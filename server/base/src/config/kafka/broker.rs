@@ -112,37 +112,44 @@ pub fn says_draining(set: &BTreeMap<String, String>) -> bool {
 
 impl BrokerConfigs {
     /// The bytes a second that replicas which are being added may be sent.
+    #[doc(hidden)]
     pub fn leader_rate(&self) -> u64 {
         self.number(LEADER_RATE).unwrap_or(u64::MAX)
     }
 
     /// How long the cleaner rests between its rounds, in ms.
+    #[doc(hidden)]
     pub fn cleaner_backoff_ms(&self) -> u64 {
         self.number(CLEANER_BACKOFF).unwrap_or(15_000)
     }
 
     /// How long what is known of a silent producer is kept, in ms.
+    #[doc(hidden)]
     pub fn producer_expiration_ms(&self) -> i64 {
         self.number(PRODUCER_EXPIRATION).unwrap_or(86_400_000)
     }
 
     /// The bytes a second that the cleaner may read and write.
+    #[doc(hidden)]
     pub fn cleaner_rate(&self) -> f64 {
         self.number(CLEANER_RATE).unwrap_or(f64::MAX)
     }
 
     /// The limit on each kind of labelled series on `/metrics`.
+    #[doc(hidden)]
     pub fn series_max(&self) -> usize {
         self.number(SERIES_MAX).unwrap_or(10_000)
     }
 
     /// The value of a config that is a number. Values were checked when they were set.
+    #[doc(hidden)]
     pub fn number<T: FromStr>(&self, name: &str) -> Option<T> {
         let (value, _) = broker_config(name).and_then(|def| self.places(def).next())?;
         value.trim().parse().ok()
     }
 
     /// The value of a config that is a boolean.
+    #[doc(hidden)]
     pub fn boolean(&self, name: &str) -> Option<bool> {
         let (value, _) = broker_config(name).and_then(|def| self.places(def).next())?;
         boolean(value.trim())

@@ -12,6 +12,7 @@ impl SecurityConfig {
     ///
     /// # Errors
     /// A message that names the flag and what it lacks.
+    #[doc(hidden)]
     pub fn validate(&self, listeners: &[ListenerConfig]) -> Result<(), String> {
         self.validate_tls(listeners)?;
         self.validate_sasl()?;
@@ -70,6 +71,7 @@ impl SecurityConfig {
     }
 
     /// Warnings about settings that protect nothing, although they seem to.
+    #[doc(hidden)]
     pub fn ineffective(&self, listeners: &[ListenerConfig]) -> Vec<&'static str> {
         let uses_tls = self.http_tls || listeners.iter().any(|one| one.protocol.is_tls());
         let modes = self.client_auth_modes().unwrap_or_default();

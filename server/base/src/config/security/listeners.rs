@@ -112,6 +112,7 @@ impl SecurityConfig {
     ///
     /// # Errors
     /// A message that names the flag and the cause.
+    #[doc(hidden)]
     pub fn listeners(&self, config: &Config) -> Result<Vec<ListenerConfig>, String> {
         let default = [config.listen.to_string()];
         let listen = if self.listen.is_empty() { &default[..] } else { &self.listen[..] };
@@ -194,6 +195,7 @@ impl SecurityConfig {
     ///
     /// # Errors
     /// A message that names the flag and the cause.
+    #[doc(hidden)]
     pub fn http_client_auth(&self) -> Result<ClientAuth, String> {
         let modes = self.client_auth_modes()?;
         match modes.get(&Some(HTTP.to_owned())) {
