@@ -17,6 +17,7 @@
 //!
 //! Not here: how a log is cleaned (the engine's `table.rs`), giving space back (`housekeeping.rs`).
 
+mod ages;
 pub mod background;
 pub mod pace;
 mod uncleaned;
@@ -28,6 +29,7 @@ use std::time::Duration;
 use jangbu_engine::{CleanRules, Error as EngineError, KeyIndex, Offset, PartitionId};
 use tokio::time::Instant;
 
+use self::ages::Ages;
 use self::pace::Work;
 use self::uncleaned::{Roll, UncleanedEnd};
 use crate::state::choice::{self, Dirt, Pass, due};
@@ -87,7 +89,8 @@ type Tracking = HashMap<PartitionId, Tracked>;
 async fn run(broker: Arc<Broker>) {
     let (mut last, mut seen_dropped) = (None, 0);
     let (mut appended, mut looked, mut was_busy) = (0, 0, false);
-    let mut tracking = Tracking::new();
+    let mut ages = Ages::load(&broker.engine).await;
+    let mut tracking = restore(&broker, &ages);
     loop {
         let backoff =
             Duration::from_millis(broker.controller.image().own_configs().cleaner_backoff_ms());
@@ -117,8 +120,22 @@ async fn run(broker: Arc<Broker>) {
             () = broker.draining.cancelled() => return,
             () = round(&broker, &mut tracking) => {}
         }
+        if !broker.disk.is_refusing() {
+            let samples =
+                tracking.iter().map(|(id, one)| (id.0, one.uncleaned.to_store())).collect();
+            ages.save(&broker.engine, samples).await;
+        }
         last = Some(Instant::now());
     }
+}
+
+/// What the cleaner knew of the running replicas before the restart.
+fn restore(broker: &Broker, ages: &Ages) -> Tracking {
+    let tracked = |partition: Arc<Partition>| {
+        let uncleaned = UncleanedEnd::restored(ages.of(partition.id()), partition.end());
+        (partition.id(), Tracked { uncleaned, ..Tracked::default() })
+    };
+    broker.replicas.keyed().into_iter().map(tracked).collect()
 }
 
 /// Works until nothing is due any more.

@@ -4,12 +4,13 @@
 //! appended, whereas here a record also becomes cleanable once it has been committed for the segment time. So idle partitions, and
 //! records without usable timestamps, are compacted too.
 //!
-//! Invariant: the state is in memory only. Losing it in a restart never makes a young record cleanable by the clock.
+//! Invariant: only the samples are stored (`ages.rs`). Losing them never makes a young record cleanable by the clock.
 
 use std::collections::VecDeque;
 
 use jangbu_engine::{ActiveSegment, Error as EngineError, Offset};
 
+use super::ages::{SAVE_INTERVAL_MS, Samples};
 use crate::topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use jangbu_controller::Topic;
 use jangbu_replication::partition::{Error, Partition};
@@ -51,9 +52,26 @@ pub(super) struct UncleanedEnd {
     samples: VecDeque<(i64, Offset)>,
     /// Everything below this offset has been committed for the segment time.
     aged: Offset,
+    /// The segment time is too short for the samples to be worth storing.
+    is_brief: bool,
 }
 
 impl UncleanedEnd {
+    /// Continues from [`UncleanedEnd::to_store`]. A log that has lost its end reuses the offsets from `log_end` on.
+    pub(super) fn restored(stored: &[(i64, i64)], log_end: Offset) -> Self {
+        let samples = stored.iter().map(|&(at_ms, end)| (at_ms, Offset(end).min(log_end)));
+        Self { samples: samples.take(SAMPLES_MAX).collect(), ..Self::default() }
+    }
+
+    /// The samples that should outlast a restart.
+    pub(super) fn to_store(&self) -> Samples {
+        if self.is_brief {
+            return Samples::new();
+        }
+        let aged = (self.aged > Offset(0)).then_some((i64::MIN, self.aged));
+        aged.iter().chain(&self.samples).map(|(at_ms, end)| (*at_ms, end.0)).collect()
+    }
+
     /// The first offset that must not be cleaned; at most `high_watermark`. May read the disk.
     pub(super) async fn start(
         &mut self,
@@ -80,6 +98,7 @@ impl UncleanedEnd {
 
     /// Samples the high watermark; returns the offset below which everything was committed at least `roll_ms` ago.
     fn age(&mut self, high_watermark: Offset, roll_ms: i64, now_ms: i64) -> Offset {
+        self.is_brief = roll_ms <= i64::from(SAVE_INTERVAL_MS);
         let age_ms = |at_ms: i64| now_ms.saturating_sub(at_ms);
         while let Some(&(_, end)) = self.samples.front().filter(|(at, _)| age_ms(*at) >= roll_ms) {
             self.aged = end;
@@ -141,6 +160,22 @@ mod tests {
             assert!(end.samples.len() <= 9);
         }
         assert!(end.samples.is_empty(), "an idle partition keeps no samples");
+    }
+
+    #[test]
+    fn a_restart_keeps_the_age_of_the_records_that_the_log_still_has() {
+        const HOUR: i64 = 3_600_000;
+        let mut end = UncleanedEnd::default();
+        for (hours, high_watermark, aged) in
+            [(0, 5, 0), (4, 9, 0), (8, 9, 5), (11, 9, 5), (12, 9, 9)]
+        {
+            end = UncleanedEnd::restored(&end.to_store(), Offset(high_watermark));
+            assert_eq!(end.age(Offset(high_watermark), 8 * HOUR, hours * HOUR), Offset(aged));
+        }
+        let mut shortened = UncleanedEnd::restored(&end.to_store(), Offset(3));
+        assert_eq!(shortened.age(Offset(9), 8 * HOUR, 13 * HOUR), Offset(3));
+        end.age(Offset(9), OFFSETS_MS, 13 * HOUR);
+        assert!(end.to_store().is_empty(), "the coordinators' topics cause no writes");
     }
 
     #[test]
