@@ -14,6 +14,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -33,13 +34,17 @@ const CONCURRENCY: usize = 4;
 
 /// The node's spill file, while it has one.
 #[derive(Debug, Default)]
-pub struct Spill(tokio::sync::Mutex<Weak<SpillFile>>);
+pub struct Spill {
+    file: tokio::sync::Mutex<Weak<SpillFile>>,
+    used_blocks: Arc<AtomicUsize>,
+}
 
 #[derive(Debug)]
 struct SpillFile {
     /// `None` once this is dropped.
     file: Option<File>,
     blocks: Mutex<Blocks>,
+    used_blocks: Arc<AtomicUsize>,
     reads: Semaphore,
     writes: Semaphore,
 }
@@ -62,6 +67,11 @@ pub struct Extent {
 }
 
 impl Spill {
+    /// The space that requests and responses hold in the file.
+    pub fn used_bytes(&self) -> u64 {
+        self.used_blocks.load(Ordering::Relaxed) as u64 * BLOCK_BYTES as u64
+    }
+
     /// Space for `bytes` in the file in `dir`.
     ///
     /// # Errors
@@ -72,11 +82,12 @@ impl Spill {
         let file = self.open(dir).await?;
         let blocks = file.blocks.lock().take(bytes.div_ceil(BLOCK_BYTES));
         let blocks = blocks.ok_or_else(|| io::Error::other("the spill file is full"))?;
+        self.used_blocks.fetch_add(blocks.len(), Ordering::Relaxed);
         Ok(Arc::new(Extent { file, blocks, _grant: grant }))
     }
 
     async fn open(&self, dir: &Path) -> io::Result<Arc<SpillFile>> {
-        let mut current = self.0.lock().await;
+        let mut current = self.file.lock().await;
         if let Some(file) = current.upgrade() {
             return Ok(file);
         }
@@ -84,6 +95,7 @@ impl Spill {
         let file = Arc::new(SpillFile {
             file: Some(spawn_blocking(move || create_unlinked(&path)).await??),
             blocks: Mutex::default(),
+            used_blocks: Arc::clone(&self.used_blocks),
             reads: Semaphore::new(CONCURRENCY),
             writes: Semaphore::new(CONCURRENCY),
         });
@@ -187,6 +199,7 @@ impl Extent {
 
 impl Drop for Extent {
     fn drop(&mut self) {
+        self.file.used_blocks.fetch_sub(self.blocks.len(), Ordering::Relaxed);
         self.file.blocks.lock().free.extend(&self.blocks);
     }
 }
@@ -222,8 +235,10 @@ mod tests {
         assert!(kept.read(0, BLOCK_BYTES, |read| read == pattern(BLOCK_BYTES, 1)).await.unwrap());
         assert!(kept.write(BLOCK_BYTES, vec![bytes]).await.is_err(), "beyond the extent");
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
+        assert_eq!(spill.used_bytes(), 4 * BLOCK_BYTES as u64);
         drop((kept, scattered));
-        assert!(spill.0.lock().await.upgrade().is_none(), "the file is closed");
+        assert_eq!(spill.used_bytes(), 0);
+        assert!(spill.file.lock().await.upgrade().is_none(), "the file is closed");
     }
 
     #[tokio::test]

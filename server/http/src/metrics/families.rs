@@ -120,6 +120,11 @@ static FAMILIES: &[Family] = &[
         "Limit on jangbu_answer_bytes; at the limit fetches wait.",
         |from, page| page.value(from.broker.answers.bytes_max() as u64),
     ),
+    gauge(
+        "jangbu_spill_bytes",
+        "Bytes of slow clients' requests and responses in the spill file, which holds at most 4 GiB.",
+        |from, page| page.value(from.broker.spill.used_bytes()),
+    ),
     gauge("jangbu_connections_open", "Open client connections.", |from, page| {
         page.value(from.metrics.connections_open.get());
     }),
