@@ -4,6 +4,7 @@ mod encoded;
 mod spread;
 
 use std::io::{self, IsTerminal, Write};
+use std::time::Duration;
 
 use bytes::Bytes;
 use jangbu_client::{Client, KeyAnswer, KeyQuery, KeySearch, Received};
@@ -13,17 +14,19 @@ use crate::consume::decode::{self, Decoded, Decoder};
 use crate::consume::print::write_json;
 use crate::consume::terminal;
 use crate::output;
-use crate::topic::connect;
+use crate::topic::connect_with;
 use spread::Spread;
 
 /// Keys that are asked for at once.
 const PAGE: u32 = 500;
+const ONE_PARTITION: &str = "; omit --partitioner to also find keys written by another partitioner \
+    or before partitions were added";
 
 /// Why nothing is printed: the key is not there.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Missing {
-    #[error("key {key} not found in {topic}-{partition} up to offset {high_watermark}")]
-    Key { key: String, topic: String, partition: i32, high_watermark: i64 },
+    #[error("key {key} not found in {topic}-{partition} up to offset {high_watermark}{hint}")]
+    Key { key: String, topic: String, partition: i32, high_watermark: i64, hint: &'static str },
     #[error("key {key} not found in any of the {count} partitions of {topic}")]
     Everywhere { key: String, topic: String, count: usize },
     #[error("key {key} was deleted by the tombstone at offset {offset} of {topic}-{partition}")]
@@ -34,7 +37,8 @@ pub(crate) enum Missing {
 
 /// Asks, and prints what was found.
 pub(crate) async fn run(args: &GetArgs, json: bool) -> anyhow::Result<()> {
-    let client = connect(&args.brokers).await?;
+    let timeout = Duration::from_millis(args.timeout);
+    let client = connect_with(&args.brokers, |config| config.with_request_timeout(timeout)).await?;
     let mut decoder =
         Decoder::new(args.decode.then_some(&args.registry), &args.brokers, json).await?;
     if args.prefix {
@@ -102,8 +106,9 @@ fn described(args: &GetArgs, mut query: KeyQuery) -> KeyQuery {
 fn missing(args: &GetArgs, search: &KeySearch) -> Missing {
     let (key, topic) = (output::visible(&args.key), args.topic.clone());
     let KeyAnswer { partition, high_watermark, .. } = search.answer;
+    let hint = if args.partitioner.is_some() { ONE_PARTITION } else { "" };
     match search.searched {
-        1 => Missing::Key { key, topic, partition, high_watermark },
+        1 => Missing::Key { key, topic, partition, high_watermark, hint },
         count => Missing::Everywhere { key, topic, count },
     }
 }

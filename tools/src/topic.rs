@@ -33,8 +33,16 @@ pub(crate) async fn run(command: &TopicCommand, json: bool) -> anyhow::Result<()
 
 /// Connects as every client command does.
 pub(crate) async fn connect(brokers: &Brokers) -> anyhow::Result<Client> {
+    connect_with(brokers, |config| config).await
+}
+
+/// As [`connect`], with changes to the client's configuration.
+pub(crate) async fn connect_with(
+    brokers: &Brokers,
+    change: impl FnOnce(Config) -> Config,
+) -> anyhow::Result<Client> {
     let cluster = clusters::meant(brokers)?;
-    let config = Config::for_brokers(&cluster.brokers).with_client_id("jangbu");
+    let config = change(Config::for_brokers(&cluster.brokers).with_client_id("jangbu"));
     Ok(Client::connect_with(config, cluster.security()?).await?)
 }
 

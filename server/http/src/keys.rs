@@ -145,7 +145,7 @@ async fn one(shared: &Shared, uri: &Uri, headers: &HeaderMap) -> Outcome {
     let (partition, warning) = (found.partition, found.warning());
     let place = Place { topic: name, id: topic.id, partition, format, warning };
     let Some((_, newest)) = found.records.first() else {
-        return Ok(place.missing(&found));
+        return Ok(place.missing(&found, params.partitioner.is_some()));
     };
     if params.history.is_some() {
         let body = json::history(&place, &found, format == Format::Base64);
@@ -312,12 +312,16 @@ impl Place {
         }
     }
 
-    fn missing(&self, found: &Searched) -> Response {
+    fn missing(&self, found: &Searched, is_hashed: bool) -> Response {
         let (Self { topic, partition, .. }, high_watermark) = (self, found.high_watermark);
-        let text = match found.answered {
+        let mut text = match found.answered {
             1 => format!("key not found in {topic}-{partition} up to offset {high_watermark}\n"),
             count => format!("key not found in any of the {count} partitions of {topic}\n"),
         };
+        if is_hashed {
+            text += "omit partitioner to also find keys written by another partitioner \
+                     or before partitions were added\n";
+        }
         let mut response = with_body(StatusCode::NOT_FOUND, text.into(), TEXT);
         self.describe(&mut response, None, high_watermark);
         response

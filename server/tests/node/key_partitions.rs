@@ -67,6 +67,8 @@ async fn a_key_is_found_whichever_partitioner_wrote_it_and_naming_it_costs_one_l
     let missing = http(&node, "/topics/t/keys/none", "").await;
     assert_eq!(missing.status, 404);
     assert!(missing.body.contains("any of the 7 partitions"), "{missing:?}");
+    let missing = http(&node, "/topics/t/keys/none?partitioner=crc32", "").await;
+    assert!(missing.status == 404 && missing.body.contains("omit partitioner"), "{missing:?}");
     for query in ["partitioner=md5", "partitioner=crc32&partition=1"] {
         assert_eq!(http(&node, &format!("/topics/t/keys/k?{query}"), "").await.status, 400);
     }

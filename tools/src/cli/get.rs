@@ -3,8 +3,8 @@
 use clap::Args;
 use jangbu_client::Partitioner;
 
-use super::Brokers;
 use super::produce::KeySchemaArgs;
+use super::{Brokers, positive_duration_ms};
 use crate::registry::RegistryArgs;
 use crate::timestamp::Timestamp;
 
@@ -65,6 +65,9 @@ pub(crate) struct GetArgs {
     /// Allow stale reads from any replica
     #[arg(long)]
     pub stale_ok: bool,
+    /// How long to retry a partition that is unavailable
+    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = positive_duration_ms)]
+    pub timeout: u64,
     /// Decode Avro, JSON Schema, Protobuf and XML keys and values to JSON, using the schema registry
     #[arg(long)]
     pub decode: bool,

@@ -227,6 +227,8 @@ fn get_searches_every_partition_and_warns_of_a_key_that_is_in_several() {
         assert_eq!(get(args), (0, "old".into(), String::new()));
     }
     assert_eq!(get(&[key, "--partitioner", "md5"]).0, 2);
+    let (code, _, error) = get(&["none", "--partitioner", "crc32", "--timeout", "1m"]);
+    assert!(code == 5 && error.contains("omit --partitioner"), "{error}");
     let (code, _, error) = get(&["none"]);
     assert!(code == 5 && error.contains("not found in any of the 5 partitions of t"), "{error}");
 
