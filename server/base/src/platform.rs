@@ -9,10 +9,13 @@
 pub mod host;
 pub mod net;
 
+use std::fs;
 use std::path::Path;
+use std::sync::LazyLock;
 
 #[cfg(feature = "simulation")]
 pub use host::{is_simulated, spawn_blocking};
+use rustix::fs::OFlags;
 #[cfg(not(feature = "simulation"))]
 pub use tokio::task::spawn_blocking;
 
@@ -28,6 +31,21 @@ pub fn cores() -> usize {
         return 2;
     }
     std::thread::available_parallelism().map_or(1, usize::from)
+}
+
+/// The descriptors that the parent process has left open, besides the standard streams. Only they lack `O_CLOEXEC`.
+pub(crate) fn inherited_descriptors() -> usize {
+    static COUNT: LazyLock<usize> = LazyLock::new(|| {
+        let flags = |entry: fs::DirEntry| {
+            entry.file_name().to_str()?.parse::<u32>().ok().filter(|number| *number > 2)?;
+            let info = fs::read_to_string(entry.path()).ok()?;
+            let octal = info.lines().find_map(|line| line.strip_prefix("flags:"))?;
+            u32::from_str_radix(octal.trim(), 8).ok()
+        };
+        let open = fs::read_dir("/proc/self/fdinfo").into_iter().flatten().flatten();
+        open.filter_map(flags).filter(|flags| flags & OFlags::CLOEXEC.bits() == 0).count()
+    });
+    if is_simulated() { 0 } else { *COUNT }
 }
 
 /// Total bytes of the file system that holds `dir`, and those that are free for this process.

@@ -329,8 +329,11 @@ fn a_node_killed_while_its_partitions_sleep_loses_nothing() {
 #[test]
 fn surplus_clients_are_refused_and_storage_keeps_its_descriptors() {
     let data = TempDir::new().unwrap();
-    let mut limited = Command::new("sh");
-    limited.args(["-c", r#"ulimit -n 160 && exec "$0" "$@""#, env!("CARGO_BIN_EXE_jangbu")]);
+    let mut limited = Command::new("bash");
+    // 80 of the descriptors are inherited.
+    let script =
+        r#"ulimit -n 288 && for _ in {1..80}; do exec {fd}</dev/null; done; exec "$0" "$@""#;
+    limited.args(["-c", script, env!("CARGO_BIN_EXE_jangbu")]);
     let mut node = Node::start_as(limited, data.path(), "127.0.0.1:0", &["--memory", "32MiB"]);
     let wait_for = |node: &Node, name: &str, least: u64| {
         let begun = Instant::now();
@@ -352,7 +355,7 @@ fn surplus_clients_are_refused_and_storage_keeps_its_descriptors() {
     let produced = producer.wait_with_output().unwrap();
     assert!(produced.status.success(), "{}", String::from_utf8_lossy(&produced.stderr));
     assert_eq!(node.child.try_wait().unwrap(), None);
-    assert_eq!(node.metric("process_max_fds"), 160);
+    assert_eq!(node.metric("process_max_fds"), 288);
     assert!(node.metric("jangbu_connections_limit") < 100);
     drop(flood);
     assert_eq!(node.ok(&["consume", "t", "--from-beginning"], "").lines().count(), 4_100);

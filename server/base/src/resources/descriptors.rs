@@ -17,12 +17,14 @@ const PEERS_DIVISOR: usize = 5;
 #[derive(Debug, Clone, Copy)]
 pub struct Descriptors {
     pub limit: usize,
+    /// Left open by the parent process.
+    inherited: usize,
 }
 
 impl Descriptors {
     /// Divides the current soft limit.
     pub fn of_process() -> Self {
-        Self { limit: open_files_limit() }
+        Self { limit: open_files_limit(), inherited: crate::platform::inherited_descriptors() }
     }
 
     /// Connections to the HTTP port. They have their own share, so that monitoring works when Kafka clients are refused.
@@ -51,7 +53,7 @@ impl Descriptors {
     /// Kafka connections, when the engine may use `storage` descriptors. `others` is `None` without a peer port.
     pub fn clients(self, storage: usize, others: Option<usize>) -> usize {
         let peers = others.map_or(0, |others| 2 * self.peers(others));
-        self.limit.saturating_sub(PROCESS + storage + peers + self.http())
+        self.limit.saturating_sub(PROCESS + self.inherited + storage + peers + self.http())
     }
 }
 
@@ -61,20 +63,21 @@ mod tests {
 
     #[test]
     fn the_peers_share_grows_with_the_cluster_up_to_the_limit_that_the_message_names() {
-        let message = Descriptors { limit: 1024 }.peer_shortage(99).unwrap();
+        let message = Descriptors { limit: 1024, inherited: 0 }.peer_shortage(99).unwrap();
         assert!(message.contains("allows 204") && message.contains("at least 2475"), "{message}");
-        let enough = Descriptors { limit: 2475 };
+        let enough = Descriptors { limit: 2475, inherited: 0 };
         assert_eq!((enough.peers(99), enough.peer_shortage(99)), (495, None));
         assert!(enough.clients(900, Some(99)) + 2 * 495 + 900 < enough.limit);
     }
 
     #[test]
     fn clients_get_what_storage_and_peers_leave() {
-        let small = Descriptors { limit: 256 };
+        let small = Descriptors { limit: 256, inherited: 0 };
         assert_eq!(small.clients(96, None), 124);
         assert_eq!(small.clients(96, Some(2)), 82);
         assert_eq!(small.clients(300, Some(2)), 0);
-        let large = Descriptors { limit: 32_768 };
+        assert_eq!(Descriptors { inherited: 24, ..small }.clients(96, None), 100);
+        let large = Descriptors { limit: 32_768, inherited: 0 };
         assert!(large.clients(8192, Some(2)) > 20_000, "the default of connections_max fits");
     }
 }
