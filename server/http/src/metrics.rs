@@ -92,7 +92,7 @@ fn render(
     };
     let mut page = Page::default();
     for family in families::all() {
-        page.begin(family.name, family.kind, family.help);
+        page.begin(family.name, family.kind, family.help, family.labels);
         (family.collect)(&sources, &mut page);
     }
     page.finish()

@@ -24,12 +24,14 @@ pub(super) static FAMILIES: &[Family] = &[
         "Last value of a gauge or non-monotonic sum pushed by a client, by name, client_id, \
          client_instance_id and the metric's own attributes.",
         |from, page| each(from, page, false),
-    ),
+    )
+    .labels(&["name", "client_id", "client_instance_id"]),
     counter(
         "jangbu_client_metric_total",
         "Running total of a monotonic sum pushed by a client, with the same labels.",
         |from, page| each(from, page, true),
-    ),
+    )
+    .labels(&["name", "client_id", "client_instance_id"]),
 ];
 
 /// The client instances of one scrape.
@@ -56,13 +58,10 @@ fn each(from: &Sources<'_>, page: &mut Page, is_counter: bool) {
         let shown = samples.values.iter().take(room);
         room -= shown.len();
         for (series, value) in shown.filter(|(series, _)| series.is_counter == is_counter) {
-            let mut labels = vec![
-                ("name", series.name.as_str()),
-                ("client_id", samples.client_id.as_str()),
-                ("client_instance_id", instance.as_str()),
-            ];
-            labels.extend(series.labels.iter().map(|(key, text)| (key.as_str(), text.as_str())));
-            page.labelled(&labels, value);
+            let labels = [series.name.as_str(), samples.client_id.as_str(), instance.as_str()];
+            let attributes: Vec<_> =
+                series.labels.iter().map(|(key, text)| (key.as_str(), text.as_str())).collect();
+            page.sample("", &labels, &attributes, value);
         }
     }
 }

@@ -259,7 +259,7 @@ pub(super) fn by_api(from: &Sources<'_>, page: &mut Page) {
         let of_api = counted.range((number, i16::MIN)..=(number, i16::MAX));
         counts.extend(of_api.map(|((_, code), count)| (*code, *count)));
         for (code, count) in counts {
-            page.labelled(&[("api", &name), ("error", &codes::name(code))], count);
+            page.labelled(&[&name, &codes::name(code)], count);
         }
     }
 }
@@ -273,6 +273,6 @@ pub(super) fn by_error(from: &Sources<'_>, page: &mut Page) {
         *counts.entry(*code).or_default() += count;
     }
     for (code, count) in counts {
-        page.labelled(&[("error", &codes::name(code))], count);
+        page.labelled(&[&codes::name(code)], count);
     }
 }

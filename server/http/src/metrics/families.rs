@@ -1,7 +1,6 @@
 //! Every metric: its name, its type, what it means, and where its number comes from.
 //!
-//! The table of `docs/reference/metrics.md` is made from this one, and the dashboard and the alert rules may name
-//! nothing else. To add a metric: a line here, and what the test then asks for in the page.
+//! The dashboard and the alert rules may name nothing else. To add a metric: a line here, then `make reference`.
 
 use super::page::{Kind, Page, plain, seconds};
 use super::{
@@ -17,7 +16,15 @@ pub(super) struct Family {
     pub(super) name: &'static str,
     pub(super) kind: Kind,
     pub(super) help: &'static str,
+    pub(super) labels: &'static [&'static str],
     pub(super) collect: fn(&Sources<'_>, &mut Page),
+}
+
+impl Family {
+    /// Names the labels, in the order in which samples give their values.
+    pub(super) const fn labels(self, labels: &'static [&'static str]) -> Self {
+        Self { labels, ..self }
+    }
 }
 
 /// Every metric, in the order of the page.
@@ -42,9 +49,9 @@ static FAMILIES: &[Family] = &[
         "jangbu_build_info",
         "Always 1; the version label holds the jangbu version.",
         |_, page| {
-            page.labelled(&[("version", env!("CARGO_PKG_VERSION"))], 1);
+            page.labelled(&[env!("CARGO_PKG_VERSION")], 1);
         },
-    ),
+    ).labels(&["version"]),
     // Requests and connections.
     histogram(
         "jangbu_request_duration_seconds",
@@ -54,21 +61,21 @@ static FAMILIES: &[Family] = &[
             for &key in &from.metrics.apis {
                 if let Some(Some(histogram)) = from.metrics.durations.get(index(key)) {
                     let name = format!("{key:?}");
-                    page.histogram(&[("api", &name)], &histogram.snapshot(), seconds);
+                    page.histogram(&[&name], &histogram.snapshot(), seconds);
                 }
             }
         },
-    ),
+    ).labels(&["api"]),
     counter(
         "jangbu_request_errors_total",
         "Errors in responses, by API and Kafka error name; counted once per partition or topic.",
         errors::by_api,
-    ),
+    ).labels(&["api", "error"]),
     counter(
         "jangbu_errors_total",
         "The same errors by Kafka error name alone; has a series for every Kafka error from startup.",
         errors::by_error,
-    ),
+    ).labels(&["error"]),
     gauge(
         "jangbu_request_bytes",
         "Bytes of requests received and awaiting a response.",
@@ -96,20 +103,20 @@ static FAMILIES: &[Family] = &[
         "Client quota violations, by quota: produce, fetch or request.",
         |from, page| {
             for (kind, label) in Quota::ALL {
-                page.labelled(&[("quota", label)], from.broker.quotas.throttled(kind).0);
+                page.labelled(&[label], from.broker.quotas.throttled(kind).0);
             }
         },
-    ),
+    ).labels(&["quota"]),
     counter(
         "jangbu_quota_throttled_seconds_total",
         "Throttle time imposed on connections for quota violations, by quota.",
         |from, page| {
             for (kind, label) in Quota::ALL {
                 let nanos = from.broker.quotas.throttled(kind).1;
-                page.labelled(&[("quota", label)], seconds(nanos));
+                page.labelled(&[label], seconds(nanos));
             }
         },
-    ),
+    ).labels(&["quota"]),
     gauge(
         "jangbu_answer_bytes",
         "Bytes of fetch response data being read from storage or waiting to be sent to clients.",
@@ -153,10 +160,10 @@ static FAMILIES: &[Family] = &[
                 ("refused", &from.metrics.connections_bad),
                 ("slow", &from.metrics.connections_slow),
             ] {
-                page.labelled(&[("reason", reason)], counter.get());
+                page.labelled(&[reason], counter.get());
             }
         },
-    ),
+    ).labels(&["reason"]),
     // What goes in and out.
     counter(
         "jangbu_produced_batches_total",
@@ -189,10 +196,10 @@ static FAMILIES: &[Family] = &[
         "jangbu_partition_reads_total",
         "Partition reads for consumers, by source: cache (recent batches in memory) or disk (RocksDB).",
         |from, page| {
-            page.labelled(&[("source", "cache")], from.metrics.cached_reads.get());
-            page.labelled(&[("source", "disk")], from.metrics.disk_reads.get());
+            page.labelled(&["cache"], from.metrics.cached_reads.get());
+            page.labelled(&["disk"], from.metrics.disk_reads.get());
         },
-    ),
+    ).labels(&["source"]),
     // Compaction.
     gauge(
         "jangbu_compaction_dirty_ratio",
@@ -292,10 +299,10 @@ static FAMILIES: &[Family] = &[
         |from, page| {
             let all = from.broker.replicas.all();
             let asleep = all.iter().filter(|partition| partition.is_asleep()).count();
-            page.labelled(&[("state", "asleep")], asleep);
-            page.labelled(&[("state", "awake")], all.len() - asleep);
+            page.labelled(&["asleep"], asleep);
+            page.labelled(&["awake"], all.len() - asleep);
         },
-    ),
+    ).labels(&["state"]),
     gauge("jangbu_partitions_led", "Partitions led by this node.", |from, page| {
         let led = from.broker.replicas.all().iter().filter(|partition| partition.leads()).count();
         page.value(led as u64);
@@ -335,10 +342,10 @@ static FAMILIES: &[Family] = &[
         |from, page| {
             for (result, name) in LookupResult::ALL {
                 let count = from.metrics.key_lookups[result as usize].get();
-                page.labelled(&[("result", name)], count);
+                page.labelled(&[name], count);
             }
         },
-    ),
+    ).labels(&["result"]),
     histogram(
         "jangbu_key_lookup_duration_seconds",
         "Key lookup latency on the partition leader.",
@@ -538,10 +545,10 @@ static FAMILIES: &[Family] = &[
         "jangbu_engine_level_bytes",
         "Bytes of SST files, by column family (buckets, keys, compacted, or meta for all others) and level.",
         |from, page| levels(from, page, |level| level.bytes),
-    ),
+    ).labels(&["family", "level"]),
     gauge("jangbu_engine_level_files", "SST files, by column family and level.", |from, page| {
         levels(from, page, |level| level.files)
-    }),
+    }).labels(&["family", "level"]),
     gauge(
         "jangbu_engine_wal_bytes",
         "Bytes of write-ahead log files, including files kept for reuse.",
@@ -665,15 +672,15 @@ static FAMILIES: &[Family] = &[
 type Collect = fn(&Sources<'_>, &mut Page);
 
 pub(super) const fn counter(name: &'static str, help: &'static str, collect: Collect) -> Family {
-    Family { name, kind: Kind::Counter, help, collect }
+    Family { name, kind: Kind::Counter, help, labels: &[], collect }
 }
 
 pub(super) const fn gauge(name: &'static str, help: &'static str, collect: Collect) -> Family {
-    Family { name, kind: Kind::Gauge, help, collect }
+    Family { name, kind: Kind::Gauge, help, labels: &[], collect }
 }
 
 const fn histogram(name: &'static str, help: &'static str, collect: Collect) -> Family {
-    Family { name, kind: Kind::Histogram, help, collect }
+    Family { name, kind: Kind::Histogram, help, labels: &[], collect }
 }
 
 fn under_replicated(broker: &Broker) -> usize {
@@ -687,7 +694,7 @@ fn under_replicated(broker: &Broker) -> usize {
 fn levels(from: &Sources<'_>, page: &mut Page, value: fn(&jangbu_engine::LevelStats) -> u64) {
     for level in from.store.iter().flat_map(|store| &store.levels) {
         let number = level.level.to_string();
-        page.labelled(&[("family", level.family), ("level", &number)], value(level));
+        page.labelled(&[level.family, &number], value(level));
     }
 }
 
@@ -697,28 +704,6 @@ mod tests {
 
     use super::all;
     use crate::metrics::page::Kind;
-
-    /// The table of `docs/reference/metrics.md`, made from [`all`].
-    fn table() -> String {
-        let mut table = String::from("| Metric | Type | Meaning |\n|---|---|---|\n");
-        for family in all() {
-            let line = format!("| `{}` | {} | {} |\n", family.name, family.kind, family.help);
-            table.push_str(&line);
-        }
-        table
-    }
-
-    #[test]
-    fn the_page_of_the_metrics_shows_this_table() {
-        let page = include_str!("../../../../docs/reference/metrics.md");
-        let (_, rest) = page.split_once("<!-- metrics:start -->\n").expect("the start marker");
-        let (shown, _) = rest.split_once("<!-- metrics:end -->").expect("the end marker");
-        assert_eq!(
-            shown,
-            table(),
-            "put the right side between the markers of docs/reference/metrics.md"
-        );
-    }
 
     #[test]
     fn names_are_as_prometheus_expects_them() {
@@ -768,16 +753,11 @@ mod tests {
     }
 
     #[test]
-    fn every_alert_uses_metrics_that_exist_and_is_documented_and_tested() {
+    fn every_alert_uses_metrics_that_exist_and_is_tested() {
         let rules = include_str!("../../../../docs/prometheus/alerts.yml");
         let tests = include_str!("../../../../docs/prometheus/alerts.test.yml");
-        let page = include_str!("../../../../docs/reference/metrics.md");
         assert!(assert_exist(rules) >= 20 && assert_exist(tests) >= 20);
         for alert in rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")) {
-            assert!(
-                page.contains(&format!("`{alert}`")),
-                "{alert} is not in docs/reference/metrics.md"
-            );
             assert!(tests.contains(&format!("\"{alert}\"")), "{alert} has no test");
         }
     }

@@ -13,26 +13,30 @@ pub(super) static FAMILIES: &[Family] = &[
         "High watermark minus committed offset, summed over the partitions with a committed \
          offset, by group and topic.",
         |from, page| each(from, page, |topic| topic.lag),
-    ),
+    )
+    .labels(&["group", "topic"]),
     gauge(
         "jangbu_consumer_group_max_lag_records",
         "The largest lag of one of those partitions, by group and topic.",
         |from, page| each(from, page, |topic| topic.lag_max),
-    ),
+    )
+    .labels(&["group", "topic"]),
     gauge(
         "jangbu_consumer_group_committed_offsets",
         "Sum of the committed offsets, by group and topic; its slope is the consumption rate.",
         |from, page| each(from, page, |topic| Some(topic.committed)),
-    ),
+    )
+    .labels(&["group", "topic"]),
     gauge(
         "jangbu_consumer_group_members",
         "Members as of the last stored group state, by group.",
         |from, page| {
             for group in &from.lag.groups {
-                page.labelled(&[("group", &group.name)], group.members);
+                page.labelled(&[&group.name], group.members);
             }
         },
-    ),
+    )
+    .labels(&["group"]),
     gauge(
         "jangbu_consumer_group_stale_partitions",
         "Partitions whose leader did not report its high watermark for this scrape; while \
@@ -45,7 +49,7 @@ fn each(from: &Sources<'_>, page: &mut Page, value: fn(&TopicLag) -> Option<i64>
     for group in &from.lag.groups {
         for topic in &group.topics {
             if let Some(value) = value(topic) {
-                page.labelled(&[("group", &group.name), ("topic", &topic.topic)], value);
+                page.labelled(&[&group.name, &topic.topic], value);
             }
         }
     }

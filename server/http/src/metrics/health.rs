@@ -78,12 +78,12 @@ pub(super) static FAMILIES: &[Family] = &[
         "jangbu_metrics_series_omitted",
         "Series left out of this scrape because of a limit, by kind: topic, group, partition or client.",
         |from, page| {
-            page.labelled(&[("kind", "topic")], from.topics.omitted);
-            page.labelled(&[("kind", "group")], from.lag.omitted);
-            page.labelled(&[("kind", "partition")], from.transactions.omitted);
-            page.labelled(&[("kind", "client")], from.clients.omitted);
+            page.labelled(&["topic"], from.topics.omitted);
+            page.labelled(&["group"], from.lag.omitted);
+            page.labelled(&["partition"], from.transactions.omitted);
+            page.labelled(&["client"], from.clients.omitted);
         },
-    ),
+    ).labels(&["kind"]),
 ];
 
 fn count_reachable(broker: &Broker, nodes: &[i32]) -> usize {

@@ -47,11 +47,19 @@ impl Display for Escaped<'_> {
 pub(super) struct Page {
     text: String,
     name: &'static str,
+    labels: &'static [&'static str],
 }
 
 impl Page {
     /// Begins a family; the samples that follow are its.
-    pub(super) fn begin(&mut self, name: &'static str, kind: Kind, help: &str) {
+    pub(super) fn begin(
+        &mut self,
+        name: &'static str,
+        kind: Kind,
+        help: &str,
+        labels: &'static [&'static str],
+    ) {
+        self.labels = labels;
         self.name = name;
         self.line(format_args!("# HELP {name} {help}"));
         self.line(format_args!("# TYPE {name} {kind}"));
@@ -67,31 +75,27 @@ impl Page {
         self.labelled(&[], seconds(nanos));
     }
 
-    /// A sample.
-    pub(super) fn labelled(&mut self, labels: &[Label<'_>], value: impl Display) {
-        let name = self.name;
-        self.sample(name, "", labels, value);
+    /// A sample, with a value for each of the family's labels.
+    pub(super) fn labelled(&mut self, labels: &[&str], value: impl Display) {
+        self.sample("", labels, &[], value);
     }
 
     /// A histogram; `unit` turns its values into the unit shown.
     pub(super) fn histogram(
         &mut self,
-        labels: &[Label<'_>],
+        labels: &[&str],
         histogram: &HistogramSnapshot,
         unit: impl Fn(u64) -> f64,
     ) {
-        let name = self.name;
         let mut below = 0;
         for (bound, count) in histogram.bounds.iter().zip(&histogram.counts) {
             below += count;
             let bound = unit(*bound).to_string();
-            let labels: Vec<_> = labels.iter().copied().chain([("le", bound.as_str())]).collect();
-            self.sample(name, "_bucket", &labels, below);
+            self.sample("_bucket", labels, &[("le", &bound)], below);
         }
-        let all: Vec<_> = labels.iter().copied().chain([("le", "+Inf")]).collect();
-        self.sample(name, "_bucket", &all, histogram.count());
-        self.sample(name, "_sum", labels, unit(histogram.sum));
-        self.sample(name, "_count", labels, histogram.count());
+        self.sample("_bucket", labels, &[("le", "+Inf")], histogram.count());
+        self.sample("_sum", labels, &[], unit(histogram.sum));
+        self.sample("_count", labels, &[], histogram.count());
     }
 
     /// The page.
@@ -99,9 +103,21 @@ impl Page {
         self.text
     }
 
-    fn sample(&mut self, name: &str, suffix: &str, labels: &[Label<'_>], value: impl Display) {
-        let labels: Vec<_> =
-            labels.iter().map(|(name, value)| format!("{name}=\"{}\"", Escaped(value))).collect();
+    /// A sample with `extra` labels after the family's.
+    pub(super) fn sample(
+        &mut self,
+        suffix: &str,
+        labels: &[&str],
+        extra: &[Label<'_>],
+        value: impl Display,
+    ) {
+        let name = self.name;
+        debug_assert_eq!(labels.len(), self.labels.len(), "{name} needs a value for each label");
+        let declared = self.labels.iter().copied().zip(labels.iter().copied());
+        let labels: Vec<_> = declared
+            .chain(extra.iter().copied())
+            .map(|(name, value)| format!("{name}=\"{}\"", Escaped(value)))
+            .collect();
         if labels.is_empty() {
             self.line(format_args!("{name}{suffix} {value}"));
         } else {
@@ -135,8 +151,8 @@ mod tests {
 
     #[test]
     fn a_label_value_cannot_end_its_label_or_its_line() {
-        let mut page = Page { name: "x", ..Page::default() };
-        page.labelled(&[("group", "a\"} 1\n\\\u{1b}장")], 2);
+        let mut page = Page { name: "x", labels: &["group"], ..Page::default() };
+        page.labelled(&["a\"} 1\n\\\u{1b}장"], 2);
         assert_eq!(page.finish().trim_end(), r#"x{group="a\"} 1\n\\\\u{1b}장"} 2"#);
     }
 
@@ -147,8 +163,8 @@ mod tests {
             histogram.observe(nanos);
         }
         let mut page = Page::default();
-        page.begin("x_seconds", Kind::Histogram, "What it is.");
-        page.histogram(&[("api", "Fetch")], &histogram.snapshot(), seconds);
+        page.begin("x_seconds", Kind::Histogram, "What it is.", &["api"]);
+        page.histogram(&["Fetch"], &histogram.snapshot(), seconds);
         assert_eq!(
             page.finish(),
             "# HELP x_seconds What it is.\n# TYPE x_seconds histogram\n\

@@ -31,8 +31,9 @@ pub(super) static FAMILIES: &[Family] = &[
             let clients = security.tls.iter().flat_map(|tls| tls.expiries());
             let peers = security.peers.iter().flat_map(|peers| peers.expiries());
             for (file, expiry) in clients.chain(peers) {
-                page.labelled(&[("file", file)], expiry);
+                page.labelled(&[file], expiry);
             }
         },
-    ),
+    )
+    .labels(&["file"]),
 ];

@@ -16,34 +16,40 @@ pub(super) static FAMILIES: &[Family] = &[
         "jangbu_topic_produced_records_total",
         "Records accepted from producers by this node, by topic.",
         |from, page| each(from, page, |row| row.topic.traffic.produced_records.get()),
-    ),
+    )
+    .labels(&["topic"]),
     counter(
         "jangbu_topic_produced_bytes_total",
         "Bytes of record batches accepted from producers by this node, by topic.",
         |from, page| each(from, page, |row| row.topic.traffic.produced_bytes.get()),
-    ),
+    )
+    .labels(&["topic"]),
     counter(
         "jangbu_topic_fetched_bytes_total",
         "Bytes of record batches sent to consumers by this node, by topic.",
         |from, page| each(from, page, |row| row.topic.traffic.fetched_bytes.get()),
-    ),
+    )
+    .labels(&["topic"]),
     gauge(
         "jangbu_topic_size_bytes",
         "Bytes of readable record batches in the replicas on this node, by topic.",
         |from, page| each(from, page, |row| row.size_bytes),
-    ),
+    )
+    .labels(&["topic"]),
     gauge(
         "jangbu_topic_led_size_bytes",
         "The part of jangbu_topic_size_bytes in partitions led by this node; its sum over all \
          nodes is the topic's size without replication.",
         |from, page| each(from, page, |row| row.led_size_bytes),
-    ),
+    )
+    .labels(&["topic"]),
     gauge(
         "jangbu_topic_compressed_size_bytes",
         "jangbu_topic_size_bytes after compression at rest; the former divided by this is the \
          compression ratio.",
         |from, page| each(from, page, |row| row.compressed_size_bytes),
-    ),
+    )
+    .labels(&["topic"]),
 ];
 
 /// The topics of one scrape.
@@ -88,6 +94,6 @@ fn measure(broker: &Broker, topic: Arc<Topic>) -> Row {
 
 fn each(from: &Sources<'_>, page: &mut Page, value: fn(&Row) -> u64) {
     for row in &from.topics.rows {
-        page.labelled(&[("topic", &row.topic.name)], value(row));
+        page.labelled(&[&row.topic.name], value(row));
     }
 }

@@ -44,12 +44,14 @@ pub(super) static FAMILIES: &[Family] = &[
         "Last stable offset, by topic and partition; only on the leader, and only while a \
          transaction is open.",
         |from, page| each(from, page, |row| row.stable),
-    ),
+    )
+    .labels(&["topic", "partition"]),
     gauge(
         "jangbu_partition_last_stable_offset_lag_records",
         "High watermark minus last stable offset, for the same partitions.",
         |from, page| each(from, page, |row| row.lag),
-    ),
+    )
+    .labels(&["topic", "partition"]),
 ];
 
 /// The transactions of one scrape.
@@ -117,6 +119,6 @@ fn age(page: &mut Page, since_ms: Option<i64>) {
 fn each(from: &Sources<'_>, page: &mut Page, value: fn(&Row) -> i64) {
     for row in &from.transactions.rows {
         let index = row.index.to_string();
-        page.labelled(&[("topic", &row.topic), ("partition", &index)], value(row));
+        page.labelled(&[&row.topic, &index], value(row));
     }
 }
