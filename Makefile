@@ -21,7 +21,7 @@ RAW = docs/charts/raw.jsonl
 # Options of `make sim`, `make scale` and the benchmarks.
 OPTIONS =
 
-.PHONY: help demo cluster-demo check test-one test test-clients sim scale soak build console fmt lint docs bench bench-short bench-schemas bench-transactions bench-security bench-http bench-space bench-repair bench-page bench-micro deb
+.PHONY: help demo cluster-demo check test-one test test-clients sim scale soak build console fmt lint docs reference bench bench-short bench-schemas bench-transactions bench-security bench-http bench-space bench-repair bench-page bench-micro deb
 
 help: ## List the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1|\2/p' Makefile | awk -F '|' '{ printf "%-25s %s\n", $$1, $$2 }'
@@ -71,6 +71,9 @@ lint: ## Run rustfmt, clippy, the layer check and the script, workflow and conso
 
 docs: ## Build the API documentation and check links and module headers
 	@scripts/test docs
+
+reference: ## Regenerate docs/reference/generated from the code
+	@scripts/test reference
 
 bench: build ## Run every benchmark against Kafka and NATS (over an hour per round; ROUNDS=5)
 	@$(BENCH) suites --rounds $(ROUNDS) --scale $(SCALE) --seconds $(DURATION) --parts '$(PARTS)' --loads '$(LOADS)' \

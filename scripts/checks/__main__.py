@@ -1,6 +1,6 @@
 """Runs a plan, or those of its steps whose name contains TEXT together with the steps that they need.
 
-Usage: python3 -m checks all|clients|check|lint|docs [TEXT]
+Usage: python3 -m checks all|clients|check|lint|docs|reference [TEXT]
 """
 
 import os

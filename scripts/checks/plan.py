@@ -3,6 +3,7 @@
 One cargo command runs at a time, under `nice`, and takes the CPU time that the suites leave while they wait.
 """
 
+import os
 import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -167,8 +168,21 @@ def docs() -> list[Step]:
     return [CHECK_DOCS, cargo("rustdoc", command, {"RUSTDOCFLAGS": "-D warnings"})]
 
 
+def generated_reference(*options: str) -> Step:
+    """Uses the binary of the test build, which is the quickest to rebuild."""
+    jangbu = str(rust.TEST_BUILD / "release/jangbu")
+    # Node settings in the environment would change what the node reports.
+    unset = [f"--unset={name}" for name in os.environ if name.startswith("JANGBU_")]
+    command = ["env", *unset, "scripts/with-node", jangbu, sys.executable, "-m", "reference", jangbu, *options]
+    return Step("generated reference", command, needs=[TEST_BUILD.name], env={"PYTHONPATH": "scripts"})
+
+
+def reference() -> list[Step]:
+    return [TEST_BUILD, generated_reference()]
+
+
 def check() -> list[Step]:
-    return [TEST_BUILD, *lint(), CHECK_DOCS, *rust_suites(quick=True)]
+    return [TEST_BUILD, *lint(), CHECK_DOCS, generated_reference("--check"), *rust_suites(quick=True)]
 
 
 def clients() -> list[Step]:
@@ -199,6 +213,7 @@ def everything() -> list[Step]:
         INSTALL_CLIENTS,
         *lint(CLIPPY_AND_RUSTDOC),
         CHECK_DOCS,
+        generated_reference("--check"),
         unittest("tests of the benchmark report", "benches/side-by-side"),
         unittest("tests of the soak test's checker", f"{CLIENTS}/cluster", "-t", CLIENTS),
         unittest("tests of the bank workload's checker", f"{CLIENTS}/bank", "-t", CLIENTS),
@@ -216,4 +231,4 @@ def everything() -> list[Step]:
     ]
 
 
-PLANS = {"all": everything, "clients": clients, "check": check, "lint": lint, "docs": docs}
+PLANS = {"all": everything, "clients": clients, "check": check, "lint": lint, "docs": docs, "reference": reference}

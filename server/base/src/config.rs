@@ -62,7 +62,7 @@ pub struct Config {
     pub rack: String,
     /// Connections accepted at the same time; more are closed at once. Default 20,000.
     pub connections_max: usize,
-    /// A connection over which nothing was asked for so long is closed, in ms. Default 600,000 as in Kafka
+    /// A connection over which nothing was asked for so long is closed, in ms; 1 ms to 1 day. Default 600,000 as in Kafka
     /// (`connections.max.idle.ms`).
     #[serde(deserialize_with = "units::duration_ms")]
     pub connection_idle_ms: u64,
@@ -83,7 +83,7 @@ pub struct Config {
     /// Default 30,000.
     #[serde(deserialize_with = "units::duration_ms")]
     pub request_arrival_ms: u64,
-    /// Time without writes after which a node releases memory, in ms. Default 60,000.
+    /// Time without writes after which a node releases memory, in ms; 1 ms to 1 day. Default 60,000.
     #[serde(deserialize_with = "units::duration_ms")]
     pub idle_ms: u64,
     /// Partitions of a topic that is created without saying how many. Default 1.
@@ -97,7 +97,7 @@ pub struct Config {
     #[serde(deserialize_with = "units::optional_bytes")]
     pub cache_bytes: Option<usize>,
     /// Memory for what look-ups by key have read of key indexes, beside `memory`, in bytes. Default: an eighth of `memory` if
-    /// that is configured, else an eighth of the machine's.
+    /// that is configured, else an eighth of the machine's; at most 2 GiB.
     #[serde(deserialize_with = "units::optional_bytes")]
     pub key_cache_bytes: Option<usize>,
     /// How often retention is applied and space given back, in ms. Default 30,000.

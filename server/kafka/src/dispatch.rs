@@ -1,6 +1,6 @@
 //! The one table of what this node answers: API key, versions, authorization rule, handler.
 //!
-//! ApiVersions' answer and the table of `docs/reference/protocol.md` are made from it. To add an API: a file in
+//! ApiVersions' answer and `docs/reference/generated/api-versions.md` are made from it. To add an API: a file in
 //! `handlers`, a line in [`APIS`], its layout in `protocol/layouts`, a test.
 
 use std::future::ready;
@@ -261,41 +261,6 @@ pub fn begin(broker: &Arc<Broker>, call: Call) -> BoxFuture<'static, Result<Answ
 mod tests {
     use super::*;
     use jangbu_base::protocol::layouts;
-
-    /// The table of `docs/reference/protocol.md`, made from [`APIS`].
-    fn table() -> String {
-        let mut table =
-            String::from("| Key | API | Supported versions | Advertised |\n|--:|---|---|---|\n");
-        let mut apis: Vec<&Api> = APIS.iter().collect();
-        apis.sort_by_key(|api| api.key.number());
-        for api in apis {
-            let (key, name) = (api.key.number(), api.key);
-            let line = format!(
-                "| {key} | {name:?} | {}-{} | {}-{} |\n",
-                api.min, api.max, api.advertised_min, api.max
-            );
-            table.push_str(&line);
-        }
-        table
-    }
-
-    /// The rows without the last column of the page: which clients ask, as server/tests/clients/who_asks.py has seen.
-    fn cells(table: &str) -> Vec<Vec<&str>> {
-        let cells = table.lines().map(|line| line.split('|').skip(1).take(4).map(str::trim));
-        cells.map(Iterator::collect).collect()
-    }
-
-    #[test]
-    fn the_protocol_page_shows_this_table() {
-        let page = include_str!("../../../docs/reference/protocol.md");
-        let (_, rest) = page.split_once("<!-- apis:start -->\n").expect("the start marker");
-        let (shown, _) = rest.split_once("<!-- apis:end -->").expect("the end marker");
-        assert_eq!(
-            cells(shown),
-            cells(&table()),
-            "the right side belongs between the markers of docs/reference/protocol.md"
-        );
-    }
 
     #[test]
     fn every_api_stands_in_the_table_once() {

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Finds out which client asks for which API in which versions, and writes the last column of the table in docs/reference/protocol.md.
+"""Finds out which client asks for which API in which versions, and writes the table in api-usage.md.
 
 Usage: who_asks.py JANGBU [--write] [SUITE...]
 
@@ -23,7 +23,8 @@ from ports import free_port
 
 HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
-PAGE = ROOT / "docs/reference/protocol.md"
+PAGE = HERE / "api-usage.md"
+SUPPORTED = ROOT / "docs/reference/generated/api-versions.md"
 TABLE = re.compile(r"(?<=<!-- apis:start -->\n).*?(?=<!-- apis:end -->)", re.S)
 SUITES = ["kcat", "librdkafka", "kafka-python", "kafka-python-old", "java", "tools", "franz-go", "sarama", "kafka-go", "kafkajs", "aiokafka",
           "streams", "connect", "jangbu-client"]
@@ -120,11 +121,13 @@ def spans(versions):
 def rows(table, asked):
     """The table's rows with who asked, as `kcat 3-7; Java 9`, in their last column. Whoever is not in `asked` keeps what is there."""
     lines, order = [], list(dict.fromkeys(NAMES.get(suite, suite) for suite in SUITES))
-    for line in table.splitlines():
-        *cells, told = line.strip("|").split("|")
+    recorded = {line.split("|")[1]: line.split("|")[-2] for line in table.splitlines()}
+    for line in re.findall(r"^[|].*", SUPPORTED.read_text(), re.M):
+        cells = line.strip("|").split("|")
+        told = recorded.get(cells[0], "")
         if cells[0].strip() == "Key":
             last = " Test clients and the versions they use "
-        elif cells[0].startswith("--"):
+        elif cells[0].strip().startswith("--"):
             last = "---"
         else:
             api, least, most = int(cells[0]), *map(int, cells[2].split("-"))

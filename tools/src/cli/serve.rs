@@ -52,7 +52,7 @@ pub(crate) struct ServeArgs {
     /// HTTP listen address for the console, the HTTP API, the schema registry, health checks and metrics [default: 127.0.0.1:9600]
     #[arg(long, env = "JANGBU_HTTP", value_name = "IP:PORT")]
     pub http: Option<SocketAddr>,
-    /// Node id, 1 or greater; fixed for the life of a data directory [default: the stored id, or 1 for a new directory]
+    /// Node id, 0 or greater; fixed for the life of a data directory [default: the stored id, or 1 for a new directory]
     #[arg(long, env = "JANGBU_NODE", value_name = "ID")]
     pub node: Option<i32>,
     /// Ids and peer addresses of the nodes that form the cluster; must be the same on every node [default: a

@@ -18,7 +18,7 @@ from cluster.tools import (CLUSTER, CONFIGS, CONSUME, CONSUMER_PERF, DELETE_RECO
 from crash import report
 
 RECORDED = pathlib.Path(__file__).with_name("kafka-4.3.0-tools.txt")
-PROTOCOL_PAGE = pathlib.Path(__file__).parents[4] / "docs/reference/protocol.md"
+PROTOCOL_PAGE = pathlib.Path(__file__).parents[4] / "docs/reference/generated/api-versions.md"
 TOPIC, PERF = "admin", "perf"
 LINES = [f"k{n}:line {n}" for n in range(30)]
 NOT_COMPARED = [
@@ -228,14 +228,14 @@ class AdminSteps:
         self.log_dirs()
 
     def api_versions(self):
-        """Each node tells what docs/reference/protocol.md says, and no API is older than Kafka's at its newest."""
+        """Each node tells what docs/reference/generated/api-versions.md says, and no API is older than Kafka's at its newest."""
         code, text = self.tools.raw(VERSIONS)
         nodes = [dict((int(key), (int(low), int(high or low))) for _, key, low, high in API.findall(node))
                  for node in text.split(" -> (")[1:]]
         alike = len(nodes) == 3 and all(node == nodes[0] for node in nodes)
         self.compare("broker-api-versions-three-nodes-tell-the-same", code, [str(alike)])
         told = {int(key): (int(low), int(high)) for key, _, low, high in DOCUMENTED.findall(PROTOCOL_PAGE.read_text())}
-        documented = [f"{key} is {nodes[0].get(key)}, and {versions} in docs/reference/protocol.md" for key, versions in told.items()
+        documented = [f"{key} is {nodes[0].get(key)}, and {versions} in docs/reference/generated/api-versions.md" for key, versions in told.items()
                       if nodes[0].get(key) != versions]
         self.bad |= report("broker-api-versions-are-those-of-the-documentation", None if self.is_kafka else "; ".join(documented))
         kafkas = nodes[0] if self.record else {int(key): int(newest) for key, newest in map(str.split, self.expected["broker-api-newest"][1:])}

@@ -1,4 +1,4 @@
-//! The tables agree with themselves, with Apache Kafka 4.3.0 and with `docs/reference/configuration.md`.
+//! The tables agree with themselves and with Apache Kafka 4.3.0.
 //!
 //! The `.tsv` files beside this one were extracted from Kafka's own definitions and compared with
 //! what a started Kafka 4.3.0 broker answers to DescribeConfigs.
@@ -11,14 +11,13 @@ use kafka_protocol::protocol::StrBytes;
 use super::broker::GROUP_DYNAMIC as DYNAMIC;
 use super::{
     Accept, Ask, BrokerConfigs, BrokerValues, Compression, ConfigDef, Durability, ExtraSettings,
-    Invalid, Kind, Row, Source, Standing, TimestampType, TopicSettings, Valid, broker_config,
-    broker_configs, describe_broker, describe_every_broker, describe_topic, is_dynamic,
-    topic_config, topic_configs, topic_policies, validate_topic_config, validate_topic_configs,
+    Invalid, Kind, Row, Source, TimestampType, TopicSettings, Valid, broker_config, broker_configs,
+    describe_broker, describe_every_broker, describe_topic, is_dynamic, topic_config,
+    topic_configs, topic_policies, validate_topic_config, validate_topic_configs,
 };
 
 const KAFKA_TOPIC: &str = include_str!("kafka-4.3-topic-defaults.tsv");
 const KAFKA_BROKER: &str = include_str!("kafka-4.3-broker-defaults.tsv");
-const DOCS: &str = include_str!("../../../../../docs/reference/configuration.md");
 
 /// Kafka's default would be slower for the first, and untrue for the others: no JMX, no Java classes, no such groups.
 const BROKER_DIFFERS: [&str; 8] = [
@@ -162,29 +161,12 @@ fn a_topic_config_and_its_broker_synonym_have_the_same_rule() {
 }
 
 #[test]
-fn every_topic_config_has_a_policy_and_is_in_the_docs_under_its_standing() {
+fn every_topic_config_has_a_policy() {
     let names = |list: Vec<&'static str>| list.into_iter().collect::<BTreeSet<_>>();
     assert_eq!(
         names(topic_configs().iter().map(|def| def.name).collect()),
         names(topic_policies().iter().map(|policy| policy.name).collect())
     );
-    for policy in topic_policies() {
-        let heading = match policy.standing {
-            Standing::Acts => "## Topic configs",
-            Standing::Stored => "## Tiered storage configs",
-            Standing::NoMeaning => "## Ignored topic configs",
-        };
-        let section = DOCS.split(heading).nth(1).expect(heading);
-        let section = section.split("\n## ").next().unwrap();
-        let cell = format!("`{}`", policy.name);
-        assert!(
-            section.contains(&cell),
-            "docs/reference/configuration.md: {cell} is not under {heading}"
-        );
-    }
-    for name in BROKER_DIFFERS.iter().chain(&BROKER_MORE) {
-        assert!(DOCS.contains(&format!("`{name}`")), "docs/reference/configuration.md: {name}");
-    }
 }
 
 #[test]

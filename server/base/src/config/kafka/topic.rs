@@ -1,7 +1,7 @@
 //! Every topic config, and which of its values jangbu takes.
 //!
 //! A config has one line in [`CONFIGS`] (what Kafka knows about it) and one in [`POLICIES`] (what
-//! it does here). To add one of jangbu's own, add both lines and its row in `docs/reference/configuration.md`.
+//! it does here). To add one of jangbu's own, add both lines and run `make reference`.
 //!
 //! Invariants: both tables are ordered by name and hold the same names.
 //!

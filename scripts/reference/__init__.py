@@ -1,0 +1,1 @@
+"""Generates docs/reference/generated from a binary and its source; see __main__.py."""

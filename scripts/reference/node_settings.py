@@ -1,0 +1,50 @@
+"""The keys of a node's TOML file: the fields of the structs in `Settings`, each with its flag if it has one."""
+
+import re
+from collections.abc import Iterator
+
+from reference.commands import Command
+from reference.inputs import MismatchError, source
+from reference.markdown import code, page, prose, table
+
+
+def fields(text: str, struct: str) -> Iterator[tuple[str, str, str]]:
+    """Yields the name, type and doc comment of each field that serde reads."""
+    body = re.search(rf"^pub struct {struct} \{{\n(.*?)^\}}", text, re.M | re.S)
+    if not body or re.search(r"#\[serde\([^\]]*\b(rename|flatten)\b", body[1]):
+        raise MismatchError(f"cannot read the keys of struct {struct}")
+    for above, name, kind in re.findall(r"(.*?)^    (?:pub\S* )?(\w+): ([^\n]*),\n", body[1], re.M | re.S):
+        if "#[serde(skip)]" not in above:
+            yield name, kind, " ".join(re.findall(r"/// (.*)", above))
+
+
+def bounds(text: str) -> dict[str, str]:
+    """The bounds that calls of `check(is_valid, "key", &value, "bounds")` state, by key."""
+    return dict(re.findall(r'"(\w+)",\s+&[\w.()]+,\s+"([^"]+)",?\s*\)', text))
+
+
+def render(serve: Command) -> str:
+    text = source("config.rs") + source("config/*.rs")
+    docs = {key: doc for _, struct, _ in fields(text, "Settings") for key, _, doc in fields(text, struct)}
+    allowed = bounds(text)
+    flags = {re.findall(r"--[\w-]+", flag.usage)[0]: flag for flag in serve.flags()}
+    with_flag, file_only = [], []
+    for key, doc in docs.items():
+        spelled = "--" + key.replace("_", "-")
+        name = spelled if spelled in flags else re.sub(r"-(ms|bytes)$", "", spelled)
+        if flag := flags.get(name):
+            names = code(name, flag.variable)
+            with_flag.append((code(key), names, flag.default, allowed.get(key, ""), flag.description))
+        else:
+            meaning, *default = re.split(r"(?<=\.) Default:? ", prose(doc), maxsplit=1)
+            file_only.append((code(key), "".join(default).rstrip("."), allowed.get(key, ""), meaning))
+    return page(
+        "Node settings",
+        "the server's `Settings` struct and `jangbu serve --help`",
+        "These are the keys of the file that `jangbu serve --config` reads. "
+        "A switch is `false` by default. [Configuration](../configuration.md#node-settings) explains precedence and units.",
+        "## Keys with a flag",
+        table(["Key", "Flag and variable", "Default", "Allowed", "Description"], with_flag),
+        "## Keys without a flag",
+        table(["Key", "Default", "Allowed", "Description"], file_only),
+    )
