@@ -22,7 +22,7 @@ def advertised() -> list[tuple[int, ...]]:
 
 
 def render() -> str:
-    declared = re.findall(r"api!\(\s*(?:own )?(\w+),\s+(\d+)\.\.=(\d+)", source("dispatch.rs"))
+    declared = re.findall(r"api!\(\s*(?:own )?(\w+),\s+(\d+)\.\.=(\d+)", source("kafka/src/dispatch.rs"))
     served = advertised()
     if [int(high) for _, _, high in declared] != [high for _, _, high in served]:
         raise MismatchError("the binary's ApiVersions response differs from the dispatch table")

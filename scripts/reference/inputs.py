@@ -1,7 +1,6 @@
 """The inputs of the pages: the server's source, and the node that scripts/with-node has started."""
 
 import os
-import subprocess
 import urllib.request
 from pathlib import Path
 
@@ -14,10 +13,8 @@ class MismatchError(Exception):
 
 
 def source(pattern: str) -> str:
-    """Concatenates the files under server/ whose paths end in the pattern, without their test modules."""
-    command = ["git", "ls-files", "--cached", "--others", "--exclude-standard", f"server/*/{pattern}"]
-    paths = [ROOT / name for name in sorted(subprocess.check_output(command, cwd=ROOT, text=True).splitlines())]
-    texts = [path.read_text(encoding="utf-8") for path in paths if path.exists()]
+    """Concatenates the files under server/ that match the pattern, without their test modules."""
+    texts = [path.read_text(encoding="utf-8") for path in sorted(ROOT.glob(f"server/{pattern}"))]
     if not texts:
         raise MismatchError(f"no file under server/ matches {pattern}")
     return "\n".join(text.partition("\nmod tests {")[0] for text in texts)

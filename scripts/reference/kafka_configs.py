@@ -70,7 +70,7 @@ def section(title: str, introduction: str, configs: list[Config]) -> str:
 
 
 def topic_sections() -> list[str]:
-    text = source("config/kafka/topic.rs")
+    text = source("base/src/config/kafka/topic.rs")
     configs = declared(text)
     http("/api/v1/topics", b'{"name": "reference"}')
     reported("topics/reference", configs)
@@ -89,7 +89,7 @@ def topic_sections() -> list[str]:
 
 
 def broker_sections() -> list[str]:
-    configs = declared(source("config/kafka/broker/*.rs"))
+    configs = declared(source("base/src/config/kafka/broker/*.rs"))
     node_id = json.loads(http("/api/v1/cluster"))["node_id"]
     entries = reported(f"brokers/{node_id}", configs)
     dynamic, static, other = [], [], []
@@ -121,7 +121,9 @@ def broker_sections() -> list[str]:
 
 
 def render() -> str:
-    groups, subscriptions = (declared(source(f"config/kafka/{name}.rs")) for name in ("group", "client_metrics"))
+    groups, subscriptions = (
+        declared(source(f"base/src/config/kafka/{name}.rs")) for name in ("group", "client_metrics")
+    )
     return page(
         "Topic, group and broker configs",
         "the tables of the server's `config::kafka` module",

@@ -20,7 +20,7 @@ def declared_labels(text: str) -> dict[str, list[str]]:
 
 def render() -> str:
     families = re.findall(r"^# HELP (\w+) (.*)\n# TYPE \1 (\w+)$", http("/metrics"), re.M)
-    labels = declared_labels(source("metrics/*.rs"))
+    labels = declared_labels(source("http/src/metrics/**/*.rs"))
     if differing := labels.keys() ^ {name for name, _, _ in families}:
         raise MismatchError(f"only the binary or only the source has {', '.join(sorted(differing))}")
     rows = [(code(name), kind, code(*labels[name]), prose(meaning)) for name, meaning, kind in families]

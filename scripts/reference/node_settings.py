@@ -24,7 +24,7 @@ def bounds(text: str) -> dict[str, str]:
 
 
 def render(serve: Command) -> str:
-    text = source("config.rs") + source("config/*.rs")
+    text = source("base/src/config.rs") + source("base/src/config/**/*.rs")
     docs = {key: doc for _, struct, _ in fields(text, "Settings") for key, _, doc in fields(text, struct)}
     allowed = bounds(text)
     flags = {re.findall(r"--[\w-]+", flag.usage)[0]: flag for flag in serve.flags()}
