@@ -2,7 +2,7 @@
 //!
 //! An [`Access`] is a snapshot. Take one per request, and a new one after waiting for records, so that revoking an ACL takes effect.
 //!
-//! Not here: the ACL model (`security/acl.rs`), what each API needs (`api/kafka/dispatch.rs`).
+//! Not here: the ACL model (`security/acl.rs`), what each API needs (`server/kafka/src/dispatch.rs`).
 
 use std::fmt;
 use std::sync::Arc;

@@ -7,7 +7,7 @@
 //! - An answer has a bound: so many records and bytes, and one record at least.
 //!
 //! Not here: the key index (the engine's `table.rs`), what a partition makes of it (`partition/keys.rs`), the wire
-//! (`handlers/get_keys.rs`, `http/keys.rs`), searching all partitions (`lookup/search.rs`).
+//! (`handlers/get_keys.rs`, `server/http/src/keys.rs`), searching all partitions (`lookup/search.rs`).
 
 mod search;
 

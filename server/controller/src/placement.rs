@@ -5,7 +5,7 @@
 //!
 //! Invariant: a partition's replicas are on different brokers.
 //!
-//! Not here: whether there are enough brokers (`broker/topics.rs`), moving replicas (`health/moves.rs`).
+//! Not here: whether there are enough brokers (`server/broker/src/topics.rs`), moving replicas (`health/moves.rs`).
 
 use std::collections::BTreeSet;
 

@@ -2,7 +2,7 @@
 //!
 //! It is in this layer because group configs are checked against the group coordinator's limits.
 //!
-//! Not here: which ACL a resource needs (`broker/configs.rs`), valid values (`config/kafka.rs`).
+//! Not here: which ACL a resource needs (`server/broker/src/configs.rs`), valid values (`config/kafka.rs`).
 
 mod audit;
 

@@ -7,7 +7,7 @@
 //! - Writes run one at a time, each against a table that holds all earlier ones.
 //! - A schema or subject is reported missing only after a linearizable read.
 //!
-//! Not here: parsers and compatibility rules (the `jangbu-schemas` crate), HTTP (`api/http/registry.rs`).
+//! Not here: parsers and compatibility rules (the `jangbu-schemas` crate), HTTP (`server/http/src/registry.rs`).
 
 mod authorize;
 mod cache;

@@ -7,7 +7,7 @@
 //! - A response comes from a committed write, or from a state whose leader epoch a majority confirmed afterwards.
 //! - Markers are sent only for a durable Prepare, and the next transaction begins only when all of them are written.
 //!
-//! Not here: what a marker does to a partition (`replication/partition.rs`), error codes by API version (the handlers).
+//! Not here: what a marker does to a partition (`server/replication/src/partition.rs`), error codes by API version (the handlers).
 
 mod driver;
 mod machine;

@@ -1,8 +1,8 @@
 //! The HTTP port: `/healthz` (the process lives), `/readyz` (it can serve), `/metrics` (Prometheus),
-//! keys (`http/keys.rs`), the schema registry (`http/registry.rs`), the JSON API (`http/v1.rs`), the REST Proxy API
-//! (`http/proxy.rs`) and the console (`http/console.rs`), for a bounded number of clients (`http/clients.rs`).
+//! keys (`keys.rs`), the schema registry (`registry.rs`), the JSON API (`v1.rs`), the REST Proxy API
+//! (`proxy.rs`) and the console (`console.rs`), for a bounded number of clients (`clients.rs`).
 //!
-//! `http/routes.rs` lists the routes with their access rules, which `http/guard.rs` enforces.
+//! `routes.rs` lists the routes with their access rules, which `guard.rs` enforces.
 
 #![allow(missing_docs, missing_debug_implementations, reason = "internal to the server")]
 

@@ -1,7 +1,7 @@
 //! `/registry`: Confluent's Schema Registry REST API.
 //!
 //! Not here: paths (`registry/routes.rs`), parameters and bodies (`registry/input.rs`), what the requests do
-//! (`coordinator/schemas.rs`).
+//! (`server/coordinator/src/schemas.rs`).
 
 mod input;
 mod routes;

@@ -5,7 +5,7 @@
 //! - Only a registered broker of this cluster may name a principal.
 //! - An operation ends at its timeout, or when its caller stops waiting.
 //!
-//! Not here: the connection that relays use, which carries nothing else (`replication/peer.rs`).
+//! Not here: the connection that relays use, which carries nothing else (`server/replication/src/peer.rs`).
 
 mod operations;
 mod serve;

@@ -3,7 +3,7 @@
 //! A rule that decides on a whole request is enforced here, before the handler runs. A request that can be allowed in part is
 //! checked by its handler, resource by resource; `server/tests/node/authorization_rules.rs` sends every API to prove it.
 //!
-//! Not here: the responses to denied requests (`access/denials.rs`), the decision (`broker/access.rs`).
+//! Not here: the responses to denied requests (`access/denials.rs`), the decision (`server/broker/src/access.rs`).
 
 mod denials;
 

@@ -1,8 +1,8 @@
 //! The write path that the Kafka port and the HTTP port share: validate a batch, propose it, wait for its commit.
 //!
-//! Order, backpressure and timeouts are in `produce/append.rs`.
+//! Order, backpressure and timeouts are in `append.rs`.
 //!
-//! Not here: requests, authorization and quotas (`kafka/handlers/produce.rs`, `http/v1/produce.rs`).
+//! Not here: requests, authorization and quotas (`server/kafka/src/handlers/produce.rs`, `server/http/src/v1/produce.rs`).
 
 #![allow(missing_docs, missing_debug_implementations, reason = "internal to the server")]
 

@@ -7,7 +7,7 @@
 //!
 //! Invariant: at most [`FENCES_MAX`] fences, and one [`InFlight`] for each partition of an unanswered request.
 //!
-//! Not here: appending (`append.rs`), when fences are lifted (`api/kafka/connection.rs`).
+//! Not here: appending (`append.rs`), when fences are lifted (`server/kafka/src/connection.rs`).
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};

@@ -2,7 +2,7 @@
 //!
 //! Checking ids is cheap and runs inline for small batches. Payloads are validated on the `validator` threads.
 //!
-//! Not here: the rules (`coordinator/schemas/enforce.rs`).
+//! Not here: the rules (`server/coordinator/src/schemas/enforce.rs`).
 
 use std::io;
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a fault is being repaired until an attempt on exactly that range has said otherwise.
 //!
-//! Not here: the faults themselves (the engine), the attempts (`broker/tasks/repair.rs`).
+//! Not here: the faults themselves (the engine), the attempts (`server/broker/src/tasks/repair.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

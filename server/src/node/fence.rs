@@ -5,7 +5,7 @@
 //! - A node contacts every peer it knows before it serves clients, so a reachable survivor stops even an old majority.
 //! - A node that has learned of a recovery remembers it across restarts.
 //!
-//! Not here: refusing connections (`replication/peer/lineage.rs`).
+//! Not here: refusing connections (`server/replication/src/peer/lineage.rs`).
 
 use std::collections::BTreeMap;
 use std::future::Future;

@@ -7,7 +7,7 @@
 //! - The surveys are stored before the first change. Until the last one, the node does not start, and another run continues
 //!   with the same plan.
 //!
-//! Not here: the plan (`controller/recovery.rs`), keeping the lost nodes out (`fence.rs`).
+//! Not here: the plan (`server/controller/src/recovery.rs`), keeping the lost nodes out (`fence.rs`).
 
 mod apply;
 mod file;

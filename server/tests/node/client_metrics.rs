@@ -1,6 +1,6 @@
 //! Client metrics (KIP-714): subscriptions as configs, the two telemetry APIs, and pushed metrics on `/metrics`.
 //!
-//! The rules that depend on the clock are unit tests of `broker/telemetry.rs`; real clients are in `clients/java/tools.sh`.
+//! The rules that depend on the clock are unit tests of `server/broker/src/telemetry.rs`; real clients are in `clients/java/tools.sh`.
 
 use jangbu_engine::records::codec::{Compression, compress, number};
 use jangbu_server::Node;

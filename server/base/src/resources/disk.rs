@@ -5,7 +5,7 @@
 //! - The ledger is never locked across I/O.
 //!
 //! Not here: the thresholds (`disk/limits.rs`), the accounting (`disk/ledger.rs`), the priority of a replica's appends
-//! (`broker/space.rs`).
+//! (`server/broker/src/space.rs`).
 
 mod ballast;
 pub mod cost;

@@ -3,7 +3,7 @@
 //! Compression before the sync also slows a client with few requests in flight while cores are idle. No utilization shows that, so
 //! the controller tries the other effort now and then, at growing intervals, and compares the rates.
 //!
-//! Not here: the measurements (`broker/tasks/compression.rs`).
+//! Not here: the measurements (`server/broker/src/tasks/compression.rs`).
 
 use std::time::Duration;
 

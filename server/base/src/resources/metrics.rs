@@ -5,7 +5,7 @@
 //!   but for answers with an error.
 //! - Label values that clients choose are bounded by [`LABEL_BYTES_MAX`], and their series by `jangbu.metrics.max.series`.
 //!
-//! Not here: the `/metrics` page (`api/http/metrics.rs`), what the metrics mean (`docs/reference/metrics.md`).
+//! Not here: the `/metrics` page (`server/http/src/metrics.rs`), what the metrics mean (`docs/reference/metrics.md`).
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};

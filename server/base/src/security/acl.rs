@@ -2,7 +2,7 @@
 //!
 //! The order is that of Kafka's `StandardAuthorizer`: a super user, then any Deny, then any Allow; otherwise denied.
 //!
-//! Not here: where ACLs are stored (`controller`), what a request needs (`api/kafka/dispatch.rs`), who asks (`broker/access.rs`).
+//! Not here: where ACLs are stored (`controller`), what a request needs (`server/kafka/src/dispatch.rs`), who asks (`server/broker/src/access.rs`).
 
 mod set;
 mod shared;

@@ -5,7 +5,7 @@
 //! - A CA that also signs client certificates is accepted only together with a list of node names.
 //! - Sessions are not resumed, and a reload affects new connections only.
 //!
-//! Not here: plaintext connections and the fallback to them (`replication/peer`).
+//! Not here: plaintext connections and the fallback to them (`server/replication/src/peer`).
 
 mod secret;
 #[cfg(test)]

@@ -5,7 +5,7 @@
 //! - No error contains a password or a token.
 //! - The bootstrap user of this node's settings is accepted only while the cluster has no user.
 //!
-//! Not here: the Kafka requests that carry a login (`api/kafka/connection/authenticate.rs`).
+//! Not here: the Kafka requests that carry a login (`server/kafka/src/connection/authenticate.rs`).
 
 mod bootstrap;
 mod exchange;

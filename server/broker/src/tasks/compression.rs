@@ -1,6 +1,6 @@
 //! Measures the node's load, and applies the compression effort that follows from it.
 //!
-//! Not here: the decision (`resources/effort.rs`), compression before the sync (`api/produce/at_rest.rs`).
+//! Not here: the decision (`resources/effort.rs`), compression before the sync (`server/produce/src/at_rest.rs`).
 
 use std::sync::Arc;
 use std::time::Instant;

@@ -2,7 +2,7 @@
 //!
 //! Each task derives its next step from the metadata and the groups, so it goes on wherever another leader or process left off.
 //!
-//! Not here: who leads (`broker/leadership.rs`), the failure detector (`peer.rs`), marking brokers dead (`node/cluster/lead.rs`).
+//! Not here: who leads (`leadership.rs`), the failure detector (`peer.rs`), marking brokers dead (`node/cluster/lead.rs`).
 
 mod catch_up;
 mod damage;

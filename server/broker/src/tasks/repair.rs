@@ -6,7 +6,7 @@
 //!
 //! The task starts before the metadata group, which may be waiting for it. It has no timer while there is no fault.
 //!
-//! Not here: who waits for it (`replication/repair.rs`), shared SST files (`shared_files.rs`).
+//! Not here: who waits for it (`server/replication/src/repair.rs`), shared SST files (`shared_files.rs`).
 
 mod attempt;
 pub mod compacted;

@@ -1,6 +1,6 @@
 //! Explicit creation of a topic on either port: authorization, Kafka's checks and messages, and the audit event.
 //!
-//! Not here: automatic creation (`coordinator/auto_create.rs`).
+//! Not here: automatic creation (`server/coordinator/src/auto_create.rs`).
 
 use std::collections::BTreeMap;
 

@@ -3,8 +3,8 @@
 //! Invariant: a default factor depends on the size of the cluster, not on which brokers are up at the moment. The
 //! exception is a cluster of two, where two replicas could not elect a leader while one broker is down.
 //!
-//! Not here: choosing the brokers (`controller/placement.rs`), raising the factor of `__consumer_offsets`
-//! (`controller/top_up.rs`).
+//! Not here: choosing the brokers (`server/controller/src/placement.rs`), raising the factor of `__consumer_offsets`
+//! (`server/controller/src/top_up.rs`).
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Applies the commands that begin and finish the renewal of replicas (`controller/renewal.rs`).
+//! Applies the commands that begin and finish the renewal of replicas (`renewal.rs`).
 
 use jangbu_engine::PartitionId;
 

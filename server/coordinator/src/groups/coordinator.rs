@@ -1,6 +1,6 @@
 //! The groups of this node: a shard for each replica of `__consumer_offsets` that runs here.
 //!
-//! Not here: running the shards (`coordinator/runtime.rs`), what handlers do with one (`shard.rs`).
+//! Not here: running the shards (`runtime.rs`), what handlers do with one (`shard.rs`).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -3,7 +3,7 @@
 //! The first pass uses this node's cache and can only accept. Anything else is decided by a second pass with schemas
 //! fetched from the leader, because clients do not retry a rejected record.
 //!
-//! Not here: decompression and error codes (`api/produce/schemas.rs`).
+//! Not here: decompression and error codes (`server/produce/src/schemas.rs`).
 
 use std::collections::HashMap;
 use std::sync::Arc;

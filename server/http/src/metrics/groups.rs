@@ -1,6 +1,6 @@
 //! Lag and membership of the consumer groups that this node coordinates.
 //!
-//! Not here: computing the lag (`coordinator/groups/lag.rs`).
+//! Not here: computing the lag (`server/coordinator/src/groups/lag.rs`).
 
 use super::Sources;
 use super::families::{Family, gauge};

@@ -2,7 +2,7 @@
 //!
 //! Only a broker knows what it was started with, so it serves the requests for its own configs, as in Kafka.
 //!
-//! Not here: validation, authorization of changes and audit events (`coordinator/configs.rs`).
+//! Not here: validation, authorization of changes and audit events (`server/coordinator/src/configs.rs`).
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! `/topics`: lists, describes, creates, grows and deletes topics.
 //!
-//! Not here: validation and audit events, which the Kafka port shares (`broker/topics/`); configs (`configs.rs`).
+//! Not here: validation and audit events, which the Kafka port shares (`server/broker/src/topics/`); configs (`configs.rs`).
 
 pub(crate) mod offsets;
 mod summary;

@@ -1,6 +1,6 @@
 //! What AlterConfigs and IncrementalAlterConfigs share: a result for each resource of a request.
 //!
-//! Not here: the change itself (`coordinator/configs.rs`).
+//! Not here: the change itself (`server/coordinator/src/configs.rs`).
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::StrBytes;

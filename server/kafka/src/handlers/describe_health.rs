@@ -2,7 +2,7 @@
 //!
 //! The request has no body. The response is a `Snapshot` of `server/base/proto/health.proto`. Needs Describe on the cluster.
 //!
-//! Not here: the same request to a node that is still starting (`api/kafka/starting.rs`).
+//! Not here: the same request to a node that is still starting (`starting.rs`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

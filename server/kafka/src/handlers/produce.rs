@@ -4,7 +4,7 @@
 //! the answer comes once all of them are durable on a majority. acks=1 waits as long as acks=all: nothing
 //! is acknowledged that a power cut could take back. As in Kafka, `timeout_ms` is for acks=all only.
 //!
-//! Validation and appending are in `api/produce.rs`, transactions in `produce/verify.rs`.
+//! Validation and appending are in `server/produce/src/lib.rs`, transactions in `produce/verify.rs`.
 //!
 //! ApiVersions says 0 as the smallest version, though requests below 3 are refused: librdkafka before
 //! 2.11.1 turns compression off when it sees 3 (KAFKA-18659).

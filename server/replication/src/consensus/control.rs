@@ -2,7 +2,7 @@
 //!
 //! Nothing here affects safety: Raft allows an election or a heartbeat at any time, and no read relies on a lease.
 //!
-//! Not here: the decisions (`broker/leadership/decide.rs`).
+//! Not here: the decisions (`server/broker/src/leadership/decide.rs`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! How long syncs currently take on this node and its peers, round trips included, so that timeouts can allow for slow disks and links.
 //!
-//! Not here: whether this node's disk is too slow to lead (`broker/tasks/health/slow_disk.rs`).
+//! Not here: whether this node's disk is too slow to lead (`server/broker/src/tasks/health/slow_disk.rs`).
 
 use std::sync::OnceLock;
 use std::time::Duration;

@@ -8,7 +8,7 @@
 //!
 //! Once no replica has a copy, a batch outside any transaction is applied by its offsets alone, if its row is intact.
 //!
-//! Not here: the repair (`broker/tasks/repair.rs`).
+//! Not here: the repair (`server/broker/src/tasks/repair.rs`).
 
 use std::io;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! Who belongs to a group and who leads it: elections, transfers, changes of members.
 //!
-//! Not here: who decides that any of this happens (`broker/leadership.rs`, `replicas.rs`).
+//! Not here: who decides that any of this happens (`server/broker/src/leadership.rs`, `replicas.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -3,7 +3,7 @@
 //! Invariant: only data batches that the follower lacks can be refused. Votes, heartbeats, snapshots, markers, commands and
 //! membership changes cannot, unless they are behind such a batch.
 //!
-//! Not here: the decision (`broker/space.rs`).
+//! Not here: the decision (`server/broker/src/space.rs`).
 
 use std::fmt::Debug;
 use std::time::Duration;

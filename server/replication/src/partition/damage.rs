@@ -1,6 +1,6 @@
 //! Reads that wait while the damage that they meet is repaired.
 //!
-//! Not here: fetches, which wait for many partitions at once (`api/kafka/handlers/fetch.rs`).
+//! Not here: fetches, which wait for many partitions at once (`server/kafka/src/handlers/fetch.rs`).
 
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 //!
 //! A response carries the claims only if they have changed since the version that the ping names.
 //!
-//! Not here: what follows from them (`broker/leadership/decide.rs`).
+//! Not here: what follows from them (`server/broker/src/leadership/decide.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 

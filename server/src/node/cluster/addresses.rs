@@ -3,7 +3,7 @@
 //! What the operator gave counts for nodes that the metadata does not know yet, and at a start until the metadata is
 //! there; afterwards the metadata wins. What is known is stored, so that a node finds the others without any flag.
 //!
-//! Not here: finding nodes that moved (`discovery.rs`, `replication/peer/routes.rs`).
+//! Not here: finding nodes that moved (`discovery.rs`, `server/replication/src/peer/routes.rs`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

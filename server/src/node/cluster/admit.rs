@@ -4,7 +4,7 @@
 //! - An id passes to another process only while its broker is marked dead.
 //! - A salvaged directory rejoins only if it is the registered one.
 //!
-//! Not here: the request (`join.rs`), the renewal (`controller/renewal.rs`).
+//! Not here: the request (`join.rs`), the renewal (`server/controller/src/renewal.rs`).
 
 use std::sync::Arc;
 

@@ -2,7 +2,7 @@
 //!
 //! The metadata cannot help yet: reading it needs the controller, and the controller may be among the nodes that moved.
 //! So every address from `--cluster`, `--join` and the data directory is asked where the nodes are now. Each request also
-//! announces this node's own address (`replication/peer/routes.rs`).
+//! announces this node's own address (`server/replication/src/peer/routes.rs`).
 //!
 //! Not here: following the metadata once the node has started (`addresses.rs`).
 

@@ -4,7 +4,7 @@
 //! Every node notes since when the metadata say that a broker is dead, by its own clock. So the time goes on when another
 //! node comes to lead the metadata, and begins anew only on a node that has itself just started.
 //!
-//! Not here: which replicas go where (`controller/healing.rs`), carrying it out (`health/moves.rs`).
+//! Not here: which replicas go where (`server/controller/src/healing.rs`), carrying it out (`health/moves.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -89,7 +89,7 @@ impl Directory {
         Ok(self.engine.set_node_value(key, value.as_bytes())?)
     }
 
-    /// See `replication/peer/generation.rs`.
+    /// See `server/replication/src/peer/generation.rs`.
     pub(crate) fn generation(&self) -> Result<u32, Error> {
         self.text(GENERATION)?
             .map_or(Ok(0), |text| text.parse().map_err(|_| undecodable(GENERATION)))

@@ -6,7 +6,7 @@
 //!
 //! Every step can be repeated after a crash. The log stays until a majority of the other voters has confirmed.
 //!
-//! Not here: the membership change (`controller/replace.rs`).
+//! Not here: the membership change (`server/controller/src/replace.rs`).
 
 use std::sync::Arc;
 use std::time::Duration;

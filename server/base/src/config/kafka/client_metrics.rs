@@ -2,7 +2,7 @@
 //!
 //! The checks and messages are those of Kafka's `ClientMetricsConfigs`. Patterns have RE2 syntax, so matching takes linear time.
 //!
-//! Not here: storing subscriptions (`controller/subscriptions.rs`), client instances (`broker/telemetry.rs`).
+//! Not here: storing subscriptions (`server/controller/src/subscriptions.rs`), client instances (`server/broker/src/telemetry.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -3,7 +3,7 @@
 //! Names and kinds are those of Apache Kafka 4.3.0, and defaults those of the broker; configs of share and streams groups are
 //! not known yet.
 //!
-//! Not here: the bounds that brokers set for them (`groups/consumer.rs`, `coordinator/configs.rs`).
+//! Not here: the bounds that brokers set for them (`groups/consumer.rs`, `server/coordinator/src/configs.rs`).
 
 use std::collections::BTreeMap;
 

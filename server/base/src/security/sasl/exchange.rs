@@ -1,6 +1,6 @@
 //! One SASL login: client messages in, server messages and finally a principal out.
 //!
-//! Not here: framing, deadlines and sessions (`api/kafka/connection/authenticate.rs`).
+//! Not here: framing, deadlines and sessions (`server/kafka/src/connection/authenticate.rs`).
 
 use std::time::SystemTime;
 

@@ -3,7 +3,7 @@
 //! Those are partitions that could not be started, and groups that have ended because of what is stored of them. A replica
 //! with a fault is not reported: it keeps running, and a controller of an earlier release would delete it.
 //!
-//! Not here: the repair of faults (`broker/tasks/repair.rs`), the renewal of replicas (`broker/replicas.rs`).
+//! Not here: the repair of faults (`tasks/repair.rs`), the renewal of replicas (`replicas.rs`).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -8,7 +8,7 @@
 //! Only who is behind is told, and only what the metadata do not say yet, a thousand partitions with one command: with
 //! every replica in sync, or nobody writing, nothing is.
 //!
-//! Not here: what clients are told (`broker.rs`), what is refused for it (`api/produce/append.rs`).
+//! Not here: what clients are told (`lib.rs`), what is refused for it (`server/produce/src/append.rs`).
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;

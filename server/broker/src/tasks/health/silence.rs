@@ -4,7 +4,7 @@
 //! behind a network partition do elect one, and clients should find it soon. The kernel accepts connections for a paused process,
 //! but only a running one closes them.
 //!
-//! Not here: who leads (`broker/leadership.rs`).
+//! Not here: who leads (`leadership.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;

@@ -1,6 +1,6 @@
 //! Judges whether this node's disk hangs or is far slower than those of the other nodes.
 //!
-//! Not here: giving up leadership for it (`broker/leadership/decide.rs`).
+//! Not here: giving up leadership for it (`leadership/decide.rs`).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -2,7 +2,7 @@
 //!
 //! Percentiles are interpolated within the buckets of the merged histograms, never averaged over brokers.
 //!
-//! Not here: taking the samples (`broker/throughput.rs`).
+//! Not here: taking the samples (`server/broker/src/throughput.rs`).
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -5,7 +5,7 @@
 //! - A request causes at most one call to the coordinator, and none if its transaction is open in all its partitions.
 //! - A partition gets a [`Guard`] only if the coordinator has confirmed it.
 //!
-//! Not here: checking the guard at append (`replication/partition/guards.rs`).
+//! Not here: checking the guard at append (`server/replication/src/partition/guards.rs`).
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
