@@ -4,6 +4,7 @@
 # The library is conda-forge's build of the version in Cargo.lock, installed with micromamba, mamba or conda into
 # the user's cache. If none of them can install it, or it does not load, cargo compiles the bundled source.
 # JANGBU_ROCKSDB=bundled always compiles it. A ROCKSDB_LIB_DIR that is already set is used as it is.
+# With the prebuilt library, the system's static jemalloc replaces the bundled one too, if it is installed.
 #
 # Such a binary needs the library in that cache and computes CRC32C in software, so releases and benchmarks do not source this file.
 
@@ -45,6 +46,12 @@ if [ -z "${ROCKSDB_LIB_DIR:-}" ] && [ "${JANGBU_ROCKSDB:-}" != bundled ]; then
     fi
     export "$rocksdb_flags=$(printenv "$rocksdb_flags" || true) -C link-arg=-Wl,-rpath,$ROCKSDB_LIB_DIR"
     export RUSTDOCFLAGS="${RUSTDOCFLAGS:-} -C link-arg=-Wl,-rpath,$ROCKSDB_LIB_DIR"
+    rocksdb_jemalloc="$(cc -print-file-name=libjemalloc_pic.a)"
+    if [ -e "$rocksdb_jemalloc" ]; then
+      # Its directory joins the linker's search path, where the system's other libraries must not hide bundled ones.
+      export JEMALLOC_OVERRIDE="$rocksdb_prefix/jemalloc/libjemalloc_pic.a"
+      [ -e "$JEMALLOC_OVERRIDE" ] || install -D -m 644 "$rocksdb_jemalloc" "$JEMALLOC_OVERRIDE"
+    fi
     # In a shared target directory, each switch between the two builds would compile RocksDB again.
     export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-$PWD/target}/prebuilt-rocksdb"
   else
