@@ -29,7 +29,7 @@ jobs:
             ~/.cache/jangbu-ci
             ~/.cache/jangbu-clients
             ~/.cargo/registry
-          key: ${{ runner.os }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', '.cargo/config.toml', 'scripts/tests.toml', 'scripts/binary.toml') }}
+          key: ${{ runner.os }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', '.cargo/config.toml', 'scripts/tests.toml') }}
           restore-keys: ${{ runner.os }}-
       - run: .ci/run
       - name: Leave incremental build state out of the cache

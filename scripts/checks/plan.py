@@ -16,8 +16,7 @@ CAPACITY_PER_CORE = 3
 SUITE_LOAD = 2
 
 CLIENTS = "server/tests/clients"
-INSTALLED = rust.TARGET / "installed"
-JANGBU = str(INSTALLED / "bin/jangbu")
+JANGBU = rust.JANGBU
 RUST = [sys.executable, "-m", "checks.rust"]
 
 # Rust suites that are not listed start after these.
@@ -47,25 +46,22 @@ def cargo(name: str, command: Sequence[str], env: Mapping[str, str] | None = Non
     return Step(name, ["nice", "-n", "10", *command], load=0, timeout_seconds=5400, resource="cargo", env=env or {})
 
 
+def lint_build(name: str, *options: str) -> Step:
+    """The checks of `cargo clippy` and `cargo doc`, on the dependencies that the test build has compiled."""
+    command = ["cargo", "build", *options, "--keep-going", "--target-dir", str(rust.TARGET / "lint")]
+    return cargo(name, command, {**rust.wrapped("rustc-lint-only"), "CARGO_BUILD_BUILD_DIR": str(rust.TARGET)})
+
+
 def unittest(name: str, directory: str, *options: str) -> Step:
     return Step(name, [sys.executable, "-m", "unittest", "discover", "-s", directory, *options], has_tests=True)
 
 
 TEST_BUILD = cargo("build the tests", [*RUST, "build"])
-BINARY_PROFILE = ["--config", "scripts/tests.toml", "--config", "scripts/binary.toml"]
-# The README's install command. It also moves the binary out of the way of later builds.
-BINARY = cargo(
-    "build and install the optimised binary",
-    ["cargo", "install", "--locked", "--path", "tools", "--root", str(INSTALLED), *BINARY_PROFILE],
-    {**rust.wrapped("rustc-without-lto"), "CARGO_TARGET_DIR": str(rust.TARGET)},
-)
-CLIPPY = cargo("clippy", ["cargo", "clippy", *rust.FLAGS, "--all-targets", "--", "-D", "warnings"])
-# The checks of `cargo clippy` and `cargo doc`, on the dependencies that the test build has compiled.
-CLIPPY_AND_RUSTDOC = cargo(
-    "clippy and rustdoc",
-    ["cargo", "build", *rust.FLAGS, "--all-targets", "--keep-going", "--target-dir", str(rust.TARGET / "lint")],
-    {**rust.wrapped("rustc-lint-only"), "CARGO_BUILD_BUILD_DIR": str(rust.TARGET)},
-)
+CLIPPY = cargo("clippy", ["cargo", "clippy", *rust.FLAGS, "--workspace", "--all-targets", "--", "-D", "warnings"])
+CLIPPY_AND_RUSTDOC = lint_build("clippy and rustdoc", *rust.FLAGS, "--workspace", "--all-targets")
+# A release has no fault points or simulation hooks. The examples and turmoil keep the features of the dependencies.
+WITHOUT_HOOKS = ["--workspace", "--bins", "--examples", "--features=jangbu-simulation/turmoil"]
+RELEASE_FEATURES = lint_build("clippy with the features of a release", *rust.PROFILE, *WITHOUT_HOOKS)
 INSTALL_CLIENTS = Step("install the Kafka clients", [f"{CLIENTS}/install.sh"], timeout_seconds=1800)
 CHECK_DOCS = Step("links and module headers", ["scripts/check-docs"])
 
@@ -90,8 +86,8 @@ def rust_suites(quick: bool) -> list[Step]:
 
 
 def process(name: str, *command: str, minutes: int = 10) -> Step:
-    """A suite that drives the optimised binary."""
-    needs = [BINARY.name, INSTALL_CLIENTS.name]
+    """A suite that drives the binary."""
+    needs = [TEST_BUILD.name, INSTALL_CLIENTS.name]
     return Step(name, command, load=SUITE_LOAD, timeout_seconds=60 * minutes, needs=needs, has_tests=True)
 
 
@@ -164,16 +160,14 @@ def lint(rust_linter: Step = CLIPPY) -> list[Step]:
 
 
 def docs() -> list[Step]:
-    command = ["cargo", "doc", *rust.FLAGS, "--no-deps", "--document-private-items"]
+    command = ["cargo", "doc", *rust.FLAGS, "--workspace", "--no-deps", "--document-private-items"]
     return [CHECK_DOCS, cargo("rustdoc", command, {"RUSTDOCFLAGS": "-D warnings"})]
 
 
 def generated_reference(*options: str) -> Step:
-    """Uses the binary of the test build, which is the quickest to rebuild."""
-    jangbu = str(rust.TEST_BUILD / "release/jangbu")
     # Node settings in the environment would change what the node reports.
     unset = [f"--unset={name}" for name in os.environ if name.startswith("JANGBU_")]
-    command = ["env", *unset, "scripts/with-node", jangbu, sys.executable, "-m", "reference", jangbu, *options]
+    command = ["env", *unset, "scripts/with-node", JANGBU, sys.executable, "-m", "reference", JANGBU, *options]
     return Step("generated reference", command, needs=[TEST_BUILD.name], env={"PYTHONPATH": "scripts"})
 
 
@@ -182,11 +176,11 @@ def reference() -> list[Step]:
 
 
 def check() -> list[Step]:
-    return [TEST_BUILD, *lint(), CHECK_DOCS, generated_reference("--check"), *rust_suites(quick=True)]
+    return [TEST_BUILD, *lint(CLIPPY_AND_RUSTDOC), CHECK_DOCS, generated_reference("--check"), *rust_suites(quick=True)]
 
 
 def clients() -> list[Step]:
-    return [BINARY, INSTALL_CLIENTS, *client_suites()]
+    return [TEST_BUILD, INSTALL_CLIENTS, *client_suites()]
 
 
 def everything() -> list[Step]:
@@ -209,9 +203,9 @@ def everything() -> list[Step]:
     longest, shorter = suites[:2], suites[2:]
     return [
         TEST_BUILD,
-        BINARY,
         INSTALL_CLIENTS,
         *lint(CLIPPY_AND_RUSTDOC),
+        RELEASE_FEATURES,
         CHECK_DOCS,
         generated_reference("--check"),
         unittest("tests of the benchmark report", "benches/side-by-side"),
@@ -221,7 +215,7 @@ def everything() -> list[Step]:
         Step("dependency licences and duplicates", ["scripts/check-deps"]),
         Step("dependencies and packaging of the wire crate", ["scripts/check-wire"]),
         cargo("public API of the client crate", ["scripts/check-api"]),
-        replace(cargo("doctests", [*rust.CARGO_TEST, "--doc"]), needs=[TEST_BUILD.name], has_tests=True),
+        replace(cargo("doctests", rust.cargo_test("--doc")), needs=[TEST_BUILD.name], has_tests=True),
         *longest,
         simulation,
         *rust_suites(quick=False),

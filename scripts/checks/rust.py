@@ -18,13 +18,14 @@ from typing import Any
 
 ROOT = Path(__file__).resolve().parents[2]
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR") or ROOT / "target").resolve()
-FEATURES = "jangbu-engine/failpoints,jangbu-simulation/simulation"
-FLAGS = f"--release --workspace --locked --features {FEATURES} --config scripts/tests.toml".split()
+PROFILE = ["--release", "--locked", "--config", "scripts/tests.toml"]
+FLAGS = [*PROFILE, "--features", "jangbu-engine/failpoints,jangbu-simulation/simulation"]
+WORKSPACE = ("--workspace",)
 # Selecting only some packages changes the features of dependencies and recompiles them, unless these are among them.
 ALL_FEATURES = ["--package=jangbu-tools", "--package=jangbu-simulation", "--package=jangbu-benches"]
-# The test build shares compiled dependencies with the optimised build, but must not replace its release/jangbu.
+# Not TARGET itself, where the test build would replace the release/jangbu of `make build`.
 TEST_BUILD = TARGET / "test-build"
-CARGO_TEST = ["env", f"CARGO_BUILD_BUILD_DIR={TARGET}", f"CARGO_TARGET_DIR={TEST_BUILD}", "cargo", "test", *FLAGS]
+JANGBU = str(TEST_BUILD / "release/jangbu")
 EXECUTABLES = TEST_BUILD / "executables.json"
 SIMULATION = str(TEST_BUILD / "release/jangbu-simulation")
 SCALE = str(TEST_BUILD / "release/jangbu-scale")
@@ -36,6 +37,11 @@ def wrapped(wrapper: str) -> dict[str, str]:
     """The environment in which cargo compiles the workspace, but no dependency, with a script of scripts/wrappers."""
     # Found through PATH, because cargo recompiles if the wrapper's path changes, as it does in another checkout.
     return {"RUSTC_WORKSPACE_WRAPPER": wrapper, "PATH": f"{ROOT}/scripts/wrappers:{os.environ['PATH']}"}
+
+
+def cargo_test(*options: str, selection: Sequence[str] = WORKSPACE) -> list[str]:
+    env = {**wrapped("rustc-quick-tests"), "CARGO_BUILD_BUILD_DIR": TARGET, "CARGO_TARGET_DIR": TEST_BUILD}
+    return ["env", *(f"{name}={value}" for name, value in env.items()), "cargo", "test", *FLAGS, *selection, *options]
 
 
 def suite_name(manifest: str, target: dict[str, Any]) -> str:
@@ -74,14 +80,13 @@ def selections(name: str) -> list[list[str]]:
                 libraries.append(f"--package={package['name']}")
             else:
                 others.append(f"--{target['kind'][0]}={target['name']}")
-    choices = [(["--lib", *ALL_FEATURES], libraries), (["--workspace"], others)]
+    choices = [(["--lib", *ALL_FEATURES], libraries), ([*WORKSPACE], others)]
     return [common + chosen for common, chosen in choices if chosen]
 
 
-def build(selection: Sequence[str] = ("--workspace",)) -> dict[str, str]:
+def build(selection: Sequence[str] = WORKSPACE) -> dict[str, str]:
     """Builds test executables, and returns their paths by suite."""
-    cargo = [each for each in CARGO_TEST if each != "--workspace"]
-    command = [*cargo, *selection, "--no-run", "--message-format", "json-render-diagnostics"]
+    command = cargo_test("--no-run", "--message-format", "json-render-diagnostics", selection=selection)
     done = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, text=True)
     if done.returncode:
         sys.exit(done.returncode)
@@ -110,7 +115,7 @@ def run_matching(name: str, arguments: list[str]) -> int:
 
 def simulate(program: str, arguments: list[str]) -> int:
     # Building its test builds the program, with the features of the test build.
-    code = subprocess.run([*CARGO_TEST, "--no-run", "--test", "replay"], cwd=ROOT).returncode
+    code = subprocess.run(cargo_test("--no-run", "--test", "replay"), cwd=ROOT).returncode
     return code or subprocess.run([program, *arguments], cwd=ROOT).returncode
 
 
