@@ -10,7 +10,8 @@ use std::sync::{Arc, mpsc};
 
 use jangbu_engine::inspect::{Forgotten, Store, awaits_salvage, repair};
 use jangbu_engine::{
-    Engine, Entry, Error, Index, Offset, Options, PartitionId, PartitionLog, PayloadPart, Term,
+    Engine, Entry, Error, Index, Offset, Options, PartitionId, PartitionLog, PayloadPart,
+    RetentionClass, Term,
 };
 use proptest::prelude::{Rng, RngExt};
 
@@ -254,6 +255,35 @@ fn a_bucket_that_only_the_wal_knows_survives_the_loss_of_its_first_record() {
             assert_eq!(indexes(&readable(&found)), [1, 2, 3, 4, 5, 6], "{sizes:?}");
             assert!(readable(&found) == readable(&engine)[1..], "{sizes:?}");
         }
+    }
+}
+
+#[test]
+fn unflushed_entries_before_a_gap_in_the_wal_survive_the_loss_of_the_manifest() {
+    for flushed in [0, 2] {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = open(dir.path(), small());
+        (0..flushed).for_each(|_| write(&engine, 1, 1, 100));
+        engine.flush().unwrap();
+        (flushed..5).for_each(|_| write(&engine, 1, 1, 100));
+        // The buckets of another retention class are flushed as they fill, each time with a new WAL file.
+        let busy = engine.log(PartitionId(2), RetentionClass::from_retention_ms(60_000)).unwrap();
+        let tables =
+            || files(dir.path()).iter().filter(|file| is_of("family bucket", *file)).count();
+        for index in (0..).take_while(|index| index % 10 > 0 || tables() < 4) {
+            append(&busy, vec![batch_entry(index, 1, 1, 7000)]);
+        }
+        let readable = |of: &Engine| Vec::from_iter((0..5).filter_map(|at| entry(&log(of, 1), at)));
+        let (written, mut files) = (readable(&engine), files(dir.path()));
+        files.retain(|path, bytes| !is_of("MANIFEST", (path, bytes)));
+        let wal = files.iter_mut().filter(|(path, bytes)| is_of(".log", (path, bytes)));
+        let mut wal =
+            wal.skip_while(|(_, bytes)| !bytes.windows(12).any(|at| at == b"<log-1-0004>"));
+        wal.nth(1).unwrap().1[..64].fill(0xa5);
+        let copy = directory(&files);
+        let found = readable(&start(copy.path(), true).unwrap());
+        assert_eq!(indexes(&found), [0, 1, 2, 3, 4], "{flushed}");
+        assert!(found == written);
     }
 }
 

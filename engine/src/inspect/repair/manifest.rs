@@ -3,15 +3,18 @@
 //! RocksDB's repair knows only the column families that have an SST file, and discards the WAL records of the others. So the WAL
 //! is hidden from it, the other families are recognized by their rows (`families.rs`), and the next opening replays the WAL.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use super::families::Families;
+use super::write_batch::{self, Put};
 use super::{Damage, wal};
 use crate::error::Result;
 use crate::store::db::manifest::Manifest;
-use crate::store::db::wal::survey;
+use crate::store::db::wal::{sequences, survey};
 use crate::store::db::{Db, log_file, preflight};
 use crate::store::format::{self, unusable};
 use crate::store::lost;
@@ -63,39 +66,84 @@ fn prepare(dir: &Path) -> io::Result<()> {
     File::open(format::store(dir))?.sync_all()
 }
 
-fn restore_wal(dir: &Path, payloads: &Payloads) -> io::Result<()> {
-    let store = format::store(dir);
-    let (mut manifest, mut files) = (Manifest::read(&store)?, Vec::new());
-    let id = wal::marked(dir).0;
-    let mut all = fs::read_dir(hidden(dir))?.collect::<io::Result<Vec<_>>>()?;
-    all.sort_by_key(|file| log_file::wal_number(&file.path()));
-    // The newest files may have no intact record, and still intact entries.
-    let mut newest = Vec::new();
-    for file in all {
-        if let Some(range) = survey(&[file.path()], &id)?.sequences {
-            files.push((range, file));
-            newest.clear();
-        } else {
-            newest.push(file);
+/// A WAL file that has intact records.
+struct WalFile {
+    number: u64,
+    sequences: Range<u64>,
+    /// The column families of its entries.
+    buckets: BTreeSet<u64>,
+}
+
+impl WalFile {
+    fn read(number: u64, path: &Path, store: &[u8]) -> io::Result<Option<Self>> {
+        let mut buckets = BTreeSet::new();
+        log_file::scan(path, |record| {
+            if sequences(&record, store).is_some() {
+                let is_entry = |put: &Put<'_>| write_batch::entry(put.key, put.value).is_some();
+                buckets.extend(
+                    write_batch::puts(&record.bytes).filter(is_entry).map(|put| put.family),
+                );
+            }
+        })?;
+        let found = survey(&[path.to_owned()], store)?.sequences;
+        Ok(found.map(|sequences| Self { number, sequences, buckets }))
+    }
+}
+
+/// The files before the last gap that a flush has passed. They may have waited to be recycled, and without their successors they
+/// would bring old rows back.
+fn before_gap<'a>(files: &'a [WalFile], manifest: &Manifest) -> &'a [WalFile] {
+    let flushed = manifest.last_sequence.saturating_add(1);
+    if files.last().is_some_and(|last| last.sequences.end < flushed) {
+        return files;
+    }
+    let gap = files.windows(2).rposition(|two| {
+        two[0].sequences.end < two[1].sequences.start && two[1].sequences.start <= flushed
+    });
+    &files[..gap.map_or(0, |gap| gap + 1)]
+}
+
+/// The number of the first file that has unflushed entries, by column family. A flush starts a new file.
+fn first_unflushed(files: &[WalFile], manifest: &Manifest) -> BTreeMap<u64, u64> {
+    let mut first = BTreeMap::new();
+    for file in files {
+        for family in &file.buckets {
+            if manifest.flushed.get(family).is_none_or(|flushed| *flushed < file.sequences.start) {
+                first.entry(*family).or_insert(file.number);
+            }
         }
     }
-    files.sort_by_key(|(range, _)| range.start);
-    // A file that waited to be recycled is obsolete. Without its successors, it would bring old values back.
-    let flushed = manifest.last_sequence.saturating_add(1);
-    let gap = files
-        .windows(2)
-        .rposition(|two| two[0].0.end < two[1].0.start && two[1].0.start <= flushed);
-    let mut live = &files[gap.map_or(0, |gap| gap + 1)..];
-    if live.last().is_some_and(|(range, _)| range.end < flushed) {
-        live = &[];
+    first
+}
+
+fn restore_wal(dir: &Path, payloads: &Payloads) -> io::Result<()> {
+    let store = format::store(dir);
+    let (mut manifest, id) = (Manifest::read(&store)?, wal::marked(dir).0);
+    let (mut all, mut files) = (BTreeMap::new(), Vec::new());
+    for file in fs::read_dir(hidden(dir))? {
+        let file = file?;
+        all.extend(log_file::wal_number(&file.path()).map(|number| (number, file)));
     }
+    for (number, file) in &all {
+        files.extend(WalFile::read(*number, &file.path(), &id)?);
+    }
+    // Damage makes a gap too, so the files before it are still replayed into the buckets that lack their entries.
+    let older = before_gap(&files, &manifest);
+    let unflushed = first_unflushed(older, &manifest);
+    let live = older.last().map_or(0, |last| last.number + 1);
+    let first = unflushed.values().copied().min().unwrap_or(live);
     let mut families = Families::new(&mut manifest);
-    for file in live.iter().map(|(_, file)| file).chain(&newest) {
+    for (_, file) in all.range(first..) {
         if families.scan(&file.path(), &id)? {
             fs::rename(file.path(), store.join(file.file_name()))?;
         }
     }
     families.finish(payloads)?;
+    if first < live {
+        for family in manifest.families.clone().into_keys() {
+            manifest.set_first_log(family, unflushed.get(&family).copied().unwrap_or(live));
+        }
+    }
     manifest.write()?;
     // The others are in `store/lost`.
     fs::remove_dir_all(hidden(dir))?;

@@ -17,6 +17,7 @@ const LAST_SEQUENCE: u64 = 4;
 const DELETED_FILE: u64 = 6;
 const PREVIOUS_LOG: u64 = 9;
 const OLDEST_LOG: u64 = 10;
+const NEW_FILE: u64 = 103;
 const FAMILY: u64 = 200;
 const ADD_FAMILY: u64 = 201;
 const DROP_FAMILY: u64 = 202;
@@ -26,6 +27,8 @@ const WAL_DELETION: u64 = 8197;
 const WAL_ADDITION: u64 = 8199;
 /// A tag within a WAL addition.
 const SYNCED_SIZE: u64 = 2;
+/// The tag behind the optional fields of a new file.
+const END_OF_FILE: u64 = 1;
 
 /// The MANIFEST that `CURRENT` names.
 #[derive(Debug, Default)]
@@ -39,6 +42,8 @@ pub(crate) struct Manifest {
     pub(super) wal_sizes: BTreeMap<u64, u64>,
     /// Column family names by id.
     pub(crate) families: BTreeMap<u64, String>,
+    /// The highest sequence number that was flushed, by column family id.
+    pub(crate) flushed: BTreeMap<u64, u64>,
     next_file: u64,
     contents: Vec<u8>,
 }
@@ -52,13 +57,16 @@ impl Manifest {
     }
 
     fn push(&mut self, edit: &[u8]) {
-        self.decode(edit);
+        let (mut family, mut flushed) = (0, 0);
+        self.decode(edit, &mut family, &mut flushed);
+        let known = self.flushed.entry(family).or_default();
+        *known = flushed.max(*known);
         log_file::append(&mut self.contents, None, edit);
     }
 
-    /// Stops at the first file of an edit. The sequence number precedes it, and edits of families have none.
-    fn decode(&mut self, mut edit: &[u8]) -> Option<()> {
-        let (rest, mut family) = (&mut edit, 0);
+    /// Stops at the first deleted file of an edit. The sequence number precedes it, and edits of families have none.
+    fn decode(&mut self, mut edit: &[u8], family: &mut u64, flushed: &mut u64) -> Option<()> {
+        let rest = &mut edit;
         loop {
             match varint(rest)? {
                 COMPARATOR | STORE_ID => _ = prefixed(rest)?,
@@ -74,11 +82,12 @@ impl Manifest {
                     }
                 }
                 WAL_DELETION => self.wal_sizes = self.wal_sizes.split_off(&varint(rest)?),
-                FAMILY => family = varint(rest)?,
+                NEW_FILE => *flushed = last_sequence_of_file(rest)?.max(*flushed),
+                FAMILY => *family = varint(rest)?,
                 ADD_FAMILY => {
-                    self.families.insert(family, String::from_utf8_lossy(prefixed(rest)?).into());
+                    self.families.insert(*family, String::from_utf8_lossy(prefixed(rest)?).into());
                 }
-                DROP_FAMILY => _ = self.families.remove(&family),
+                DROP_FAMILY => _ = self.families.remove(family),
                 _ => return Some(()),
             }
         }
@@ -102,6 +111,11 @@ impl Manifest {
         if !self.families.contains_key(&id) && self.family(name).is_none() {
             self.edit(&[LOG_NUMBER, 0, FAMILY, id, ADD_FAMILY, name.len() as u64], name);
         }
+    }
+
+    /// Keeps the WAL files below `number` from being replayed into a column family.
+    pub(crate) fn set_first_log(&mut self, family: u64, number: u64) {
+        self.edit(&[LOG_NUMBER, number, FAMILY, family], "");
     }
 
     pub(crate) fn remove_table(&mut self, table: &rocksdb::LiveFile) -> io::Result<()> {
@@ -133,6 +147,17 @@ impl Manifest {
     pub(crate) fn write(&self) -> io::Result<()> {
         replace(&self.path, &self.contents)
     }
+}
+
+/// Consumes the description of a new file.
+fn last_sequence_of_file(rest: &mut &[u8]) -> Option<u64> {
+    let (_level, _number, _size) = (varint(rest)?, varint(rest)?, varint(rest)?);
+    let (_first_key, _last_key) = (prefixed(rest)?, prefixed(rest)?);
+    let (_first, last) = (varint(rest)?, varint(rest)?);
+    while varint(rest)? != END_OF_FILE {
+        prefixed(rest)?;
+    }
+    Some(last)
 }
 
 /// Makes `CURRENT` name the newest MANIFEST; false if it does already, or there is none.
