@@ -2,7 +2,12 @@
 //!
 //! `jangbu-server` re-exports [`config`]. What is hidden from its documentation serves only the other crates, and may change.
 
-#![allow(missing_docs, missing_debug_implementations, reason = "internal to the server")]
+#![allow(
+    missing_docs,
+    missing_debug_implementations,
+    rustdoc::private_intra_doc_links,
+    reason = "internal to the server"
+)]
 
 pub mod config;
 pub mod platform;

@@ -5,7 +5,12 @@
 //! Not here: running the partitions that the image names (`replicas.rs`), Kafka's rules for names and
 //! configs (the handlers and `config/kafka.rs`).
 
-#![allow(missing_docs, missing_debug_implementations, reason = "internal to the server")]
+#![allow(
+    missing_docs,
+    missing_debug_implementations,
+    rustdoc::private_intra_doc_links,
+    reason = "internal to the server"
+)]
 
 mod acls;
 mod endpoint;

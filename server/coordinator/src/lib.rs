@@ -3,7 +3,12 @@
 //! To add one, implement [`runtime::StateMachine`], give [`Coordinators`] a field that holds its [`runtime::Shards`],
 //! and run them in [`Coordinators::run`].
 
-#![allow(missing_docs, missing_debug_implementations, reason = "internal to the server")]
+#![allow(
+    missing_docs,
+    missing_debug_implementations,
+    rustdoc::private_intra_doc_links,
+    reason = "internal to the server"
+)]
 
 pub mod auto_create;
 pub mod configs;

@@ -4,7 +4,12 @@
 //!
 //! `routes.rs` lists the routes with their access rules, which `guard.rs` enforces.
 
-#![allow(missing_docs, missing_debug_implementations, reason = "internal to the server")]
+#![allow(
+    missing_docs,
+    missing_debug_implementations,
+    rustdoc::private_intra_doc_links,
+    reason = "internal to the server"
+)]
 
 mod authenticate;
 mod body;

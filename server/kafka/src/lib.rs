@@ -1,6 +1,11 @@
 //! The Kafka port: `listener` accepts, `connection` reads and writes, `dispatch` picks one of the `handlers`.
 
-#![allow(missing_docs, missing_debug_implementations, reason = "internal to the server")]
+#![allow(
+    missing_docs,
+    missing_debug_implementations,
+    rustdoc::private_intra_doc_links,
+    reason = "internal to the server"
+)]
 
 mod access;
 pub mod call;

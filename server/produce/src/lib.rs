@@ -4,7 +4,12 @@
 //!
 //! Not here: requests, authorization and quotas (`server/kafka/src/handlers/produce.rs`, `server/http/src/v1/produce.rs`).
 
-#![allow(missing_docs, missing_debug_implementations, reason = "internal to the server")]
+#![allow(
+    missing_docs,
+    missing_debug_implementations,
+    rustdoc::private_intra_doc_links,
+    reason = "internal to the server"
+)]
 
 mod admit;
 pub mod append;

@@ -2,7 +2,12 @@
 //!
 //! Nothing here knows topics, placement or which partitions exist.
 
-#![allow(missing_docs, missing_debug_implementations, reason = "internal to the server")]
+#![allow(
+    missing_docs,
+    missing_debug_implementations,
+    rustdoc::private_intra_doc_links,
+    reason = "internal to the server"
+)]
 
 pub mod consensus;
 #[cfg(test)]

@@ -28,7 +28,7 @@ pub const MECHANISMS: [&str; 4] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "O
 #[doc(hidden)]
 pub const SASL_FRAME_BYTES_MAX: usize = 64 << 10;
 
-/// A node's security settings; see [`Node::start_with`](crate::Node::start_with). Lists hold one item per element.
+/// A node's security settings; see `Node::start_with`. Lists hold one item per element.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]

@@ -5,7 +5,7 @@ use super::security::{SecurityConfig, file};
 use super::storage::{self, StorageConfig};
 use super::{Config, Error};
 
-/// Everything that [`crate::Node::start_with_settings`] takes. Begin with the default or a file, and assign fields.
+/// Everything that `Node::start_with_settings` takes. Begin with the default or a file, and assign fields.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct Settings {

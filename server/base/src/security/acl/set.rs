@@ -208,6 +208,7 @@ impl AclSet {
         self.acls.iter()
     }
 
+    #[expect(clippy::len_without_is_empty, reason = "no caller needs it")]
     pub fn len(&self) -> usize {
         self.acls.len()
     }
