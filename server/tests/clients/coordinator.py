@@ -8,6 +8,7 @@ Members commit after each record and note what was acknowledged. In the end:
 Usage: coordinator.py JANGBU [ROUNDS [classic|consumer]], the group protocol. One line, `ok groups-...` or `FAIL groups-...: why`; the exit code says the same.
 """
 
+import faulthandler
 import pathlib
 import shutil
 import subprocess
@@ -69,6 +70,7 @@ class Member(threading.Thread):
         super().__init__(daemon=True)
         self.protocol = PROTOCOLS[protocol]
         self.bootstrap, self.seen, self.ended, self.failure = bootstrap, seen, threading.Event(), None
+        self.closing = threading.Event()
 
     def run(self):
         consumer = Consumer({
@@ -81,6 +83,7 @@ class Member(threading.Thread):
                 self.step(consumer)
         except Exception as error:  # told by the main thread
             self.failure = error
+        self.closing.set()
         consumer.close()
 
     def step(self, consumer):
@@ -136,13 +139,13 @@ def until(what, condition, seconds=90):
         time.sleep(0.05)
 
 
-def coordinator(bootstrap):
-    """The node that coordinates the group; it may move while this asks. An old client would wait to connect again."""
+def described(bootstrap):
+    """The group; its coordinator may move while this asks. An old client would wait to connect again."""
     end = time.monotonic() + 60
     while True:
         admin = AdminClient({"bootstrap.servers": bootstrap, "log_level": 0})
         try:
-            return admin.describe_consumer_groups([GROUP], request_timeout=10)[GROUP].result(15).coordinator.id
+            return admin.describe_consumer_groups([GROUP], request_timeout=10)[GROUP].result(15)
         except KafkaException:
             if time.monotonic() > end:
                 raise
@@ -210,7 +213,7 @@ def run(binary, rounds, protocol, home):
         until("members read and commit", lambda: seen.commits > 50)
         slowest = 0.0
         for _ in range(rounds):
-            victim = coordinator(nodes.bootstrap)
+            victim = described(nodes.bootstrap).coordinator.id
             nodes.kill(victim)
             killed, before = time.monotonic(), seen.commits
             until("commits go on", lambda: seen.commits > before + 3)
@@ -234,11 +237,15 @@ def run(binary, rounds, protocol, home):
         for member in members:
             member.ended.set()
         for member in members:
-            member.join(120)
-            if member.is_alive():
-                raise AssertionError("a member does not leave within 120 s")
+            if not member.closing.wait(120):
+                faulthandler.dump_traceback()
+                raise AssertionError("a member's poll or commit does not return within 120 s")
             if member.failure:
                 raise member.failure
+        # Asks the broker: after broker restarts, librdkafka can hang while it frees a closed consumer (its issues 4131 and 4674).
+        until("the members have left the group", lambda: not described(nodes.bootstrap).members)
+        for member in members:
+            member.join(10)
         if seen.failure:
             raise AssertionError(seen.failure)
         check_committed(nodes.bootstrap, seen)
