@@ -185,8 +185,12 @@ mod tests {
     #[test]
     fn every_alias_names_a_module() {
         for (_, module) in ALIASES {
-            let file = format!("../server/src/{}.rs", module.replace("::", "/"));
-            assert!(std::path::Path::new(&file).exists(), "{module}");
+            let path = module.trim_start_matches("api::").replace("::", "/");
+            let (layer, rest) = path.split_once('/').unwrap_or((&path, "lib"));
+            let sources = [(layer, rest), ("base", &path), ("http", &path), (".", &path)];
+            let mut files =
+                sources.iter().map(|(dir, file)| format!("../server/{dir}/src/{file}.rs"));
+            assert!(files.any(|file| std::path::Path::new(&file).exists()), "{module}");
         }
     }
 }
