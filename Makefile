@@ -1,4 +1,4 @@
-# `make help` lists the targets. Everything is built with the release profile, so that dependencies are compiled once.
+# `make help` lists the targets.
 
 .DEFAULT_GOAL := help
 # Set on the command line only: a variable in the environment must not narrow a run.

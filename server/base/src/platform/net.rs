@@ -1,5 +1,6 @@
 //! TCP sockets: tokio's, or with the `simulation` feature, wrappers that have the same methods.
 
+#[cfg_attr(feature = "simulation", allow(unreachable_pub, reason = "`switched` wraps it"))]
 mod real;
 #[cfg(feature = "simulation")]
 mod switched;

@@ -3,15 +3,15 @@
 use std::io::{self, IoSlice};
 
 pub(crate) use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-pub(crate) use tokio::net::{TcpListener, TcpStream};
+pub use tokio::net::{TcpListener, TcpStream};
 
 /// Whether received bytes are waiting to be read.
-pub(crate) fn has_input(half: &OwnedReadHalf) -> bool {
+pub fn has_input(half: &OwnedReadHalf) -> bool {
     rustix::io::ioctl_fionread(half.as_ref()).is_ok_and(|bytes| bytes > 0)
 }
 
 /// Writes whether or not the socket was reported writable.
-pub(crate) fn force_write(half: &OwnedWriteHalf, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+pub fn force_write(half: &OwnedWriteHalf, slices: &[IoSlice<'_>]) -> io::Result<usize> {
     Ok(rustix::io::writev(half.as_ref(), slices)?)
 }
 
