@@ -14,7 +14,7 @@ use super::write_batch::{self, Put};
 use super::{Damage, wal};
 use crate::error::Result;
 use crate::store::db::manifest::Manifest;
-use crate::store::db::wal::{sequences, survey};
+use crate::store::db::wal::sequences;
 use crate::store::db::{Db, log_file, preflight};
 use crate::store::format::{self, unusable};
 use crate::store::lost;
@@ -76,16 +76,13 @@ struct WalFile {
 
 impl WalFile {
     fn read(number: u64, path: &Path, store: &[u8]) -> io::Result<Option<Self>> {
-        let mut buckets = BTreeSet::new();
+        let (mut found, mut buckets) = (None, BTreeSet::new());
         log_file::scan(path, |record| {
-            if sequences(&record, store).is_some() {
-                let is_entry = |put: &Put<'_>| write_batch::entry(put.key, put.value).is_some();
-                buckets.extend(
-                    write_batch::puts(&record.bytes).filter(is_entry).map(|put| put.family),
-                );
-            }
+            let Some(Range { start, end }) = sequences(&record, store) else { return };
+            found.get_or_insert(start..end).end = end;
+            let is_entry = |put: &Put<'_>| write_batch::entry(put.key, put.value).is_some();
+            buckets.extend(write_batch::puts(&record.bytes).filter(is_entry).map(|put| put.family));
         })?;
-        let found = survey(&[path.to_owned()], store)?.sequences;
         Ok(found.map(|sequences| Self { number, sequences, buckets }))
     }
 }
