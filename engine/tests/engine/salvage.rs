@@ -258,32 +258,71 @@ fn a_bucket_that_only_the_wal_knows_survives_the_loss_of_its_first_record() {
     }
 }
 
+/// The files of a killed engine, less the MANIFEST, with a gap in the WAL behind the file that has `label`.
+fn with_gap_after(label: &[u8], engine: Engine, dir: &Path) -> Files {
+    // The buckets of another retention class are flushed as they fill, each time with a new WAL file.
+    let busy = engine.log(PartitionId(2), RetentionClass::from_retention_ms(60_000)).unwrap();
+    let tables = || files(dir).iter().filter(|file| is_of("family bucket", *file)).count();
+    for index in (0..).take_while(|index| index % 10 > 0 || tables() < 5) {
+        append(&busy, vec![batch_entry(index, 1, 1, 7000)]);
+    }
+    // A copy that overlaps a flush is no state that a crash could leave.
+    let mut files = loop {
+        let copy = files(dir);
+        if engine.store_stats().unwrap().immutable_memtables == 0 && copy == files(dir) {
+            break copy;
+        }
+    };
+    files.retain(|path, bytes| !is_of("MANIFEST", (path, bytes)));
+    wal_from(&mut files, label).nth(2).unwrap()[..64].fill(0xa5);
+    files
+}
+
+/// The WAL files, starting with the first that has `label`.
+fn wal_from<'a>(files: &'a mut Files, label: &[u8]) -> impl Iterator<Item = &'a mut Vec<u8>> {
+    let wal = files.iter_mut().filter(|(path, bytes)| is_of(".log", (path, bytes)));
+    wal.map(|(_, bytes)| bytes)
+        .skip_while(move |bytes| !bytes.windows(label.len()).any(|at| at == label))
+}
+
+/// Inverts the checksum of each fragment of a WAL file whose contents `is_chosen` accepts.
+fn break_checksums(wal: &mut [u8], is_chosen: impl Fn(&[u8]) -> bool) {
+    const HEADER_BYTES: usize = 11;
+    for mut block in wal.chunks_mut(32 << 10) {
+        while block.len() >= HEADER_BYTES {
+            let bytes = HEADER_BYTES + usize::from(u16::from_le_bytes([block[4], block[5]]));
+            let Some(fragment) = block.split_off_mut(..bytes) else { break };
+            if bytes > HEADER_BYTES && is_chosen(fragment) {
+                fragment[..4].iter_mut().for_each(|byte| *byte = !*byte);
+            }
+        }
+    }
+}
+
 #[test]
 fn unflushed_entries_before_a_gap_in_the_wal_survive_the_loss_of_the_manifest() {
+    const LAST: &[u8] = b"<log-1-0004>";
     for flushed in [0, 2] {
         let dir = tempfile::tempdir().unwrap();
         let engine = open(dir.path(), small());
         (0..flushed).for_each(|_| write(&engine, 1, 1, 100));
         engine.flush().unwrap();
         (flushed..5).for_each(|_| write(&engine, 1, 1, 100));
-        // The buckets of another retention class are flushed as they fill, each time with a new WAL file.
-        let busy = engine.log(PartitionId(2), RetentionClass::from_retention_ms(60_000)).unwrap();
-        let tables =
-            || files(dir.path()).iter().filter(|file| is_of("family bucket", *file)).count();
-        for index in (0..).take_while(|index| index % 10 > 0 || tables() < 4) {
-            append(&busy, vec![batch_entry(index, 1, 1, 7000)]);
-        }
         let readable = |of: &Engine| Vec::from_iter((0..5).filter_map(|at| entry(&log(of, 1), at)));
-        let (written, mut files) = (readable(&engine), files(dir.path()));
-        files.retain(|path, bytes| !is_of("MANIFEST", (path, bytes)));
-        let wal = files.iter_mut().filter(|(path, bytes)| is_of(".log", (path, bytes)));
-        let mut wal =
-            wal.skip_while(|(_, bytes)| !bytes.windows(12).any(|at| at == b"<log-1-0004>"));
-        wal.nth(1).unwrap().1[..64].fill(0xa5);
-        let copy = directory(&files);
-        let found = readable(&start(copy.path(), true).unwrap());
-        assert_eq!(indexes(&found), [0, 1, 2, 3, 4], "{flushed}");
-        assert!(found == written);
+        let written = readable(&engine);
+        let files = with_gap_after(LAST, engine, dir.path());
+        for damaged in ["no record", "their records", "all records of their file"] {
+            let mut files = files.clone();
+            break_checksums(wal_from(&mut files, LAST).next().unwrap(), |fragment| match damaged {
+                "no record" => false,
+                "their records" => fragment.windows(7).any(|at| at == b"<log-1-"),
+                _ => true,
+            });
+            let (copy, case) = (directory(&files), format!("{flushed} flushed, {damaged} damaged"));
+            let found = readable(&start(copy.path(), true).expect(&case));
+            assert_eq!(indexes(&found), [0, 1, 2, 3, 4], "{case}");
+            assert!(found == written, "{case}");
+        }
     }
 }
 

@@ -3,8 +3,8 @@
 //! RocksDB's repair knows only the column families that have an SST file, and discards the WAL records of the others. So the WAL
 //! is hidden from it, the other families are recognized by their rows (`families.rs`), and the next opening replays the WAL.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File};
+use std::collections::BTreeMap;
+use std::fs::{self, DirEntry, File};
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -66,25 +66,32 @@ fn prepare(dir: &Path) -> io::Result<()> {
     File::open(format::store(dir))?.sync_all()
 }
 
-/// A WAL file that has intact records.
+/// A WAL file that has intact records, together with the files directly before it that have none.
 struct WalFile {
     number: u64,
     sequences: Range<u64>,
-    /// The column families of its entries.
-    buckets: BTreeSet<u64>,
+    /// The number of the first of these files that has a readable entry, by column family.
+    buckets: BTreeMap<u64, u64>,
 }
 
-impl WalFile {
-    fn read(number: u64, path: &Path, store: &[u8]) -> io::Result<Option<Self>> {
-        let (mut found, mut buckets) = (None, BTreeSet::new());
-        log_file::scan(path, |record| {
-            let Some(Range { start, end }) = sequences(&record, store) else { return };
+fn survey(all: &BTreeMap<u64, DirEntry>, store: &[u8]) -> io::Result<Vec<WalFile>> {
+    let (mut files, mut buckets) = (Vec::new(), BTreeMap::new());
+    for (&number, file) in all {
+        let mut found = None;
+        let mut add = |put: Put<'_>| _ = buckets.entry(put.family).or_insert(number);
+        log_file::scan(&file.path(), |record| {
+            let Some(Range { start, end }) = sequences(&record, store) else {
+                return write_batch::carve(&record.bytes).for_each(|(_, put)| add(put));
+            };
             found.get_or_insert(start..end).end = end;
             let is_entry = |put: &Put<'_>| write_batch::entry(put.key, put.value).is_some();
-            buckets.extend(write_batch::puts(&record.bytes).filter(is_entry).map(|put| put.family));
+            write_batch::puts(&record.bytes).filter(is_entry).for_each(&mut add);
         })?;
-        Ok(found.map(|sequences| Self { number, sequences, buckets }))
+        if let Some(sequences) = found {
+            files.push(WalFile { number, sequences, buckets: std::mem::take(&mut buckets) });
+        }
     }
+    Ok(files)
 }
 
 /// The files before the last gap that a flush has passed. They may have waited to be recycled, and without their successors they
@@ -104,9 +111,9 @@ fn before_gap<'a>(files: &'a [WalFile], manifest: &Manifest) -> &'a [WalFile] {
 fn first_unflushed(files: &[WalFile], manifest: &Manifest) -> BTreeMap<u64, u64> {
     let mut first = BTreeMap::new();
     for file in files {
-        for family in &file.buckets {
+        for (family, number) in &file.buckets {
             if manifest.flushed.get(family).is_none_or(|flushed| *flushed < file.sequences.start) {
-                first.entry(*family).or_insert(file.number);
+                first.entry(*family).or_insert(*number);
             }
         }
     }
@@ -116,14 +123,12 @@ fn first_unflushed(files: &[WalFile], manifest: &Manifest) -> BTreeMap<u64, u64>
 fn restore_wal(dir: &Path, payloads: &Payloads) -> io::Result<()> {
     let store = format::store(dir);
     let (mut manifest, id) = (Manifest::read(&store)?, wal::marked(dir).0);
-    let (mut all, mut files) = (BTreeMap::new(), Vec::new());
+    let mut all = BTreeMap::new();
     for file in fs::read_dir(hidden(dir))? {
         let file = file?;
         all.extend(log_file::wal_number(&file.path()).map(|number| (number, file)));
     }
-    for (number, file) in &all {
-        files.extend(WalFile::read(*number, &file.path(), &id)?);
-    }
+    let files = survey(&all, &id)?;
     // Damage makes a gap too, so the files before it are still replayed into the buckets that lack their entries.
     let older = before_gap(&files, &manifest);
     let unflushed = first_unflushed(older, &manifest);

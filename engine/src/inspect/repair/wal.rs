@@ -59,13 +59,16 @@ pub(super) fn rewrite(dir: &Path, damage: &mut Damage) -> Result<()> {
     manifest.forget_wal_sizes();
     manifest.write().map_err(unusable(dir, &store))?;
     let ((id, synced), unflushed) = (marked(dir), manifest.last_sequence + 1);
-    let mut replay = Replay { damage, id, synced, next: unflushed, remains: Vec::new() };
-    for path in wal::live_files(dir)? {
+    let files = wal::live_files(dir)?;
+    let intact = wal::survey(&files, &id).map_err(unusable(dir, &store))?.sequences;
+    let ahead = intact.map(|intact| intact.start);
+    let mut replay = Replay { damage, id, synced, next: unflushed, ahead, remains: Vec::new() };
+    for path in files {
         let (number, mut contents) = (log_file::number(&path), Vec::new());
         let mut append = |batch: &[u8]| log_file::append(&mut contents, number, batch);
         let scanned = log_file::scan(&path, |record| replay.add(&record, &mut append));
         scanned.map_err(unusable(dir, &path))?;
-        replay.add_remains(None, &mut append);
+        replay.add_remains(replay.ahead, &mut append);
         replay.damage.save(dir)?;
         format::replace(&path, &contents).map_err(unusable(dir, &path))?;
     }
@@ -81,6 +84,8 @@ struct Replay<'a> {
     synced: u64,
     /// The sequence number that follows without a gap.
     next: u64,
+    /// The first sequence number of the first intact record, until that is reached. RocksDB refuses numbers that go back.
+    ahead: Option<u64>,
     /// The encoded puts of the entries in the damaged records since the last intact one.
     remains: Vec<Vec<u8>>,
 }
@@ -96,7 +101,7 @@ impl Replay<'_> {
         }
         let stamp = Stamp::of(&record.bytes, &self.id);
         self.synced = self.synced.max(stamp.map_or(0, |stamp| stamp.synced));
-        self.next = sequences.end;
+        (self.next, self.ahead) = (sequences.end, None);
         self.note_entries(&record.bytes);
         append(&record.bytes);
     }
