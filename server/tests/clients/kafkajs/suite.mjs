@@ -76,7 +76,7 @@ class Member {
     this.topic = topic;
   }
 
-  // One record at a time; each is committed once it was taken, and none is given before somebody wants it.
+  // One record at a time; each is committed before it can be taken, and none is given before somebody wants it.
   async start() {
     await this.consumer.connect();
     await this.consumer.subscribe({ topic: this.topic, fromBeginning: true });
@@ -89,8 +89,8 @@ class Member {
     for (const { key, value, offset, headers } of batch.messages) {
       if (!isRunning() || isStale() || this.wanted === 0) return;
       this.wanted -= 1;
-      this.came.push({ key: key.toString(), value: value.toString(), headers: { h: headers.h.toString() }, partition, offset });
       await this.consumer.commitOffsets([{ topic, partition, offset: String(Number(offset) + 1) }]);
+      this.came.push({ key: key.toString(), value: value.toString(), headers: { h: headers.h.toString() }, partition, offset });
       resolveOffset(offset);
       await heartbeat();
     }
