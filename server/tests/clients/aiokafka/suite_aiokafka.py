@@ -165,13 +165,14 @@ async def committed():
 @asynchronous("offsets-by-time")
 async def by_time():
     topic = await new_topic("times")
+    base = int(time.time() * 1000) - 100000  # within the retention period
     async with AIOKafkaProducer(**BASE) as producer:
         for at in (1000, 2000, 3000):
-            await producer.send_and_wait(topic, b"x", timestamp_ms=at)
+            await producer.send_and_wait(topic, b"x", timestamp_ms=base + at)
     async with AIOKafkaConsumer(**BASE) as consumer:
         partition = TopicPartition(topic, 0)
-        found = (await consumer.offsets_for_times({partition: 1500}))[partition]
-        equal((found.offset, found.timestamp), (1, 2000), "the first one after that time")
+        found = (await consumer.offsets_for_times({partition: base + 1500}))[partition]
+        equal((found.offset, found.timestamp), (1, base + 2000), "the first one after that time")
         equal(await consumer.end_offsets([partition]), {partition: 3}, "ends")
         equal(await consumer.beginning_offsets([partition]), {partition: 0}, "beginnings")
 

@@ -147,9 +147,18 @@ partition_of() { # the partition of __consumer_offsets that a group belongs to, 
   for ((at = 0; at < ${#1}; at++)); do hash=$(((hash * 31 + $(printf %d "'${1:at:1}")) & 0xffffffff)); done
   echo $(((hash > 0x7fffffff ? 0x100000000 - hash : hash) % 50))
 }
+read_until_idle() { # read_until_idle ARGUMENT...: the idle timeout also covers the consumer's start, so it can expire before the first fetch
+  local out code end=$((SECONDS + 60))
+  while :; do
+    out="$(tool org.apache.kafka.tools.consumer.ConsoleConsumer --offset earliest --timeout-ms 3000 "$@")"
+    code=$?
+    [[ $out == *"Processed a total of 0 messages"* && $SECONDS -lt $end ]] || break
+  done
+  echo "$out"
+  return "$code"
+}
 stored() { # stored GROUP FORMATTER: what Kafka makes of the records in the group's partition; it stops at the first that it cannot read
-  tool org.apache.kafka.tools.consumer.ConsoleConsumer --topic __consumer_offsets --partition "$(partition_of "$1")" --offset earliest \
-    --timeout-ms 3000 --formatter "org.apache.kafka.tools.consumer.$2"
+  read_until_idle --topic __consumer_offsets --partition "$(partition_of "$1")" --formatter "org.apache.kafka.tools.consumer.$2"
 }
 check group-stored-offset "\"group\":\"$GROUP\",\"topic\":\"$TOPIC\",\"partition\":0\}\},\"value\":\{\"version\":4,\"data\":\{\"offset\":41," \
   stored "$GROUP" OffsetsMessageFormatter
@@ -205,8 +214,8 @@ transactional_perf() { tool org.apache.kafka.tools.ProducerPerformance --topic "
   --transactional-id "$TXN" --transaction-duration-ms 20; }
 first_committed() { tool org.apache.kafka.tools.consumer.ConsoleConsumer --topic "$TXN" --partition 0 --offset earliest --max-messages 1 \
   --timeout-ms 20000 --isolation-level read_committed; }
-stored_transactions() { tool org.apache.kafka.tools.consumer.ConsoleConsumer --topic __transaction_state --partition "$(partition_of "$TXN")" \
-  --offset earliest --timeout-ms 3000 --formatter org.apache.kafka.tools.consumer.TransactionLogMessageFormatter; }
+stored_transactions() { read_until_idle --topic __transaction_state --partition "$(partition_of "$TXN")" \
+  --formatter org.apache.kafka.tools.consumer.TransactionLogMessageFormatter; }
 check transactions-topic "Created topic" topics --create --topic "$TXN" --partitions 1
 check transactions-open "^ok ok ok ok 0$" leave_open aborted
 check transactions-list "^$TXN\s+1\s+[0-9]+\s+Ongoing" transactions list

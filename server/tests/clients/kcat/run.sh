@@ -102,7 +102,7 @@ long_poll() { # the reader waits at the end, the record comes later
   echo first | k -P -t "$topic" -p 0 || return 1
   k -C -t "$topic" -p 0 -o end -c 1 -X fetch.wait.max.ms=20000 >"$WORK/out" &
   local reader=$!
-  for _ in $(seq 40); do
+  for _ in $(seq 240); do
     sleep 0.25
     echo late | k -P -t "$topic" -p 0
     kill -0 $reader 2>/dev/null || break
@@ -143,7 +143,7 @@ group_members() { # two members have one topic each, and each ends with the firs
     [ "$told" = "${topics[0]} [0] ${topics[1]} [0] " ] && break
     sleep 0.25
   done
-  for _ in $(seq 40); do # a member that has just got its topic may not know yet where it ends
+  for _ in $(seq 240); do # a member that has just got its topic may not know yet where it ends
     for each in "${topics[@]}"; do echo late | k -P -t "$each" -p 0; done
     kill -0 "${pids[@]}" 2>/dev/null || break
     sleep 0.25

@@ -10,6 +10,8 @@ from groups import admin, poll_all, shares
 from suite import BOOTSTRAP, equal, test, topic_name
 
 PARTITIONS = 4
+# The members wait for a commit per record, so they can be slower than the load.
+UNREAD_MAX = 50
 # A commit while the group changes is refused; what it would have committed is read again.
 PASSING = {"REBALANCE_IN_PROGRESS", "ILLEGAL_GENERATION", "STALE_MEMBER_EPOCH", "UNKNOWN_MEMBER_ID", "_NO_OFFSET",
            "FENCED_MEMBER_EPOCH", "GROUP_ID_NOT_FOUND", "_STATE", "_ASSIGNMENT_LOST", "COORDINATOR_LOAD_IN_PROGRESS"}
@@ -18,7 +20,8 @@ PASSING = {"REBALANCE_IN_PROGRESS", "ILLEGAL_GENERATION", "STALE_MEMBER_EPOCH", 
 class Load:
     """Writes numbered records until it is stopped."""
 
-    def __init__(self, topic):
+    def __init__(self, topic, read):
+        self.read = read
         self.topic, self.count, self.stopped = topic, 0, threading.Event()
         self.thread = threading.Thread(target=self.run, daemon=True)
         self.thread.start()
@@ -26,6 +29,8 @@ class Load:
     def run(self):
         producer = Producer({"bootstrap.servers": BOOTSTRAP, "enable.idempotence": True})
         while not self.stopped.wait(0.01):
+            if self.count - len(self.read) >= UNREAD_MAX:
+                continue
             producer.produce(self.topic, b"%d" % self.count, partition=self.count % PARTITIONS)
             self.count += 1
             producer.poll(0)
@@ -69,7 +74,7 @@ def described(group):
 def rolling(new_topic, **classic):
     """Two members are replaced by ones of the other protocol and back; nothing is skipped, and both always have their share."""
     topic, group, read = new_topic("rolling", PARTITIONS), topic_name("g"), set()
-    load = Load(topic)
+    load = Load(topic, read)
 
     def come(is_consumer):
         inner = consumer_groups.member(group) if is_consumer else groups.member(group, **classic)

@@ -90,7 +90,8 @@ final class ConsumerGroups {
         one.subscribe(List.of(topic));
         two.subscribe(List.of(topic));
         Groups.poll(List.of(one, two), "one partition each",
-            read -> one.assignment().size() == 1 && two.assignment().size() == 1);
+            read -> one.assignment().size() == 1 && two.assignment().size() == 1
+                && one.groupMetadata().generationId() == two.groupMetadata().generationId());
         Set<TopicPartition> had = Set.copyOf(two.assignment());
         int epoch = one.groupMetadata().generationId();
         two.close();
