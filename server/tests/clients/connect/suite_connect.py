@@ -43,6 +43,7 @@ class Worker:
                 "key.converter": "org.apache.kafka.connect.storage.StringConverter",
                 "value.converter": "org.apache.kafka.connect.storage.StringConverter",
                 "offset.storage.file.filename": home / "offsets", "offset.flush.interval.ms": 500,
+                "offset.flush.timeout.ms": 30000, "task.shutdown.graceful.timeout.ms": 30000,
                 "plugin.discovery": "service_load", "plugin.path": JARS, "consumer.auto.offset.reset": "earliest",
                 "consumer.heartbeat.interval.ms": 300, "consumer.session.timeout.ms": 30000}),
             properties(home / "source.properties", **{

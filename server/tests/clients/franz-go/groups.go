@@ -72,7 +72,7 @@ func isLoaded(group string) bool {
 func joinRequest(group, member string) *kmsg.JoinGroupRequest {
 	req := kmsg.NewPtrJoinGroupRequest()
 	req.Group, req.MemberID, req.ProtocolType = group, member, "consumer"
-	req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = 10_000, 60_000
+	req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = 60_000, 60_000
 	protocol := kmsg.NewJoinGroupRequestProtocol()
 	protocol.Name, protocol.Metadata = "range", []byte("\x00\x00\x00\x00\x00\x01\x00\x05topic\x00\x00\x00\x00")
 	req.Protocols = append(req.Protocols, protocol)

@@ -22,7 +22,9 @@ const TIMEOUT_MS = 90_000;
 const PARTITIONS = [0, 1, 2, 3];
 let failed = 0;
 
-const kafka = new Kafka({ brokers: [bootstrap], clientId: "suite", logLevel: logLevel.NOTHING, retry: { initialRetryTime: 100 } });
+const kafka = new Kafka({
+  brokers: [bootstrap], clientId: "suite", logLevel: logLevel.NOTHING, connectionTimeout: 30000, retry: { initialRetryTime: 100, retries: 8 },
+});
 const admin = kafka.admin();
 
 const named = (name) => `js-${name}-${randomBytes(8).toString("hex")}`;

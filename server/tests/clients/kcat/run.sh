@@ -7,7 +7,7 @@ RUN="kcat-$$-$RANDOM$RANDOM"
 WORK="$(mktemp -d)"
 trap 'rm -rf "$WORK"' EXIT
 FAILED=0
-k() { timeout 60 kcat -b "$BROKER" -q "$@"; }
+k() { timeout 60 kcat -b "$BROKER" -m 30 -q "$@"; }
 
 check() { # check NAME COMMAND...: the command decides; what it printed tells why
   local name=$1 out

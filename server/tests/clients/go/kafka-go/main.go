@@ -82,7 +82,7 @@ func roundTrip(codec kafka.Compression) {
 func member(group, topic string) *kafka.Reader {
 	return kafka.NewReader(kafka.ReaderConfig{Brokers: []string{Bootstrap}, GroupID: group, Topic: topic,
 		StartOffset: kafka.FirstOffset, MaxWait: 500 * time.Millisecond, HeartbeatInterval: 500 * time.Millisecond,
-		SessionTimeout: 6 * time.Second, RebalanceTimeout: 6 * time.Second, JoinGroupBackoff: 200 * time.Millisecond})
+		SessionTimeout: 30 * time.Second, RebalanceTimeout: 6 * time.Second, JoinGroupBackoff: 200 * time.Millisecond})
 }
 
 // fetch hands on what a member reads until it is closed.

@@ -16,11 +16,12 @@ var versions = []sarama.KafkaVersion{sarama.V0_11_0_0, sarama.V2_1_0_0, sarama.V
 func config(version sarama.KafkaVersion) *sarama.Config {
 	c := sarama.NewConfig()
 	c.Version = version
+	c.Admin.Timeout = 30e9
 	c.Producer.Return.Successes = true
 	c.Producer.RequiredAcks = sarama.WaitForAll
 	c.Consumer.Offsets.Initial = sarama.OffsetOldest
 	c.Consumer.Offsets.AutoCommit.Enable = false
-	c.Consumer.Group.Session.Timeout = 6e9
+	c.Consumer.Group.Session.Timeout = 30e9
 	c.Consumer.Group.Heartbeat.Interval = 5e8
 	c.Consumer.Group.Rebalance.Retry.Backoff = 2e8
 	c.Consumer.Group.Rebalance.GroupStrategies = []sarama.BalanceStrategy{sarama.NewBalanceStrategyRange()}

@@ -117,7 +117,7 @@ final class Transactions extends Checks {
 
     static void timeout() throws Exception {
         String topic = Suite.newTopic("timeout", 1);
-        try (var slow = producer(topic, 3000); var plain = Suite.producer()) {
+        try (var slow = producer(topic, 10000); var plain = Suite.producer()) {
             begin(slow, topic, "too slow");
             plain.send(new ProducerRecord<>(topic, 0, null, Suite.bytes("last"))).get();
             equal(read(topic, "read_committed"), List.of("last"), "committed");

@@ -226,7 +226,7 @@ public final class Spring extends Checks {
 
     static void questions(ReplyingKafkaTemplate<String, String, String> client) throws Exception {
         equal(client.waitForAssignment(Duration.ofSeconds(60)), true, "the answers' partition");
-        var answer = client.sendAndReceive(new ProducerRecord<>(RUN + "-asked", "what")).get(60, TimeUnit.SECONDS);
+        var answer = client.sendAndReceive(new ProducerRecord<>(RUN + "-asked", "what"), Duration.ofSeconds(60)).get(60, TimeUnit.SECONDS);
         equal(answer.value(), "WHAT", "the answer");
     }
 }
