@@ -16,6 +16,8 @@ public final class ExactlyOnce {
         config.put("processing.guarantee", "exactly_once_v2");
         config.put("num.stream.threads", 2);
         config.put("commit.interval.ms", 300);
+        // With slow syncs, a transaction can take longer than the default of 10 s.
+        config.put("producer.transaction.timeout.ms", 30000);
         // Emit every count.
         config.put("statestore.cache.max.bytes", 0);
         config.put("default.key.serde", Serdes.StringSerde.class);

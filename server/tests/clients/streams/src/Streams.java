@@ -212,10 +212,16 @@ public final class Streams extends Checks {
         admin.incrementalAlterConfigs(Map.of(new ConfigResource(ConfigResource.Type.BROKER, node), List.of(change))).all().get();
     }
 
+    /** Must be off while a program reads: one that falls behind would miss a tombstone and keep the deleted key. */
+    static void expireTombstonesSoon(String topic, boolean soon) throws Exception {
+        var change = new AlterConfigOp(new ConfigEntry("delete.retention.ms", soon ? "100" : "86400000"), AlterConfigOp.OpType.SET);
+        admin.incrementalAlterConfigs(Map.of(new ConfigResource(ConfigResource.Type.TOPIC, topic), List.of(change))).all().get();
+    }
+
     static void table() throws Exception {
         cleanSoon(true);
         String topic = newTopic("table", Map.of("cleanup.policy", "compact", "min.cleanable.dirty.ratio", "0.01",
-            "segment.ms", "200", "delete.retention.ms", "100"));
+            "segment.ms", "200"));
         StreamsBuilder builder = new StreamsBuilder();
         builder.table(topic, Materialized.as("table"));
         Properties optimized = new Properties();
@@ -228,10 +234,14 @@ public final class Streams extends Checks {
         writeUpdates(topic, 5000, want);
         await("it follows", () -> contents(one, "table").equals(want));
         end(one);
-        await("most updates are cleaned away", () -> {
+        expireTombstonesSoon(topic, true);
+        producer.send(new ProducerRecord<String, String>(topic, "deleted", null)).get();
+        await("most updates and a tombstone are cleaned away", () -> {
             writeUpdates(topic, 10, want);
-            return read(topic).size() < 5000;
+            var left = read(topic);
+            return left.size() < 5000 && left.stream().noneMatch(each -> each.key().equals("deleted"));
         });
+        expireTombstonesSoon(topic, false);
         KafkaStreams again = program(topic, topology);
         await("a new table of what is left", () -> contents(again, "table").equals(want));
         end(again);
