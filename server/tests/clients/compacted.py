@@ -48,7 +48,9 @@ class Updates(threading.Thread):
         if error:
             self.failed.append(str(error))
             return
-        self.acked[message.partition()][message.offset()] = (key, value)
+        acked, offset = self.acked[message.partition()], message.offset()
+        # librdkafka reports no offset for a batch whose success it infers from a later one.
+        acked[len(acked) if offset is None else offset] = (key, value)
         self.pending[key] -= collections.Counter([value])
 
     def send(self, key, value):

@@ -87,7 +87,9 @@ class Writer(threading.Thread):
         if error:
             self.failed.append(str(error))
         else:
-            self.acked[message.partition()].append((message.offset(), int(message.value()[:12])))
+            number, offset = int(message.value()[:12]), message.offset()
+            # librdkafka reports no offset for a batch whose success it infers from a later one.
+            self.acked[message.partition()].append((number if offset is None else offset, number))
 
     def run(self):
         padding = b"." * 200

@@ -93,11 +93,21 @@ class Records:
         rig.until(not_committed, "an offset is committed")
 
     def send(self, rig: Loopback, producer: Producer, draw: random.Random, to: list[Partition], aborts: bool) -> None:
+        # librdkafka reports no offset for a batch whose success it infers from a later one, which directly follows it.
+        unplaced: dict[Partition, list[Record]] = {}
+
         def delivered(error: KafkaError | None, message: Message) -> None:
-            log = self.logs[message.topic(), message.partition()]
-            if error or message.offset() in log:
-                raise Failed(f"a write to {message.topic()} ended with {error or 'an offset that was already in use'}")
-            log[message.offset()] = Record(message.key(), message.value(), aborts)
+            if error:
+                raise Failed(f"a write to {message.topic()} ended with {error}")
+            partition = message.topic(), message.partition()
+            unplaced.setdefault(partition, []).append(Record(message.key(), message.value(), aborts))
+            if message.offset() is None:
+                return
+            log, records = self.logs[partition], unplaced.pop(partition)
+            for offset, record in enumerate(records, message.offset() + 1 - len(records)):
+                if offset in log:
+                    raise Failed(f"a write to {message.topic()} ended with an offset that was already in use")
+                log[offset] = record
 
         for name, index in to:
             for _ in range(TOPICS[name].records):
@@ -107,6 +117,8 @@ class Records:
                 producer.produce(name, value, b"key-%d" % draw.randrange(KEYS), index, on_delivery=delivered)
         if left := producer.flush(rig.patience):
             raise Failed(f"{left} records are not acknowledged within {rig.patience} s")
+        if unplaced:
+            raise Failed(f"the last records of {list(unplaced)} were acknowledged without an offset")
 
     def latest(self, partition: Partition) -> dict[bytes, int]:
         return {record.key: offset for offset, record in sorted(self.logs[partition].items())}
