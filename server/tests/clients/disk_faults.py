@@ -209,10 +209,10 @@ def restart_after_failed_write(rig: Rig) -> None:
     for _ in range(FULL_ROUNDS):
         # Too large to be flushed within the quota.
         for _ in range(2):
-            direct.produce(scenario.leader.kafka, flood, os.urandom(LARGE_RECORD_BYTES))
+            direct.produce(scenario.leader.kafka, flood, os.urandom(LARGE_RECORD_BYTES), REQUEST_SECONDS)
         rig.settle()
         victim.device.set_quota(QUOTA_BYTES)
-        direct.produce(scenario.leader.kafka, flood, os.urandom(TORN_RECORD_BYTES))
+        direct.produce(scenario.leader.kafka, flood, os.urandom(TORN_RECORD_BYTES), REQUEST_SECONDS)
         until(lambda: "it still runs" if victim.runs() else None, "the node exits after a failed write")
         victim.device.set_quota(0)
         rig.start([victim])

@@ -22,6 +22,8 @@ PROTOCOL_PAGE = pathlib.Path(__file__).parents[4] / "docs/reference/generated/ap
 TOPIC, PERF = "admin", "perf"
 LINES = [f"k{n}:line {n}" for n in range(30)]
 NOT_COMPARED = [
+    # The progress that the producer's perf test prints every 5 s. Its summary continues with percentiles.
+    (re.compile(r"^\d+ records sent, .* max latency\.$"), ""),
     (re.compile(r"\b\d+\.\d+\.\d+\.\d+:\d+(?: +\(\d\))?"), "HOST:PORT"),
     (re.compile(r"\b\d+\.\d+\.\d+\.\d+ +\d+ "), "HOST PORT "),
     (re.compile(r"/\d+\.\d+\.\d+\.\d+"), "/HOST"),
@@ -214,7 +216,7 @@ class AdminSteps:
         self.step("get-offsets-sum-after-producer-perf-test", OFFSETS, "--topic", PERF, numbers=False)
         for protocol in ("classic", "consumer"):
             self.step(f"consumer-perf-test-{protocol}", CONSUMER_PERF, "--topic", PERF, "--num-records", "3000", "--group", f"perf-{protocol}",
-                      "--command-property", f"group.protocol={protocol}", numbers=False)
+                      "--timeout", "60000", "--command-property", f"group.protocol={protocol}", numbers=False)
 
     # The nodes.
 

@@ -250,8 +250,8 @@ class Moves:
             wait_for(lambda: not self.held(node), HEAL_AFTER + SOON,
                      lambda: f"the replicas of a dead broker are rebuilt ({self.held(node)} are left)")
             self.cluster.wait_in_sync(self.everything())
-            if self.held(fourth) != len(self.replicas()):
-                raise Failed(f"broker {fourth.number} got {self.held(fourth)} of {len(self.replicas())} replicas")
+            wait_for(lambda: self.held(fourth) == len(self.replicas()), SOON,
+                     lambda: f"broker {fourth.number} gets all {len(self.replicas())} replicas (it has {self.held(fourth)})")
             goes_on(self.writers)
             node.start(self.cluster.list)
             self.cluster.wait_ready()

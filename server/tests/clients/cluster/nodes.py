@@ -50,8 +50,10 @@ class Node:
         self.process.send_signal(number)
 
     def kill(self):
-        self.send(signal.SIGKILL)
-        self.process.wait()
+        # Another thread may restart the node as soon as it has exited.
+        process = self.process
+        process.kill()
+        process.wait()
 
     def terminate(self):
         """Stops it as an operator does; it must end well."""
@@ -126,8 +128,14 @@ class Cluster:
         node.start(self.list)
         wait_for(lambda: node.readiness()[0], 60, lambda: f"a node joins ({node.readiness()[1]})")
         host = node.place.address
-        wait_for(lambda: any(b.host == host for b in self.brokers()), 60, "a node that has joined is known")
-        node.number = next(b.id for b in self.brokers() if b.host == host)
+        ids = {}
+
+        def is_known():
+            ids.update((b.host, b.id) for b in self.brokers())
+            return host in ids
+
+        wait_for(is_known, 60, "a node that has joined is known")
+        node.number = ids[host]
         return node
 
     def forget(self, node):
@@ -162,6 +170,8 @@ class Cluster:
             found = [(t, p) for t in topics for p in self.partitions(t)]
         except Exception as error:  # nobody answers yet
             return [str(error)]
+        if unknown := set(topics) - {t for t, _ in found}:
+            return [f"{t}: unknown topic" for t in sorted(unknown)]
         return [f"{t}-{p.id}: leader {p.leader}, in sync {p.isrs} of {p.replicas}" for t, p in found
                 if p.leader <= 0 or len(p.isrs) != len(p.replicas)]
 

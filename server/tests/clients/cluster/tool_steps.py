@@ -331,8 +331,10 @@ class Steps:
         while sorted(got[1]) != sorted(gone) and time.monotonic() - begun < 60:  # it takes a moment to notice
             got = self.tools.run(TOPICS, "--describe", "--unavailable-partitions")
         self.expect("topics-describe-unavailable", got, 0, *gone)
-        code, lines = self.describe("--under-replicated-partitions")
-        short = sorted(line for line in lines if "\tIsr: 1,2" in line)
+        short, begun = [], time.monotonic()
+        while len(short) < len(self.names()) and time.monotonic() - begun < 60:  # each ISR shrinks separately
+            code, lines = self.describe("--under-replicated-partitions")
+            short = sorted(line for line in lines if "\tIsr: 1,2" in line)
         self.expect("topics-describe-under-replicated", (code, [line.split("\tReplicas")[0] for line in short]), 0,
                     *(f"\tTopic: {t}\tPartition: {p}\tLeader: N" for t in self.written for p in range(3)))
         names = self.tools.partitions([("one", 0), ("two", 0)])

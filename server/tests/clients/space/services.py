@@ -61,10 +61,17 @@ class Services:
                 return str(error)
             return None
 
+        def not_served() -> str | None:
+            try:
+                (stored,) = consumer.committed([TopicPartition(self.name, 0)], self.client.patience)
+            except KafkaException as error:
+                return str(error)
+            if stored.offset != 2:
+                raise Failed(f"durability: the group committed offset 2, but has {stored}")
+            return None
+
         with contextlib.closing(consumer):
             consumer.subscribe([self.name])
             self.client.until(nothing_read, "availability: a group joins and reads on a full disk")
             self.client.until(not_committed, "availability: a group commits on a full disk")
-            (stored,) = consumer.committed([TopicPartition(self.name, 0)], self.client.patience)
-            if stored.offset != 2:
-                raise Failed(f"durability: the group committed offset 2, but has {stored}")
+            self.client.until(not_served, "availability: a group fetches its offset on a full disk")
