@@ -16,7 +16,8 @@ use tempfile::tempdir;
 use super::configs::{BROKER, set};
 use super::forming::{Plan, started, stop_all, tells};
 use super::harness::{Client, NO_SEQUENCE, batch, http_get, noise, records, start};
-use super::replication::{create, described, leader, produce, topic, until};
+use super::metrics::whole_samples;
+use super::replication::{catch_up, create, described, leader, produce, topic, until};
 use super::restart::ready;
 use super::scrub::{configure, damage_entries, epoch, offline};
 
@@ -27,6 +28,18 @@ const PAYLOAD_FILES: &str = "jangbu.storage.payload.files";
 
 pub(crate) fn value(topic: &str, number: i64) -> String {
     format!("{topic}-{number:03}-{}", noise(0, 60_000))
+}
+
+/// Waits until every node stores `count` batches of [`value`]. A replica in the ISR may still lack the last ones.
+async fn wait_for_copies(nodes: &[Node], topic: &str, count: i64) {
+    let size = format!("jangbu_topic_size_bytes{{topic=\"{topic}\"}}");
+    let least = count * i64::try_from(value(topic, 0).len()).unwrap();
+    for node in nodes {
+        until("a copy of every batch", async || {
+            whole_samples(node).await.remove(&size).filter(|bytes| *bytes >= least)
+        })
+        .await;
+    }
 }
 
 /// Two topics whose batches lie in tables.
@@ -171,6 +184,7 @@ pub(crate) async fn fill_on_three(plan: &Plan, topics: [&'static str; 2], payloa
         for number in 0..BATCHES {
             assert_eq!(produce(&nodes, name, &value(name, number)).await, number);
         }
+        wait_for_copies(&nodes, name, BATCHES).await;
     }
     until("all is everywhere", async || {
         let mut level = true;
@@ -244,6 +258,10 @@ async fn damage_that_every_node_must_replay_at_startup_is_repaired() {
     for (name, offset) in names.iter().zip(0..) {
         assert_eq!(create(&nodes[0], topic(name.clone().leak(), 1, 1)).await, (0, 1));
         assert_eq!(produce(&nodes, "replayed", &value("replayed", offset)).await, offset);
+    }
+    wait_for_copies(&nodes, "replayed", 3).await;
+    for node in &nodes {
+        catch_up(node).await;
     }
     stop_all(nodes).await;
     let nodes = plan.start_all([1, 2, 3]).await;

@@ -369,6 +369,9 @@ async fn a_client_that_reads_late_keeps_its_connection_while_nobody_wants_its_ro
         let (_, response) = late.receive::<FetchRequest>(FETCH_VERSION).await;
         assert_eq!(records(&response)[0].0, 0);
     }
-    assert_eq!(samples(&node).await["jangbu_answer_bytes"], 0.0);
+    until("the response memory is released", async || {
+        (samples(&node).await["jangbu_answer_bytes"] == 0.0).then_some(())
+    })
+    .await;
     node.shutdown().await;
 }

@@ -11,7 +11,7 @@ use super::forming::{Plan, start, started, stop_all, tells};
 use super::harness::{Client, NO_SEQUENCE, batch, config, noise, produce_request};
 use super::metrics::samples;
 use super::ports::free_addresses;
-use super::replication::{create, described, moving, reassign, topic, until};
+use super::replication::{catch_up, create, described, moving, reassign, topic, until};
 
 const VOTERS: &str = "jangbu_metadata_voters";
 const SENT: &str = "jangbu_catch_up_bytes_total";
@@ -42,6 +42,7 @@ async fn a_cluster_that_grew_from_one_node_to_three_goes_on_without_the_first() 
     nodes.remove(0).shutdown().await;
     tells(&nodes[0], &[2, 3]).await;
     assert_eq!(create(&nodes[1], topic("later", 2, 2)).await, (0, 2));
+    catch_up(&nodes[0]).await;
     assert_eq!(described(&nodes[0], "later").await.len(), 2);
     stop_all(nodes).await;
 }
@@ -59,8 +60,9 @@ async fn a_broker_drains_as_its_config_says_whichever_node_is_told() {
         (told == "true/2").then_some(())
     })
     .await;
+    catch_up(&nodes[2]).await;
     assert_eq!(create(&nodes[2], topic("elsewhere", 6, 2)).await, (0, 2));
-    for partition in described(&nodes[0], "elsewhere").await {
+    for partition in described(&nodes[2], "elsewhere").await {
         assert!(partition.replica_nodes.iter().all(|id| id.0 != 2), "{partition:?}");
     }
     assert_eq!(create(&nodes[2], topic("default", 1, -1)).await, (0, 2), "not one on each");
@@ -71,6 +73,7 @@ async fn a_broker_drains_as_its_config_says_whichever_node_is_told() {
     assert_eq!(edit(&mut client, BROKER, "9", &[drains]).await.0, refused, "there is no such");
     assert_eq!(edit(&mut client, BROKER, "2", &[drains, other]).await.0, refused);
     set(&mut client, BROKER, "2", "jangbu.draining", "false").await;
+    catch_up(&nodes[2]).await;
     assert_eq!(create(&nodes[2], topic("everywhere", 6, 3)).await, (0, 3));
     stop_all(nodes).await;
 }

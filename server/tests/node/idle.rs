@@ -9,6 +9,7 @@ use tempfile::tempdir;
 
 use super::harness::{Client, NO_SEQUENCE, Sequence, batch, config, records, topic_name};
 use super::metrics::samples;
+use super::replication::until;
 
 /// A node whose partitions sleep soon.
 async fn sleepy(data: &std::path::Path) -> Node {
@@ -74,8 +75,12 @@ async fn a_quiet_node_gives_its_memory_back_while_it_looks_after_its_space() {
     let node = Node::start(busy).await.unwrap();
     let mut client = Client::connect(&node).await;
     client.create_topic("t", 1).await;
-    client.produce("t", 0, batch(&["a"], NO_SEQUENCE)).await;
-    assert!(samples(&node).await["jangbu_engine_cache_bytes"] > 0.0);
+    // The idle period can pass between a write and the next sample.
+    until("a cached batch", async || {
+        client.produce("t", 0, batch(&["a"], NO_SEQUENCE)).await;
+        (samples(&node).await["jangbu_engine_cache_bytes"] > 0.0).then_some(())
+    })
+    .await;
     let given_back = async { while samples(&node).await["jangbu_engine_cache_bytes"] > 0.0 {} };
     tokio::time::timeout(Duration::from_secs(30), given_back).await.expect("in the end");
     node.shutdown().await;

@@ -102,7 +102,7 @@ async fn stored_bytes(node: &Node) -> BTreeMap<String, i64> {
 async fn tells_in_sync(node: &Node, name: &str, ids: &[i32]) {
     let ids: Vec<BrokerId> = ids.iter().copied().map(BrokerId).collect();
     until("who is in sync", async || {
-        let told = described(node, name).await.remove(0);
+        let told = described(node, name).await.into_iter().next()?;
         assert_eq!((told.replica_nodes.len(), told.offline_replicas.len()), (3, 0));
         let asked = TopicRequest::default().with_name(topic_name(name));
         let request = DescribeTopicPartitionsRequest::default().with_topics(vec![asked]);

@@ -70,6 +70,7 @@ async fn every_node_answers_for_the_leader_and_a_replica_by_itself_where_that_is
         assert!(offset >= written);
         written = offset + 1;
         for node in &nodes {
+            leader(node, "t", 0, &ids).await;
             let found = until("an answer", async || {
                 let answer = http(node, "/topics/t/keys/k", "").await;
                 (answer.status != 503).then_some(answer)

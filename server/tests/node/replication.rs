@@ -17,7 +17,8 @@ use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, BrokerId, CreateTopicsRequest, DescribeLogDirsRequest,
-    ElectLeadersRequest, ListOffsetsRequest, ListPartitionReassignmentsRequest, MetadataRequest,
+    DescribeUserScramCredentialsRequest, ElectLeadersRequest, ListOffsetsRequest,
+    ListPartitionReassignmentsRequest, MetadataRequest,
 };
 use kafka_protocol::protocol::StrBytes;
 
@@ -82,6 +83,13 @@ pub(crate) async fn leader(node: &Node, topic: &str, partition: usize, brokers: 
         Some(told.leader_id.0).filter(|leader| brokers.contains(leader))
     })
     .await
+}
+
+/// Waits until the node has applied the metadata changes that other nodes have acknowledged.
+pub(crate) async fn catch_up(node: &Node) {
+    // Unlike Metadata, this request syncs with the controller first.
+    let request = DescribeUserScramCredentialsRequest::default();
+    assert_eq!(Client::connect(node).await.ask(&request, 0).await.error_code, 0);
 }
 
 fn by_id(nodes: &[Node], id: i32) -> &Node {
@@ -169,6 +177,7 @@ async fn only_the_leader_takes_and_gives_records_and_others_name_it() {
     assert_eq!(produce(&nodes, "led", "one").await, 0);
     let led = leader(&nodes[0], "led", 0, &[1, 2, 3]).await;
     for node in nodes.iter().filter(|node| node.id() != led) {
+        leader(node, "led", 0, &[led]).await;
         let mut client = Client::connect(node).await;
         let request = super::harness::produce_request("led", 0, batch(&["two"], NO_SEQUENCE));
         let answer = client.ask(&request, 10).await;
@@ -242,6 +251,7 @@ async fn a_partition_without_a_majority_acknowledges_nothing_and_goes_on_with_on
     produce(&nodes, "most", "one").await;
     nodes.pop().unwrap().shutdown().await;
     tells(&nodes[0], &[1, 2]).await;
+    tells(&nodes[1], &[1, 2]).await;
     assert_eq!(produce(&nodes, "most", "two").await, 1);
     let refused = until("too few replicas", async || {
         let led = leader(&nodes[0], "all", 0, &[1, 2]).await;
@@ -398,6 +408,7 @@ async fn a_move_that_cannot_go_on_is_turned_back() {
     tells(&nodes[0], &[1, 2]).await;
     assert_eq!(reassign(&nodes[1], "stuck", Some(&[1, 2, 3])).await, 0);
     until("the move has begun", async || (stored(&nodes[1]).await == 1).then_some(())).await;
+    catch_up(&nodes[0]).await;
     assert_eq!(moving(&nodes[0]).await, 1, "node 3 cannot catch up");
     assert_eq!(produce(&nodes, "stuck", "two").await, 1, "it goes on with the replica it had");
     assert_eq!(reassign(&nodes[1], "stuck", None).await, 0);

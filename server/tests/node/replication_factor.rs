@@ -11,6 +11,7 @@ use super::configs::{BROKER, set};
 use super::forming::{Plan, start, started, stop_all, tells};
 use super::groups::{commit, committed, coordinator};
 use super::harness::{Client, config, topic_name};
+use super::metrics::whole_samples;
 use super::ports::free_addresses;
 use super::replication::{create, described, produce, topic, until};
 use super::transaction_client::{Producer, Protocol};
@@ -101,6 +102,12 @@ async fn committed_offsets_and_transactional_ids_outlive_the_broker_that_the_clu
     wait_for_three_replicas(&others[0], "__transaction_state", 2, 3).await;
     assert_eq!(described(&first, "t").await[0].replica_nodes.len(), 1, "user topics stay");
 
+    for node in &others {
+        until("three metadata voters", async || {
+            (whole_samples(node).await["jangbu_metadata_voters"] == 3).then_some(())
+        })
+        .await;
+    }
     first.shutdown().await;
     let next = until("another coordinator", async || {
         let id = coordinator(&others[0], "group").await;

@@ -16,7 +16,7 @@ use super::damage::{damage, fill, fill_on_three, value};
 use super::forming::{Plan, started, stop_all};
 use super::harness::{Client, NO_SEQUENCE, batch, start};
 use super::metrics::samples;
-use super::replication::{create, described, topic, until};
+use super::replication::{catch_up, create, described, topic, until};
 
 const BROKER: i8 = 4;
 const METADATA: u32 = 0;
@@ -155,6 +155,7 @@ async fn metadata_replicas_with_a_damaged_checkpoint_or_entry_vote_again() {
     let name: &'static str = "marker-".repeat(20).leak();
     let nodes = plan.start_all([1, 2, 3]).await;
     assert_eq!(create(&nodes[0], topic(name, 1, 3)).await, (0, 3));
+    catch_up(&nodes[1]).await;
     stop_all(nodes).await;
     // Node 1 is the one that initialized the group, which it must not do again.
     offline(plan.dir(1), METADATA, |_, log| {

@@ -219,7 +219,10 @@ async fn an_operator_lists_describes_and_aborts_transactions() {
         (all().with_transactional_id_pattern(Some(text("i.*|pen"))), &["idle"], 0),
         (all().with_transactional_id_pattern(Some(text(")("))), &[], 128),
     ] {
-        let response = client.ask(&request, 2).await;
+        let response = until("a list of transactions", async || {
+            Some(client.ask(&request, 2).await).filter(|list| !is_retriable(list.error_code))
+        })
+        .await;
         let mut ids: Vec<&str> = response
             .transaction_states
             .iter()

@@ -47,8 +47,11 @@ fn field(page: &Value, name: &str) -> Vec<i64> {
     page["records"].as_array().unwrap().iter().map(|one| one[name].as_i64().unwrap()).collect()
 }
 
+/// Retries a 503: scans run at a low priority, so on a busy machine a read can time out.
 async fn page(http: &Http, query: &str) -> Value {
-    http.get(&format!("{T}/records?{query}")).await.expect(200)
+    let path = format!("{T}/records?{query}");
+    let read = async || Some(http.get(&path).await).filter(|response| response.status != 503);
+    until(&path, read).await.expect(200)
 }
 
 /// A field of all records, read forwards in pages of `limit`; reading backwards must give the same.
