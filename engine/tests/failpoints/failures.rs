@@ -193,6 +193,8 @@ fn a_slow_flush_holds_the_writer_back_and_rocksdb_never_does() {
     let engine = open(dir.path(), options.clone());
     engine.set_payload_files(false);
     let first = log(&engine, 1);
+    // A writer that waits for each sync may be slower than the flush.
+    first.set_relaxed(true);
     for index in 0..ENTRIES {
         append(&first, vec![batch_entry(index, 1, 1, 100_000)]);
         let (stats, store) = (engine.stats(), engine.store_stats().unwrap());

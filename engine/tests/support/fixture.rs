@@ -65,8 +65,11 @@ pub(crate) fn payload_files(dir: &Path) -> Vec<PathBuf> {
 fn copy_files(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for file in fs::read_dir(from).into_iter().flatten().map(|file| file.unwrap()) {
-        if file.file_type().unwrap().is_file() {
-            fs::copy(file.path(), to.join(file.file_name())).unwrap();
+        if file.file_type().unwrap().is_file()
+            && let Err(error) = fs::copy(file.path(), to.join(file.file_name()))
+        {
+            // RocksDB deletes obsolete files in the background.
+            assert_eq!(error.kind(), std::io::ErrorKind::NotFound, "{error}");
         }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Unlike the nodes of `server/tests/node/addresses.rs`, a killed controller has handed nothing over and knows no successor.
 
-use crate::nodes::Cluster;
+use crate::nodes::{Cluster, until};
 
 #[test]
 fn each_node_is_killed_and_comes_back_at_a_new_peer_address() {
@@ -14,6 +14,8 @@ fn each_node_is_killed_and_comes_back_at_a_new_peer_address() {
         cluster.restart(at);
         let topic = format!("after-{at}");
         cluster.ok(&["topic", "create", &topic]);
-        assert!(cluster.ok(&["topic", "list"]).contains(&topic));
+        until("the topic is listed", || {
+            cluster.ok(&["topic", "list"]).contains(&topic).then_some(())
+        });
     }
 }

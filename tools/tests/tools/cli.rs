@@ -6,6 +6,8 @@ use std::io::Write;
 use std::net::TcpListener;
 use std::process::{Command, Output, Stdio};
 
+use crate::nodes::free_addresses;
+
 fn jangbu(args: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_jangbu"));
     command.args(args).env_remove("JANGBU_BROKERS").stdin(Stdio::null());
@@ -18,7 +20,7 @@ fn text(bytes: &[u8]) -> String {
 
 /// An address on which nothing listens.
 fn dead_address() -> String {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
+    free_addresses::<1>()[0].to_string()
 }
 
 #[test]

@@ -17,8 +17,8 @@ mod transactions;
 use std::time::Duration;
 
 use jangbu_client::{
-    BatchDelivery, Client, Config, ConsumerConfig, GroupConfig, NewTopic, OffsetReset, Position,
-    Record,
+    BatchDelivery, Client, Config, Consumer, ConsumerConfig, GroupConfig, NewTopic, OffsetReset,
+    Position, Record,
 };
 
 use crate::broker::{Broker, PATIENCE};
@@ -72,4 +72,15 @@ fn number(record: &Record) -> u32 {
 /// Waits until records are acknowledged, and tells how many.
 async fn acknowledged(delivery: BatchDelivery) -> usize {
     delivery.await.unwrap().iter().map(|part| part.count).sum()
+}
+
+/// Seeks to the end of partition 0, and polls until that offset is known. No record may arrive meanwhile.
+async fn seek_to_end(consumer: &mut Consumer, topic: &str) {
+    consumer.seek_to(topic, 0, Position::Latest);
+    let seeking = async {
+        while consumer.position(topic, 0).is_none() {
+            assert!(consumer.poll(Duration::from_millis(300)).await.unwrap().is_empty());
+        }
+    };
+    tokio::time::timeout(PATIENCE, seeking).await.expect("the end offset is looked up");
 }

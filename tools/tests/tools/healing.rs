@@ -4,28 +4,13 @@
 use std::ops::Range;
 use std::process::Child;
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::nodes::Cluster;
+use crate::nodes::{Cluster, until};
 use crate::rows;
 
 const READ: [&str; 5] = ["consume", "t", "--from-beginning", "--format", "key-value"];
-/// Longer than anything here takes on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(120);
-
-/// Asks again and again until there is what was waited for.
-fn until<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
-    let begun = Instant::now();
-    loop {
-        if let Some(found) = ask() {
-            return found;
-        }
-        assert!(begun.elapsed() < PATIENCE, "not in time: {what}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
-}
 
 /// What `jangbu cluster status` tells; `None` while nobody answers.
 fn status(cluster: &Cluster) -> Option<Value> {
@@ -235,7 +220,9 @@ fn whoever_is_killed_while_partitions_move_they_end_in_one_of_both_places_with_e
         let mut target = on.clone();
         target[round % 3] = added;
         move_to(&client, &run, Some(&target));
-        let status = until("the time to kill", || status(&cluster).filter(|s| when.has_come(s)));
+        let status = until("the time to kill", || {
+            status(&cluster).filter(|s| s["controller"].is_i64() && when.has_come(s))
+        });
         let killed = match victim {
             Leader => until("a leader", || placed(&client, &run)).1,
             Added => added,

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::nodes::first_line;
+use crate::nodes::{first_line, until};
 use crate::rows;
 
 /// A running node, killed when dropped.
@@ -358,5 +358,8 @@ fn surplus_clients_are_refused_and_storage_keeps_its_descriptors() {
     assert_eq!(node.metric("process_max_fds"), 288);
     assert!(node.metric("jangbu_connections_limit") < 100);
     drop(flood);
+    until("the node has closed the surplus connections", || {
+        (node.metric("jangbu_connections_open") == 0).then_some(())
+    });
     assert_eq!(node.ok(&["consume", "t", "--from-beginning"], "").lines().count(), 4_100);
 }

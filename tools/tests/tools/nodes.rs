@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::mpsc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use tempfile::TempDir;
@@ -15,6 +15,8 @@ pub(crate) use ports::free_addresses;
 const PROGRAM: &str = env!("CARGO_BIN_EXE_jangbu");
 /// Longer than a start takes on a busy machine.
 const START_MAX: Duration = Duration::from_secs(120);
+/// Longer than anything here takes on a busy machine.
+const PATIENCE: Duration = Duration::from_secs(120);
 
 /// A running node, killed when dropped.
 pub(crate) struct Node(Child);
@@ -157,4 +159,16 @@ fn ready(mut node: Node) -> Node {
     let banner: Value = serde_json::from_str(&banner).expect("the banner is one JSON object");
     assert_eq!(banner["event"], "ready");
     node
+}
+
+/// Asks again and again until there is what was waited for.
+pub(crate) fn until<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
+    let begun = Instant::now();
+    loop {
+        if let Some(found) = ask() {
+            return found;
+        }
+        assert!(begun.elapsed() < PATIENCE, "not in time: {what}");
+        std::thread::sleep(Duration::from_millis(50));
+    }
 }

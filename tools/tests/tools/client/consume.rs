@@ -9,7 +9,7 @@ use jangbu_client::{
 };
 use tokio::time::timeout;
 
-use super::{Broker, PATIENCE, number, numbers};
+use super::{Broker, PATIENCE, number, numbers, seek_to_end};
 
 #[tokio::test]
 async fn a_stream_of_records_has_all_partitions_in_order_and_the_consumer_can_be_used_between() {
@@ -92,9 +92,8 @@ async fn seeking_goes_by_offset_time_beginning_and_end() {
     assert_eq!(next(None).await, 7);
     assert_eq!(next(Some(Position::Timestamp(1_700_000_000_042))).await, 42);
     assert_eq!(next(Some(Position::Earliest)).await, 0);
-    consumer.seek_to(&topic, 0, Position::Latest);
     // Nothing is handed out before the end is known; then only what comes behind it.
-    assert!(consumer.poll(Duration::from_millis(300)).await.unwrap().is_empty());
+    seek_to_end(&mut consumer, &topic).await;
     producer.send(&topic, Record::new(None::<&str>, "new")).await.unwrap().await.unwrap();
     assert_eq!(consumer.poll(PATIENCE).await.unwrap()[0].offset, 100);
 }

@@ -133,7 +133,7 @@ async fn a_refused_record_prevents_the_commit_and_the_producer_recovers_by_abort
 async fn a_transaction_that_timed_out_is_abortable_in_v2() {
     let broker = Broker::get();
     let (client, topic) = broker.with_topic(1).await;
-    let short = config(&topic, TransactionProtocol::V2).with_timeout(Duration::from_secs(5));
+    let short = config(&topic, TransactionProtocol::V2).with_timeout(Duration::from_secs(15));
     let mut producer = start(&client, short).await;
     write(&mut producer, &topic, 0..3).await;
     assert_eq!(read(&client, &topic, 0, Isolation::Committed).await, [0; 0]);

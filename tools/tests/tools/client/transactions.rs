@@ -4,10 +4,10 @@ use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use jangbu_client::{Client, Consumer, ConsumerConfig, Isolation, Position, ProducerConfig};
+use jangbu_client::{Client, Consumer, ConsumerConfig, Isolation, ProducerConfig};
 use tokio::time::timeout;
 
-use super::{Broker, PATIENCE, number, numbers};
+use super::{Broker, PATIENCE, number, numbers, seek_to_end};
 
 const WRITE: &str = r#"
 . ../server/tests/clients/env.sh && venv librdkafka "$HERE/librdkafka/requirements.txt" &&
@@ -71,8 +71,7 @@ async fn a_reader_of_committed_records_sees_none_that_were_aborted_and_waits_for
 
     // The end of a reader of committed records is where the open transaction begins.
     let mut late = reader(&client, &topic, Isolation::Committed);
-    late.seek_to(&topic, 0, Position::Latest);
-    assert!(late.poll(Duration::from_millis(300)).await.unwrap().is_empty());
+    seek_to_end(&mut late, &topic).await;
     writeln!(writer.stdin.take().unwrap()).unwrap();
     assert_eq!(said.next().unwrap().unwrap(), "committed");
     for reader in [&mut committed, &mut late] {
