@@ -81,7 +81,8 @@ def wait_for(condition, what):
 
 def kill_a_leader(trio, taken, total):
     """Kills the node that leads partition 0 and waits until every partition has another leader. It stays dead."""
-    leader = trio.describe()[0]["leader"]
+    while (leader := trio.describe()[0]["leader"]) is None:
+        wait_for(lambda: trio.describe()[0]["leader"], "a leader of partition 0")
     trio.killed = trio.members[leader - 1]
     led = sum(p["leader"] == leader for p in trio.describe())
     trio.killed.kill()

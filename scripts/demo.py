@@ -79,7 +79,7 @@ def read_back(node):
     """Everything in the topic: (partition, offset, key or None, value) as text."""
     dump = HOME / "read.tsv"
     shape = "%p\t%o\t%K\t%k\t%s\n"
-    kcat = ["kcat", "-b", node.kafka, "-C", "-t", TOPIC, "-o", "beginning", "-e", "-q", "-X", "check.crcs=true", "-f", shape]
+    kcat = ["kcat", "-b", node.kafka, "-C", "-t", TOPIC, "-o", "beginning", "-e", "-q", "-m", "60", "-X", "check.crcs=true", "-f", shape]
     consume = [node.binary, "consume", TOPIC, "--from-beginning", "--template", shape, "--brokers", node.kafka]
     seconds = read(kcat, dump)
     if seconds is None:

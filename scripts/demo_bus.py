@@ -155,7 +155,9 @@ def follow(node, members, publishers):
     """Shows the lag until there is none; kills a member on the way."""
     lag, began, killed, moved = Lag(node), time.monotonic(), None, False
     while True:
-        done = lag.show(began) and all(process.poll() is not None for process in publishers.values())
+        # A lag of zero is final only if the publishers had exited before it was measured.
+        published = all(process.poll() is not None for process in publishers.values())
+        done = lag.show(began) and published
         if killed and not moved and settled([member for member in members if member is not killed[0]]):
             moved = True
             heirs = {each: member.name for member in members if member is not killed[0] and member.group == "archive" for each in member.owns()}
