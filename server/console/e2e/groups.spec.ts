@@ -43,7 +43,7 @@ test('a group shows its lag, and is reset after a preview', async ({ page, clust
   await page.getByLabel('Offset', { exact: true }).fill('5');
   await expect(rows(page, 'Preview')).toHaveText([/Skips 2/, /Rewinds 3/]);
   await checkPage(page, 'group-reset');
-  expect((await cluster.api<Group>('GET', '/groups/billing')).lag).toBe(9);
+  await expect.poll(async () => (await cluster.api<Group>('GET', '/groups/billing')).lag).toBe(9);
   await confirmByName(page, 'billing');
   await expect(totalLag(page)).toHaveText('10');
 

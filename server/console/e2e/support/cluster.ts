@@ -148,6 +148,8 @@ export class Cluster {
   async openTransaction(id: string, topic: string) {
     const args = ['-P', '-b', this.node(1).kafka, '-t', topic, '-X', `transactional.id=${id}`];
     args.push('-X', 'transaction.timeout.ms=900000');
+    // By default kcat exits if the transaction coordinator is not ready within 5 s.
+    args.push('-m', '60');
     // kcat sends nothing until it has filled its input buffer.
     this.client('kcat', args).stdin?.write(`${'uncommitted '.repeat(200)}\n`.repeat(3));
     await expect(async () => {

@@ -27,6 +27,7 @@ from schemas.harness import CHECK_VALUE, CHECK_VALUE_ID, NODES, Cluster, Record,
 from schemas.samples import AVRO, JSON, SAMPLES, avro, message
 
 TESTS = Tests()
+NOT_LEADER_OR_FOLLOWER = 6
 # In the order of their codes in a batch's attributes.
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 STRATEGIES = {
@@ -111,7 +112,8 @@ def batches_are_checked_with_codec(codec: str, cluster: Cluster) -> None:
         cluster.refuses(topic, *batch, spoil(batch[0]), producer=producer)
         cluster.accepts(topic, *batch, producer=producer)
         assert_stored(cluster, topic, batch)
-        codes = {stored[22] & 7 for stored in direct.batches(cluster.address(cluster.leader(topic)), (topic, 0))}
+        batches = cluster.ask_leader(topic, lambda at, topic=topic: list(direct.batches(at, (topic, 0))))
+        codes = {stored[22] & 7 for stored in batches}
         equal(codes, {CODECS.index(codec)}, "codecs of the stored batches")
 
 
@@ -222,7 +224,7 @@ def an_idempotent_producer_continues_after_a_refused_batch(cluster: Cluster) -> 
     assert_stored(cluster, topic, accepted)
 
 
-def record_errors(cluster: Cluster, topic: str, batch: Sequence[Record]) -> dict[int, str]:
+def record_errors(address: str, topic: str, batch: Sequence[Record]) -> dict[int, str]:
     """Produce 8: the reason for each index. confluent-kafka reports one error for all records of a batch."""
     builder = MemoryRecordsBuilder(magic=2, compression_type=0, batch_size=1 << 20)
     for record in batch:
@@ -230,9 +232,11 @@ def record_errors(cluster: Cluster, topic: str, batch: Sequence[Record]) -> dict
     builder.close()
     records = bytes(builder.buffer())
     body = struct.pack(">hhi", -1, -1, 10_000) + wire.one(topic, 0) + struct.pack(">i", len(records)) + records
-    response = direct.request(cluster.address(cluster.leader(topic)), wire.PRODUCE, 8, body)
+    response = direct.request(address, wire.PRODUCE, 8, body)
     response.take(len(wire.one(topic, 0)))
     code, _offsets_and_time = response.integer(2), response.take(24)
+    if code == NOT_LEADER_OR_FOLLOWER:
+        raise ConnectionError(f"{address} does not lead {topic}")
     equal(code, InvalidRecordError.errno, "error code")
     return {response.integer(): response.string() for _ in range(response.integer())}
 
@@ -242,7 +246,7 @@ def a_refusal_names_the_record_and_the_field(cluster: Cluster) -> None:
     topic = cluster.topic(CHECK_VALUE)
     good = JSON.write(cluster.registry(1), topic)
     batch = [good, good, Record(good.value[:5] + b'{"id": 1, "address": {"city": 5}}'), good]
-    [(index, reason)] = record_errors(cluster, topic, batch).items()
+    [(index, reason)] = cluster.ask_leader(topic, lambda at: record_errors(at, topic, batch)).items()
     equal(index, 2, "index of the invalid record")
     assert "address.city" in reason, f"{reason!r} does not name the field"
     producer = KafkaProducer(bootstrap_servers=cluster.bootstrap, linger_ms=20_000)
@@ -282,7 +286,7 @@ def enforcement_is_switched_on_and_off_for_an_existing_topic(cluster: Cluster) -
         entry = ConfigEntry(key, value, incremental_operation=AlterConfigOpType.SET)
         resource = ConfigResource("topic", topic, incremental_configs=[entry])
         admin.incremental_alter_configs([resource])[resource].result(30)
-        leader = cluster.address(cluster.leader(topic))
-        until("the leader has the config", lambda at=leader, want=value: direct.topic_config(at, topic, key) == want)
+        for at in map(cluster.address, NODES):
+            until(f"{at} has the config", lambda at=at, want=value: direct.topic_config(at, topic, key) == want)
         outcome(topic, plain)
     assert_stored(cluster, topic, [plain, plain])

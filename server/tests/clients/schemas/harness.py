@@ -3,10 +3,10 @@
 import itertools
 import urllib.request
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeVar
 
 from cluster import direct
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
@@ -16,6 +16,7 @@ from suite import equal
 
 from schemas.javascript import JavaScript
 
+T = TypeVar("T")
 NODES = (1, 2, 3)
 CHECK_VALUE_ID = {"confluent.value.schema.validation": "true"}
 CHECK_VALUE = {**CHECK_VALUE_ID, "jangbu.value.payload.validation": "true"}
@@ -95,6 +96,19 @@ class Cluster(Nodes):
         placement = direct.metadata(self.address(according_to)).partitions.get((topic, 0))
         return placement.leader if placement else -1
 
+    def ask_leader(self, topic: str, ask: Callable[[str], T]) -> T:
+        """Calls `ask` with the leader's address, and again after an `OSError`, because leadership can move."""
+        answers: list[T] = []
+
+        def answered() -> bool:
+            with suppress(OSError):
+                if (leader := self.leader(topic)) > 0:
+                    answers.append(ask(self.address(leader)))
+            return bool(answers)
+
+        until(f"the leader of {topic} responds", answered)
+        return answers[0]
+
     def new_producer(self, settings: Mapping[str, Any] | None = None) -> Producer:
         # Only a flush sends a batch.
         defaults = {"bootstrap.servers": self.bootstrap, "linger.ms": 20_000, "message.timeout.ms": 30_000}
@@ -129,7 +143,9 @@ class Cluster(Nodes):
         """Every record of the topic. Offsets must have no gaps."""
         # Without metadata, librdkafka looks for the leader only once a second.
         partition = TopicPartition(topic, 0, 0)
-        self.consumer.get_watermark_offsets(partition, timeout=30)
+        # This call fails during a change of leader, whereas the fetch retries.
+        with suppress(KafkaException):
+            self.consumer.get_watermark_offsets(partition, timeout=30)
         self.consumer.assign([partition])
         records = []
         while True:

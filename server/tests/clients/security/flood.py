@@ -47,7 +47,11 @@ def flood(world: World) -> None:
     send()
     with ExitStack() as running:
         for _ in range(2 * CONNECTIONS_MAX):
-            running.enter_context(socket.create_connection((host, int(port)), TIMEOUT_S))
+            last = running.enter_context(socket.create_connection((host, int(port)), TIMEOUT_S))
+        # Waits until the node has accepted them all: those in its backlog would evict the client during its login.
+        with suppress(ConnectionError):
+            last.sendall(request(SASL_HANDSHAKE, 1, b"\0\5PLAIN"))
+            last.recv(4096)
         assert (result := confluent_kafka(world, login, world.name("app"))) == VALUE, result
         for thread in [threading.Thread(target=keep_failing) for _ in range(THREADS)]:
             thread.start()

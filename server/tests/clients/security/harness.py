@@ -111,7 +111,7 @@ class Node:
     def is_ready(self) -> bool:
         assert self.process and self.process.poll() is None, f"the node exited: {self.log()[-500:]}"
         try:
-            with urllib.request.urlopen(f"http://{self.http}/readyz", timeout=5):
+            with urllib.request.urlopen(f"http://{self.http}/readyz", timeout=TIMEOUT_S):
                 return True
         except OSError:
             return False

@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 from typing import Any
 
+from cluster import direct
 from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 from ports import free_port
@@ -56,6 +57,13 @@ def roll(nodes: Sequence[Node], flags: Callable[[Node], list[str]], acknowledged
         progress("all nodes accept writes")
 
 
+def wait_for_metadata(nodes: Sequence[Node]) -> None:
+    """A node that lists a new topic has also applied the users and ACLs that were created before it."""
+    addresses = [node.addresses["PLAINTEXT"] for node in nodes]
+    until("the marker topic exists", lambda: direct.create_topic(addresses[0], "marker", [[1, 2, 3]], {}))
+    until("every node lists it", lambda: all(("marker", 0) in direct.metadata(at).partitions for at in addresses))
+
+
 def stored(settings: Mapping[str, Any], count: int) -> list[bytes]:
     consumer = Consumer({**settings, "group.id": TOPIC, "auto.offset.reset": "earliest", "log_level": 0})
     consumer.subscribe([TOPIC])
@@ -99,6 +107,7 @@ def rolling(world: World) -> None:
     with writing(plain, acknowledged):
         roll(nodes, both, acknowledged)
         world.add_alice(nodes[0])
+        wait_for_metadata(nodes)
     alice = replace(world.alice(nodes[0], "SASL_SSL", "SCRAM-SHA-512"), bootstrap=bootstrap("SASL_SSL")).librdkafka()
     with writing(alice, acknowledged):
         roll(nodes, secured, acknowledged)
