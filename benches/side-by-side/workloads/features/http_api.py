@@ -149,9 +149,14 @@ def measure_lists(nodes: list[Jangbu], settings: Settings) -> dict[str, Sample]:
 
     with ThreadPoolExecutor(8) as pool:
         list(pool.map(commit, range(settings.groups)))
-    for path, count in (("/topics", settings.topics), ("/groups", settings.groups)):
-        if (total := get(nodes[0], path)["total"]) != count:
-            raise RuntimeError(f"{path} lists {total} items, expected {count}")
+
+    def lists_all(node: Jangbu, path: str, count: int) -> bool:
+        page = get(node, path)
+        return page["total"] == count and not page.get("warnings")
+
+    for node in nodes:
+        for path, count in (("/topics?sort=records", settings.topics), ("/groups", settings.groups)):
+            node.wait_until(f"{path} listed {count} items without warnings", partial(lists_all, node, path, count))
 
     def milliseconds(node: Jangbu, path: str) -> float:
         began = time.monotonic()
@@ -159,7 +164,6 @@ def measure_lists(nodes: list[Jangbu], settings: Settings) -> dict[str, Sample]:
             raise RuntimeError(f"GET {path} is partial: {warnings}")
         return 1000 * (time.monotonic() - began)
 
-    nodes[0].wait_until("all partitions had leaders", lambda: not get(nodes[0], "/topics?sort=records")["warnings"])
     progress("list requests")
     samples = {path: [milliseconds(node, path) for node in nodes * settings.rounds] for path in LISTS}
     return {path: {"median_ms": statistics.median(each), "max_ms": max(each)} for path, each in samples.items()}

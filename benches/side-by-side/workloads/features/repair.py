@@ -8,6 +8,7 @@ refill: the partition's size over the time from the start of a node with an empt
 """
 
 import argparse
+import json
 import os
 import re
 import shutil
@@ -55,7 +56,16 @@ class Cluster(ClusterSide[Jangbu]):
         self.wait_healthy()
 
     def leader(self) -> Jangbu:
-        return self.node(int(self.call("leader", self, TOPIC)["leader"]))
+        """Waits for the preferred leader, because any other is about to hand over to it."""
+        end = time.monotonic() + 120
+        command = [self.binary, "topic", "describe", TOPIC, "--brokers", self.address, "--json"]
+        while True:
+            (partition,) = json.loads(subprocess.check_output(command).splitlines()[-1])["partitions"]
+            if partition["leader"] == partition["replicas"][0]:
+                return self.node(partition["leader"])
+            if time.monotonic() > end:
+                raise RuntimeError(f"the preferred replica does not lead: {partition}")
+            time.sleep(0.2)
 
     def peer_traffic(self) -> dict[str, int]:
         """The bytes received at each end of each peer connection, as the kernel counts them."""
