@@ -150,6 +150,7 @@ impl Node {
     }
 
     /// Like [`Node::start_until`], with every setting. Pass [`std::future::pending`] as `stop` to wait indefinitely.
+    /// `stop` is first polled once the ports are bound and the store is open.
     ///
     /// # Errors
     /// As for [`Node::start_with_http`].
@@ -338,6 +339,11 @@ impl Node {
     /// cluster gets there a moment after its last node has started, an older one once every node is upgraded.
     pub async fn security_ready(&self) {
         security::ready(&self.broker).await;
+    }
+
+    /// Reads the certificates, keys and token signing keys again. A failure is logged, and leaves the previous ones in use.
+    pub async fn reload(&self) {
+        self.broker.security.reload().await;
     }
 
     /// Where the HTTP port listens.

@@ -19,6 +19,8 @@ pub(crate) fn log_to_stderr(command: &Command) {
         EnvFilter::new(log_filter::DEFAULT)
     });
     let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr);
+    // Reporting a failed write on the same stream would panic, as after a terminal was closed.
+    let log = log.log_internal_errors(false);
     match style {
         LogStyle::Human => log.with_ansi(io::stderr().is_terminal()).init(),
         LogStyle::Json => log.json().init(),

@@ -5,6 +5,8 @@
 
 mod checksums;
 mod security;
+mod signals;
+mod systemd;
 
 use std::time::{Duration, Instant};
 
@@ -15,7 +17,6 @@ use jangbu_server::{
     BoundListener, Config, DRAIN_TIMEOUT, HAND_OVER_TIMEOUT, HttpConfig, Node, Settings,
 };
 use serde_json::json;
-use tokio::signal::unix::{SignalKind, signal};
 
 use crate::cli::ServeArgs;
 use crate::output;
@@ -37,22 +38,17 @@ pub(crate) async fn run(args: &ServeArgs, json: bool) -> anyhow::Result<()> {
     let has_console = http.has_console();
     let http_scheme = if security.http_tls { "https" } else { "http" };
     let data = std::path::absolute(&config.data).unwrap_or_else(|_| config.data.clone());
-    let mut terminate =
-        signal(SignalKind::terminate()).context("cannot install the SIGTERM handler")?;
-    let mut interrupt =
-        signal(SignalKind::interrupt()).context("cannot install the SIGINT handler")?;
+    let has_peers = config.cluster.is_some() || config.join.is_some();
+    let mut stop = signals::Stop::listen()?;
+    let mut reload = signals::Reload::listen(args.config.as_deref())?;
     raise_file_limit();
     return_memory_when_idle();
-    let mut signalled = async || {
-        tokio::select! {
-            _ = terminate.recv() => tracing::info!("received SIGTERM; shutting down"),
-            _ = interrupt.recv() => tracing::info!("received SIGINT; shutting down"),
-        }
-    };
+    let mut signalled = async || stop.requested().await;
     let mut salvages = Vec::new();
     loop {
         let was_due = awaits_salvage(&data);
-        match Node::start_with_settings(settings.clone(), signalled()).await {
+        let starting = systemd::starting(has_peers, signalled());
+        match Node::start_with_settings(settings.clone(), starting).await {
             Ok(None) => return Ok(()),
             Ok(Some(node)) => {
                 checksums::warn_if_slow(&data);
@@ -61,8 +57,10 @@ pub(crate) async fn run(args: &ServeArgs, json: bool) -> anyhow::Result<()> {
                 if salvages.is_empty() {
                     shown?;
                 }
+                systemd::ready();
                 let has_failed = tokio::select! {
                     () = signalled() => false,
+                    () = reload.serve(&node) => false,
                     () = node.failed() => true,
                 };
                 if has_failed && !node.needs_salvage() {

@@ -83,6 +83,17 @@ impl Security {
         self.http_requires_auth || self.http_client_auth == ClientAuth::Required
     }
 
+    /// Reloads certificates and key sets without waiting for the next poll.
+    pub async fn reload(&self) {
+        if let Some(tls) = &self.tls {
+            tls.reload().await;
+        }
+        if let Some(peers) = &self.peers {
+            peers.reload().await;
+        }
+        self.sasl.reload().await;
+    }
+
     /// Reloads certificates and key sets, and reports dropped audit events, until `stop`.
     pub async fn watch(self: Arc<Self>, stop: CancellationToken) {
         let tls = async {

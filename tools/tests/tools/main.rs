@@ -23,5 +23,6 @@ mod replication_factor;
 mod schema;
 mod schema_records;
 mod security;
+mod service;
 mod top;
 mod transactions;

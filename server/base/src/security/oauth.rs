@@ -69,6 +69,10 @@ impl Verifier {
         self.keys.watch().await;
     }
 
+    pub(super) async fn reload(&self) {
+        self.keys.refresh().await;
+    }
+
     /// The token's principal and expiry.
     pub(super) async fn verify(&self, token: &str) -> Result<(Principal, SystemTime), Error> {
         if token.len() > TOKEN_BYTES_MAX {

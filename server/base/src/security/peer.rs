@@ -81,6 +81,10 @@ impl PeerAuth {
         Ok(Stream::tls(socket, session.into()))
     }
 
+    pub(super) async fn reload(&self) {
+        self.loaded.reload().await;
+    }
+
     /// Reloads the files when they change, until `stop`.
     pub async fn watch(self: Arc<Self>, stop: CancellationToken) {
         self.loaded.watch(stop).await;

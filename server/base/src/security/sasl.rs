@@ -100,6 +100,12 @@ impl Authenticator {
         })
     }
 
+    pub(super) async fn reload(&self) {
+        if let Some(tokens) = &self.tokens {
+            tokens.reload().await;
+        }
+    }
+
     /// Keeps the token signing keys current until `stop`.
     pub async fn watch(&self, stop: CancellationToken) {
         if let Some(tokens) = &self.tokens {

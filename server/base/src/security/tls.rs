@@ -117,6 +117,10 @@ impl ServerTls {
         accept(config.ok_or_else(no_ca)?, socket).await
     }
 
+    pub(super) async fn reload(&self) {
+        self.loaded.reload().await;
+    }
+
     /// Reloads the files when they change, until `stop`.
     pub async fn watch(self: Arc<Self>, stop: CancellationToken) {
         self.loaded.watch(stop).await;

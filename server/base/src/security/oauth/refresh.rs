@@ -83,7 +83,7 @@ impl Refreshed {
     }
 
     /// Waits for a fetch that begins after this call, and tells whether it succeeded. Callers share fetches.
-    async fn refresh(&self) -> bool {
+    pub(super) async fn refresh(&self) -> bool {
         let asked = Instant::now();
         let mut fetches = self.fetches.lock().await;
         if fetches.finished.is_some_and(|begun| begun > asked) {

@@ -69,14 +69,24 @@ impl<T: Send + Sync + 'static> Reloading<T> {
         let polling = async {
             while !self.paths.is_empty() {
                 tokio::time::sleep(POLL_INTERVAL).await;
-                let this = Arc::clone(self);
-                if let Err(error) = spawn_blocking(move || this.poll()).await {
-                    jangbu_log::debug!(%error, "failed to poll the files of the {}", self.what);
-                }
+                self.poll_in_background().await;
             }
             std::future::pending::<()>().await;
         };
         stop.run_until_cancelled(polling).await;
+    }
+
+    /// Loads changed files now, which takes two polls.
+    pub(in crate::security) async fn reload(self: &Arc<Self>) {
+        self.poll_in_background().await;
+        self.poll_in_background().await;
+    }
+
+    async fn poll_in_background(self: &Arc<Self>) {
+        let this = Arc::clone(self);
+        if let Err(error) = spawn_blocking(move || this.poll()).await {
+            jangbu_log::debug!(%error, "failed to poll the files of the {}", self.what);
+        }
     }
 
     /// Reads the files once. Blocks.
