@@ -3,17 +3,18 @@ on:
   push:
     branches: [main]
   pull_request:
+  workflow_call:
 permissions:
   contents: read
 concurrency:
-  group: ci-${{ github.ref }}
+  group: ci-${{ github.workflow }}-${{ github.ref }}
   cancel-in-progress: true
 jobs:
   check:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       # The exact version, because a newer clippy adds lints.
       - name: Install Rust
         run: |
@@ -22,7 +23,7 @@ jobs:
           rustup default "$version"
       - name: Put the runner's conda on PATH, for the prebuilt RocksDB
         run: echo "$CONDA/condabin" >> "$GITHUB_PATH"
-      - uses: actions/cache@v4
+      - uses: actions/cache@v5
         with:
           path: |
             ~/.cache/jangbu

@@ -1,4 +1,4 @@
-# A tag vVERSION pushes the image and drafts a release. A manual run builds everything and publishes nothing.
+# A tag vVERSION pushes the image and drafts a release, if all tests pass. A manual run builds everything and publishes nothing.
 name: release
 on:
   push:
@@ -7,13 +7,15 @@ on:
 permissions:
   contents: read
 jobs:
+  test:
+    uses: ./.github/workflows/ci.yml
+
   build:
     strategy:
       matrix:
-        # Ubuntu 22.04 has glibc 2.35, so the binaries also run on Debian 12, the base of the image.
         include:
-          - {architecture: amd64, runner: ubuntu-22.04}
-          - {architecture: arm64, runner: ubuntu-22.04-arm}
+          - {architecture: amd64, runner: ubuntu-24.04}
+          - {architecture: arm64, runner: ubuntu-24.04-arm}
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 120
     env:
@@ -21,7 +23,7 @@ jobs:
       # jemalloc aborts on a kernel with larger pages than it was built for, and arm64 kernels use up to 64 KiB.
       AARCH64_UNKNOWN_LINUX_GNU_JEMALLOC_SYS_WITH_LG_PAGE: 16
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
       - name: Check that the tag is the version
@@ -32,7 +34,13 @@ jobs:
           version="$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)"
           rustup toolchain install "$version" --profile minimal
           rustup default "$version"
-      - run: make build
+      # Ubuntu 22.04 has glibc 2.35, so the binary also runs on Debian 12, the base of the image.
+      - name: Build in a container
+        run: |
+          docker run --rm --volume "$PWD:/jangbu" --volume "$(rustc --print sysroot):/rust:ro" --workdir /jangbu \
+            --env PATH=/rust/bin:/usr/sbin:/usr/bin --env AARCH64_UNKNOWN_LINUX_GNU_JEMALLOC_SYS_WITH_LG_PAGE \
+            ubuntu:22.04 sh -c 'scripts/install-deps build && make build'
+          sudo chown -R "$USER" target
       - run: scripts/release target/release/jangbu dist
       - name: Test the package and the CPU baseline
         run: |
@@ -42,7 +50,7 @@ jobs:
           scripts/test-cpu target/release/jangbu
       - name: Build the image around the same binary
         run: |
-          install -D -s target/release/jangbu "$RUNNER_TEMP/build/usr/bin/jangbu"
+          dpkg-deb --extract dist/*.deb "$RUNNER_TEMP/build"
           docker buildx build --load --file packaging/Containerfile --build-context "build=$RUNNER_TEMP/build" \
             --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" --tag jangbu .
           docker save --output "image-$ARCHITECTURE.tar" jangbu
@@ -52,7 +60,7 @@ jobs:
           echo hello | target/release/jangbu produce greetings
           test "$(target/release/jangbu consume greetings --from-beginning)" = hello
           docker compose --file packaging/compose.yaml down --volumes
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.architecture }}
           path: |
@@ -62,7 +70,7 @@ jobs:
 
   publish:
     if: github.event_name == 'push'
-    needs: build
+    needs: [test, build]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:
@@ -72,7 +80,7 @@ jobs:
       GH_TOKEN: ${{ github.token }}
       GH_REPO: ${{ github.repository }}
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           merge-multiple: true
       - name: Push the image
