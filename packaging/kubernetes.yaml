@@ -9,8 +9,6 @@ metadata:
   name: jangbu
   labels: {app.kubernetes.io/name: jangbu}
 spec:
-  # A console session is valid only on the node that created it.
-  sessionAffinity: ClientIP
   selector: {app.kubernetes.io/name: jangbu}
   ports:
     - {name: kafka, port: 9092, targetPort: kafka}

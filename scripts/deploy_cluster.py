@@ -10,6 +10,7 @@ import contextlib
 import json
 import os
 import re
+import shutil
 import socket
 import subprocess
 import sys
@@ -24,6 +25,7 @@ CONTAINERFILE = Path(__file__).resolve().parent.parent / "packaging/Containerfil
 WORK = Path("/run")
 NAMESPACE = "streams"
 READY_SECONDS = 90
+SECRETS = WORK / "secure"
 
 
 @dataclass
@@ -35,6 +37,8 @@ class Node:
     probes: list[list[str]]
     # Ports of the host, and the node's ports behind them.
     published: dict[int, int] = field(default_factory=dict)
+    # The names of secrets, by mount path.
+    secrets: dict[str, str] = field(default_factory=dict)
 
     def inside(self, *command: str) -> list[str]:
         return ["ip", "netns", "exec", self.host, *command]
@@ -50,8 +54,10 @@ def compose_nodes(services: dict[str, Any]) -> list[Node]:
 
 
 def pod(stateful_set: dict[str, Any], index: int) -> Node:
-    (container,) = stateful_set["spec"]["template"]["spec"]["containers"]
+    spec = stateful_set["spec"]["template"]["spec"]
+    (container,) = spec["containers"]
     fields = {"metadata.namespace": NAMESPACE, "metadata.labels['apps.kubernetes.io/pod-index']": str(index)}
+    fields["metadata.labels['topology.kubernetes.io/zone']"] = f"zone-{index}"
     variables: dict[str, str] = {}
 
     def expand(text: str) -> str:
@@ -63,9 +69,24 @@ def pod(stateful_set: dict[str, Any], index: int) -> Node:
     host = f"{stateful_set['metadata']['name']}-{index}.{stateful_set['spec']['serviceName']}.{NAMESPACE}.svc"
     ports = {each["name"]: each["containerPort"] for each in container["ports"]}
     requests = [container[f"{kind}Probe"]["httpGet"] for kind in ("startup", "liveness", "readiness")]
-    curl = ["curl", "--silent", "--fail", "--max-time", "5"]
-    probes = [[*curl, f"http://{host}:{ports[each['port']]}{each['path']}"] for each in requests]
-    return Node(host, [expand(each) for each in container["args"]], variables, probes)
+    # Like the kubelet, it does not verify certificates.
+    curl = ["curl", "--silent", "--fail", "--insecure", "--max-time", "5"]
+    urls = [f"{each.get('scheme', 'HTTP')}://{host}:{ports[each['port']]}{each['path']}" for each in requests]
+    names = {each["name"]: each["secret"]["secretName"] for each in spec["volumes"] if "secret" in each}
+    secrets = {each["mountPath"]: names[each["name"]] for each in container["volumeMounts"] if each["name"] in names}
+    arguments = [expand(each) for each in container["args"]]
+    return Node(host, arguments, variables, [[*curl, url] for url in urls], secrets=secrets)
+
+
+def create_secrets(jangbu: str, nodes: list[Node]) -> None:
+    """Follows docs/guides/deploy.md, and selects the administrator's profile."""
+    hosts = ",".join(node.host for node in nodes)
+    subprocess.run([jangbu, "init", "--secure", SECRETS, "--nodes", hosts], check=True, stdout=subprocess.DEVNULL)
+    for path, name in nodes[0].secrets.items():
+        if not Path(path).is_relative_to(WORK):
+            sys.exit(f"error: the secret {name} is mounted outside {WORK}")
+        shutil.copytree(SECRETS / name.removeprefix("jangbu-"), path)
+    os.environ["JANGBU_CLUSTERS"] = str(SECRETS / "clusters.toml")
 
 
 def forward(listener: socket.socket, target: tuple[str, int]) -> None:
@@ -141,7 +162,7 @@ def exercise(jangbu: str, kind: str, nodes: list[Node]) -> None:
         command = [jangbu, *line.split()]
         if node:
             command = node.inside("env", *map("=".join, node.variables.items()), *command)
-        elif not nodes[0].published:
+        elif not nodes[0].published and not nodes[0].secrets:
             command += ["--brokers", f"{nodes[0].host}:9092"]
         done = subprocess.run(command, input=records, text=True, capture_output=True)
         if done.returncode:
@@ -164,6 +185,13 @@ def exercise(jangbu: str, kind: str, nodes: list[Node]) -> None:
     cli("cluster health --wait 90s")
     read = cli("consume orders --from-beginning").split()
     check("an outside client reads what was written during the restarts", sorted(read) == sorted(written))
+    if nodes[0].secrets:
+        racks = sorted(broker["rack"] for broker in json.loads(cli("cluster status --json"))["brokers"])
+        check("each broker has its zone as its rack", racks == ["zone-1", "zone-2", "zone-3"])
+        curl = ["curl", "--silent", "--output", os.devnull, "--write-out", "%{http_code}"]
+        url = f"https://{nodes[0].host}:9600/api/v1/topics"
+        status = subprocess.check_output([*curl, "--cacert", str(SECRETS / "ca.pem"), url])
+        check("a request without credentials is refused", status == b"401")
 
 
 def main() -> None:
@@ -174,8 +202,12 @@ def main() -> None:
         kind, nodes = "Compose", compose_nodes(documents[0]["services"])
     else:
         (found,) = (each for each in documents if each["kind"] == "StatefulSet")
-        kind, nodes = "StatefulSet", [pod(found, index) for index in range(found["spec"]["replicas"])]
+        first = found["spec"].get("ordinals", {}).get("start", 0)
+        kind, nodes = "StatefulSet", [pod(found, first + index) for index in range(found["spec"]["replicas"])]
     set_up(nodes)
+    if nodes[0].secrets:
+        kind = f"secured {kind}"
+        create_secrets(sys.argv[1], nodes)
     exercise(sys.argv[1], kind, nodes)
 
 
