@@ -9,10 +9,9 @@ mod files;
 mod nodes;
 
 use std::borrow::Cow;
-use std::fmt::Write;
 use std::fs::{self, DirBuilder, Permissions};
 use std::io::ErrorKind;
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt, symlink};
 use std::path::Path;
 
 use anyhow::{Context, bail};
@@ -79,6 +78,10 @@ fn write(dir: &Path, file: &File) -> anyhow::Result<()> {
         .create(parent)
         .with_context(|| format!("cannot create {}", parent.display()))?;
     secret::create(&path, file.text.as_bytes())?;
+    if path.ends_with(files::NODE_CONFIG) {
+        symlink(files::NODE_CONFIG, parent.join(files::NODE_CONFIG_LINK))
+            .with_context(|| format!("cannot link to {}", path.display()))?;
+    }
     if !file.is_secret {
         fs::set_permissions(&path, Permissions::from_mode(0o644))
             .with_context(|| format!("cannot set the mode of {}", path.display()))?;
@@ -86,18 +89,26 @@ fn write(dir: &Path, file: &File) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn next_steps(args: &InitArgs, dir: &Path, nodes: &[Node]) -> String {
-    let mut starts = String::new();
-    for node in nodes {
-        let written = dir.join(node.name());
-        if written != node.dir || !node.is_local() {
-            let (from, to, host) = (quoted(&written), quoted(&node.dir), &node.host);
-            // Writing to a string cannot fail.
-            let _ = writeln!(starts, "  # Copy {from} to {to} on {host}, and run there:");
-        }
-        let config = node.dir.join(files::NODE_CONFIG);
-        let _ = writeln!(starts, "  jangbu serve --config {}", quoted(&config));
+/// The commands that start a node.
+fn start_steps(dir: &Path, node: &Node) -> String {
+    let (written, name, host) = (dir.join(node.name()), node.name(), &node.host);
+    let (from, to) = (quoted(&written), quoted(&node.dir));
+    if node.is_service() {
+        return format!(
+            "  # Copy {from} to {host}, install the Debian package, and run there:\n  \
+             sudo cp -P {name}/* {to}\n  \
+             sudo systemctl enable --now jangbu\n"
+        );
     }
+    let serve = format!("  jangbu serve --config {}\n", quoted(&node.dir.join(files::NODE_CONFIG)));
+    if written == node.dir && node.is_local() {
+        return serve;
+    }
+    format!("  # Copy {from} to {to} on {host}, and run there:\n{serve}")
+}
+
+fn next_steps(args: &InitArgs, dir: &Path, nodes: &[Node]) -> String {
+    let starts: String = nodes.iter().map(|node| start_steps(dir, node)).collect();
     let brokers = nodes.first().map(|node| node.address(node.kafka_port)).unwrap_or_default();
     format!(
         "Wrote {dir}. The password of {admin} is in {password}.\n\

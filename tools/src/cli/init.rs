@@ -12,7 +12,7 @@ Every port of the cluster uses TLS, clients log in with SASL, and ACLs deny by d
 Examples:
   jangbu init --secure
   jangbu init --secure demo --nodes localhost,localhost,localhost
-  jangbu init --secure prod --nodes a.example,b.example,c.example --node-dir /etc/jangbu --data /var/lib/jangbu")]
+  jangbu init --secure prod --nodes a.example,b.example,c.example --node-dir /etc/jangbu")]
 pub(crate) struct InitArgs {
     /// Write a CA, node certificates, an admin user, node configs and a client profile
     #[arg(long, required = true)]
@@ -35,7 +35,7 @@ pub(crate) struct InitArgs {
     /// Absolute path to which you will copy each node's directory on its host [default: DIR/node-ID]
     #[arg(long, value_name = "PATH", value_parser = absolute)]
     pub node_dir: Option<PathBuf>,
-    /// Absolute path of each node's data directory [default: `data` in the node's directory]
+    /// Absolute path of each node's data directory [default: `data` in the node's directory; /var/lib/jangbu with /etc/jangbu]
     #[arg(long, value_name = "PATH", value_parser = absolute)]
     pub data: Option<PathBuf>,
     /// Name of the first user, a super user

@@ -15,7 +15,9 @@ pub(super) const CA_KEY: &str = "ca.key";
 pub(super) const PASSWORD: &str = "admin.password";
 pub(super) const CLUSTERS: &str = "clusters.toml";
 pub(super) const PROPERTIES: &str = "client.properties";
-pub(super) const NODE_CONFIG: &str = "node.toml";
+pub(super) const NODE_CONFIG: &str = "jangbu.toml";
+/// A link to [`NODE_CONFIG`], for scripts that use the name of release 0.2.0.
+pub(super) const NODE_CONFIG_LINK: &str = "node.toml";
 const NODE_CERT: &str = "tls.pem";
 const NODE_KEY: &str = "tls.key";
 const BOOTSTRAP_USER: &str = "bootstrap-user";
@@ -115,7 +117,7 @@ fn node_config(args: &InitArgs, node: &Node, nodes: &[Node]) -> anyhow::Result<S
          bootstrap_user_file = {user}\n\
          authorize = true\n",
         id = node.id,
-        data = value(&args.data.clone().unwrap_or_else(|| node.dir.join("data")))?,
+        data = value(&args.data.clone().unwrap_or_else(|| node.default_data()))?,
         listen = node.bound(node.kafka_port),
         advertise = node.address(node.kafka_port),
         http = node.bound(node.http_port),

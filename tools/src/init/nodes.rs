@@ -50,6 +50,15 @@ impl Node {
         SocketAddr::new(loopback(&self.host).unwrap_or(all), port)
     }
 
+    /// Whether its files go where the Debian package's service reads them.
+    pub(super) fn is_service(&self) -> bool {
+        self.dir == Path::new("/etc/jangbu")
+    }
+
+    pub(super) fn default_data(&self) -> PathBuf {
+        if self.is_service() { "/var/lib/jangbu".into() } else { self.dir.join("data") }
+    }
+
     pub(super) fn is_local(&self) -> bool {
         loopback(&self.host).is_some()
     }
