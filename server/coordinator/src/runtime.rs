@@ -19,6 +19,7 @@
 mod append;
 mod batch;
 mod error;
+mod limit;
 mod machine;
 mod open;
 mod queue;
@@ -30,6 +31,7 @@ pub(crate) mod wire;
 
 pub use batch::Pair;
 pub use error::Error;
+pub use limit::WriteLimit;
 pub(crate) use machine::Effects;
 pub use machine::{EffectsOf, Now, StateMachine, Token, Transactional, Write};
 pub use shard::{Request, Shard};

@@ -21,7 +21,8 @@ use kafka_protocol::protocol::StrBytes;
 use kafka_protocol::records::RecordBatchDecoder;
 use tempfile::tempdir;
 
-use super::configs::{TOPIC, described};
+use super::configs::{BROKER, TOPIC, described, set};
+use super::consumer_groups::{beats, heard, joins};
 use super::forming::{Plan, stop_all};
 use super::harness::{Client, config, record_bytes, start, topic_name};
 use super::replication::until;
@@ -268,6 +269,29 @@ async fn a_member_may_say_a_megabyte_for_each_protocol_or_get_one() {
     let node = Node::start(config(dir.path())).await.unwrap();
     assert_eq!(heartbeat(&node, "says", &says.0, 1).await, 0);
     assert_eq!(heartbeat(&node, "gets", &gets.0, 1).await, 0);
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_groups_of_both_protocols_form_once_max_message_bytes_is_raised() {
+    let dir = tempdir().unwrap();
+    let node = start(dir.path()).await;
+    let mut admin = Client::connect(&node).await;
+    set(&mut admin, BROKER, "", "offsets.topic.num.partitions", "1").await;
+    coordinator(&node, "g").await;
+    let names = (0..6_000).map(|number| topic_name(&format!("{number:0>200}")));
+    let join = joins("consumer", "m").with_subscribed_topic_names(Some(names.collect()));
+    assert!(heard(&node, &join).await.error_message.unwrap().contains("max.message.bytes"));
+
+    set(&mut admin, TOPIC, "__consumer_offsets", "max.message.bytes", "8000000").await;
+    let (member, code) = shares_out(&node, "classic", 2_500_000, 1_500_000).await;
+    let joined = heard(&node, &join).await;
+    assert_eq!((code, joined.error_code), (0, 0));
+    node.shutdown().await;
+
+    let node = start(dir.path()).await;
+    assert_eq!(heartbeat(&node, "classic", &member, 1).await, 0);
+    assert_eq!(heard(&node, &beats("consumer", "m", joined.member_epoch)).await.error_code, 0);
     node.shutdown().await;
 }
 

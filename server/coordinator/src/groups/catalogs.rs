@@ -9,8 +9,10 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::consumer::{Catalog, Overrides, TopicFacts};
+use crate::runtime::WriteLimit;
 use jangbu_base::config::kafka::{ASSIGNMENT_INTERVAL, HEARTBEAT_INTERVAL, SESSION_TIMEOUT};
 use jangbu_base::resources::journal::Cursor;
+use jangbu_broker::topics::OFFSETS_TOPIC;
 use jangbu_controller::{Image, Topic};
 
 /// The newest catalog.
@@ -46,6 +48,7 @@ impl Catalogs {
         if newest.catalog.layout < image.layout {
             let mut catalog = read(image, &mut newest);
             catalog.is_restricted = self.is_restricted;
+            catalog.write_limit = WriteLimit::of(image, OFFSETS_TOPIC);
             newest.catalog = Arc::new(catalog);
         }
         Arc::clone(&newest.catalog)

@@ -11,9 +11,10 @@ use kafka_protocol::ResponseError;
 use super::driver::{Shared, code};
 use super::trend::Trends;
 use super::{Kept, Limits, Machine, Shard};
-use crate::runtime::Shards;
+use crate::runtime::{Shards, WriteLimit};
 use jangbu_base::protocol::STRING_BYTES_MAX;
 use jangbu_broker::Broker;
+use jangbu_broker::topics::OFFSETS_TOPIC;
 
 /// How often the configs and the list of topics are checked.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -42,6 +43,11 @@ impl Coordinator {
     /// What groups are held to at the moment.
     pub fn limits(&self) -> Limits {
         self.shared.limits()
+    }
+
+    /// The size limit of a group's records.
+    pub fn record_bytes_max(&self) -> usize {
+        WriteLimit::of(&self.broker().controller.image(), OFFSETS_TOPIC).0
     }
 
     /// Has consumer groups see the metadata of now.

@@ -7,9 +7,16 @@ use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+/// Metadata up to this size may use the reserve.
+const SMALL_BYTES: usize = 4 << 10;
+
 /// The room for it.
 #[derive(Debug)]
-pub struct Kept(Arc<Semaphore>);
+pub struct Kept {
+    room: Arc<Semaphore>,
+    /// Left free by large members, so that one large group does not keep all others from forming.
+    reserve: usize,
+}
 
 /// Some of it, which gives its room back when nobody has it any more.
 struct Held {
@@ -25,7 +32,8 @@ impl AsRef<[u8]> for Held {
 
 impl Kept {
     pub(super) fn new(bytes_max: usize) -> Self {
-        Self(Arc::new(Semaphore::new(bytes_max.min(Semaphore::MAX_PERMITS))))
+        let room = Arc::new(Semaphore::new(bytes_max.min(Semaphore::MAX_PERMITS)));
+        Self { room, reserve: bytes_max / 32 }
     }
 
     /// A copy of `said`, whose own buffer is that of a request.
@@ -38,7 +46,10 @@ impl Kept {
         }
         let full = ResponseError::CoordinatorNotAvailable;
         let length = u32::try_from(said.len()).map_err(|_| full)?;
-        let room = Arc::clone(&self.0).try_acquire_many_owned(length).map_err(|_| full)?;
+        let room = Arc::clone(&self.room).try_acquire_many_owned(length).map_err(|_| full)?;
+        if said.len() > SMALL_BYTES && self.room.available_permits() < self.reserve {
+            return Err(full);
+        }
         Ok(Bytes::from_owner(Held { bytes: said.into(), _room: room }))
     }
 }
@@ -46,6 +57,14 @@ impl Kept {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn large_members_leave_a_reserve_for_small_ones() {
+        let kept = Kept::new(1 << 20);
+        let large: Vec<_> = std::iter::from_fn(|| kept.copy(&[0; 8 << 10]).ok()).collect();
+        assert_eq!(large.len(), 124);
+        assert!(kept.copy(&[0; SMALL_BYTES]).is_ok());
+    }
 
     #[test]
     fn room_is_taken_until_the_last_copy_is_gone() {

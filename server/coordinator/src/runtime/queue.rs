@@ -13,12 +13,10 @@ use std::sync::Arc;
 use super::append::{self, Failure};
 use super::batch::Pair;
 use super::shard::Shard;
-use super::{Effects, Error, StateMachine, Transactional, Write};
+use super::{Effects, Error, StateMachine, Transactional, Write, WriteLimit};
 
 /// A batch of writes is closed at this size.
 const BATCH_BYTES: usize = 256 << 10;
-/// What belongs together may not be larger: `max.message.bytes` in Kafka.
-const WRITE_BYTES_MAX: usize = 1 << 20;
 /// What waits of one partition.
 const QUEUE_BYTES_MAX: usize = 16 << 20;
 
@@ -113,7 +111,8 @@ pub(super) async fn write<M: StateMachine>(shard: Arc<Shard<M>>) {
                 () = shard.queued.notified() => continue,
             }
         };
-        let (fitting, large) = split(taken);
+        let limit = WriteLimit::of(&shard.broker.controller.image(), M::TOPIC.name);
+        let (fitting, large) = split(taken, limit);
         let results = vec![Err(Failure::Runtime(Error::TooLarge)); large.len()];
         tell(&shard, epoch, large, results);
         if fitting.is_empty() {
@@ -125,12 +124,20 @@ pub(super) async fn write<M: StateMachine>(shard: Arc<Shard<M>>) {
 }
 
 /// What can be stored, and what is too large, with what counts on it.
-fn split<M: StateMachine>(taken: Vec<Queued<M>>) -> (Vec<Queued<M>>, Vec<Queued<M>>) {
+fn split<M: StateMachine>(
+    taken: Vec<Queued<M>>,
+    WriteLimit(limit): WriteLimit,
+) -> (Vec<Queued<M>>, Vec<Queued<M>>) {
     let mut torn = BTreeSet::new();
     taken.into_iter().partition(|queued| {
         let chain = M::chain(&queued.then);
-        let fits = queued.bytes <= WRITE_BYTES_MAX;
+        let fits = queued.bytes <= limit;
         if !fits {
+            let (bytes, topic) = (queued.bytes, M::TOPIC.name);
+            jangbu_log::warn!(
+                "refused a write of {bytes} bytes to {topic}, whose limit is {limit}; raise the \
+                 topic's max.message.bytes"
+            );
             torn.extend(chain.map(str::to_owned));
         }
         fits && chain.is_none_or(|id| !torn.contains(id))

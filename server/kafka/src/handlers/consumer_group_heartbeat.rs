@@ -26,8 +26,6 @@ use jangbu_coordinator::groups::effects::Reply;
 
 /// The client chooses its member id from this version on.
 const VERSION_MEMBER_ID: i16 = 1;
-/// Bytes of all topic names that a member subscribes to: they become part of a record.
-const NAMES_BYTES_MAX: usize = 256 << 10;
 /// Keys of records have strings of 32 KiB at most.
 const ID_BYTES_MAX: usize = 1 << 10;
 
@@ -64,7 +62,7 @@ async fn heartbeat(
         let allowed = call.access().check(Operation::Describe, Resource::Topic(topic));
         allowed.map_err(|code| Refusal::new(code, denial_message(code)))?;
     }
-    check(call.version, &request, &call.groups().limits().consumer)?;
+    check(call, &request, &call.groups().limits().consumer)?;
     let shard = shard(call, request.group_id.as_str())?;
     let mut beat = read(call, request);
     if let Some(heard) = shard.act(|ask| ask.machine.hear(&beat, ask.now, ask.limits))? {
@@ -94,7 +92,7 @@ fn visibility(broker: &Broker, call: &Call) -> Visibility {
 
 /// Checks what the request says by itself, in the order and the words of Kafka.
 fn check(
-    version: i16,
+    call: &Call,
     request: &ConsumerGroupHeartbeatRequest,
     limits: &ConsumerLimits,
 ) -> Result<(), Refusal> {
@@ -103,7 +101,7 @@ fn check(
         text.as_ref().is_some_and(|t: &kafka_protocol::protocol::StrBytes| t.is_empty())
     };
     let epoch = request.member_epoch;
-    if (version >= VERSION_MEMBER_ID || epoch != 0) && request.member_id.is_empty() {
+    if (call.version >= VERSION_MEMBER_ID || epoch != 0) && request.member_id.is_empty() {
         return invalid("MemberId can't be empty.");
     }
     if request.group_id.trim().is_empty() {
@@ -128,8 +126,14 @@ fn check(
         _ => {}
     }
     let names = request.subscribed_topic_names.iter().flatten();
-    if names.map(|name| name.len() + 2).sum::<usize>() > NAMES_BYTES_MAX {
-        return invalid("Subscribed topic names must total at most 256 KiB.");
+    // A quarter of a record, which leaves room for the assignment of these topics.
+    let bytes_max = call.groups().record_bytes_max() / 4;
+    if names.map(|name| name.len() + 2).sum::<usize>() > bytes_max {
+        return invalid(&format!(
+            "Subscribed topic names must total at most {} KiB; raise max.message.bytes of \
+             __consumer_offsets.",
+            bytes_max >> 10
+        ));
     }
     check_assignor(request.server_assignor.as_deref(), limits)
 }

@@ -15,10 +15,8 @@ use jangbu_broker::Broker;
 use jangbu_coordinator::groups::effects::{Joined, Reply};
 use jangbu_coordinator::groups::{Join, Kept, Limits, Protocol};
 
-/// What a member says for the protocol that is chosen becomes part of a record, which may not be larger.
-const METADATA_BYTES_MAX: usize = 1 << 20;
-/// What it says for all protocols is kept in memory.
-const PROTOCOLS_BYTES_MAX: usize = 4 << 20;
+/// The metadata of all of a member's protocols is kept in memory, up to the size of this many records.
+const RECORDS_MAX: usize = 4;
 /// Members are compared by their protocols. Clients have a handful of them.
 const PROTOCOLS_MAX: usize = 100;
 /// Ids and names are kept, too, and become part of records.
@@ -72,8 +70,8 @@ fn read(
         return Err(ResponseError::InvalidSessionTimeout);
     }
     let sizes = request.protocols.iter().map(|p| p.name.len() + p.metadata.len());
-    if sizes.clone().max() > Some(METADATA_BYTES_MAX) || sizes.sum::<usize>() > PROTOCOLS_BYTES_MAX
-    {
+    let bytes_max = call.groups().record_bytes_max();
+    if sizes.clone().max() > Some(bytes_max) || sizes.sum::<usize>() > RECORDS_MAX * bytes_max {
         return Err(ResponseError::UnknownServerError);
     }
     let client_bytes = call.client_id.as_ref().map_or(0, |id| id.len());

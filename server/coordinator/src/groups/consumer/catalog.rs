@@ -8,6 +8,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::shared_map::SharedMap;
+use crate::runtime::WriteLimit;
 
 /// A topic as assignors see it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -41,6 +42,8 @@ pub struct Catalog {
     pub layout: u64,
     /// ACLs are enforced, so a member may not see every topic (`visibility.rs`).
     pub(crate) is_restricted: bool,
+    /// Of `__consumer_offsets`.
+    pub(crate) write_limit: WriteLimit,
     topics: SharedMap<String, Arc<TopicFacts>>,
     names: SharedMap<Uuid, String>,
     pub(crate) overrides: BTreeMap<String, Overrides>,

@@ -42,7 +42,7 @@ impl Group {
         let is_new = ask.member_id.is_empty();
         let id = if is_new { ask.new_id.as_str() } else { ask.member_id.as_str() };
         self.check_room(id, ask.instance.as_deref(), context).map_err(|refusal| refusal.code)?;
-        if is_too_large(&ask.protocols) {
+        if is_too_large(&ask.protocols, context.topics) {
             return Err(ResponseError::UnknownServerError);
         }
         let inconsistent = ResponseError::InconsistentGroupProtocol;

@@ -33,13 +33,13 @@ pub struct ClassicSide {
     pub protocols: Vec<Protocol>,
 }
 
-/// Bytes that such a member may say for all protocols: they become one record, with the topics in them a second time.
-const CLASSIC_BYTES_MAX: usize = 480 << 10;
+/// Reserved in a member's record for its ids and names.
+const NAMES_BYTES: usize = 64 << 10;
 
-/// Whether what a member says for its protocols is too much for a consumer group.
-pub(super) fn is_too_large(protocols: &[Protocol]) -> bool {
+/// Whether what a member says for its protocols is too much for a consumer group, whose record has its topics twice.
+pub(super) fn is_too_large(protocols: &[Protocol], topics: &super::Catalog) -> bool {
     let bytes = protocols.iter().map(|own| own.name.len() + own.metadata.len());
-    bytes.sum::<usize>() > CLASSIC_BYTES_MAX
+    2 * bytes.sum::<usize>() + NAMES_BYTES > topics.write_limit.0
 }
 
 /// Where a member is on its way to its target. The numbers are Kafka's.

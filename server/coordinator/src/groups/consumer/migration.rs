@@ -169,7 +169,7 @@ fn check_upgrade(classic: &Classic, context: &Context<'_>) -> Result<(), Refusal
     if classic.members.len() > context.limits().members_max {
         return Err(refusal(classic, "the group size exceeds the consumer group maximum size."));
     }
-    if classic.members.values().any(|member| is_too_large(&member.protocols)) {
+    if classic.members.values().any(|member| is_too_large(&member.protocols, context.topics)) {
         return Err(refusal(classic, "a member's metadata is too large to store."));
     }
     Ok(())

@@ -13,8 +13,6 @@ use super::{Catalog, Refusal};
 const LENGTH_MAX: usize = 16 << 10;
 /// Bytes that one expression compiles to.
 const COMPILED_MAX: usize = 1 << 20;
-/// Bytes of the names that one expression matches: they become a record.
-const MATCHED_MAX: usize = 512 << 10;
 
 /// The topics that an expression matches as a whole.
 ///
@@ -37,8 +35,10 @@ pub(super) fn resolve_visible(
     let matching =
         topics.topic_names().filter(|name| regex.is_match(name.as_bytes()) && is_visible(name));
     let matched: BTreeSet<String> = matching.map(str::to_owned).collect();
-    if matched.iter().map(|name| name.len() + 2).sum::<usize>() > MATCHED_MAX {
-        return Err(invalid(expression, "it matches too many topics"));
+    // The names become one record.
+    if matched.iter().map(|name| name.len() + 2).sum::<usize>() > topics.write_limit.0 / 2 {
+        let why = "it matches too many topics for max.message.bytes of __consumer_offsets";
+        return Err(invalid(expression, why));
     }
     Ok(matched)
 }
