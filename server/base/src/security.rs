@@ -17,6 +17,7 @@ pub mod tls;
 
 use std::sync::Arc;
 
+use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::security::{ClientAuth, HttpAuth, Protocol, SecurityConfig};
@@ -49,6 +50,8 @@ pub struct Security {
     pub sasl: sasl::Authenticator,
     pub authorizer: acl::Authorizer,
     pub audit: audit::Audit,
+    /// The budget for the unsent TLS records of clients, in bytes. The node adds its share at startup.
+    pub tls_buffers: Arc<Semaphore>,
     /// Whether an HTTP request without credentials is refused.
     pub http_requires_auth: bool,
     /// [`ClientAuth::None`] unless the HTTP port uses TLS.
@@ -72,6 +75,7 @@ impl Security {
             sasl: sasl::Authenticator::load(&config)?,
             authorizer: acl::Authorizer::new(&config)?,
             audit: audit::Audit::default(),
+            tls_buffers: Arc::new(Semaphore::new(0)),
             http_requires_auth,
             http_client_auth: config.http_client_auth()?,
             config,

@@ -35,7 +35,10 @@ impl Coordinators {
         Self {
             groups: groups::Coordinator::new(Arc::clone(broker), sizes.members),
             schemas: Arc::new(schemas::Registry::new(Arc::clone(broker))),
-            transactions: Arc::new(transactions::Coordinator::new(Arc::clone(broker))),
+            transactions: Arc::new(transactions::Coordinator::new(
+                Arc::clone(broker),
+                sizes.transactions,
+            )),
         }
     }
 

@@ -64,9 +64,10 @@ pub struct Coordinator {
 }
 
 impl Coordinator {
-    pub fn new(broker: Arc<Broker>) -> Self {
+    /// `bytes_max` is the memory budget of all transactional ids.
+    pub fn new(broker: Arc<Broker>, bytes_max: usize) -> Self {
         let (sender, receiver) = mpsc::unbounded_channel();
-        let shared = Arc::new(Shared { broker: Arc::clone(&broker), jobs: sender });
+        let shared = Arc::new(Shared { broker: Arc::clone(&broker), jobs: sender, bytes_max });
         Self {
             shards: Shards::new(Arc::clone(&broker), shared),
             jobs: Mutex::new(Some(receiver)),

@@ -42,7 +42,7 @@ async fn accept(security: &Security, stream: TcpStream, connection: &Connection)
             if let Some(principal) = principal {
                 connection.certify(principal);
             }
-            Some(stream)
+            Some(stream.with_budget(&security.tls_buffers))
         }
         Err(error) if error.is_lost() => {
             jangbu_log::debug!(peer = %connection.peer, %error, "an HTTP client left the TLS handshake");

@@ -85,6 +85,7 @@ impl Opened {
         let opening = async {
             let (sizes, failed) = (Sizes::of(&config), CancellationToken::new());
             sizes.log();
+            status.security().tls_buffers.add_permits(sizes.tls);
             let options = parts::engine_options(&config, &sizes)?;
             let engine = parts::open_engine(&config, options.clone(), failed.clone()).await?;
             engine.set_read_cache_limit(sizes.read_cache);

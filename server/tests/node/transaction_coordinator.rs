@@ -5,7 +5,7 @@ mod hanging;
 
 use std::slice::from_ref;
 
-use jangbu_server::Node;
+use jangbu_server::{Config, Node};
 use kafka_protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };
@@ -23,7 +23,7 @@ use tempfile::{TempDir, tempdir};
 
 use super::configs::{BROKER, set};
 use super::forming::{Plan, started, stop_all, tells};
-use super::harness::{Client, start, topic_name};
+use super::harness::{Client, config, start, topic_name};
 use super::replication::{create, described, reassign, topic, until};
 use super::transaction_client::{
     Producer, Protocol, committed, coordinator, is_retriable, leader_node, settled,
@@ -333,4 +333,29 @@ async fn settled_or_concurrent(producer: &Producer, nodes: &[Node]) -> i16 {
         (code == 51 || !is_retriable(code)).then_some(code)
     })
     .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ids_beyond_a_lowered_memory_budget_keep_working_and_new_ones_are_refused() {
+    let dir = tempdir().unwrap();
+    let with = |mib: usize| Node::start(Config { memory: Some(mib << 20), ..config(dir.path()) });
+    let node = with(256).await.unwrap();
+    let mut client = Client::connect(&node).await;
+    set(&mut client, BROKER, "", STATE_PARTITIONS, "1").await;
+    client.create_topic("t", 1).await;
+    Producer::init(from_ref(&node), "known", Protocol::V1).await;
+    // More than an eighth of 32 MiB.
+    for number in 0..140 {
+        let request = init_request(&format!("{number:0>32000}"), 60_000);
+        assert_eq!(settled("a new id", async || client.ask(&request, 4).await.error_code).await, 0);
+    }
+    node.shutdown().await;
+
+    let nodes = vec![with(32).await.unwrap()];
+    let mut known = Producer::init(&nodes, "known", Protocol::V1).await;
+    known.add(&nodes, "t", 0).await;
+    known.commit(&nodes).await;
+    let refused = Client::connect(&nodes[0]).await.ask(&init_request("new", 60_000), 4).await;
+    assert_eq!(refused.error_code, super::groups::NOT_AVAILABLE);
+    stop_all(nodes).await;
 }

@@ -18,6 +18,8 @@ const DEFAULT_MIN: usize = 256 * MIB;
 const KEY_CACHE_MAX: usize = 2 << 30;
 /// The most that the read cache takes without being told to.
 const READ_CACHE_MAX: usize = 4 << 30;
+/// The most that transactional ids take without `--memory`: about 1.3 million ids.
+const TRANSACTIONS_MAX: usize = 512 * MIB;
 
 /// The parts of a node's memory, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,6 +38,10 @@ pub struct Sizes {
     pub requests: usize,
     /// What members of groups say about themselves, beside `memory`.
     pub members: usize,
+    /// Transactional ids and their open transactions, beside `memory`.
+    pub transactions: usize,
+    /// Encrypted responses that clients have yet to read, beside `memory`.
+    pub tls: usize,
     /// Records read for clients that have not taken them yet.
     pub answers: usize,
     /// Blocks of buckets, mostly of their indexes, and of `meta`: each has a cache of this size.
@@ -57,6 +63,7 @@ impl Sizes {
         sizes.key_cache = config.key_cache_bytes.unwrap_or((known / 8).clamp(MIB, KEY_CACHE_MAX));
         if config.memory.is_none() {
             sizes.read_cache = (known / 16).min(READ_CACHE_MAX);
+            sizes.transactions = (known / 16).min(TRANSACTIONS_MAX);
         }
         sizes.cache = config.cache_bytes.unwrap_or(sizes.cache);
         sizes.requests = config.produce_bytes_max.unwrap_or(sizes.requests);
@@ -81,6 +88,8 @@ impl Sizes {
             cache,
             requests,
             members: requests,
+            transactions: memory / 8,
+            tls: memory / 16,
             answers,
             block_cache: (blocks / 2).max(MIB),
             key_cache: (memory / 8).max(MIB),
@@ -114,6 +123,8 @@ impl Sizes {
             cache = mib(self.cache),
             requests = mib(self.requests),
             answers = mib(self.answers),
+            transactions = mib(self.transactions),
+            tls = mib(self.tls),
             blocks = mib(2 * self.block_cache),
             keys = mib(self.key_cache),
             reads = mib(self.read_cache),

@@ -14,9 +14,11 @@ mod tests;
 use std::future::poll_fn;
 use std::io::{self, ErrorKind, IoSlice};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
+use tokio::sync::Semaphore;
 
 use self::records::{Decryptor, Encryptor};
 use crate::platform::net::{self, OwnedReadHalf, OwnedWriteHalf, TcpStream};
@@ -52,6 +54,17 @@ impl Stream {
             ReadHalf { socket: input, tls: Some(Box::new(decryptor)) },
             WriteHalf { socket: output, tls: Some(encryptor) },
         )))
+    }
+
+    /// Counts unsent TLS records against `budget`, whose permits are bytes.
+    #[must_use]
+    pub fn with_budget(mut self, budget: &Arc<Semaphore>) -> Self {
+        if let Self::Tls(halves) = &mut self
+            && let Some(tls) = &mut halves.1.tls
+        {
+            tls.budget = Some(Arc::clone(budget));
+        }
+        self
     }
 
     pub fn into_split(self) -> (ReadHalf, WriteHalf) {

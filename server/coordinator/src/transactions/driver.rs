@@ -18,9 +18,6 @@ use jangbu_broker::Broker;
 use jangbu_broker::topics::TRANSACTIONS_TOPIC;
 use jangbu_controller::Topic;
 
-/// The memory of all transactional ids of the cluster, divided evenly among the partitions: about 1.3 million ids.
-const TABLES_BYTES_MAX: usize = 512 << 20;
-
 /// A prepared transaction whose markers are to be sent.
 #[derive(Debug)]
 pub(super) struct Job {
@@ -35,6 +32,8 @@ pub(super) struct Job {
 pub struct Shared {
     pub(super) broker: Arc<Broker>,
     pub(super) jobs: mpsc::UnboundedSender<Job>,
+    /// Divided evenly among the partitions, since a node may hold a replica of each.
+    pub(super) bytes_max: usize,
 }
 
 impl Shared {
@@ -45,7 +44,7 @@ impl Shared {
         let limits = Limits {
             timeout_ms_max: configs.number("transaction.max.timeout.ms").unwrap_or(900_000),
             expiration_ms: configs.number("transactional.id.expiration.ms").unwrap_or(604_800_000),
-            bytes_max: TABLES_BYTES_MAX / partitions.max(1),
+            bytes_max: self.bytes_max / partitions.max(1),
         };
         Step { table, limits, now, fx }
     }
@@ -90,7 +89,7 @@ impl Driver {
                 jangbu_log::warn!(
                     used_bytes,
                     "a partition of {TRANSACTIONS_TOPIC} is full and refuses new transactional \
-                     ids; lower transactional.id.expiration.ms"
+                     ids; lower transactional.id.expiration.ms or raise --memory"
                 );
             }
             machine.expire(step)

@@ -282,6 +282,8 @@ impl Machine {
         let table = step.table;
         let stored = table.get(id).map(Arc::as_ref);
         let bytes = table.bytes() + self.writing_bytes;
+        // Ids that were stored under a larger budget do not take the quarter that is reserved for transactions.
+        let has_reserve = table.partition_bytes() + self.writing_bytes < step.limits.bytes_max / 4;
         let mut replies = Vec::new();
         while !next.as_ref().or(stored).is_some_and(|current| current.state.is_prepared())
             && let Some((_, request)) = active.waiting.pop_front()
@@ -291,7 +293,7 @@ impl Machine {
                 timeout_ms_max: step.limits.timeout_ms_max,
                 fresh_id: request.fresh_id,
                 has_room_for_ids: bytes < step.limits.bytes_max / 4 * 3,
-                has_room_for_partitions: bytes < step.limits.bytes_max,
+                has_room_for_partitions: has_reserve || bytes < step.limits.bytes_max,
             };
             let Decision { next: changed, result } =
                 rules::decide(next.as_ref().or(stored), &request.operation, given);

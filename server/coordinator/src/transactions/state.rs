@@ -159,6 +159,7 @@ pub(super) fn entry_bytes(id: &str, transaction: &Transaction) -> usize {
 pub struct Table {
     ids: HashMap<Arc<str>, Arc<Transaction>>,
     bytes: usize,
+    partition_bytes: usize,
 }
 
 impl Table {
@@ -175,15 +176,24 @@ impl Table {
         self.bytes
     }
 
+    /// The part of [`Self::bytes`] that the partitions of transactions take.
+    pub(super) fn partition_bytes(&self) -> usize {
+        self.partition_bytes
+    }
+
     /// Sets the state of `id`, or removes the id.
     pub(super) fn set(&mut self, id: Arc<str>, state: Option<Arc<Transaction>>) {
         let replaced = match state {
             Some(state) => {
                 self.bytes += entry_bytes(&id, &state);
+                self.partition_bytes += state.partitions.memory_bytes();
                 self.ids.insert(Arc::clone(&id), state)
             }
             None => self.ids.remove(&id),
         };
-        self.bytes -= replaced.map_or(0, |replaced| entry_bytes(&id, &replaced));
+        if let Some(replaced) = replaced {
+            self.bytes -= entry_bytes(&id, &replaced);
+            self.partition_bytes -= replaced.partitions.memory_bytes();
+        }
     }
 }

@@ -118,7 +118,7 @@ impl Connection {
         stream: Stream,
         origin: Origin,
     ) -> Self {
-        let (input, output) = stream.into_split();
+        let (input, output) = stream.with_budget(&broker.security.tls_buffers).into_split();
         let responses = Responses {
             pending: Pending::default(),
             output: Output::new(output),

@@ -5,6 +5,7 @@
 //! Invariants:
 //! - A connection holds at most [`WRITE_BYTES_MAX`] of unsent records, one incomplete record, and two records of plaintext that
 //!   its reader had no room for. An idle connection holds none of them.
+//! - With a budget, unsent records beyond [`SMALL_BYTES`] are reserved in it. A write never waits for the budget.
 //! - The session's lock is shared only by the two halves of one connection, and is never held while waiting.
 
 use std::cell::RefCell;
@@ -17,6 +18,7 @@ use bytes::{Buf, BytesMut};
 use parking_lot::Mutex;
 use rustls::Connection;
 use tokio::io::{AsyncRead, ReadBuf};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::platform::net::OwnedReadHalf;
 use crate::security::tls;
@@ -27,6 +29,8 @@ const READ_BYTES_MIN: usize = 17 << 10;
 const READ_BYTES_MAX: usize = 128 << 10;
 /// Encrypted at a time, and written with one system call.
 pub(super) const WRITE_BYTES_MAX: usize = 128 << 10;
+/// Encrypted at a time while the budget is exhausted.
+pub(super) const SMALL_BYTES: usize = 4 << 10;
 
 thread_local! {
     /// Holds records only between a read and their decryption, so all connections of a thread share it.
@@ -51,17 +55,19 @@ pub(super) struct Decryptor {
 pub(super) struct Encryptor {
     session: Arc<Mutex<Connection>>,
     has_unsent: bool,
+    pub(super) budget: Option<Arc<Semaphore>>,
+    /// Held while records are unsent.
+    reserved: Option<OwnedSemaphorePermit>,
 }
 
 pub(super) fn split(mut session: Connection) -> (Decryptor, Encryptor) {
-    session.set_buffer_limit(Some(WRITE_BYTES_MAX));
     let has_unsent = session.wants_write();
     // The first request may have arrived with the end of the handshake.
     let mut plaintext = BytesMut::new();
     let is_closed = take_plaintext(&mut session, &mut ReadBuf::new(&mut []), &mut plaintext);
     let session = Arc::new(Mutex::new(session));
     let decryptor = Decryptor { session: Arc::clone(&session), plaintext, is_closed, error: None };
-    (decryptor, Encryptor { session, has_unsent })
+    (decryptor, Encryptor { session, has_unsent, budget: None, reserved: None })
 }
 
 impl Decryptor {
@@ -160,7 +166,42 @@ impl Encryptor {
             bytes >= WRITE_BYTES_MAX
         });
         let slices = last.map_or(slices, |last| &slices[..=last]);
-        let encrypted = self.session.lock().writer().write_vectored(slices)?;
+        let bytes = bytes.min(WRITE_BYTES_MAX);
+        if self.reserve(bytes) {
+            return self.encrypt(slices, WRITE_BYTES_MAX, send);
+        }
+        let (mut rest, mut written) = (&mut slices.to_vec()[..], 0);
+        while written < bytes && !self.has_unsent {
+            let encrypted = self.encrypt(rest, SMALL_BYTES, send)?;
+            if encrypted == 0 {
+                break;
+            }
+            IoSlice::advance_slices(&mut rest, encrypted);
+            written += encrypted;
+        }
+        Ok(written)
+    }
+
+    /// Whether `bytes` may be left unsent.
+    fn reserve(&mut self, bytes: usize) -> bool {
+        let Some(budget) = self.budget.as_ref().filter(|_| bytes > SMALL_BYTES) else {
+            return true;
+        };
+        let permits = u32::try_from(bytes).unwrap_or(u32::MAX);
+        self.reserved = Arc::clone(budget).try_acquire_many_owned(permits).ok();
+        self.reserved.is_some()
+    }
+
+    fn encrypt(
+        &mut self,
+        slices: &[IoSlice<'_>],
+        bytes_max: usize,
+        send: &mut Sender<'_>,
+    ) -> io::Result<usize> {
+        let mut session = self.session.lock();
+        session.set_buffer_limit(Some(bytes_max));
+        let encrypted = session.writer().write_vectored(slices)?;
+        drop(session);
         match self.send_some(send) {
             Err(error) if error.kind() != ErrorKind::WouldBlock => Err(error),
             _ => Ok(encrypted),
@@ -172,6 +213,9 @@ impl Encryptor {
         let mut session = self.session.lock();
         let sent = session.write_tls(&mut Socket(send));
         self.has_unsent = session.wants_write();
+        if !self.has_unsent {
+            self.reserved = None;
+        }
         if sent? == 0 && self.has_unsent {
             return Err(ErrorKind::WriteZero.into());
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::records::WRITE_BYTES_MAX;
+use super::records::{SMALL_BYTES, WRITE_BYTES_MAX};
 use super::*;
 use crate::platform::net::socket_of;
 use crate::protocol::frame::FrameReader;
@@ -68,6 +68,35 @@ async fn what_a_full_socket_left_unsent_is_sent_by_a_flush() {
     let mut received = vec![0; accepted];
     tokio::try_join!(output.flush(), server.read_exact(&mut received)).unwrap();
     assert!(received == pattern(accepted) && !output.has_unsent());
+}
+
+#[tokio::test]
+async fn stalled_clients_hold_no_more_than_the_budget_and_lose_nothing() {
+    let budget = Arc::new(Semaphore::new(2 * WRITE_BYTES_MAX));
+    let (block, mut stalled) = (pattern(1 << 20), Vec::new());
+    for expected in [WRITE_BYTES_MAX, WRITE_BYTES_MAX, SMALL_BYTES, SMALL_BYTES] {
+        let (client, server) = pair().await;
+        let (_, mut output) = server.with_budget(&budget).into_split();
+        output.flush().await.unwrap();
+        let held =
+            output.write_with(&[IoSlice::new(&block)], |_, _| Err(ErrorKind::WouldBlock.into()));
+        assert_eq!(held.unwrap(), expected);
+        stalled.push((client, output, expected));
+    }
+    // The last two resume while the budget is exhausted, and the first disconnects.
+    for (client, output, held) in stalled[1..].iter_mut().rev() {
+        assert_eq!(budget.available_permits(), 0);
+        let mut received = vec![0; block.len()];
+        let writing = async {
+            output.write_all(&block[*held..]).await?;
+            output.flush().await
+        };
+        tokio::try_join!(writing, client.read_exact(&mut received)).unwrap();
+        assert!(received == block);
+    }
+    assert_eq!(budget.available_permits(), WRITE_BYTES_MAX);
+    drop(stalled);
+    assert_eq!(budget.available_permits(), 2 * WRITE_BYTES_MAX);
 }
 
 #[tokio::test]

@@ -269,7 +269,9 @@ fn new_ids_are_refused_at_the_memory_budget_until_old_ones_expire() {
     assert_eq!(refused, Some(CoordinatorNotAvailable));
     assert!(world.table.bytes() < world.limits.bytes_max);
     world.begin(producer);
-    world.limits.bytes_max = world.table.bytes();
+    world.limits.bytes_max = world.table.bytes() / 10;
+    assert_eq!(world.call(&add(producer, 2)), added(), "the budget was lowered");
+    world.limits.bytes_max = world.table.partition_bytes();
     assert_eq!(world.call(&add(producer, 1)), Err(CoordinatorNotAvailable));
     world.grant(&end(producer, true, true));
 
