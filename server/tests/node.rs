@@ -33,6 +33,8 @@ mod compaction;
 mod compression;
 #[path = "node/configs.rs"]
 mod configs;
+#[path = "node/connection_limits.rs"]
+mod connection_limits;
 #[path = "node/consumer_groups.rs"]
 mod consumer_groups;
 #[path = "node/damage.rs"]
@@ -83,6 +85,8 @@ mod peer_auth;
 mod ports;
 #[path = "node/produce.rs"]
 mod produce;
+#[path = "node/quota_keys.rs"]
+mod quota_keys;
 #[path = "node/quotas.rs"]
 mod quotas;
 #[path = "node/racks.rs"]

@@ -59,7 +59,7 @@ use jangbu_base::resources::disk::Disk;
 use jangbu_base::resources::effort::Effort;
 use jangbu_base::resources::metrics::Metrics;
 use jangbu_base::resources::pool::Pool;
-use jangbu_base::resources::quotas::{Quotas, Table};
+use jangbu_base::resources::quotas::{self, Account, Quotas, Table};
 use jangbu_base::resources::spill::Spill;
 use jangbu_base::security::Security;
 use jangbu_controller::{Controller, Topic, TopicPartition};
@@ -195,6 +195,11 @@ impl Broker {
     pub fn quotas_set(&self) -> Option<Arc<Table>> {
         let image = self.controller.image();
         (!image.quotas.is_empty()).then(|| Arc::clone(&image.quotas))
+    }
+
+    /// The account of a client's fetches or mutations, if it has that quota.
+    pub fn quota(&self, kind: quotas::Kind, client: quotas::Client<'_>) -> Option<Account<'_>> {
+        self.quotas.of_client(&*self.quotas_set()?, kind, client)
     }
 
     /// The topic of this name.

@@ -11,7 +11,7 @@ use crate::topics::Refusal;
 use jangbu_base::protocol::version;
 
 /// The topic and broker configs that version 1 lacks, each with the version that added it.
-const ADDED: [(&str, u32); 13] = [
+const ADDED: [(&str, u32); 17] = [
     ("confluent.key.schema.validation", version::SCHEMAS),
     ("confluent.key.subject.name.strategy", version::SCHEMAS),
     ("confluent.value.schema.validation", version::SCHEMAS),
@@ -25,6 +25,10 @@ const ADDED: [(&str, u32); 13] = [
     ("jangbu.storage.payload.files", version::STORAGE),
     ("jangbu.validate.compressed", version::OPERATIONS),
     ("jangbu.value.payload.validation", version::SCHEMAS),
+    ("max.connection.creation.rate", version::CLIENT_LIMITS),
+    ("max.connections", version::CLIENT_LIMITS),
+    ("max.connections.per.ip", version::CLIENT_LIMITS),
+    ("max.connections.per.ip.overrides", version::CLIENT_LIMITS),
 ];
 
 impl Broker {

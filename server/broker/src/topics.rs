@@ -5,6 +5,7 @@ pub mod deletion;
 pub mod factor;
 pub mod growth;
 pub mod movement;
+pub mod quota;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -376,15 +376,22 @@ impl Controller {
     /// Sets quotas of an entity, or takes those without a limit away.
     ///
     /// # Errors
-    /// [`Error::Consensus`].
+    /// [`Error::Consensus`], [`Error::MetadataVersion`].
     pub async fn alter_quotas(
         &self,
         of: &Entity,
         changes: &[(Kind, Option<f64>)],
     ) -> Result<(), Error> {
-        let to_proto =
-            |(kind, limit): &(Kind, Option<f64>)| machine::quotas::to_proto(of, *kind, *limit);
-        let changes = changes.iter().map(to_proto).collect();
+        let needed = jangbu_base::protocol::version::CLIENT_LIMITS;
+        let is_new = |kind: &Kind| matches!(kind, Kind::Mutation | Kind::Connection);
+        if changes.iter().any(|(kind, limit)| is_new(kind) && limit.is_some()) {
+            self.wait_for_version(needed).await?;
+        }
+        // Below that version there is no such quota to remove, and an older replica would reject the command.
+        let knows_new = self.image().metadata_version >= needed;
+        let known = changes.iter().filter(|(kind, _)| knows_new || !is_new(kind));
+        let changes =
+            known.map(|(kind, limit)| machine::quotas::to_proto(of, *kind, *limit)).collect();
         let command = proto::AlterQuotas { changes };
         self.submit(Command::AlterQuotas(command)).await.map(|_| ())
     }

@@ -11,6 +11,7 @@ use crate::groups::find_or_create;
 use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_broker::Broker;
 use jangbu_broker::access::Access;
+use jangbu_broker::topics::quota::MutationQuota;
 use jangbu_broker::topics::{
     OFFSETS_TOPIC, Refusal, assign, check_name, create, factor, is_internal, is_valid_name,
     wait_until_ready,
@@ -26,6 +27,7 @@ pub async fn auto_create_missing(
     access: &Access,
     name: &str,
     may_create: bool,
+    quota: &mut MutationQuota<'_>,
 ) -> Result<Arc<Topic>, ResponseError> {
     if may_create && !access.allows(Operation::Create, Resource::Cluster) {
         access.check(Operation::Create, Resource::Topic(name))?;
@@ -36,18 +38,19 @@ pub async fn auto_create_missing(
     if !may_create {
         return Err(ResponseError::UnknownTopicOrPartition);
     }
-    auto_create(broker, access, name).await.map_err(|refusal| refusal.code)
+    auto_create(broker, access, name, quota).await.map_err(|refusal| refusal.code)
 }
 
 /// Creates a missing topic because a client asked for it, as `auto.create.topics.enable` says. The caller has checked that the
 /// client may create it.
 ///
 /// # Errors
-/// Of the name, or as the controller answers.
+/// Of the name or the quota, or as the controller answers.
 pub async fn auto_create(
     broker: &Broker,
     access: &Access,
     name: &str,
+    quota: &mut MutationQuota<'_>,
 ) -> Result<Arc<Topic>, Refusal> {
     if name == OFFSETS_TOPIC {
         return find_or_create(broker).await.map_err(|code| Refusal::new(code, ""));
@@ -62,6 +65,7 @@ pub async fn auto_create(
         |refusal: Refusal| Refusal::new(ResponseError::LeaderNotAvailable, refusal.message);
     let replication_factor = factor::resolve_default(broker).map_err(not_yet)?;
     let partitions = assign(broker, replication_factor, &[], count)?;
+    quota.charge(count)?;
     match create(broker, name.to_owned(), partitions, BTreeMap::new()).await {
         Ok(id) => {
             let detail =

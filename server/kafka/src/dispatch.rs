@@ -155,7 +155,7 @@ pub static APIS: &[Api] = &[
         => raw handlers::describe_log_dirs::handle),
     api!(SaslAuthenticate, 0..=2, Open => handlers::sasl_authenticate::handle),
     api!(CreatePartitions, 0..=3, Handler("Alter on each topic")
-        => handlers::create_partitions::handle),
+        => raw handlers::create_partitions::handle),
     api!(DeleteGroups, 0..=2, Handler("Delete on each group") => handlers::delete_groups::handle),
     api!(OffsetDelete, 0..=0, Group(Delete) => handlers::offset_delete::handle),
     api!(ElectLeaders, 0..=2, Cluster(Alter) => handlers::elect_leaders::handle),

@@ -1,17 +1,22 @@
 //! Accepts client connections on every Kafka listener, a bounded number at a time.
 //!
-//! The bound is `connections_max`, or the descriptors that storage and peers leave if those are fewer. Storage needs more of
+//! The bound is `max.connections`, or the descriptors that storage and peers leave if those are fewer. Storage needs more of
 //! them as data grows; the newest connections are then closed. Unauthenticated ones have a share (`resources/slots.rs`).
 
-use std::net::SocketAddr;
+mod limits;
+
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use self::limits::{Addresses, Exceeded};
 use crate::connection;
 use crate::starting::Starting;
+use jangbu_base::config::kafka::connections;
 use jangbu_base::config::security::Protocol;
 use jangbu_base::platform::net::TcpStream;
 use jangbu_base::resources::descriptors::Descriptors;
@@ -30,12 +35,14 @@ const WARN_EVERY: Duration = Duration::from_secs(10);
 /// A connection's entry in [`Slots`], removed on drop.
 struct Slot {
     id: u64,
+    address: IpAddr,
     acceptor: Arc<Acceptor>,
 }
 
 impl Drop for Slot {
     fn drop(&mut self) {
         self.acceptor.slots.lock().release(self.id);
+        self.acceptor.addresses.release(self.address);
         self.acceptor.broker.metrics.connections_open.subtract(1);
     }
 }
@@ -46,6 +53,7 @@ struct Acceptor {
     tasks: TaskTracker,
     has_peers: bool,
     slots: Mutex<Slots>,
+    addresses: Addresses,
     warned: Mutex<Option<Instant>>,
 }
 
@@ -57,9 +65,15 @@ pub fn spawn(
     tasks: TaskTracker,
     has_peers: bool,
 ) {
-    let (slots, warned) = Default::default();
-    let acceptor = Arc::new(Acceptor { broker, coordinators, tasks, has_peers, slots, warned });
+    let (slots, addresses, warned) = Default::default();
+    let acceptor =
+        Arc::new(Acceptor { broker, coordinators, tasks, has_peers, slots, addresses, warned });
     acceptor.log_bound();
+    let resolver = Arc::clone(&acceptor);
+    acceptor.tasks.spawn(async move {
+        let Acceptor { broker, addresses, .. } = &*resolver;
+        broker.draining.run_until_cancelled(addresses.resolve(broker)).await;
+    });
     for (listener, port) in ports {
         acceptor.tasks.spawn(Arc::clone(&acceptor).run(listener, port));
     }
@@ -89,15 +103,20 @@ impl Acceptor {
     }
 
     fn bound(&self) -> usize {
+        let configured = self.broker.controller.image().own_configs().number(connections::MAX);
+        self.descriptors().min(configured.unwrap_or(self.broker.config.connections_max))
+    }
+
+    /// The descriptors that are left for clients.
+    fn descriptors(&self) -> usize {
         let others = self.has_peers.then(|| self.broker.peers.count());
         let left = Descriptors::of_process().clients(self.broker.engine.descriptors(), others);
         // The process's own share covers one listener.
-        let left = left.saturating_sub(self.broker.views.len() - 1);
-        left.min(self.broker.config.connections_max)
+        left.saturating_sub(self.broker.views.len() - 1)
     }
 
     fn log_bound(&self) {
-        let (bound, wanted) = (self.bound(), self.broker.config.connections_max);
+        let (bound, wanted) = (self.descriptors(), self.broker.config.connections_max);
         if bound < wanted {
             let limit = Descriptors::of_process().limit;
             jangbu_log::warn!(
@@ -108,8 +127,8 @@ impl Acceptor {
     }
 
     fn close_surplus(&self) {
-        let bound = self.bound();
-        self.broker.metrics.connections_limit.set(bound as u64);
+        let bound = self.descriptors();
+        self.broker.metrics.connections_limit.set(self.bound() as u64);
         let closed = self.slots.lock().close_surplus(bound);
         for _ in 0..closed {
             jangbu_log::warn!(
@@ -130,26 +149,47 @@ impl Acceptor {
         is_due
     }
 
+    fn refuse(&self, peer: SocketAddr, exceeded: &Exceeded) {
+        if self.count_refusal() {
+            jangbu_log::warn!(%peer, "connection refused: {exceeded}");
+        }
+    }
+
+    /// Delays the next accept as `max.connection.creation.rate` requires. Refused connections do not count.
+    async fn pace(&self) {
+        let rate: Option<i32> =
+            self.broker.controller.image().own_configs().number(connections::RATE);
+        if let Some(rate) = rate.filter(|rate| (1..i32::MAX).contains(rate)) {
+            pause(self.broker.quotas.of_node(f64::from(rate)).charge(1.0), &self.broker.draining)
+                .await;
+        }
+    }
+
     async fn admit(
         self: &Arc<Self>,
         listener: &Arc<Listener>,
         stream: TcpStream,
         peer: SocketAddr,
     ) {
+        let address = peer.ip().to_canonical();
+        let delay = match self.addresses.admit(&self.broker, address) {
+            Ok(delay) => delay,
+            Err(exceeded) => return self.refuse(peer, &exceeded),
+        };
         let (bound, close) = (self.bound(), self.broker.clients().child_token());
         let pending = (listener.protocol != Protocol::Plaintext).then(|| peer.ip());
         let admitted = self.slots.lock().admit(bound, pending, close.clone());
         let Some(Admitted { id, evicted }) = admitted else {
-            if self.count_refusal() {
-                jangbu_log::warn!(%peer, "connection refused: the limit of {bound} client connections is reached");
-            }
-            return;
+            self.addresses.release(address);
+            return self.refuse(peer, &Exceeded::Total(bound));
         };
         self.broker.metrics.connections_accepted.add(1);
         self.broker.metrics.connections_open.add(1);
         let (broker, coordinators) = (Arc::clone(&self.broker), Arc::clone(&self.coordinators));
-        let (slot, listener) = (Slot { id, acceptor: Arc::clone(self) }, Arc::clone(listener));
+        let (slot, listener) =
+            (Slot { id, address, acceptor: Arc::clone(self) }, Arc::clone(listener));
         self.tasks.spawn(async move {
+            pause(delay, &close).await;
             let authenticated = || slot.acceptor.slots.lock().authenticated(id);
             connection::serve(broker, coordinators, stream, peer, listener, authenticated, close)
                 .await;
@@ -165,5 +205,12 @@ impl Acceptor {
             // Lets the evicted connection free its descriptor before the next accept.
             tokio::task::yield_now().await;
         }
+        self.pace().await;
+    }
+}
+
+async fn pause(time: Duration, stop: &CancellationToken) {
+    if !time.is_zero() {
+        stop.run_until_cancelled(tokio::time::sleep(time)).await;
     }
 }

@@ -26,6 +26,16 @@ pub(crate) async fn alter(
     key: &str,
     limit: Option<f64>,
 ) -> i16 {
+    try_alter(client, of, key, limit).await.0
+}
+
+/// The same, with the error message.
+pub(crate) async fn try_alter(
+    client: &mut Client,
+    of: &[(&str, Option<&str>)],
+    key: &str,
+    limit: Option<f64>,
+) -> (i16, String) {
     let part = |(kind, name): &(&str, Option<&str>)| {
         EntityData::default().with_entity_type(text(kind)).with_entity_name(name.map(text))
     };
@@ -35,11 +45,12 @@ pub(crate) async fn alter(
         .with_remove(limit.is_none());
     let entry = EntryData::default().with_entity(of.iter().map(part).collect()).with_ops(vec![op]);
     let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
-    client.ask(&request, 1).await.entries[0].error_code
+    let entry = client.ask(&request, 1).await.entries.remove(0);
+    (entry.error_code, entry.error_message.unwrap_or_default().to_string())
 }
 
 /// All quotas: entity and limits as text.
-async fn told(client: &mut Client) -> Vec<String> {
+pub(crate) async fn told(client: &mut Client) -> Vec<String> {
     let response = client.ask(&DescribeClientQuotasRequest::default(), 1).await;
     assert_eq!(response.error_code, 0);
     let shown = response.entries.unwrap().into_iter().map(|entry| {
@@ -66,14 +77,12 @@ async fn quotas_are_kept_over_a_restart_and_told() {
     assert_eq!(alter(&mut client, &named, "request_percentage", Some(12.5)).await, 0);
     assert_eq!(alter(&mut client, &both, "consumer_byte_rate", Some(5.0)).await, 0);
     assert_eq!(alter(&mut client, &both, "producer_byte_rate", None).await, 0, "it had none");
-    assert_eq!(
-        alter(&mut client, &[("ip", None)], "connection_creation_rate", Some(1.0)).await,
-        42
-    );
+    assert_eq!(alter(&mut client, &[("ip", None)], "connection_creation_rate", Some(9.0)).await, 0);
     assert_eq!(alter(&mut client, &named, "producer_byte_rate", Some(-1.0)).await, 42);
     assert_eq!(alter(&mut client, &named, "controller_mutation_rate", None).await, 0);
     let expected = [
         "client-id=c producer_byte_rate:1024 request_percentage:12.5",
+        "ip=<default> connection_creation_rate:9",
         "user=<default> client-id=c consumer_byte_rate:5",
     ];
     assert_eq!(told(&mut client).await, expected);
@@ -87,7 +96,7 @@ async fn quotas_are_kept_over_a_restart_and_told() {
     let request = DescribeClientQuotasRequest::default().with_components(vec![any]);
     assert_eq!(client.ask(&request, 0).await.entries.unwrap().len(), 1);
     assert_eq!(alter(&mut client, &both, "consumer_byte_rate", None).await, 0);
-    assert_eq!(told(&mut client).await, expected[..1]);
+    assert_eq!(told(&mut client).await, expected[..2]);
     node.shutdown().await;
 }
 

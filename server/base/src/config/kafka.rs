@@ -11,6 +11,8 @@
 mod broker;
 mod change;
 mod client_metrics;
+#[doc(hidden)]
+pub mod connections;
 mod describe;
 mod effective;
 mod group;

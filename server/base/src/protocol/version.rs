@@ -41,6 +41,8 @@ pub const REQUEST_IDS: u32 = 8;
 pub const RENEWAL: u32 = 8;
 /// The first version with detours for every forwarded request.
 pub const DETOURS: u32 = 8;
+/// The first version with mutation quotas, IP quotas and dynamic connection limits.
+pub const CLIENT_LIMITS: u32 = 8;
 /// The first version that sends copies of entries for a repair.
 pub const REPAIR: u32 = 8;
 /// The first version whose health reports say which leaders a node names to clients.

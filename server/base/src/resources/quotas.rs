@@ -1,8 +1,7 @@
-//! Client quotas: how many bytes a second clients may produce and fetch, and how much of a thread they may take (KIP-13,
-//! KIP-55, KIP-124).
+//! Client quotas on bytes, thread time, partition mutations and new connections (KIP-13, KIP-124, KIP-599, KIP-612).
 //!
-//! Who takes more than is allowed is not refused anything: its connection is not read for as long as it takes to come back to
-//! its quota, and its answers say so (`throttle_time_ms`, KIP-219). Every node keeps the quotas for itself, as in Kafka.
+//! A client over its quota is told so (`throttle_time_ms`, KIP-219), and its connection is muted for that time. Produced bytes and
+//! thread time are already spent by then; the other quotas also refuse work (`quotas/account.rs`). Each node counts separately.
 //!
 //! Invariants:
 //! - Where no quota is set nothing is measured.
@@ -10,23 +9,26 @@
 //!
 //! Not here: which quota holds for whom (`quotas/table.rs`), the measure (`quotas/rate.rs`), muting (`connection.rs`).
 
+mod account;
+mod bucket;
 mod rate;
 mod table;
 
 use std::collections::HashMap;
+use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
+pub use account::Account;
 pub use table::{Entity, Name, Scope, Table};
 
 use crate::resources::metrics::Counter;
+use bucket::Bucket;
 use rate::Rate;
 
 /// Clients that are measured at the same time.
 const CLIENTS_MAX: usize = 10_000;
-/// A request that takes too much time mutes its connection for so long at most, as in Kafka.
-const REQUEST_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// What is limited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -37,12 +39,21 @@ pub enum Kind {
     Fetch,
     /// Time of a thread, in percent.
     Request,
+    /// Partitions created or deleted per second.
+    Mutation,
+    /// New connections per second.
+    Connection,
 }
 
 impl Kind {
     /// All, with the labels of their metrics.
-    pub const ALL: [(Self, &'static str); 3] =
-        [(Self::Produce, "produce"), (Self::Fetch, "fetch"), (Self::Request, "request")];
+    pub const ALL: [(Self, &'static str); 5] = [
+        (Self::Produce, "produce"),
+        (Self::Fetch, "fetch"),
+        (Self::Request, "request"),
+        (Self::Mutation, "mutation"),
+        (Self::Connection, "connection"),
+    ];
 
     /// The name of the quota.
     pub fn key(self) -> &'static str {
@@ -50,12 +61,37 @@ impl Kind {
             Self::Produce => "producer_byte_rate",
             Self::Fetch => "consumer_byte_rate",
             Self::Request => "request_percentage",
+            Self::Mutation => "controller_mutation_rate",
+            Self::Connection => "connection_creation_rate",
         }
     }
 
     /// The kind of a quota's name.
     pub fn of_key(key: &str) -> Option<Self> {
         Self::ALL.into_iter().map(|(kind, _)| kind).find(|kind| kind.key() == key)
+    }
+
+    /// How many seconds of its quota an idle client may use at once, as in Kafka.
+    fn burst_s(self) -> f64 {
+        if self == Self::Mutation { 11.0 } else { 10.0 }
+    }
+
+    /// The debt, in seconds, up to which work is admitted. Within it, clients take turns.
+    fn overdraft_s(self) -> f64 {
+        match self {
+            Self::Fetch => 3.0,
+            Self::Connection => 1.0,
+            Self::Produce | Self::Request | Self::Mutation => 0.0,
+        }
+    }
+
+    fn pause_max(self) -> Duration {
+        match self {
+            Self::Request | Self::Connection => Duration::from_secs(1),
+            // Well below the clients' request timeout. A longer debt refuses the next fetch too.
+            Self::Fetch => Duration::from_secs(10),
+            Self::Produce | Self::Mutation => Duration::MAX,
+        }
     }
 }
 
@@ -73,7 +109,8 @@ pub struct Client<'a> {
 pub struct Quotas {
     begun: Instant,
     clients: Mutex<HashMap<(Kind, Scope), Rate>>,
-    throttled: [(Counter, Counter); 3],
+    buckets: Mutex<HashMap<(Kind, Scope), Bucket>>,
+    throttled: [(Counter, Counter); Kind::ALL.len()],
 }
 
 impl Default for Quotas {
@@ -81,16 +118,41 @@ impl Default for Quotas {
         Self {
             begun: Instant::now(),
             clients: Mutex::default(),
+            buckets: Mutex::default(),
             throttled: std::array::from_fn(|_| Default::default()),
         }
     }
 }
 
 impl Quotas {
-    /// Notes what a client has taken, and returns for how long its connection is to rest.
+    /// The account of a client's fetches or mutations, if it has that quota.
+    pub fn of_client(&self, table: &Table, kind: Kind, client: Client<'_>) -> Option<Account<'_>> {
+        let (limit, scope) = table.find(kind, client.user, client.id)?;
+        Some(Account { quotas: self, kind, scope: scope.shortened(), limit })
+    }
+
+    /// The account of the new connections from a canonical address, if it has a quota.
+    pub fn of_address(&self, table: &Table, address: IpAddr) -> Option<Account<'_>> {
+        let (limit, scope) = (table.find_address(address)?, Scope::Address(address));
+        Some(Account { quotas: self, kind: Kind::Connection, scope, limit })
+    }
+
+    /// The account of all new connections, at `limit` per second.
+    pub fn of_node(&self, limit: f64) -> Account<'_> {
+        Account { quotas: self, kind: Kind::Connection, scope: Scope::Node, limit }
+    }
+
+    /// Records produced bytes or thread time, and returns the throttle time.
     pub fn charge(&self, table: &Table, kind: Kind, client: Client<'_>, amount: f64) -> Duration {
-        let now_ms = u64::try_from(self.begun.elapsed().as_millis()).unwrap_or(u64::MAX);
-        let pause = self.charge_at(table, kind, client, amount, now_ms);
+        self.count(kind, self.charge_at(table, kind, client, amount, self.now_ms()))
+    }
+
+    fn now_ms(&self) -> u64 {
+        u64::try_from(self.begun.elapsed().as_millis()).unwrap_or(u64::MAX)
+    }
+
+    /// Adds a throttle time to the metrics, and returns it.
+    fn count(&self, kind: Kind, pause: Duration) -> Duration {
         if !pause.is_zero() {
             let (count, nanos) = &self.throttled[kind as usize];
             count.add(1);
@@ -99,7 +161,7 @@ impl Quotas {
         pause
     }
 
-    /// The same at a time in milliseconds since some moment.
+    /// [`Self::charge`] at a time in milliseconds since some moment.
     fn charge_at(
         &self,
         table: &Table,
@@ -112,16 +174,10 @@ impl Quotas {
             return Duration::ZERO;
         };
         let mut clients = self.clients.lock();
-        let scope = room_for(&mut clients, (kind, scope.shortened()), now_ms);
+        let scope = room_for(&mut clients, (kind, scope.shortened()), |rate| rate.is_idle(now_ms));
         let rate = clients.entry(scope).or_default();
         rate.record(amount, now_ms);
-        let pause = Duration::from_millis(rate.pause_ms(limit, now_ms));
-        if kind == Kind::Request { pause.min(REQUEST_PAUSE_MAX) } else { pause }
-    }
-
-    /// The most that a client may take at once without having to rest, if it has a quota: ten seconds' worth, as in Kafka.
-    pub fn burst(table: &Table, kind: Kind, client: Client<'_>) -> Option<f64> {
-        table.find(kind, client.user, client.id).map(|(limit, _)| limit * 10.0)
+        Duration::from_millis(rate.pause_ms(limit, now_ms)).min(kind.pause_max())
     }
 
     /// How often, and for how long in nanoseconds, clients were told to rest.
@@ -152,15 +208,15 @@ pub fn at_most(bytes: i32, most: f64) -> i32 {
 }
 
 /// The measure that a client is counted in: its own, unless there is no room for another one.
-fn room_for(
-    clients: &mut HashMap<(Kind, Scope), Rate>,
+fn room_for<T>(
+    clients: &mut HashMap<(Kind, Scope), T>,
     wanted: (Kind, Scope),
-    now_ms: u64,
+    is_idle: impl Fn(&T) -> bool,
 ) -> (Kind, Scope) {
-    if clients.len() < CLIENTS_MAX || clients.contains_key(&wanted) {
+    if clients.len() < CLIENTS_MAX || wanted.1 == Scope::Node || clients.contains_key(&wanted) {
         return wanted;
     }
-    clients.retain(|_, rate| !rate.is_idle(now_ms));
+    clients.retain(|_, usage| !is_idle(usage));
     if clients.len() < CLIENTS_MAX { wanted } else { (wanted.0, Scope::default()) }
 }
 
@@ -176,7 +232,7 @@ mod tests {
 
     fn every_client(kind: Kind, limit: f64) -> Table {
         let mut table = Table::default();
-        let entity = Entity { user: None, client: Some(Name::Default) };
+        let entity = Entity { user: None, client: Some(Name::Default), ip: None };
         table.set(entity, kind, Some(limit));
         table
     }
@@ -199,7 +255,11 @@ mod tests {
     #[test]
     fn a_default_user_quota_is_shared_by_the_clients_of_one_user_only() {
         let (quotas, mut table) = (Quotas::default(), Table::default());
-        table.set(Entity { user: Some(Name::Default), client: None }, Kind::Produce, Some(1_000.0));
+        table.set(
+            Entity { user: Some(Name::Default), client: None, ip: None },
+            Kind::Produce,
+            Some(1_000.0),
+        );
         let charge =
             |user, id| quotas.charge_at(&table, Kind::Produce, Client { user, id }, 10_000.0, 0);
         assert_eq!(charge("alice", "a"), Duration::ZERO);

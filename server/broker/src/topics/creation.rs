@@ -10,6 +10,7 @@ use uuid::Uuid;
 use crate::Broker;
 use crate::access::Access;
 use crate::configs::{RESOURCE_TOPIC, audit_entry};
+use crate::topics::quota::MutationQuota;
 use crate::topics::{self, Refusal, factor};
 use jangbu_base::config::PARTITIONS_MAX;
 use jangbu_base::config::kafka::{self as configs, Scope};
@@ -82,6 +83,7 @@ pub async fn create(
     access: &Access,
     topic: &Spec<'_>,
     validate_only: bool,
+    quota: &mut MutationQuota<'_>,
 ) -> Result<Created, Refusal> {
     if broker.topic(topic.name).is_some() {
         // It may have been deleted through another broker a moment ago.
@@ -111,6 +113,7 @@ pub async fn create(
     let id = if validate_only {
         Uuid::nil()
     } else {
+        quota.charge(count)?;
         topics::create(broker, topic.name.to_owned(), partitions, configs.clone()).await?
     };
     let created = Created { id, partitions: count, replication_factor, configs };

@@ -7,6 +7,7 @@ use kafka_protocol::ResponseError;
 use crate::Broker;
 use crate::access::Access;
 use crate::error_codes::controller_code;
+use crate::topics::quota::MutationQuota;
 use crate::topics::{Refusal, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC};
 use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_controller::Topic;
@@ -48,8 +49,13 @@ pub fn find(
 /// Deletes and audits a topic for which [`authorize`] has allowed Delete.
 ///
 /// # Errors
-/// POLICY_VIOLATION for a protected topic, or the controller's error.
-pub async fn delete(broker: &Broker, access: &Access, topic: &Topic) -> Result<(), Refusal> {
+/// POLICY_VIOLATION for a protected topic, THROTTLING_QUOTA_EXCEEDED, or the controller's error.
+pub async fn delete(
+    broker: &Broker,
+    access: &Access,
+    topic: &Topic,
+    quota: &mut MutationQuota<'_>,
+) -> Result<(), Refusal> {
     let protected = match topic.name.as_str() {
         SCHEMAS_TOPIC => Some("this topic stores the schema registry and cannot be deleted"),
         TRANSACTIONS_TOPIC => Some("this topic stores transaction state and cannot be deleted"),
@@ -58,6 +64,7 @@ pub async fn delete(broker: &Broker, access: &Access, topic: &Topic) -> Result<(
     if let Some(text) = protected {
         return Err(Refusal::new(ResponseError::PolicyViolation, text));
     }
+    quota.charge(topic.partitions.len())?;
     if let Err(error) = broker.controller.delete_topic(topic.id, broker.last_term_of(topic)).await {
         let code = controller_code(&error);
         return Err(Refusal::new(code, code.to_string()));

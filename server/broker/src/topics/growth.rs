@@ -4,6 +4,7 @@ use kafka_protocol::ResponseError;
 
 use crate::Broker;
 use crate::access::Access;
+use crate::topics::quota::MutationQuota;
 use crate::topics::{self, OFFSETS_TOPIC, Refusal, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC};
 use jangbu_base::config::PARTITIONS_MAX;
 use jangbu_base::security::acl::{Operation, Resource};
@@ -28,6 +29,7 @@ pub async fn add_partitions(
     access: &Access,
     asked: &Growth<'_>,
     validate_only: bool,
+    quota: &mut MutationQuota<'_>,
 ) -> Result<(), Refusal> {
     access.check(Operation::Alter, Resource::Topic(asked.name)).map_err(Refusal::denied)?;
     let missing = || {
@@ -41,6 +43,7 @@ pub async fn add_partitions(
         return Ok(());
     }
     topics::check_space(broker, &topic.name, &partitions)?;
+    quota.charge(partitions.len())?;
     let existing = u32::try_from(existing).unwrap_or(u32::MAX);
     let replication_factor = partitions.first().map_or(0, Vec::len);
     broker.controller.create_partitions(topic.id, existing, partitions).await?;

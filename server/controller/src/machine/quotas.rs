@@ -20,7 +20,11 @@ pub(super) fn alter(data: &mut Data, command: proto::AlterQuotas) -> Result<(), 
 /// Takes in a quota; `None` when it makes no sense.
 pub(super) fn set(table: &mut Table, quota: proto::Quota) -> Option<()> {
     let name = |name: proto::QuotaName| name.name.map_or(Name::Default, Name::Is);
-    let entity = Entity { user: quota.user.map(name), client: quota.client.map(name) };
+    let entity = Entity {
+        user: quota.user.map(name),
+        client: quota.client.map(name),
+        ip: quota.ip.map(name),
+    };
     let kind = Kind::of_key(&quota.key)?;
     let sensible = quota.limit.is_none_or(|limit| limit.is_finite() && limit > 0.0);
     if !sensible || entity == Entity::default() {
@@ -47,6 +51,7 @@ pub(crate) fn to_proto(entity: &Entity, kind: Kind, limit: Option<f64>) -> proto
     proto::Quota {
         user: entity.user.as_ref().map(name),
         client: entity.client.as_ref().map(name),
+        ip: entity.ip.as_ref().map(name),
         key: kind.key().to_owned(),
         limit,
     }

@@ -100,7 +100,7 @@ static FAMILIES: &[Family] = &[
     ),
     counter(
         "jangbu_quota_throttled_total",
-        "Client quota violations, by quota: produce, fetch or request.",
+        "Client quota violations, by quota: produce, fetch, request, mutation or connection.",
         |from, page| {
             for (kind, label) in Quota::ALL {
                 page.labelled(&[label], from.broker.quotas.throttled(kind).0);

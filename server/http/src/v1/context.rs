@@ -20,6 +20,7 @@ use jangbu_base::resources::descriptors::Descriptors;
 use jangbu_base::resources::quotas::Client;
 use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_broker::access::Access;
+use jangbu_broker::topics::quota::MutationQuota;
 use jangbu_broker::{Broker, topics};
 use jangbu_coordinator::Coordinators;
 
@@ -109,6 +110,11 @@ impl Context {
     /// The caller as quotas see it.
     pub fn client(&self) -> Client<'_> {
         Client { user: self.access.caller().principal.name(), id: CLIENT_ID }
+    }
+
+    /// The caller's quota for creating and deleting partitions.
+    pub(crate) fn mutation_quota(&self) -> MutationQuota<'_> {
+        MutationQuota::new(&self.broker, self.client(), true)
     }
 
     /// Admits one more event stream.

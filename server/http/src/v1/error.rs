@@ -171,8 +171,12 @@ impl ApiError {
     /// 429 for a caller whose quota makes it wait for `pause`.
     pub(crate) fn throttled(pause: Duration) -> Self {
         let seconds = pause.as_secs() + 1;
-        let error = Self::busy(format!("the quota is exceeded; retry in {seconds} s"));
-        Self { retry_after_s: seconds, ..error }
+        Self::busy(format!("the quota is exceeded; retry in {seconds} s")).retry_in(pause)
+    }
+
+    /// Sets `Retry-After` to the next second after `pause`.
+    pub(crate) fn retry_in(self, pause: Duration) -> Self {
+        Self { retry_after_s: pause.as_secs() + 1, ..self }
     }
 
     /// 500.

@@ -25,7 +25,8 @@ use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_broker::Broker;
 use jangbu_broker::topics::creation::{self, Spec};
 use jangbu_broker::topics::growth::{self, Growth};
-use jangbu_broker::topics::{deletion, factor, is_internal, wait_until_ready};
+use jangbu_broker::topics::quota::MutationQuota;
+use jangbu_broker::topics::{Refusal, deletion, factor, is_internal, wait_until_ready};
 use jangbu_controller::Topic;
 
 pub(super) fn routes() -> OpenApiRouter<Shared> {
@@ -154,7 +155,9 @@ async fn create_topic(
     creation::authorize(access, spec.name)?;
     require_quorum(broker).await?;
     factor::wait_for_registrations(broker, spec.wanted_factor(broker)).await;
-    let created = creation::create(broker, access, &spec, false).await?;
+    let mut quota = context.mutation_quota();
+    let created = creation::create(broker, access, &spec, false, &mut quota).await;
+    let created = created.map_err(|refusal| refused(refusal, &quota))?;
     wait_until_ready(broker, created.id).await;
     let topic = broker.topic_by_id(created.id).ok_or_else(|| missing(spec.name))?;
     Ok((StatusCode::CREATED, summarize(&context, topic).await?))
@@ -185,7 +188,9 @@ async fn delete_topic(context: Context, Path(name): Path<String>) -> Result<Stat
     deletion::authorize(access, Operation::Delete, &name)?;
     require_quorum(broker).await?;
     let topic = deletion::find(broker, access, &name)?.ok_or_else(|| missing(&name))?;
-    deletion::delete(broker, access, &topic).await?;
+    let mut quota = context.mutation_quota();
+    let deleted = deletion::delete(broker, access, &topic, &mut quota).await;
+    deleted.map_err(|refusal| refused(refusal, &quota))?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -222,9 +227,15 @@ async fn add_partitions(
     require(access, Operation::Alter, Resource::Topic(&name))?;
     require_quorum(broker).await?;
     let growth = Growth { name: &name, count: wanted.count, assignments: None };
-    growth::add_partitions(broker, access, &growth, false).await?;
+    let mut quota = context.mutation_quota();
+    let added = growth::add_partitions(broker, access, &growth, false, &mut quota).await;
+    added.map_err(|refusal| refused(refusal, &quota))?;
     let topic = broker.topic(&name).ok_or_else(|| missing(&name))?;
     summarize(&context, topic).await
+}
+
+fn refused(refusal: Refusal, quota: &MutationQuota<'_>) -> ApiError {
+    ApiError::from(refusal).retry_in(quota.pause())
 }
 
 async fn summarize(context: &Context, topic: Arc<Topic>) -> Result<Json<TopicSummary>, ApiError> {

@@ -1,4 +1,4 @@
-//! AlterClientQuotas (49), versions 0 and 1: sets and takes away quotas of users and client ids (KIP-546).
+//! AlterClientQuotas (49), versions 0 and 1: sets and takes away quotas of users, client ids and addresses (KIP-546).
 //!
 //! Each entry is judged by itself; what of it is right is one command of the metadata group, all of it or nothing.
 
@@ -9,7 +9,9 @@ use kafka_protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasRespon
 use kafka_protocol::protocol::StrBytes;
 
 use super::describe_client_quotas::{CLIENT, IP, USER};
+use super::topics::named_twice;
 use crate::call::Call;
+use jangbu_base::config::kafka::connections::parse_address;
 use jangbu_base::resources::quotas::{Entity, Kind, Name};
 use jangbu_broker::Broker;
 use jangbu_broker::access::Access;
@@ -17,8 +19,6 @@ use jangbu_broker::topics::Refusal;
 
 /// Names may have so many bytes: they are kept, and told in whole.
 const NAME_BYTES_MAX: usize = 1_024;
-/// Quotas that Kafka has and that are not kept here.
-const NOT_KEPT: [&str; 2] = ["controller_mutation_rate", "connection_creation_rate"];
 
 pub(crate) async fn handle(
     broker: &Broker,
@@ -52,10 +52,16 @@ async fn alter(
     validate_only: bool,
 ) -> Result<(), Refusal> {
     let entity = entity(&entry.entity)?;
-    // To take away what is never there changes nothing; some tools always say all quotas.
-    let is_gone = |op: &&request::OpData| op.remove && NOT_KEPT.contains(&op.key.as_str());
-    let ops = entry.ops.iter().filter(|op| !is_gone(op));
-    let changes = ops.map(change).collect::<Result<Vec<_>, _>>()?;
+    if let Some(key) = named_twice(entry.ops.iter().map(|op| op.key.as_str())).first() {
+        return Err(invalid(format!("Duplicate quota key {key:.100}")));
+    }
+    let mut changes = entry.ops.iter().map(change).collect::<Result<Vec<_>, _>>()?;
+    let applies = |kind: &Kind| (*kind == Kind::Connection) == entity.ip.is_some();
+    // Some tools remove every quota that they do not set.
+    changes.retain(|(kind, limit)| applies(kind) || limit.is_some());
+    if let Some((kind, _)) = changes.iter().find(|(kind, _)| !applies(kind)) {
+        return Err(invalid(format!("Invalid configuration key {}", kind.key())));
+    }
     if !validate_only {
         broker.controller.alter_quotas(&entity, &changes).await?;
         audit(access, &entry.entity, &changes);
@@ -85,7 +91,7 @@ fn entity(parts: &[request::EntityData]) -> Result<Entity, Refusal> {
         let place = match kind {
             USER => &mut entity.user,
             CLIENT => &mut entity.client,
-            IP => return Err(invalid("IP address quotas are not supported".into())),
+            IP => &mut entity.ip,
             other => return Err(invalid(format!("Unhandled client quota entity type: {other}"))),
         };
         let name = match part.entity_name.as_deref() {
@@ -96,11 +102,18 @@ fn entity(parts: &[request::EntityData]) -> Result<Entity, Refusal> {
                     "the {kind} name must be at most {NAME_BYTES_MAX} bytes"
                 )));
             }
+            Some(name) if kind == IP => match parse_address(name) {
+                Some(address) => Name::Is(address.to_string()),
+                None => return Err(invalid(format!("{name} is not a valid IP address"))),
+            },
             Some(name) => Name::Is(name.to_owned()),
         };
         if place.replace(name).is_some() {
             return Err(invalid(format!("entity type {kind} appears more than once")));
         }
+    }
+    if entity.ip.is_some() && parts.len() > 1 {
+        return Err(invalid("entity type ip cannot be combined with user or client-id".into()));
     }
     match entity == Entity::default() {
         true => Err(invalid("Invalid empty client quota entity".into())),
@@ -111,9 +124,6 @@ fn entity(parts: &[request::EntityData]) -> Result<Entity, Refusal> {
 /// A quota, and its limit unless it is taken away.
 fn change(op: &request::OpData) -> Result<(Kind, Option<f64>), Refusal> {
     let key = op.key.as_str();
-    if NOT_KEPT.contains(&key) {
-        return Err(invalid(format!("quota {key} is not supported")));
-    }
     let kind =
         Kind::of_key(key).ok_or_else(|| invalid(format!("Invalid configuration key {key}")))?;
     if op.remove {
@@ -123,7 +133,7 @@ fn change(op: &request::OpData) -> Result<(Kind, Option<f64>), Refusal> {
     if !limit.is_finite() || limit <= 0.0 {
         return Err(invalid(format!("Quota {key} must be greater than 0")));
     }
-    if kind != Kind::Request && limit.fract() != 0.0 {
+    if !matches!(kind, Kind::Request | Kind::Mutation) && limit.fract() != 0.0 {
         return Err(invalid(format!("{key} cannot be a fractional value.")));
     }
     Ok((kind, Some(limit)))
@@ -153,7 +163,8 @@ mod tests {
         let long = "x".repeat(NAME_BYTES_MAX + 1);
         let cases = [
             vec![],
-            vec![part("ip", Some("127.0.0.1"))],
+            vec![part("ip", Some("192.0.2.0/24"))],
+            vec![part("ip", None), part("user", None)],
             vec![part("group", Some("g"))],
             vec![part("user", Some(""))],
             vec![part("user", None), part("user", Some("u"))],
@@ -178,7 +189,7 @@ mod tests {
             ("producer_byte_rate", 1.5),
             ("request_percentage", f64::NAN),
             ("request_percentage", f64::INFINITY),
-            ("controller_mutation_rate", 1.0),
+            ("connection_creation_rate", 1.5),
             ("bytes", 1.0),
         ] {
             assert_eq!(op(key, value, false).unwrap_err().code.code(), 42, "{key} {value}");

@@ -26,7 +26,11 @@ use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_broker::Broker;
 use jangbu_broker::access::Access;
 use jangbu_broker::topics::creation::{self, Created, Spec};
+use jangbu_broker::topics::quota::MutationQuota;
 use jangbu_broker::topics::{self, Refusal, factor};
+
+/// The first version with THROTTLING_QUOTA_EXCEEDED.
+const VERSION_STRICT_QUOTA: i16 = 6;
 
 /// Decodes, creates and answers.
 ///
@@ -44,7 +48,9 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
         }
         None => call.decode()?,
     };
-    let response = create_all(&broker, call.access(), request).await;
+    let mut quota =
+        MutationQuota::new(&broker, call.quota_client(), call.version >= VERSION_STRICT_QUOTA);
+    let response = create_all(&broker, call.access(), request, &mut quota).await;
     let response = match legacy {
         Some(version) => {
             let mut body = BytesMut::new();
@@ -53,13 +59,14 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
         }
         None => call.respond(&response)?,
     };
-    Ok(Answer::Now(Some(response)))
+    Ok(Answer::Now(Some(response.resting(quota.pause()))))
 }
 
 async fn create_all(
     broker: &Broker,
     access: &Access,
     request: CreateTopicsRequest,
+    quota: &mut MutationQuota<'_>,
 ) -> CreateTopicsResponse {
     let admitted: Vec<_> = each_once(request.topics, |topic| topic.name.clone())
         .into_iter()
@@ -71,7 +78,9 @@ async fn create_all(
     let mut done = Vec::with_capacity(admitted.len());
     for (admitted, topic) in admitted {
         let result = match admitted {
-            Ok(()) => creation::create(broker, access, &spec(&topic), request.validate_only).await,
+            Ok(()) => {
+                creation::create(broker, access, &spec(&topic), request.validate_only, quota).await
+            }
             Err(refusal) => Err(refusal),
         };
         done.push((topic, result));

@@ -21,7 +21,11 @@ use jangbu_base::security::acl::Operation;
 use jangbu_broker::Broker;
 use jangbu_broker::access::Access;
 use jangbu_broker::topics::deletion::{self, authorize, may_describe};
+use jangbu_broker::topics::quota::MutationQuota;
 use jangbu_broker::topics::{Refusal, catch_up};
+
+/// The first version with THROTTLING_QUOTA_EXCEEDED.
+const VERSION_STRICT_QUOTA: i16 = 5;
 
 /// Decodes, deletes and answers.
 ///
@@ -32,7 +36,9 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
         0 => decode_legacy(&mut call.body.clone()).map_err(|e| call.malformed(e))?,
         _ => call.decode()?,
     };
-    let response = delete_all(&broker, call.access(), request).await;
+    let mut quota =
+        MutationQuota::new(&broker, call.quota_client(), call.version >= VERSION_STRICT_QUOTA);
+    let response = delete_all(&broker, call.access(), request, &mut quota).await;
     let response = match call.version {
         0 => {
             let mut body = BytesMut::new();
@@ -41,13 +47,14 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
         }
         _ => call.respond(&response)?,
     };
-    Ok(Answer::Now(Some(response)))
+    Ok(Answer::Now(Some(response.resting(quota.pause()))))
 }
 
 async fn delete_all(
     broker: &Broker,
     access: &Access,
     request: DeleteTopicsRequest,
+    quota: &mut MutationQuota<'_>,
 ) -> DeleteTopicsResponse {
     let named = request
         .topic_names
@@ -69,7 +76,7 @@ async fn delete_all(
             let result = DeletableTopicResult::default().with_name(topic.name);
             refuse(result.with_topic_id(topic.topic_id), ResponseError::InvalidRequest)
         } else {
-            delete(broker, access, &topic).await
+            delete(broker, access, &topic, quota).await
         });
     }
     DeleteTopicsResponse::default().with_responses(responses)
@@ -89,6 +96,7 @@ async fn delete(
     broker: &Broker,
     access: &Access,
     asked: &DeleteTopicState,
+    quota: &mut MutationQuota<'_>,
 ) -> DeletableTopicResult {
     let result = DeletableTopicResult::default().with_name(asked.name.clone());
     let topic = match &asked.name {
@@ -114,7 +122,7 @@ async fn delete(
         return deny(result.with_name(name).with_topic_id(asked.topic_id), code);
     }
     let result = result.with_topic_id(topic.id).with_name(name);
-    match deletion::delete(broker, access, &topic).await {
+    match deletion::delete(broker, access, &topic, quota).await {
         Ok(()) => result,
         Err(refusal) => result
             .with_error_code(refusal.code.code())

@@ -1,4 +1,4 @@
-//! DescribeClientQuotas (48), versions 0 and 1: the quotas of users and client ids that a filter lets through (KIP-546).
+//! DescribeClientQuotas (48), versions 0 and 1: the quotas that a filter lets through (KIP-546).
 
 use std::collections::BTreeMap;
 
@@ -9,6 +9,7 @@ use kafka_protocol::messages::{DescribeClientQuotasRequest, DescribeClientQuotas
 use kafka_protocol::protocol::StrBytes;
 
 use crate::call::Call;
+use jangbu_base::config::kafka::connections::parse_address;
 use jangbu_base::resources::quotas::{Entity, Kind, Name};
 use jangbu_broker::Broker;
 use jangbu_broker::topics::Refusal;
@@ -16,7 +17,6 @@ use jangbu_broker::topics::Refusal;
 /// What a quota can be set on.
 pub(super) const USER: &str = "user";
 pub(super) const CLIENT: &str = "client-id";
-/// Addresses have only the rate at which connections are made, which is not limited here.
 pub(super) const IP: &str = "ip";
 
 /// How a component is matched: by this name, the default, or whatever name it has.
@@ -29,9 +29,8 @@ const MATCH_ANY: i8 = 2;
 struct Filter {
     user: Option<Wanted>,
     client: Option<Wanted>,
+    ip: Option<Wanted>,
     strict: bool,
-    /// No entity has an address.
-    nothing: bool,
 }
 
 #[derive(Debug)]
@@ -67,10 +66,7 @@ fn filter(request: &DescribeClientQuotasRequest) -> Result<Filter, Refusal> {
         let place = match component.entity_type.as_str() {
             USER => &mut filter.user,
             CLIENT => &mut filter.client,
-            IP if request.components.len() == 1 => {
-                filter.nothing = true;
-                continue;
-            }
+            IP if request.components.len() == 1 => &mut filter.ip,
             IP => return Err(invalid("Invalid entity filter component combination.".into())),
             "" => return Err(invalid("Invalid empty entity type.".into())),
             other => {
@@ -88,7 +84,11 @@ fn filter(request: &DescribeClientQuotasRequest) -> Result<Filter, Refusal> {
 
 fn wanted(component: &ComponentData) -> Result<Wanted, Refusal> {
     match (component.match_type, &component._match) {
-        (MATCH_EXACT, Some(name)) => Ok(Wanted::This(Name::Is(name.to_string()))),
+        (MATCH_EXACT, Some(name)) => {
+            let address = parse_address(name).filter(|_| component.entity_type.as_str() == IP);
+            let name = address.map_or_else(|| name.to_string(), |address| address.to_string());
+            Ok(Wanted::This(Name::Is(name)))
+        }
         (MATCH_DEFAULT, None) => Ok(Wanted::This(Name::Default)),
         (MATCH_ANY, None) => Ok(Wanted::Any),
         (MATCH_EXACT, None) => Err(invalid(
@@ -115,7 +115,9 @@ impl Filter {
             (Some(Wanted::Any), Some(_)) => true,
             (Some(Wanted::This(wanted)), Some(name)) => wanted == name,
         };
-        !self.nothing && matches(&self.user, &entity.user) && matches(&self.client, &entity.client)
+        matches(&self.ip, &entity.ip)
+            && matches(&self.user, &entity.user)
+            && matches(&self.client, &entity.client)
     }
 }
 
@@ -131,7 +133,7 @@ fn entry(entity: &Entity, of: &BTreeMap<Kind, f64>) -> EntryData {
     let value = |(kind, limit): (&Kind, &f64)| {
         ValueData::default().with_key(StrBytes::from_static_str(kind.key())).with_value(*limit)
     };
-    let parts = [part(USER, &entity.user), part(CLIENT, &entity.client)];
+    let parts = [part(USER, &entity.user), part(CLIENT, &entity.client), part(IP, &entity.ip)];
     EntryData::default()
         .with_entity(parts.into_iter().flatten().collect())
         .with_values(of.iter().map(value).collect())
@@ -156,10 +158,10 @@ mod tests {
     fn told(components: Vec<ComponentData>, strict: bool) -> Vec<usize> {
         let is = |name: &str| Some(Name::Is(name.to_owned()));
         let entities = [
-            Entity { user: is("u"), client: None },
-            Entity { user: is("u"), client: is("c") },
-            Entity { user: None, client: is("c") },
-            Entity { user: None, client: Some(Name::Default) },
+            Entity { user: is("u"), client: None, ip: None },
+            Entity { user: is("u"), client: is("c"), ip: None },
+            Entity { user: None, client: is("c"), ip: None },
+            Entity { user: None, client: Some(Name::Default), ip: None },
         ];
         let request =
             DescribeClientQuotasRequest::default().with_components(components).with_strict(strict);

@@ -2,6 +2,7 @@
 //!
 //! Invariants:
 //! - An error in any partition answers at once.
+//! - While its quota is overdrawn, a client gets offsets and errors but no records.
 //! - A wake-up that ends the wait inspects and reads only the partitions that have records. The others report their offsets from
 //!   when the wait began.
 //!
@@ -29,7 +30,7 @@ use super::leaders::Leaders;
 use super::metadata::rack;
 use crate::call::{Answer, Call, Refused};
 use encode::{Body, Row};
-use jangbu_base::resources::quotas::{Kind, Quotas, as_number, at_most};
+use jangbu_base::resources::quotas::{Account, Kind, as_number, at_most};
 use jangbu_base::security::acl::Operation;
 use jangbu_broker::access::Access;
 use jangbu_broker::fetch_sessions::{Outcome, PartitionFetch, Topic};
@@ -47,11 +48,10 @@ const REPAIR_WAIT: Duration = Duration::from_millis(500);
 /// [`Refused`] when the request does not decode.
 pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Refused> {
     let mut request: FetchRequest = call.decode()?;
-    let quotas = broker.quotas_set();
-    if let Some(table) = &quotas {
-        let burst = Quotas::burst(table, Kind::Fetch, call.quota_client());
-        request.max_bytes =
-            burst.map_or(request.max_bytes, |most| at_most(request.max_bytes, most));
+    let quota = broker.quota(Kind::Fetch, call.quota_client());
+    let allowance = quota.as_ref().map(Account::allowance).transpose();
+    if let Ok(Some(bytes)) = allowance {
+        request.max_bytes = at_most(request.max_bytes, bytes.max(1.0));
     }
     let plan =
         match broker.sessions.begin(&call.caller().principal, &request, call.version, now_ms()) {
@@ -60,7 +60,12 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
         };
     let mut sources = find_sources(&broker, call.access(), plan.partitions(), &request);
     let pressed = broker.admission.wanted_of(call.bytes);
-    let mut read = read_or_wait(&broker, &request, &mut sources, pressed).await;
+    let mut read = if allowance.is_ok() {
+        read_or_wait(&broker, &request, &mut sources, pressed).await
+    } else {
+        sources.iter_mut().for_each(Source::inspect);
+        Read::default().with_notices(&sources)
+    };
     let changed = broker.access_if_changed(call.access());
     if (read.failed && read.waited) || changed.is_some() {
         // Meanwhile a partition was deleted or has moved, or an ACL may have been revoked.
@@ -69,6 +74,13 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
         drop(read);
         read = inspect_and_read(&broker, &request, &mut sources).await;
     }
+    // Clients that share the quota may have used it up during the read.
+    let charge = |quota: Account<'_>| quota.try_charge(as_number(read.bytes));
+    let charged = allowance.and_then(|_| quota.map_or(Ok(Duration::ZERO), charge));
+    if charged.is_err() {
+        read = Read::default().with_notices(&sources);
+    }
+    let (Ok(pause) | Err(pause)) = charged;
     ahead::read_ahead(&read, &sources, request.session_epoch >= 0);
     let outcomes =
         sources.iter().enumerate().map(|(at, source)| outcome(source, read.of(at).is_some()));
@@ -77,9 +89,6 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
         Err(error) => return refuse(&call, error.code()),
     };
     count(&broker, &read, &sources);
-    let pause = quotas.map_or(Duration::ZERO, |table| {
-        broker.quotas.charge(&table, Kind::Fetch, call.quota_client(), as_number(read.bytes))
-    });
     let row = |position: usize| {
         let Source { fetch, status, .. } = &sources[position];
         Row { topic: &fetch.topic, partition: fetch.partition, position, status, leader: None }

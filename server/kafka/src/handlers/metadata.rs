@@ -22,6 +22,7 @@ use super::topics::each_once;
 use crate::call::Call;
 use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_broker::topics::is_internal;
+use jangbu_broker::topics::quota::MutationQuota;
 use jangbu_broker::{Broker, Leader};
 use jangbu_controller::{Topic, TopicPartition};
 use jangbu_coordinator::auto_create::auto_create_missing;
@@ -164,7 +165,14 @@ async fn find(
     };
     let found = match broker.authorized_topic(call.access(), Operation::Describe, &name) {
         Err(ResponseError::UnknownTopicOrPartition) => {
-            auto_create_missing(broker, call.access(), &name, may_create).await
+            let mut quota = MutationQuota::new(broker, call.quota_client(), true);
+            match auto_create_missing(broker, call.access(), &name, may_create, &mut quota).await {
+                // As in Kafka, the topic stays unknown and the client asks again.
+                Err(ResponseError::ThrottlingQuotaExceeded) => {
+                    Err(ResponseError::UnknownTopicOrPartition)
+                }
+                created => created,
+            }
         }
         found => found,
     };

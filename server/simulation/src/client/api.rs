@@ -68,6 +68,8 @@ apis! {
     DeleteAclsRequest, 3, 8 s, |r| each!(r.filter_results);
     DescribeAclsRequest, 3, 5 s, |r| [r.error_code];
     IncrementalAlterConfigsRequest, 1, 8 s, |r| each!(r.responses);
+    AlterClientQuotasRequest, 1, 8 s, |r| each!(r.entries);
+    DescribeClientQuotasRequest, 1, 5 s, |r| [r.error_code];
     DescribeConfigsRequest, 4, 5 s, |r| each!(r.results);
     AlterPartitionReassignmentsRequest, 0, 8 s, |r| each!(r.responses, partitions).chain([r.error_code]);
     ElectLeadersRequest, 2, 8 s, |r| each!(r.replica_election_results, partition_result).chain([r.error_code]);

@@ -39,6 +39,10 @@ pub(super) async fn start(run: &Rc<Run>) -> Checked {
             (0..).map(|number| Resource::Topic(format!("churn{number}"))),
         ));
     }
+    if run.chance(30) {
+        let addresses = (1..=u16::MAX).map(|number| format!("2001:db8::{number:x}"));
+        run.spawn(churn(Rc::clone(run), addresses.map(Resource::Quota)));
+    }
     if run.chance(40) {
         topics::create(run, topics::placed(run, CONFIGURED_TOPIC, 1)).await;
         run.spawn(churn(Rc::clone(run), CONFIGS.into_iter().map(Resource::Config)));

@@ -61,6 +61,7 @@ pub fn broker_config(name: &str) -> Option<&'static ConfigDef> {
 /// default, and a few more. The rest is reported as read-only, whatever [`ConfigDef::read_only`] says about Kafka.
 pub fn is_dynamic(name: &str) -> bool {
     DYNAMIC.contains(&name)
+        || super::connections::DYNAMIC.contains(&name)
         || GROUP_DYNAMIC.contains(&name)
         || topic_configs().iter().any(|def| def.broker_synonym == Some(name))
 }

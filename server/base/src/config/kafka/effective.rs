@@ -45,6 +45,7 @@ pub(super) fn check_broker_change(
             return Err(Invalid::Value { name: name.to_owned(), value: value.clone(), rule });
         }
     }
+    super::connections::check(after)?;
     let lag = |name| after.get(name)?.trim().parse::<i64>().ok();
     match lag(MIN_LAG).zip(lag(MAX_LAG)) {
         Some((low_value, high_value))

@@ -4,6 +4,7 @@
 //! user alone; the same for any user; then a client's of any user, and that of any client.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use super::Kind;
 
@@ -16,21 +17,31 @@ pub enum Name {
     Is(String),
 }
 
-/// What a quota is set on; one of the two is there at least.
+/// What a quota is set on: a user, a client id, both, or an address alone.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Entity {
     pub user: Option<Name>,
     pub client: Option<Name>,
+    /// An IP address in canonical form.
+    pub ip: Option<Name>,
 }
 
 /// Of a client's name, which may have 32 KiB.
 const NAME_BYTES_KEPT: usize = 256;
 
-/// Who shares a quota: those of the user, of the client id, or of both.
+/// Who shares a quota.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Scope {
-    user: Option<String>,
-    client: Option<String>,
+pub enum Scope {
+    /// The connections of a user, of a client id, or of both.
+    Clients {
+        user: Option<String>,
+        client: Option<String>,
+    },
+    Address(IpAddr),
+    Node,
+    /// Those that are not tracked separately, because there are too many.
+    #[default]
+    Overflow,
 }
 
 /// The quotas that are set.
@@ -42,7 +53,8 @@ pub struct Table {
 impl Scope {
     /// The scope that it is counted in: long names that begin alike share one, so that what is kept of each is bounded.
     pub(super) fn shortened(mut self) -> Self {
-        for name in [&mut self.user, &mut self.client].into_iter().flatten() {
+        let Self::Clients { user, client } = &mut self else { return self };
+        for name in [user, client].into_iter().flatten() {
             name.truncate(name.floor_char_boundary(NAME_BYTES_KEPT));
             name.shrink_to_fit();
         }
@@ -76,6 +88,14 @@ impl Table {
         self.set.iter()
     }
 
+    /// The connection rate of a canonical address.
+    pub(super) fn find_address(&self, address: IpAddr) -> Option<f64> {
+        [Name::Is(address.to_string()), Name::Default].into_iter().find_map(|name| {
+            let entity = Entity { ip: Some(name), ..Entity::default() };
+            self.set.get(&entity)?.get(&Kind::Connection).copied()
+        })
+    }
+
     /// The quota of a client, and who shares it.
     pub fn find(&self, kind: Kind, user: &str, client: &str) -> Option<(f64, Scope)> {
         if self.set.is_empty() {
@@ -94,11 +114,11 @@ impl Table {
             (None, any()),
         ];
         in_order.into_iter().find_map(|(of_user, of_client)| {
-            let scope = Scope {
+            let scope = Scope::Clients {
                 user: of_user.as_ref().map(|_| user.to_owned()),
                 client: of_client.as_ref().map(|_| client.to_owned()),
             };
-            let entity = Entity { user: of_user, client: of_client };
+            let entity = Entity { user: of_user, client: of_client, ip: None };
             Some((*self.set.get(&entity)?.get(&kind)?, scope))
         })
     }
@@ -116,7 +136,7 @@ mod tests {
 
     /// All that can be set for user `u` and client `c`, the one that holds first.
     fn in_order() -> Vec<Entity> {
-        let of = |user, client| Entity { user, client };
+        let of = |user, client| Entity { user, client, ip: None };
         vec![
             of(is("u"), is("c")),
             of(is("u"), ANY),
@@ -144,7 +164,7 @@ mod tests {
 
     #[test]
     fn a_quota_is_shared_by_those_whom_its_entity_does_not_tell_apart() {
-        let scope = |user: Option<&str>, client: Option<&str>| Scope {
+        let scope = |user: Option<&str>, client: Option<&str>| Scope::Clients {
             user: user.map(str::to_owned),
             client: client.map(str::to_owned),
         };
@@ -169,8 +189,8 @@ mod tests {
     #[test]
     fn a_more_specific_entity_without_that_quota_does_not_hide_another() {
         let mut table = Table::default();
-        table.set(Entity { user: is("u"), client: is("c") }, Kind::Fetch, Some(1.0));
-        table.set(Entity { user: None, client: ANY }, Kind::Produce, Some(2.0));
+        table.set(Entity { user: is("u"), client: is("c"), ip: None }, Kind::Fetch, Some(1.0));
+        table.set(Entity { user: None, client: ANY, ip: None }, Kind::Produce, Some(2.0));
         assert_eq!(table.find(Kind::Produce, "u", "c").unwrap().0, 2.0);
         assert_eq!(table.find(Kind::Request, "u", "c"), None);
         assert_eq!(table.find(Kind::Fetch, "u", "other"), None);
@@ -178,7 +198,7 @@ mod tests {
 
     #[test]
     fn what_is_taken_away_is_gone() {
-        let entity = || Entity { user: None, client: ANY };
+        let entity = || Entity { user: None, client: ANY, ip: None };
         let mut table = Table::default();
         table.set(entity(), Kind::Produce, Some(2.0));
         table.set(entity(), Kind::Produce, None);

@@ -130,7 +130,9 @@ impl Producer {
             return Ok(topic);
         }
         let may_create = may_create && broker.config.auto_create_topics;
-        let created = auto_create_missing(broker, &self.context.access, name, may_create).await;
+        let mut quota = self.context.mutation_quota();
+        let created =
+            auto_create_missing(broker, &self.context.access, name, may_create, &mut quota).await;
         created.map_err(|code| match code {
             ResponseError::UnknownTopicOrPartition | ResponseError::InvalidTopicException => {
                 ApiError::not_found(format!("topic '{name:.249}' does not exist"))
@@ -138,6 +140,7 @@ impl Producer {
             ResponseError::TopicAuthorizationFailed => ApiError::forbidden(format!(
                 "topic '{name:.249}' does not exist, and creating it is not allowed"
             )),
+            ResponseError::ThrottlingQuotaExceeded => ApiError::throttled(quota.pause()),
             code => code.into(),
         })
     }

@@ -136,7 +136,11 @@ mod tests {
 
     fn per_user(limit: f64) -> Table {
         let mut table = Table::default();
-        table.set(Entity { user: Some(Name::Default), client: None }, Kind::Produce, Some(limit));
+        table.set(
+            Entity { user: Some(Name::Default), client: None, ip: None },
+            Kind::Produce,
+            Some(limit),
+        );
         table
     }
 

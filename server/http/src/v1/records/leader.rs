@@ -119,7 +119,7 @@ impl Operation for ReadRecords {
         };
         let mut reader = Reader::new(context, self.topic_id, self.selection, direction).await?;
         let mut opened = reader.open(&self.spans, expected).await;
-        let mut pause = reader.charge(0);
+        let mut pause = reader.throttle();
         let (records, cutoff) = match self.mode {
             Mode::Page { .. } if !pause.is_zero() => return Err(ApiError::throttled(pause)),
             Mode::Page { direction, limit } => {

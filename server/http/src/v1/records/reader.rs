@@ -23,7 +23,7 @@ use super::step::{Sink, Step, Stop, Tally};
 use super::workers::Lane;
 use crate::v1::context::Context;
 use crate::v1::error::ApiError;
-use jangbu_base::resources::quotas::{Kind, Quotas, as_number, at_most};
+use jangbu_base::resources::quotas::{Account, Kind, as_number, at_most};
 use jangbu_base::security::acl::Operation;
 use jangbu_broker::Lookup;
 use jangbu_broker::isolation::Isolation;
@@ -241,20 +241,24 @@ impl Reader {
         Ok(stop != Some(Stop::Refused) && self.left(opened).is_some())
     }
 
+    fn quota(&self) -> Option<Account<'_>> {
+        self.context.broker.quota(Kind::Fetch, self.context.client())
+    }
+
     /// The most that the caller's quota lets it fetch at once.
     pub(super) fn burst_bytes(&self) -> usize {
-        let table = self.context.broker.quotas_set();
-        let burst =
-            table.and_then(|table| Quotas::burst(&table, Kind::Fetch, self.context.client()));
+        let burst = self.quota().map(|quota| quota.allowance().unwrap_or(0.0));
         burst.and_then(|most| usize::try_from(at_most(i32::MAX, most)).ok()).unwrap_or(usize::MAX)
+    }
+
+    /// How long the caller must pause before it reads.
+    pub(super) fn throttle(&self) -> Duration {
+        self.quota().and_then(|quota| quota.allowance().err()).unwrap_or_default()
     }
 
     /// Charges the caller's fetch quota, and returns how long it must pause.
     pub(super) fn charge(&self, bytes: usize) -> Duration {
-        let broker = &self.context.broker;
-        broker.quotas_set().map_or(Duration::ZERO, |table| {
-            broker.quotas.charge(&table, Kind::Fetch, self.context.client(), as_number(bytes))
-        })
+        self.quota().map_or(Duration::ZERO, |quota| quota.charge(as_number(bytes)))
     }
 
     /// Adds what leaves this node to the fetch metrics.

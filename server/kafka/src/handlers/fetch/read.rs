@@ -104,15 +104,20 @@ pub(super) async fn read_all(
         room.shrink(read.bytes - before);
         read.room.add(room);
     }
-    for notice in sources.iter().filter_map(|source| source.status.notice) {
-        read.is_repairing |= notice == Notice::Repairing;
-        read.failed |= notice != Notice::Repairing;
-    }
     broker.answers.note_batch(read.largest_batch);
-    read
+    read.with_notices(sources)
 }
 
 impl Read {
+    /// Notes which partitions have failed or are being repaired.
+    pub(super) fn with_notices(mut self, sources: &[Source<'_>]) -> Self {
+        for notice in sources.iter().filter_map(|source| source.status.notice) {
+            self.is_repairing |= notice == Notice::Repairing;
+            self.failed |= notice != Notice::Repairing;
+        }
+        self
+    }
+
     /// The records of the partition at this position in the fetch.
     pub(super) fn of(&self, position: usize) -> Option<&Records> {
         let found = self.records.binary_search_by_key(&position, |(at, _)| *at).ok()?;

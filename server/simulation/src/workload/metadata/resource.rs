@@ -3,6 +3,7 @@
 use std::fmt;
 
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
@@ -11,8 +12,9 @@ use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 use kafka_protocol::messages::{
-    CreateAclsRequest, DeleteAclsRequest, DeleteTopicsRequest, DescribeAclsRequest,
-    DescribeConfigsRequest, IncrementalAlterConfigsRequest,
+    AlterClientQuotasRequest, CreateAclsRequest, DeleteAclsRequest, DeleteTopicsRequest,
+    DescribeAclsRequest, DescribeClientQuotasRequest, DescribeConfigsRequest,
+    IncrementalAlterConfigsRequest,
 };
 
 use crate::client::{Client, Error, Route, text};
@@ -51,6 +53,8 @@ pub(super) enum Resource {
     Acl(String),
     /// An override on [`CONFIGURED_TOPIC`].
     Config(&'static str),
+    /// The connection rate of this address.
+    Quota(String),
 }
 
 impl fmt::Display for Resource {
@@ -59,6 +63,7 @@ impl fmt::Display for Resource {
             Self::Topic(name) => write!(formatter, "topic {name}"),
             Self::Acl(name) => write!(formatter, "ACL {name}"),
             Self::Config(name) => write!(formatter, "config {name}"),
+            Self::Quota(address) => write!(formatter, "quota of {address}"),
         }
     }
 }
@@ -84,6 +89,9 @@ impl Resource {
             (Self::Acl(name), State::Absent) => {
                 client.call(route, &delete_acl(name)).await.map(drop)
             }
+            (Self::Quota(address), _) => {
+                client.call(route, &alter_quota(address, state)).await.map(drop)
+            }
             (Self::Config(name), _) => {
                 client.call(route, &alter_config(name, state)).await.map(drop)
             }
@@ -101,6 +109,12 @@ impl Resource {
             },
             Self::Acl(name) => {
                 !client.call(broker, &describe_acl(name)).await?.resources.is_empty()
+            }
+            Self::Quota(address) => {
+                let response = client.call(broker, &DescribeClientQuotasRequest::default()).await?;
+                let mut entities =
+                    response.entries.iter().flatten().flat_map(|entry| &entry.entity);
+                entities.any(|entity| entity.entity_name.as_deref() == Some(address.as_str()))
             }
             Self::Config(name) => {
                 let response = client.call(broker, &describe_config(name)).await?;
@@ -144,6 +158,17 @@ fn describe_acl(name: &str) -> DescribeAclsRequest {
         .with_host_filter(None)
         .with_operation(ANY)
         .with_permission_type(ANY)
+}
+
+fn alter_quota(address: &str, state: State) -> AlterClientQuotasRequest {
+    let entity =
+        EntityData::default().with_entity_type(text("ip")).with_entity_name(Some(text(address)));
+    let op = OpData::default()
+        .with_key(text("connection_creation_rate"))
+        .with_value(5.0)
+        .with_remove(state == State::Absent);
+    let entry = EntryData::default().with_entity(vec![entity]).with_ops(vec![op]);
+    AlterClientQuotasRequest::default().with_entries(vec![entry])
 }
 
 fn alter_config(name: &str, state: State) -> IncrementalAlterConfigsRequest {
