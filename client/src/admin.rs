@@ -5,11 +5,14 @@
 //! transactions (`admin/transactions.rs`, `admin/producers.rs`), ACLs (`admin/acls.rs`) and users (`admin/users.rs`).
 
 pub(crate) mod acls;
+pub(crate) mod batch;
 pub(crate) mod configs;
 pub(crate) mod groups;
+mod login;
 pub(crate) mod offsets;
 mod partitions;
 pub(crate) mod producers;
+pub(crate) mod quotas;
 pub(crate) mod transactions;
 pub(crate) mod users;
 

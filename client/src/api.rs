@@ -5,19 +5,20 @@
 //! ones are for brokers.
 
 use kafka_protocol::messages::{
-    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, AlterPartitionReassignmentsRequest,
-    AlterUserScramCredentialsRequest, ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest,
-    CreateAclsRequest, CreatePartitionsRequest, CreateTopicsRequest, DeleteAclsRequest,
-    DeleteGroupsRequest, DeleteRecordsRequest, DeleteTopicsRequest, DescribeAclsRequest,
+    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, AlterClientQuotasRequest,
+    AlterPartitionReassignmentsRequest, AlterUserScramCredentialsRequest,
+    ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, CreateAclsRequest,
+    CreatePartitionsRequest, CreateTopicsRequest, DeleteAclsRequest, DeleteGroupsRequest,
+    DeleteRecordsRequest, DeleteTopicsRequest, DescribeAclsRequest, DescribeClientQuotasRequest,
     DescribeClusterRequest, DescribeConfigsRequest, DescribeGroupsRequest, DescribeLogDirsRequest,
     DescribeProducersRequest, DescribeQuorumRequest, DescribeTransactionsRequest,
     DescribeUserScramCredentialsRequest, ElectLeadersRequest, EndTxnRequest, FetchRequest,
     FindCoordinatorRequest, HeartbeatRequest, IncrementalAlterConfigsRequest,
-    InitProducerIdRequest, JoinGroupRequest, LeaveGroupRequest, ListGroupsRequest,
-    ListOffsetsRequest, ListPartitionReassignmentsRequest, ListTransactionsRequest,
-    MetadataRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, ProduceRequest,
-    SaslAuthenticateRequest, SaslHandshakeRequest, SyncGroupRequest, TxnOffsetCommitRequest,
-    UnregisterBrokerRequest, WriteTxnMarkersRequest,
+    InitProducerIdRequest, JoinGroupRequest, LeaveGroupRequest, ListConfigResourcesRequest,
+    ListGroupsRequest, ListOffsetsRequest, ListPartitionReassignmentsRequest,
+    ListTransactionsRequest, MetadataRequest, OffsetCommitRequest, OffsetDeleteRequest,
+    OffsetFetchRequest, ProduceRequest, SaslAuthenticateRequest, SaslHandshakeRequest,
+    SyncGroupRequest, TxnOffsetCommitRequest, UnregisterBrokerRequest, WriteTxnMarkersRequest,
 };
 
 use crate::claims::layouts::{self, Response, admin_security, groups, members, transactions};
@@ -75,6 +76,9 @@ apis! {
     ListTransactionsRequest, "ListTransactions", 1, transactions::LIST_TRANSACTIONS;
     DescribeTransactionsRequest, "DescribeTransactions", 0, transactions::DESCRIBE_TRANSACTIONS;
     DescribeProducersRequest, "DescribeProducers", 0, transactions::DESCRIBE_PRODUCERS;
+    DescribeClientQuotasRequest, "DescribeClientQuotas", 1, layouts::quotas::DESCRIBE;
+    AlterClientQuotasRequest, "AlterClientQuotas", 1, layouts::quotas::ALTER;
+    ListConfigResourcesRequest, "ListConfigResources", 1, layouts::LIST_CONFIG_RESOURCES;
     DescribeAclsRequest, "DescribeAcls", 3, admin_security::DESCRIBE_ACLS;
     CreateAclsRequest, "CreateAcls", 3, admin_security::CREATE_ACLS;
     DeleteAclsRequest, "DeleteAcls", 3, admin_security::DELETE_ACLS;

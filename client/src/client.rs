@@ -140,7 +140,7 @@ impl Client {
     /// # Errors
     /// [`Error::Broker`] with the broker's reason, for instance `TopicAlreadyExists`.
     pub async fn create_topic(&self, topic: &NewTopic) -> Result<()> {
-        let request = create_request(topic, self.cluster.config.request_timeout);
+        let request = create_request(&[topic], self.cluster.config.request_timeout);
         let about = || About::of("create topic", &topic.name, None);
         self.retry(about, async || {
             let answer = self.cluster.controller().await?.call(&request).await?;
@@ -307,18 +307,22 @@ pub(crate) fn millis(duration: Duration) -> i32 {
     i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
 }
 
-fn create_request(topic: &NewTopic, timeout: Duration) -> CreateTopicsRequest {
+pub(crate) fn create_request(topics: &[&NewTopic], timeout: Duration) -> CreateTopicsRequest {
     let config = |(name, value): &(String, String)| {
         CreatableTopicConfig::default()
             .with_name(StrBytes::from_string(name.clone()))
             .with_value(Some(StrBytes::from_string(value.clone())))
     };
-    let creatable = CreatableTopic::default()
-        .with_name(topic_name(&topic.name))
-        .with_num_partitions(topic.partitions.unwrap_or(-1))
-        .with_replication_factor(topic.replication_factor.unwrap_or(-1))
-        .with_configs(topic.configs.iter().map(config).collect());
-    CreateTopicsRequest::default().with_topics(vec![creatable]).with_timeout_ms(millis(timeout))
+    let creatable = |topic: &&NewTopic| {
+        CreatableTopic::default()
+            .with_name(topic_name(&topic.name))
+            .with_num_partitions(topic.partitions.unwrap_or(-1))
+            .with_replication_factor(topic.replication_factor.unwrap_or(-1))
+            .with_configs(topic.configs.iter().map(config).collect())
+    };
+    CreateTopicsRequest::default()
+        .with_topics(topics.iter().map(creatable).collect())
+        .with_timeout_ms(millis(timeout))
 }
 
 fn offsets_request(

@@ -129,7 +129,7 @@ pub(crate) enum Lane {
 #[derive(Debug)]
 pub(crate) struct Cluster {
     pub(crate) config: Config,
-    security: Security,
+    pub(crate) security: Security,
     state: Mutex<State>,
 }
 

@@ -34,6 +34,7 @@ use self::writer::Writer;
 use crate::claims::{self, layouts};
 use crate::config::{Config, LONGEST};
 use crate::frame::Frames;
+use crate::in_process::InProcess;
 use crate::metrics::{Count, Metrics};
 use crate::{Error, Result, Security};
 
@@ -116,12 +117,27 @@ impl Connection {
     }
 
     async fn connect(address: &str, config: &Config, security: &Security) -> Result<Self> {
+        if let Some(node) = &security.in_process {
+            return Box::pin(Self::connect_in_process(&**node, address, config)).await;
+        }
         // Not within the connect timeout: glibc takes 5 s to pass over a name server that is down.
         let limit = config.request_timeout.max(config.connect_timeout);
         let resolved = dial::resolve(address, limit).await;
         let resolved = resolved.map_err(|error| Error::unreachable(address, error))?;
         // Boxed, so that the handshakes do not enlarge the future of every request.
         Box::pin(Self::connect_to(address, resolved, config, security)).await
+    }
+
+    async fn connect_in_process(
+        node: &dyn InProcess,
+        address: &str,
+        config: &Config,
+    ) -> Result<Self> {
+        let halves = node.connect().await.map_err(|error| Error::unreachable(address, error))?;
+        let (mut connection, mut writer) = Self::start(halves, address, config);
+        connection.negotiate(&mut writer).await?;
+        connection.tasks.push(tokio::spawn(writer.run(None)).abort_handle());
+        Ok(connection)
     }
 
     /// Logs in at the first of the `resolved` addresses that responds to ApiVersions. Each has the whole connect timeout.

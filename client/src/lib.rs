@@ -73,6 +73,8 @@ mod error;
 mod faults;
 mod frame;
 mod health;
+#[doc(hidden)]
+pub mod in_process;
 mod keys;
 mod metrics;
 #[cfg(test)]
@@ -89,10 +91,12 @@ mod sizes;
 mod transaction;
 
 pub use admin::acls::model::{Acl, AclFilter, AclResource};
+pub use admin::batch::Execution;
 pub use admin::configs::{ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
 pub use admin::groups::{GroupDescription, GroupListing, GroupMember};
 pub use admin::offsets::Committed;
 pub use admin::producers::{OpenTransaction, ProducerState};
+pub use admin::quotas::{QuotaChanges, QuotaEntity};
 pub use admin::transactions::{TransactionDescription, TransactionListing};
 pub use admin::users::{ScramCredential, ScramMechanism, UserDescription};
 pub use admin::{Broker, ClusterDescription, Move, Moving};

@@ -34,6 +34,7 @@ pub use tls::TlsConfig;
 pub struct Security {
     pub(crate) tls: Option<Arc<rustls::ClientConfig>>,
     pub(crate) sasl: Option<Sasl>,
+    pub(crate) in_process: Option<Arc<dyn crate::in_process::InProcess>>,
 }
 
 impl Security {

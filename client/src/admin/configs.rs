@@ -77,14 +77,14 @@ pub enum ConfigChange {
 /// `ConfigResource.Type`.
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
-const GROUP: i8 = 32;
+pub(super) const GROUP: i8 = 32;
 /// `AlterConfigOp.OpType`.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 
 impl ConfigResource {
     /// Its type, and its name as the protocol has it.
-    fn on_wire(&self) -> (i8, StrBytes) {
+    pub(super) fn on_wire(&self) -> (i8, StrBytes) {
         let (kind, name) = match self {
             Self::Topic(name) => (TOPIC, name.clone()),
             Self::Broker(broker) => (BROKER, broker.0.to_string()),
@@ -104,7 +104,7 @@ impl ConfigResource {
     }
 
     /// What a broker's code means.
-    fn check(&self, code: i16, message: Option<&str>) -> Result<()> {
+    pub(super) fn check(&self, code: i16, message: Option<&str>) -> Result<()> {
         match (self, ErrorCode::try_from_code(code)) {
             (Self::Topic(topic), Some(ErrorCode::UnknownTopicOrPartition)) => {
                 Err(Error::UnknownTopic { topic: topic.clone() })
@@ -125,7 +125,7 @@ impl ConfigChange {
         Self::Delete { name: name.into() }
     }
 
-    fn on_wire(&self) -> AlterableConfig {
+    pub(super) fn on_wire(&self) -> AlterableConfig {
         let (name, operation, value) = match self {
             Self::Set { name, value } => (name, SET, Some(StrBytes::from_string(value.clone()))),
             Self::Delete { name } => (name, DELETE, None),
@@ -137,7 +137,7 @@ impl ConfigChange {
     }
 }
 
-fn entry(of: &ConfigResource, told: DescribeConfigsResourceResult) -> ConfigEntry {
+pub(super) fn entry(of: &ConfigResource, told: DescribeConfigsResourceResult) -> ConfigEntry {
     let source = match (told.config_source, of) {
         // Topic, broker, group.
         (1 | 2 | 8, _) | (3, ConfigResource::EveryBroker) => ConfigSource::Own,

@@ -8,6 +8,7 @@
 pub(crate) mod admin_security;
 pub(crate) mod groups;
 pub(crate) mod members;
+pub(crate) mod quotas;
 pub(crate) mod sasl;
 pub(crate) mod transactions;
 
@@ -272,6 +273,18 @@ static TRIMMED_PARTITION: Layout = layout(&[
     field("low_watermark", INT64),
     field("error_code", INT16),
 ]);
+
+pub(crate) static LIST_CONFIG_RESOURCES: Response = response(
+    0,
+    &[
+        field("throttle_time_ms", INT32),
+        field("error_code", INT16),
+        field("config_resources", Array(&Struct(&LISTED_RESOURCE))),
+    ],
+);
+
+static LISTED_RESOURCE: Layout =
+    layout(&[field("resource_name", TEXT), field("resource_type", INT8).since(1)]);
 
 pub(crate) static DESCRIBE_CONFIGS: Response =
     response(4, &[field("throttle_time_ms", INT32), field("results", Array(&Struct(&CONFIGURED)))]);

@@ -158,6 +158,14 @@ impl Http {
         url: &str,
         request: Request<Full<Bytes>>,
     ) -> Result<(StatusCode, Bytes)> {
+        if let Some(node) = &self.security.in_process {
+            self.has_responded.store(true, Ordering::Relaxed);
+            let (head, body) = request.into_parts();
+            let Ok(body) = body.collect().await;
+            let (status, body) =
+                node.registry(head.method.as_str(), &head.uri.to_string(), body.to_bytes()).await;
+            return Ok((StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY), body));
+        }
         let response =
             self.client.request(request).await.map_err(|error| unreachable(url, &error))?;
         self.has_responded.store(true, Ordering::Relaxed);
