@@ -7,6 +7,7 @@ mod cluster;
 mod error;
 mod fence;
 mod listeners;
+mod local;
 mod opened;
 mod parts;
 pub mod recover;
@@ -54,6 +55,7 @@ use jangbu_kafka::dispatch::APIS;
 use jangbu_kafka::listener;
 use jangbu_kafka::starting::Starting;
 pub use listeners::BoundListener;
+pub use local::Local;
 use opened::{Opened, Ports};
 
 /// How long an idle payload validator thread keeps its compiled schemas.
@@ -77,6 +79,7 @@ pub struct Node {
     listeners: Vec<BoundListener>,
     http_addr: SocketAddr,
     failed: CancellationToken,
+    local: Local,
 }
 
 impl Node {
@@ -158,12 +161,13 @@ impl Node {
         settings: Settings,
         stop: impl Future<Output = ()> + Send,
     ) -> Result<Option<Self>, Error> {
-        let Settings { node: config, security, http, storage, .. } = settings;
+        let Settings { node: config, security, http, storage, holds_readiness, .. } = settings;
         config.validate()?;
         storage.validate()?;
         http.validate().map_err(Error::Start)?;
         jangbu_broker::topics::factor::log_config_warning(&config);
         let (opened, ports) = Opened::open(config, security, http).await?;
+        opened.status.hold(holds_readiness.then_some("the cluster file to be applied"));
         let started = tokio::select! {
             started = Self::serve(&opened, ports, storage) => started.map(Some),
             () = stop => Ok(None),
@@ -234,6 +238,7 @@ impl Node {
         });
         Self::start_replicas(opened, &broker).await?;
         let node = Self {
+            local: Local::new(&broker, opened),
             broker,
             tasks: opened.tasks.clone(),
             listeners: opened.kafka.iter().map(listeners::Bound::describe).collect(),

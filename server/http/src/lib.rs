@@ -40,6 +40,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::clients::{Clients, Source};
 use self::origin::Origins;
+pub use self::registry::local::call_registry;
 use self::upload::Uploads;
 use crate::status::Status;
 use jangbu_base::platform::net::TcpListener;

@@ -4,6 +4,7 @@
 //! (`server/coordinator/src/schemas.rs`).
 
 mod input;
+pub(crate) mod local;
 mod routes;
 
 use std::sync::Arc;

@@ -23,6 +23,7 @@ pub struct Status {
     broker: OnceLock<Arc<Broker>>,
     coordinators: OnceLock<Weak<Coordinators>>,
     waiting: Mutex<Waiting>,
+    held: Mutex<Option<&'static str>>,
 }
 
 #[derive(Debug)]
@@ -43,6 +44,7 @@ impl Status {
             broker: OnceLock::new(),
             coordinators: OnceLock::new(),
             waiting: Mutex::new(waiting),
+            held: Mutex::default(),
         }
     }
 
@@ -79,7 +81,12 @@ impl Status {
 
     /// What the node waits for; `None` when it is ready.
     pub fn waiting(&self) -> Option<String> {
-        self.waiting.lock().text.clone()
+        self.waiting.lock().text.clone().or_else(|| self.held.lock().map(str::to_owned))
+    }
+
+    /// Sets or clears what readiness waits for beyond the node's own startup.
+    pub fn hold(&self, reason: Option<&'static str>) {
+        *self.held.lock() = reason;
     }
 
     /// The node's parts are there.
@@ -115,7 +122,10 @@ mod tests {
         assert_eq!(status.waiting().as_deref(), Some("starting"));
         status.wait_for("node 2".to_owned());
         assert_eq!(status.waiting().as_deref(), Some("node 2"));
+        status.hold(Some("a file"));
         status.ready();
+        assert_eq!(status.waiting().as_deref(), Some("a file"));
+        status.hold(None);
         assert_eq!(status.waiting(), None);
     }
 }

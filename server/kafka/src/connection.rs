@@ -14,6 +14,7 @@
 mod accept;
 mod authenticate;
 mod input;
+pub(crate) mod local;
 mod metered;
 mod output;
 mod pending;

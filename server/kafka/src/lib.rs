@@ -15,3 +15,5 @@ pub(crate) mod handlers;
 pub mod listener;
 mod origin;
 pub mod starting;
+
+pub use connection::local::connect_locally;

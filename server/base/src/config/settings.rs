@@ -17,6 +17,9 @@ pub struct Settings {
     pub http: HttpConfig,
     /// Erasure of deleted records.
     pub storage: StorageConfig,
+    /// Whether `/readyz` fails until `Local::release_readiness`. For the `jangbu` binary.
+    #[doc(hidden)]
+    pub holds_readiness: bool,
 }
 
 impl Settings {
@@ -28,7 +31,7 @@ impl Settings {
         let (node, security) = file::from_toml_except(text, &[http::KEYS, storage::KEYS].concat())?;
         let http = file::read_keys(text, |key| http::KEYS.contains(&key))?;
         let storage = file::read_keys(text, |key| storage::KEYS.contains(&key))?;
-        Ok(Self { node, security, http, storage })
+        Ok(Self { node, security, http, storage, holds_readiness: false })
     }
 }
 

@@ -107,7 +107,7 @@ impl Authorizer {
 
     /// Whether the node's settings name `principal` as a super user.
     pub fn is_super_user(&self, principal: &Principal) -> bool {
-        self.super_users.contains(principal)
+        principal.is_node() || self.super_users.contains(principal)
     }
 
     /// Whether `acls` allow an operation to a caller that is not a super user.

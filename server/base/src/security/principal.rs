@@ -8,6 +8,8 @@ use std::sync::Arc;
 
 /// The only principal type that authentication yields.
 const USER: &str = "User:";
+/// Its type is as long as [`USER`].
+const NODE: &str = "Node:local";
 const ANONYMOUS: &str = "ANONYMOUS";
 
 /// An identity in Kafka's notation, `User:NAME`. Cloning does not allocate.
@@ -22,6 +24,15 @@ impl Principal {
     /// The principal of a client that has not authenticated.
     pub fn anonymous() -> Self {
         Self::user(ANONYMOUS)
+    }
+
+    /// The node's own process, a super user. No login yields it.
+    pub fn node() -> Self {
+        Self(NODE.into())
+    }
+
+    pub fn is_node(&self) -> bool {
+        self.as_str() == NODE
     }
 
     pub fn is_anonymous(&self) -> bool {

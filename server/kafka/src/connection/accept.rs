@@ -112,7 +112,7 @@ pub(super) fn timed_out(allowed: Duration) -> String {
 }
 
 impl Connection {
-    fn new(
+    pub(super) fn new(
         broker: Arc<Broker>,
         coordinators: Arc<Coordinators>,
         stream: Stream,

@@ -1,0 +1,49 @@
+//! A connection from the node's own process, which acts as a super user without a login.
+//!
+//! Invariant: this process holds both ends. The port is open only until they are connected, and serves nobody else.
+
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::pin::pin;
+use std::sync::Arc;
+
+use jangbu_engine::plug;
+use tokio_util::task::TaskTracker;
+
+use super::Connection;
+use crate::origin::Origin;
+use jangbu_base::platform::net::{TcpListener, TcpStream};
+use jangbu_base::security::Listener;
+use jangbu_base::security::principal::Principal;
+use jangbu_base::security::stream::Stream;
+use jangbu_broker::Broker;
+use jangbu_coordinator::Coordinators;
+
+/// Returns the client's end, which sees the broker addresses of `listener`.
+///
+/// # Errors
+/// If there is no socket, or another process connected first.
+pub async fn connect_locally(
+    broker: Arc<Broker>,
+    coordinators: Arc<Coordinators>,
+    listener: Arc<Listener>,
+    tasks: &TaskTracker,
+) -> io::Result<TcpStream> {
+    let port = TcpListener::bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).await?;
+    let client = TcpStream::connect(port.local_addr()?).await?;
+    let (server, peer) = port.accept().await?;
+    if peer != client.local_addr()? {
+        return Err(io::Error::other("another process connected to the node's private port"));
+    }
+    client.set_nodelay(true)?;
+    server.set_nodelay(true)?;
+    let (close, origin) =
+        (broker.draining.child_token(), Origin::new(peer, listener, Principal::node()));
+    let mut connection = Connection::new(broker, coordinators, Stream::Plain(server), origin);
+    tasks.spawn(async move {
+        if let Err(error) = plug::around(pin!(connection.run(&close))).await {
+            jangbu_log::debug!(%error, "local connection closed");
+        }
+    });
+    Ok(client)
+}
