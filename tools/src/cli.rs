@@ -2,6 +2,7 @@
 //! of `cli/`.
 
 pub(crate) mod acl;
+pub(crate) mod apply;
 mod bench;
 mod cluster;
 pub(crate) mod config;
@@ -90,6 +91,8 @@ pub(crate) enum Command {
     Serve(Box<ServeArgs>),
     /// Write the certificates, secrets and configs of a secured cluster.
     Init(InitArgs),
+    /// Make topics, configs, ACLs, quotas, users and schemas match a TOML or YAML file.
+    Apply(apply::ApplyArgs),
     /// Create, list, describe, alter, grow, trim and delete topics.
     #[command(subcommand)]
     Topic(TopicCommand),

@@ -37,6 +37,7 @@ pub(crate) async fn run(command: &ClusterCommand, json: bool) -> anyhow::Result<
         ClusterCommand::Remove(args) => remove(args, json).await,
         ClusterCommand::Rebalance(brokers) => rebalance(brokers, json).await,
         ClusterCommand::DiscardLost(args) => discard::run(args, json).await,
+        ClusterCommand::Export(args) => crate::apply::export::run(args, json).await,
         ClusterCommand::Import(args) => crate::clusters::import::run(args, json),
         ClusterCommand::Recover(args) => crate::recover::run(args, json).await,
     }

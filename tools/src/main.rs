@@ -3,6 +3,7 @@
 //! Everything a user reads on standard output or as an error goes through `output.rs`.
 
 mod acl;
+mod apply;
 mod bench;
 mod cli;
 mod cluster;
@@ -66,6 +67,7 @@ async fn run(cli: &Cli) -> anyhow::Result<()> {
     match &cli.command {
         Command::Serve(args) => serve::run(args, cli.json).await,
         Command::Init(args) => init::run(args, cli.json),
+        Command::Apply(args) => apply::run(args, cli.json).await,
         Command::Topic(command) => topic::run(command, cli.json).await,
         Command::Config(command) => config::run(command, cli.json).await,
         Command::Cluster(command) => cluster::run(command, cli.json).await,

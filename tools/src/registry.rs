@@ -30,6 +30,11 @@ const CACHE_BYTES_MAX: usize = 32 << 20;
 /// The least that a cached schema counts for.
 const ENTRY_BYTES_MIN: usize = 4096;
 
+/// The brokers have no registry of their own, as Kafka's do not.
+#[derive(Debug, thiserror::Error)]
+#[error("the brokers do not serve one")]
+pub(crate) struct NotServed;
+
 /// The flag that names a registry.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct RegistryArgs {
@@ -172,7 +177,7 @@ async fn advertised(client: &Client) -> anyhow::Result<String> {
     match failure {
         _ if !urls.is_empty() => Ok(urls.join(",")),
         Some(error) => Err(error.into()),
-        None => bail!("the brokers do not serve one"),
+        None => bail!(NotServed),
     }
 }
 

@@ -4,13 +4,13 @@
 
 mod config;
 mod delete;
-mod import;
-mod infer;
+pub(crate) mod import;
+pub(crate) mod infer;
 mod list;
-mod plan;
+pub(crate) mod plan;
 mod register;
-mod snapshot;
-mod text;
+pub(crate) mod snapshot;
+pub(crate) mod text;
 
 use futures_util::{StreamExt, stream};
 use jangbu_client::schema::{self as api, Registry};
@@ -25,7 +25,7 @@ const CONCURRENCY: usize = 8;
 /// A schema or an export cannot be read.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct BadInput(String);
+pub(crate) struct BadInput(pub String);
 
 /// Runs one of the schema commands.
 pub(crate) async fn run(command: &SchemaCommand, json: bool) -> anyhow::Result<()> {
@@ -46,7 +46,7 @@ async fn connect(target: &Target) -> anyhow::Result<Registry> {
 }
 
 /// `None` for what does not exist.
-fn found<T>(result: api::Result<T>) -> api::Result<Option<T>> {
+pub(crate) fn found<T>(result: api::Result<T>) -> api::Result<Option<T>> {
     match result {
         Err(error) if error.is_not_found() => Ok(None),
         other => other.map(Some),
@@ -54,7 +54,7 @@ fn found<T>(result: api::Result<T>) -> api::Result<Option<T>> {
 }
 
 /// Reads something for each item, several at a time and with a progress bar. The results are in the items' order.
-async fn read_each<'a, I, T>(
+pub(crate) async fn read_each<'a, I, T>(
     items: &'a [I],
     label: &'static str,
     read: impl AsyncFn(&'a I) -> anyhow::Result<T>,
@@ -73,6 +73,6 @@ async fn read_each<'a, I, T>(
 }
 
 /// A count with its noun, such as "1 version" or "1,200 versions".
-fn counted(count: usize, noun: &str) -> String {
+pub(crate) fn counted(count: usize, noun: &str) -> String {
     format!("{} {noun}{}", crate::output::grouped(count as u64), if count == 1 { "" } else { "s" })
 }

@@ -18,6 +18,7 @@ use jangbu_server::{
 };
 use serde_json::json;
 
+use crate::apply::startup::Startup;
 use crate::cli::ServeArgs;
 use crate::output;
 
@@ -34,6 +35,7 @@ const SALVAGE_WINDOW: Duration = Duration::from_secs(600);
 /// Runs a node until SIGTERM, SIGINT or a fatal error. Corrupt data that stops the storage engine restarts it.
 pub(crate) async fn run(args: &ServeArgs, json: bool) -> anyhow::Result<()> {
     let settings = configure(args)?;
+    let startup = args.apply.as_deref().map(Startup::read).transpose()?;
     let Settings { node: config, security, http, .. } = &settings;
     let has_console = http.has_console();
     let http_scheme = if security.http_tls { "https" } else { "http" };
@@ -48,7 +50,11 @@ pub(crate) async fn run(args: &ServeArgs, json: bool) -> anyhow::Result<()> {
     loop {
         let was_due = awaits_salvage(&data);
         let starting = systemd::starting(has_peers, signalled());
-        match Node::start_with_settings(settings.clone(), starting).await {
+        let started = match &startup {
+            Some(startup) => startup.start(settings.clone(), starting, STOP_TIMEOUT).await,
+            None => Node::start_with_settings(settings.clone(), starting).await.map_err(Into::into),
+        };
+        match started {
             Ok(None) => return Ok(()),
             Ok(Some(node)) => {
                 checksums::warn_if_slow(&data);
@@ -80,7 +86,7 @@ pub(crate) async fn run(args: &ServeArgs, json: bool) -> anyhow::Result<()> {
                     return Ok(());
                 }
             }
-            Err(error) if was_due || !awaits_salvage(&data) => return Err(error.into()),
+            Err(error) if was_due || !awaits_salvage(&data) => return Err(error),
             Err(_) => {}
         }
         salvages.retain(|at: &Instant| at.elapsed() < SALVAGE_WINDOW);

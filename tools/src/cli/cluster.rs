@@ -50,6 +50,8 @@ Examples:
   jangbu cluster discard-lost --dry-run
   jangbu cluster discard-lost --topic orders --partition 3 --yes")]
     DiscardLost(DiscardArgs),
+    /// Write the topics, configs, ACLs, quotas, users and schemas of jangbu or Kafka as a file for `jangbu apply`.
+    Export(super::apply::ExportArgs),
     /// Add a named cluster with the brokers and the TLS and SASL settings of a Kafka client.properties file.
     #[command(after_help = "\
 A password and inline certificates are written to files beside clusters.toml, which only you can read.

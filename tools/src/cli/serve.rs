@@ -20,6 +20,7 @@ Examples:
   jangbu serve --data /var/lib/jangbu --listen 0.0.0.0:9092 --advertise node1.example:9092
   jangbu serve --listen 127.0.0.1:0 --http 127.0.0.1:0 --json     (free ports, printed as JSON)
   jangbu serve --config node.toml --log json
+  jangbu serve --apply cluster.toml
 
 One address for the host and one for containers:
   jangbu serve --listen HOST://:9092,DOCKER://:29092 --advertise HOST://localhost:9092,DOCKER://jangbu:29092 --listener-protocol HOST:PLAINTEXT,DOCKER:PLAINTEXT
@@ -97,6 +98,9 @@ pub(crate) struct ServeArgs {
     /// TOML config file
     #[arg(long, env = "JANGBU_CONFIG", value_name = "FILE.toml")]
     pub config: Option<PathBuf>,
+    /// Apply this cluster file (see `jangbu apply`) before reporting ready; never deletes or shortens retention
+    #[arg(long, env = "JANGBU_APPLY", value_name = "FILE")]
+    pub apply: Option<PathBuf>,
     /// Format of the log on standard error
     #[arg(long, env = "JANGBU_LOG", value_enum, default_value_t = LogStyle::Human)]
     pub log: LogStyle,

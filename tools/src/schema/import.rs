@@ -61,7 +61,7 @@ fn refuse(conflicts: &[String], json: bool) -> anyhow::Result<()> {
     )
 }
 
-async fn apply(plan: &Plan<'_>, target: &Registry, json: bool) -> anyhow::Result<()> {
+pub(crate) async fn apply(plan: &Plan<'_>, target: &Registry, json: bool) -> anyhow::Result<()> {
     let (is_stopped, mut changed) = (stop::noted(), Vec::new());
     let mut progress = Progress::new(plan.steps.len() as u64, Unit::Items("changes applied"));
     let mut outcome = write(plan, target, &mut changed, &mut progress, &is_stopped).await;

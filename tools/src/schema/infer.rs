@@ -15,7 +15,7 @@ const PROTOBUF_KEYWORDS: [&str; 8] =
 
 /// What a text looks like.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Inferred {
+pub(crate) enum Inferred {
     Type(SchemaType),
     /// Valid in both languages, like `{"type": "string"}`.
     AvroOrJson,
@@ -24,7 +24,7 @@ pub(super) enum Inferred {
     Unknown,
 }
 
-pub(super) fn infer(file: Option<&Path>, text: &str) -> Inferred {
+pub(crate) fn infer(file: Option<&Path>, text: &str) -> Inferred {
     let extension = file.and_then(Path::extension).map(|it| it.to_string_lossy().to_lowercase());
     let start = after_comments(text);
     let first_word = start.split(|letter: char| !letter.is_ascii_alphabetic()).next();

@@ -17,7 +17,7 @@ type Key<'a> = (&'a str, i32);
 
 /// One write. A subject of `None` is the registry itself.
 #[derive(Debug)]
-pub(super) enum Step<'a> {
+pub(crate) enum Step<'a> {
     Add(&'a SubjectVersion),
     SoftDelete(&'a SubjectVersion),
     Configure(Option<&'a str>, &'a Settings),
@@ -33,7 +33,7 @@ impl<'a> Step<'a> {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Plan<'a> {
+pub(crate) struct Plan<'a> {
     pub steps: Vec<Step<'a>>,
     /// The subject modes to copy once the steps are done.
     pub new_modes: Vec<(&'a str, Mode)>,
@@ -47,7 +47,7 @@ pub(super) struct Plan<'a> {
 }
 
 impl<'a> Plan<'a> {
-    pub(super) async fn new(
+    pub(crate) async fn new(
         source: &'a Snapshot,
         target: &Registry,
         with_settings: bool,
@@ -105,7 +105,7 @@ impl<'a> Plan<'a> {
     }
 }
 
-pub(super) fn describe(stored: &SubjectVersion) -> String {
+pub(crate) fn describe(stored: &SubjectVersion) -> String {
     format!("{:?} version {}", stored.subject, stored.version)
 }
 

@@ -17,14 +17,14 @@ use super::{BadInput, connect, counted, found, read_each, text};
 use crate::cli::schema::ExportArgs;
 use crate::output;
 
-const FORMAT: &str = "jangbu-schemas/1";
+pub(crate) const FORMAT: &str = "jangbu-schemas/1";
 /// The schema text in a snapshot, which is held in memory.
 const SCHEMA_BYTES_MAX: usize = 512 << 20;
 /// The size of its file.
 const FILE_BYTES_MAX: usize = 2 * SCHEMA_BYTES_MAX;
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Snapshot {
+pub(crate) struct Snapshot {
     format: String,
     #[serde(flatten)]
     pub global: Scope,
@@ -33,7 +33,7 @@ pub(super) struct Snapshot {
 
 /// What a registry and each subject can set.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct Scope {
+pub(crate) struct Scope {
     #[serde(default, skip_serializing_if = "is_default")]
     pub config: Settings,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -41,7 +41,7 @@ pub(super) struct Scope {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Subject {
+pub(crate) struct Subject {
     pub name: String,
     #[serde(flatten)]
     pub scope: Scope,
@@ -49,7 +49,7 @@ pub(super) struct Subject {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Entry {
+pub(crate) struct Entry {
     #[serde(flatten)]
     pub stored: SubjectVersion,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -61,7 +61,7 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 }
 
 impl Scope {
-    pub(super) async fn fetch(registry: &Registry, subject: Option<&str>) -> anyhow::Result<Self> {
+    pub(crate) async fn fetch(registry: &Registry, subject: Option<&str>) -> anyhow::Result<Self> {
         let mut config = registry.settings(subject).await?;
         config.other.retain(|_, value| !value.is_null());
         Ok(Self { config, mode: registry.mode(subject).await? })
@@ -70,7 +70,7 @@ impl Scope {
 
 impl Subject {
     /// It has no versions if it does not exist.
-    pub(super) async fn fetch(registry: &Registry, name: &str) -> anyhow::Result<Self> {
+    pub(crate) async fn fetch(registry: &Registry, name: &str) -> anyhow::Result<Self> {
         let fetch = async {
             let mut numbers = found(registry.versions(name, true).await)?.unwrap_or_default();
             numbers.sort_unstable();
@@ -93,7 +93,7 @@ impl Subject {
 }
 
 impl Snapshot {
-    pub(super) async fn fetch(registry: &Registry) -> anyhow::Result<Self> {
+    pub(crate) async fn fetch(registry: &Registry) -> anyhow::Result<Self> {
         let mut names = registry.subjects(true).await?;
         names.sort_unstable();
         names.dedup();
@@ -149,7 +149,7 @@ impl Snapshot {
         Ok(self)
     }
 
-    pub(super) fn entries(&self) -> impl Iterator<Item = &Entry> {
+    pub(crate) fn entries(&self) -> impl Iterator<Item = &Entry> {
         self.subjects.iter().flat_map(|subject| &subject.versions)
     }
 }
@@ -175,7 +175,7 @@ pub(super) async fn export(args: &ExportArgs, json: bool) -> anyhow::Result<()> 
 }
 
 /// A failure leaves an earlier export intact. Links, pipes and devices are written in place.
-fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
+pub(crate) fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let existing = fs::symlink_metadata(path).ok();
     if existing.as_ref().is_some_and(|existing| !existing.is_file()) {
         return fs::write(path, bytes);

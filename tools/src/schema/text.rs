@@ -10,17 +10,17 @@ use super::BadInput;
 use crate::explain::BadUsage;
 
 /// The file of an argument that may also stand for standard input or output.
-pub(super) fn file(argument: Option<&Path>) -> Option<&Path> {
+pub(crate) fn file(argument: Option<&Path>) -> Option<&Path> {
     argument.filter(|path| *path != Path::new("-"))
 }
 
 /// What messages call the input.
-pub(super) fn name(argument: Option<&Path>) -> String {
+pub(crate) fn name(argument: Option<&Path>) -> String {
     file(argument).map_or_else(|| "standard input".to_owned(), |path| path.display().to_string())
 }
 
 /// The text of at most `bytes_max` bytes of input, without a byte-order mark and with `\n` as line end.
-pub(super) fn read(argument: Option<&Path>, bytes_max: usize) -> anyhow::Result<String> {
+pub(crate) fn read(argument: Option<&Path>, bytes_max: usize) -> anyhow::Result<String> {
     if argument.is_none() && io::stdin().is_terminal() {
         bail!(BadUsage("specify a file, or - to read standard input"));
     }

@@ -1,0 +1,190 @@
+//! `jangbu serve --apply`: a node applies a file with its own authority, and is ready once the cluster matches it.
+//!
+//! Every node of a cluster may do so at once. There is no lock: each change is idempotent, and a node that loses a race
+//! compares again.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, anyhow};
+use bytes::Bytes;
+use jangbu_client::in_process::{self, Halves, InProcess, Reply};
+use jangbu_client::schema::{self, Registry, RegistryConfig};
+use jangbu_client::{BrokerId, Client, Config};
+use jangbu_server::{Local, Node, Settings};
+
+use super::document::Mistake;
+use super::file::ClusterFile;
+use super::plan::Plan;
+use super::review::Review;
+use super::source;
+use super::target::Target;
+
+/// Rounds of changes or failures before the node gives up. Waiting for a quorum or for brokers does not count.
+const ROUNDS_MAX: usize = 20;
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// A file that has passed the checks that need no cluster.
+pub(crate) struct Startup {
+    path: PathBuf,
+    file: ClusterFile,
+}
+
+/// How a comparison and its changes ended.
+enum Round {
+    Matches,
+    Changed,
+    Waits(String),
+    Refused(Vec<Mistake>),
+    Stopped,
+}
+
+impl Startup {
+    pub(crate) fn read(path: &Path) -> anyhow::Result<Self> {
+        let file = source::read(path, &[])?.map_err(|all| source::refusal(path, &all))?;
+        Ok(Self { path: path.to_owned(), file })
+    }
+
+    /// Starts a node, and returns it once the file is applied. After `stop` or an error, it is shut down.
+    pub(crate) async fn start(
+        &self,
+        mut settings: Settings,
+        stop: impl Future<Output = ()> + Send,
+        stop_timeout: Duration,
+    ) -> anyhow::Result<Option<Node>> {
+        let mut stop = pin!(stop);
+        settings.holds_readiness = true;
+        let Some(node) = Node::start_with_settings(settings, &mut stop).await? else {
+            return Ok(None);
+        };
+        let goes_on = tokio::select! {
+            applied = Box::pin(self.converge(&node, stop)) => applied,
+            () = node.failed() => Err(anyhow!("the node failed; see the log for the cause")),
+        };
+        if matches!(goes_on, Ok(true)) {
+            return Ok(Some(node));
+        }
+        let _ = tokio::time::timeout(stop_timeout, node.shutdown()).await;
+        goes_on.map(|_| None)
+    }
+
+    /// Returns false after `stop`.
+    async fn converge(&self, node: &Node, stop: impl Future<Output = ()>) -> anyhow::Result<bool> {
+        let (mut stop, mut refused, mut rounds) = (pin!(stop), Vec::new(), 0);
+        loop {
+            let (reason, counts, pause) = match self.round(node, &mut stop).await {
+                Ok(Round::Matches) => {
+                    node.local().release_readiness();
+                    return Ok(true);
+                }
+                Ok(Round::Stopped) => return Ok(false),
+                Ok(Round::Changed) => (anyhow!("the cluster keeps changing"), true, false),
+                Ok(Round::Waits(what)) => (anyhow!(what), false, true),
+                // Another node's change can cause a refusal, but not the same one twice.
+                Ok(Round::Refused(mistakes)) => {
+                    let refusal = source::refusal(&self.path, &mistakes);
+                    if std::mem::replace(&mut refused, mistakes) == refused {
+                        return Err(refusal);
+                    }
+                    (refusal, true, false)
+                }
+                Err(error) if is_retriable(&error) => (error, false, true),
+                Err(error) => (error, true, true),
+            };
+            rounds += usize::from(counts);
+            if rounds >= ROUNDS_MAX {
+                return Err(reason)
+                    .with_context(|| format!("cannot apply {}", self.path.display()));
+            }
+            if pause {
+                tracing::warn!(
+                    reason = format!("{reason:#}"),
+                    "the cluster file is not applied yet; retrying"
+                );
+                if tokio::time::timeout(PAUSE, &mut stop).await.is_ok() {
+                    return Ok(false);
+                }
+            }
+        }
+    }
+
+    async fn round(
+        &self,
+        node: &Node,
+        mut stop: impl Future<Output = ()> + Unpin,
+    ) -> anyhow::Result<Round> {
+        let target = tokio::select! {
+            target = self.connect(node) => target?,
+            () = &mut stop => return Ok(Round::Stopped),
+        };
+        let lacked_brokers = node.local().lacks_brokers();
+        let review = Review { tolerates_conflicts: true, ..Review::default() };
+        let plan = tokio::select! {
+            plan = Plan::new(&self.file, &target, review) => plan?,
+            () = &mut stop => return Ok(Round::Stopped),
+        };
+        let Review { changes, mistakes, warnings, needs_brokers, meets_import, .. } = &plan.review;
+        if let Some(first) = source::lines(&self.path, mistakes).into_iter().next() {
+            let waits = *meets_import || (*needs_brokers && lacked_brokers);
+            return Ok(if waits { Round::Waits(first) } else { Round::Refused(mistakes.clone()) });
+        }
+        source::lines(&self.path, warnings).iter().for_each(|it| tracing::warn!("{it}"));
+        if changes.is_empty() {
+            tracing::info!(file = ?self.path, "the cluster file is applied");
+            return Ok(Round::Matches);
+        }
+        tracing::info!(file = ?self.path, changes = changes.len(), "applying the cluster file");
+        Ok(if plan.execute(stop).await? { Round::Changed } else { Round::Stopped })
+    }
+
+    async fn connect(&self, node: &Node) -> anyhow::Result<Target> {
+        // The bootstrap user is stored only in a cluster without users.
+        node.security_ready().await;
+        let security = in_process::security(Arc::new(Own(node.local().clone())));
+        let config = Config::for_brokers(&node.kafka_addr().to_string()).with_client_id("jangbu");
+        let url = format!("http://{}/registry", node.http_addr());
+        let registry = Registry::with_security(RegistryConfig::for_urls(&url), security.clone())?;
+        Ok(Target {
+            client: Client::connect_with(config, security).await?,
+            registry: (self.file.schemas.is_some() || self.file.registry.is_some())
+                .then_some(registry),
+            broker: BrokerId(node.id()),
+        })
+    }
+}
+
+fn is_retriable(error: &anyhow::Error) -> bool {
+    error.chain().any(|cause| {
+        cause.downcast_ref().is_some_and(jangbu_client::Error::is_retriable)
+            || cause.downcast_ref().is_some_and(schema::Error::is_retriable)
+    })
+}
+
+/// The node as the client crate sees it.
+struct Own(Local);
+
+impl InProcess for Own {
+    fn connect(&self) -> Reply<'_, io::Result<Halves>> {
+        Box::pin(async {
+            let (reader, writer) = tokio::io::split(self.0.connect().await?);
+            let halves: Halves = (Box::new(reader), Box::new(writer));
+            Ok(halves)
+        })
+    }
+
+    fn registry<'a>(
+        &'a self,
+        method: &'a str,
+        url: &'a str,
+        body: Bytes,
+    ) -> Reply<'a, (u16, Bytes)> {
+        Box::pin(self.0.registry(method, url, body))
+    }
+
+    fn verify_password<'a>(&'a self, user: &'a str, password: &'a str) -> Reply<'a, Option<bool>> {
+        Box::pin(self.0.verify_password(user, password))
+    }
+}
