@@ -8,6 +8,7 @@ mod rows;
 
 mod access_control;
 mod addresses;
+mod apply;
 mod bench;
 mod cli;
 mod client;
