@@ -220,14 +220,22 @@ pub(super) fn format_of(frame: &[u8]) -> Result<Format, Refused> {
 }
 
 /// The version ranges that ApiVersions advertises.
-fn advertised() -> Vec<ApiVersion> {
+///
+/// The telemetry APIs are always served, but advertised only while a subscription exists, as Kafka advertises them only
+/// with a metrics plugin. Otherwise every librdkafka client would ask for an instance id and log it.
+fn advertised(broker: &Broker) -> Vec<ApiVersion> {
+    let has_subscriptions = !broker.controller.image().subscriptions.is_empty();
+    let is_shown = |api: &&Api| match api.key {
+        Key::Kafka(ApiKey::GetTelemetrySubscriptions | ApiKey::PushTelemetry) => has_subscriptions,
+        _ => true,
+    };
     let entry = |api: &Api| {
         ApiVersion::default()
             .with_api_key(api.key.number())
             .with_min_version(api.advertised_min)
             .with_max_version(api.max)
     };
-    APIS.iter().map(entry).collect()
+    APIS.iter().filter(is_shown).map(entry).collect()
 }
 
 async fn api_versions(
@@ -235,7 +243,7 @@ async fn api_versions(
     call: &Call,
     request: ApiVersionsRequest,
 ) -> ApiVersionsResponse {
-    handlers::api_versions::handle(broker, call, &request, advertised())
+    handlers::api_versions::handle(broker, call, &request, advertised(broker))
 }
 
 fn find(key: Key) -> Option<&'static Api> {
@@ -252,7 +260,7 @@ pub fn begin(broker: &Arc<Broker>, call: Call) -> BoxFuture<'static, Result<Answ
         return Box::pin(ready(Err(refused)));
     };
     if call.version < api.min || call.version > api.max {
-        return Box::pin(ready(handlers::api_versions::unsupported(&call, advertised())));
+        return Box::pin(ready(handlers::api_versions::unsupported(&call, advertised(broker))));
     }
     (api.handler)(Arc::clone(broker), call, api.rule)
 }

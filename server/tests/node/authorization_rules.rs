@@ -208,7 +208,7 @@ async fn a_user_without_acls_is_denied_every_api_that_is_not_open() {
     assert_eq!(ask_raw(&mut node.alice, DESCRIBE_HEALTH, 0, &[]).await, [9 << 3, 31]);
     assert_eq!(ask_raw(&mut node.alice, DISCARD_LOST, 0, &[]).await, [1 << 3, 31]);
     covered.extend([GET_KEYS, DESCRIBE_HEALTH, DISCARD_LOST]);
-    assert_eq!(covered, advertised.into_keys().collect::<BTreeSet<_>>());
+    assert_eq!(covered, advertised.into_keys().chain(OPEN).collect::<BTreeSet<_>>());
     assert_eq!(node.topic_id("t").await, Some(id));
     node.stop().await;
 }

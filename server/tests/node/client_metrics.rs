@@ -257,3 +257,21 @@ async fn a_subscription_and_its_id_are_valid_on_every_node() {
     }
     stop_all(nodes).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_telemetry_apis_are_advertised_only_while_a_subscription_exists() {
+    let dir = tempdir().unwrap();
+    let node = start(dir.path()).await;
+    let mut client = Client::connect(&node).await;
+    let advertised = async |client: &mut Client| {
+        let apis = client.ask(&ApiVersionsRequest::default(), 0).await.api_keys;
+        apis.iter().filter(|api| matches!(api.api_key, 71 | 72)).count()
+    };
+    assert_eq!(advertised(&mut client).await, 0);
+    subscribe(&mut client, "s", &[("metrics", "*")]).await;
+    assert_eq!(advertised(&mut client).await, 2);
+    assert_eq!(edit(&mut client, CLIENT_METRICS, "s", &[("metrics", DELETE, "")]).await.0, 0);
+    assert_eq!(advertised(&mut client).await, 0);
+    assert_eq!(get(&mut client, Uuid::nil()).await.error_code, 0, "connected clients still ask");
+    node.shutdown().await;
+}

@@ -3,6 +3,7 @@
 Usage: suite_librdkafka.py BOOTSTRAP [PATTERN].
 """
 
+import logging.handlers
 import os
 import sys
 import time
@@ -329,6 +330,19 @@ def delete_records():
     equal(code, KafkaError.OFFSET_OUT_OF_RANGE, "beyond the end")
     everything = TopicPartition(topic, 0, -1)
     equal(admin.delete_records([everything])[everything].result(30).low_watermark, 10, "all")
+
+
+@test("no-telemetry-without-a-subscription")
+def no_telemetry():
+    logger, kept = logging.Logger("librdkafka"), logging.handlers.BufferingHandler(100_000)
+    logger.addHandler(kept)
+    topic, producer = new_topic("quiet"), Producer({**BASE, "debug": "protocol", "logger": logger})
+    for _ in range(20):
+        producer.produce(topic, b"value")
+        equal(producer.flush(60), 0, "unsent records")
+    lines = [record.getMessage() for record in kept.buffer]
+    assert any("ProduceRequest" in line for line in lines), "the log is not captured"
+    equal([line for line in lines if "Telemetry" in line], [], "log lines")
 
 
 groups.define(new_topic, produce)
