@@ -281,12 +281,11 @@ async fn no_feature_can_be_changed_and_the_answer_says_why() {
         .with_max_version_level(1);
     let request = UpdateFeaturesRequest::default().with_feature_updates(vec![update]);
     let why = "Invalid update version 1 for feature metadata.version.";
-    let response = client.ask(&request, 1).await;
-    assert_eq!((response.error_code, response.results[0].error_code), (0, 95));
-    assert!(response.results[0].error_message.as_ref().unwrap().starts_with(why));
-    let response = client.ask(&request, 2).await;
-    assert_eq!((response.error_code, response.results.len()), (95, 0));
-    assert!(response.error_message.unwrap().contains(why));
+    for version in 0..=2 {
+        let response = client.ask(&request, version).await;
+        assert_eq!((response.error_code, response.results.len()), (95, 0));
+        assert!(response.error_message.unwrap().contains(why));
+    }
     let same = FeatureUpdateKey::default()
         .with_feature(StrBytes::from_static_str("group.version"))
         .with_max_version_level(1);
@@ -295,7 +294,7 @@ async fn no_feature_can_be_changed_and_the_answer_says_why() {
     assert_eq!((response.error_code, response.results[0].error_code), (0, 0), "it has this level");
     assert_eq!(client.ask(&request, 2).await.error_code, 0);
     let empty = client.ask(&UpdateFeaturesRequest::default(), 1).await;
-    assert_eq!(empty.error_code, 42);
+    assert_eq!(empty.error_code, 0);
     node.shutdown().await;
 }
 

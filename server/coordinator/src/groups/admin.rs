@@ -34,7 +34,7 @@ impl Coordinator {
     /// `GROUP_AUTHORIZATION_FAILED`, `GROUP_ID_NOT_FOUND`, `NON_EMPTY_GROUP`, and those of the shard.
     pub async fn delete(&self, access: &Access, group: &str) -> Result<(), ResponseError> {
         access.check(Operation::Delete, Resource::Group(group))?;
-        let shard = self.named_shard(group)?;
+        let shard = self.shard(group)?;
         let waits = shard.ask(|ask| ask.machine.delete(group, ask.table, ask.token, ask.fx))?;
         stored(self.broker(), waits).await?;
         self.trends.forget(group);

@@ -142,7 +142,7 @@ fn expected(key: Key) -> &'static [&'static [ResponseError]] {
             PLACEMENT,
             &[LeaderNotAvailable, TopicAuthorizationFailed, UnknownTopicId],
         ],
-        ApiKey::DescribeTopicPartitions => &[TOPIC, &[LeaderNotAvailable]],
+        ApiKey::DescribeTopicPartitions => &[TOPIC, &[LeaderNotAvailable, InvalidRequest]],
         ApiKey::OffsetCommit => &[COORDINATOR, MEMBER, COMMIT],
         ApiKey::OffsetFetch => &[
             COORDINATOR,

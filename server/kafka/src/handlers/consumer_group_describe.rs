@@ -101,7 +101,7 @@ fn member(group: &Group, member: &Member, topics: &Catalog, version: i16) -> Des
         .with_client_id(text(says.client_id.as_str()))
         .with_client_host(text(says.client_host.as_str()))
         .with_subscribed_topic_names(names)
-        .with_subscribed_topic_regex(says.regex.as_deref().map(text))
+        .with_subscribed_topic_regex(Some(text(says.regex.as_deref().unwrap_or_default())))
         .with_assignment(told(&member.assignment(), topics))
         .with_target_assignment(told(&target, topics));
     match version {

@@ -58,5 +58,5 @@ fn parse(creation: &AclCreation) -> Result<Acl, Refusal> {
 fn result(refusal: Option<&Refusal>) -> AclCreationResult {
     AclCreationResult::default()
         .with_error_code(refusal.map_or(0, |refusal| refusal.code.code()))
-        .with_error_message(refusal.map(|refusal| text(&refusal.message)))
+        .with_error_message(Some(text(refusal.map_or("", |refusal| &refusal.message))))
 }

@@ -123,7 +123,7 @@ fn answer(
     result: Result<Created, Refusal>,
 ) -> CreatableTopicResult {
     let may_describe = access.allows(Operation::DescribeConfigs, Resource::Topic(&topic.name));
-    let entry = CreatableTopicResult::default().with_name(topic.name);
+    let entry = CreatableTopicResult::default().with_name(topic.name).with_error_message(None);
     match result {
         Ok(created) if !may_describe => entry
             .with_topic_id(created.id)

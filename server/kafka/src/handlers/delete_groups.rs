@@ -4,6 +4,7 @@ use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 
 use super::groups::code;
+use super::topics::each_once;
 use crate::call::Call;
 use jangbu_broker::Broker;
 
@@ -13,7 +14,7 @@ pub(crate) async fn handle(
     request: DeleteGroupsRequest,
 ) -> DeleteGroupsResponse {
     let mut results = Vec::with_capacity(request.groups_names.len());
-    for group in request.groups_names {
+    for (group, _) in each_once(request.groups_names, Clone::clone) {
         let deleted = call.groups().delete(call.access(), group.as_str()).await;
         let result = DeletableGroupResult::default().with_error_code(code(deleted));
         results.push(result.with_group_id(group));

@@ -99,10 +99,10 @@ async fn delete(
     quota: &mut MutationQuota<'_>,
 ) -> DeletableTopicResult {
     let result = DeletableTopicResult::default().with_name(asked.name.clone());
+    if asked.name.is_some() != asked.topic_id.is_nil() {
+        return refuse(result.with_topic_id(asked.topic_id), ResponseError::InvalidRequest);
+    }
     let topic = match &asked.name {
-        Some(_) if !asked.topic_id.is_nil() => {
-            return refuse(result, ResponseError::InvalidRequest);
-        }
         Some(name) => match deletion::find(broker, access, name) {
             Ok(found) => found,
             Err(code) => return deny(result, code),

@@ -24,7 +24,7 @@ pub(crate) async fn handle(
         Ok(filter) => {
             catch_up(broker).await;
             let acls = Arc::clone(&broker.controller.image().acls);
-            response.with_error_message(None).with_resources(resources(&acls, &filter))
+            response.with_resources(resources(&acls, &filter))
         }
         Err(refusal) => response
             .with_error_code(refusal.code.code())

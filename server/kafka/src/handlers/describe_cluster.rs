@@ -17,6 +17,7 @@ use jangbu_broker::Broker;
 
 /// Brokers are what a client port tells about; controllers (2) have no port of their own.
 const ENDPOINT_BROKERS: i8 = 1;
+const ENDPOINT_CONTROLLERS: i8 = 2;
 
 /// Brokers are said to be fenced from this version on.
 const VERSION_FENCED: i16 = 2;
@@ -31,8 +32,12 @@ pub(crate) async fn handle(
 ) -> DescribeClusterResponse {
     if call.version >= 1 && request.endpoint_type != ENDPOINT_BROKERS {
         let message = "this listener supports only broker endpoints (endpoint type 1)";
+        let error = match request.endpoint_type {
+            ENDPOINT_CONTROLLERS => ResponseError::MismatchedEndpointType,
+            _ => ResponseError::UnsupportedEndpointType,
+        };
         return DescribeClusterResponse::default()
-            .with_error_code(ResponseError::MismatchedEndpointType.code())
+            .with_error_code(error.code())
             .with_error_message(Some(StrBytes::from_static_str(message)))
             .with_endpoint_type(ENDPOINT_BROKERS);
     }

@@ -5,7 +5,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use kafka_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse, GroupId};
 
-use super::groups::{shard, text};
+use super::groups::text;
 use super::topics::each_once;
 use crate::call::Call;
 use jangbu_base::security::acl::{Operation, Resource};
@@ -36,7 +36,7 @@ pub(crate) async fn handle(
 fn describe(call: &Call, group: &str) -> DescribedGroup {
     let version = call.version;
     let allowed = call.access().check(Operation::Describe, Resource::Group(group));
-    let described = allowed.and_then(|()| shard(call, group)).and_then(|shard| {
+    let described = allowed.and_then(|()| call.groups().shard(group)).and_then(|shard| {
         shard.act(|ask| (ask.machine.get(group).map(entry), ask.machine.consumer(group).is_some()))
     });
     match described {

@@ -11,6 +11,7 @@ use kafka_protocol::messages::{DescribeProducersRequest, DescribeProducersRespon
 use crate::call::Call;
 use jangbu_base::security::acl::Operation;
 use jangbu_broker::error_codes::partition_code;
+use jangbu_broker::topics::is_valid_name;
 use jangbu_broker::{Broker, Lookup};
 use jangbu_controller::Topic;
 use jangbu_replication::producers::Described;
@@ -25,7 +26,10 @@ pub(crate) async fn handle(
 ) -> DescribeProducersResponse {
     let mut seen = BTreeSet::new();
     let topics = request.topics.into_iter().map(|mut asked| {
-        let topic = broker.authorized_topic(call.access(), Operation::Read, &asked.name);
+        let topic = match is_valid_name(&asked.name) {
+            true => broker.authorized_topic(call.access(), Operation::Read, &asked.name),
+            false => Err(ResponseError::InvalidTopicException),
+        };
         let topic = topic.as_deref().map_err(|code| *code);
         // A partition may have far more producers than its number has bytes.
         asked.partition_indexes.retain(|index| seen.insert((asked.name.clone(), *index)));

@@ -27,6 +27,13 @@ pub(crate) async fn handle(
     call: &Call,
     request: DescribeTopicPartitionsRequest,
 ) -> DescribeTopicPartitionsResponse {
+    if !has_valid_cursor(&request) {
+        let refused = request.topics.into_iter().map(|topic| {
+            let entry = TopicEntry::default().with_name(Some(topic.name));
+            entry.with_error_code(ResponseError::InvalidRequest.code())
+        });
+        return DescribeTopicPartitionsResponse::default().with_topics(refused.collect());
+    }
     let access = call.access();
     let mut names: Vec<String> = request.topics.iter().map(|t| t.name.to_string()).collect();
     if names.is_empty() {
@@ -36,7 +43,7 @@ pub(crate) async fn handle(
     names.sort();
     names.dedup();
     let (first_topic, mut first_partition) = match &request.cursor {
-        Some(cursor) => (cursor.topic_name.to_string(), cursor.partition_index.max(0)),
+        Some(cursor) => (cursor.topic_name.to_string(), cursor.partition_index),
         None => (String::new(), 0),
     };
     let mut left = request.response_partition_limit.clamp(1, PARTITIONS_MAX);
@@ -67,6 +74,13 @@ pub(crate) async fn handle(
     response
 }
 
+fn has_valid_cursor(request: &DescribeTopicPartitionsRequest) -> bool {
+    request.cursor.as_ref().is_none_or(|cursor| {
+        let is_named = request.topics.iter().any(|topic| topic.name == cursor.topic_name);
+        cursor.partition_index >= 0 && (is_named || request.topics.is_empty())
+    })
+}
+
 fn cursor(name: &str, partition: i32) -> Cursor {
     Cursor::default().with_topic_name(topic_name(name)).with_partition_index(partition)
 }
@@ -82,7 +96,10 @@ fn entry(
     topic: Result<Arc<Topic>, ResponseError>,
     range: std::ops::Range<i32>,
 ) -> TopicEntry {
-    let entry = TopicEntry::default().with_name(Some(topic_name(name)));
+    let mut entry = TopicEntry::default().with_name(Some(topic_name(name)));
+    if !matches!(topic, Err(ResponseError::TopicAuthorizationFailed)) {
+        entry.topic_authorized_operations = call.access().operations(Resource::Topic(name));
+    }
     let topic = match topic {
         Ok(topic) => topic,
         Err(ResponseError::UnknownTopicOrPartition) if !is_valid_name(name) => {
@@ -94,7 +111,6 @@ fn entry(
         .with_topic_id(topic.id)
         .with_is_internal(jangbu_broker::topics::is_internal(&topic.name))
         .with_partitions(range.map(|index| partition(broker, &topic, index)).collect())
-        .with_topic_authorized_operations(call.access().operations(Resource::Topic(name)))
 }
 
 fn partition(broker: &Broker, topic: &Topic, index: i32) -> Partition {

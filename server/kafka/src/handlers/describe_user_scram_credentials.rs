@@ -65,7 +65,6 @@ fn described(name: StrBytes, user: &User) -> DescribeUserScramCredentialsResult 
     let tags = user.is_super.then(|| (TAG_SUPER_USER, Bytes::new()));
     DescribeUserScramCredentialsResult::default()
         .with_user(name)
-        .with_error_message(None)
         .with_credential_infos(Mechanism::ALL.into_iter().filter_map(info).collect())
         .with_unknown_tagged_fields(tags.into_iter().collect())
 }

@@ -40,8 +40,7 @@ pub(crate) async fn handle(
 ) -> ElectLeadersResponse {
     let kind = if call.version >= VERSION_TYPES { request.election_type } else { PREFERRED };
     if !matches!(kind, PREFERRED | UNCLEAN) {
-        return ElectLeadersResponse::default()
-            .with_error_code(ResponseError::InvalidRequest.code());
+        return unknown_type(request);
     }
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let deadline = Instant::now() + timeout.min(TIMEOUT);
@@ -67,14 +66,24 @@ pub(crate) async fn handle(
             !all || !matches!(result, Err(refusal) if refusal.code == ResponseError::ElectionNotNeeded)
         };
         let told = elected.into_iter().filter(|(_, result)| needed(result)).map(result);
-        let told: Vec<PartitionResult> = told.collect();
-        if !told.is_empty() {
-            let entry = ReplicaElectionResult::default();
-            let name = TopicName(StrBytes::from_string(name));
-            results.push(entry.with_topic(name).with_partition_result(told));
-        }
+        let name = TopicName(StrBytes::from_string(name));
+        let entry = ReplicaElectionResult::default().with_topic(name);
+        results.push(entry.with_partition_result(told.collect()));
     }
     ElectLeadersResponse::default().with_replica_election_results(results)
+}
+
+fn unknown_type(request: ElectLeadersRequest) -> ElectLeadersResponse {
+    let message = format!("Unknown election type {}", request.election_type);
+    let refusal = Refusal::new(ResponseError::InvalidRequest, message);
+    let topics = request.topic_partitions.into_iter().flatten().map(|asked| {
+        let refused = asked.partitions.iter().map(|index| result((*index, Err(refusal.clone()))));
+        let entry = ReplicaElectionResult::default().with_partition_result(refused.collect());
+        entry.with_topic(asked.topic)
+    });
+    ElectLeadersResponse::default()
+        .with_error_code(refusal.code.code())
+        .with_replica_election_results(topics.collect())
 }
 
 fn indexes(topic: &Arc<Topic>) -> Vec<i32> {

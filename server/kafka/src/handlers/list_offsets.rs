@@ -17,7 +17,7 @@ use kafka_protocol::messages::list_offsets_response::{
 };
 use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 
-use super::topics::named_twice;
+use super::topics::{each_once, named_twice};
 use crate::call::{Answer, Call, Refused};
 use jangbu_base::protocol::legacy::list_offsets::{self as legacy, PartitionV0, Segment, TopicV0};
 use jangbu_base::security::acl::Operation;
@@ -73,7 +73,8 @@ async fn answer(broker: &Broker, call: &Call, request: ListOffsetsRequest) -> Li
     for asked in request.topics {
         let topic = broker.authorized_topic(call.access(), Operation::Describe, &asked.name);
         let (found, name, twice) = (topic.as_deref().map_err(|code| *code), &asked.name, &twice);
-        let answers = asked.partitions.into_iter().map(|partition| async move {
+        let distinct = each_once(asked.partitions, |partition| partition.partition_index);
+        let answers = distinct.into_iter().map(|(partition, _)| async move {
             let index = partition.partition_index;
             if twice.contains(&(name.clone(), index)) {
                 nothing_at(index).with_error_code(ResponseError::InvalidRequest.code())

@@ -57,8 +57,10 @@ pub(crate) async fn handle(
         }
     };
     let with_operations = |topic: MetadataResponseTopic| {
-        if request.include_topic_authorized_operations && topic.error_code == 0 {
-            let name = topic.name.as_ref().map_or("", |name| name.as_str());
+        if request.include_topic_authorized_operations
+            && topic.error_code != ResponseError::TopicAuthorizationFailed.code()
+            && let Some(name) = &topic.name
+        {
             let operations = access.operations(Resource::Topic(name));
             topic.with_topic_authorized_operations(operations)
         } else {
@@ -161,7 +163,7 @@ async fn find(
             .map_err(|code| Box::new(refused(code).with_name(None).with_topic_id(asked.topic_id)));
     }
     let Some(name) = asked.name else {
-        return Err(Box::new(refused(ResponseError::InvalidTopicException)));
+        return Err(Box::new(refused(ResponseError::InvalidRequest).with_topic_id(asked.topic_id)));
     };
     let found = match broker.authorized_topic(call.access(), Operation::Describe, &name) {
         Err(ResponseError::UnknownTopicOrPartition) => {

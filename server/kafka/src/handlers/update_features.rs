@@ -1,7 +1,7 @@
 //! UpdateFeatures (57), versions 0 to 2: no feature can be changed (KIP-584, KIP-1022).
 //!
 //! Kafka's feature levels are fixed by the release, and the controller raises `jangbu.version` by itself. An update to the
-//! current level succeeds. Any other fails with the reason: for each feature before version 2, then for the whole request.
+//! current level succeeds. Any other fails the whole request with the reason.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
@@ -18,46 +18,40 @@ pub(crate) async fn handle(
     call: &Call,
     request: UpdateFeaturesRequest,
 ) -> UpdateFeaturesResponse {
-    if request.feature_updates.is_empty() {
-        let message = "Can not provide empty FeatureUpdates.";
-        return refused(ResponseError::InvalidRequest, message.to_owned());
-    }
     let (features, _) = features(broker);
     let reason = |update: &FeatureUpdateKey| rejection(broker.id(), &features, update);
-    if call.version >= 2 {
-        let Some(why) = request.feature_updates.iter().find_map(reason) else {
-            return UpdateFeaturesResponse::default();
-        };
+    if let Some(why) = request.feature_updates.iter().find_map(reason) {
         let message = format!(
             "The update failed for all features since the following feature had an error: {why}"
         );
-        return refused(ResponseError::InvalidUpdateVersion, message);
-    }
-    let result = |update: &FeatureUpdateKey| {
-        let result = UpdatableFeatureResult::default().with_feature(update.feature.clone());
-        let Some(why) = reason(update) else { return result };
-        result
+        return UpdateFeaturesResponse::default()
             .with_error_code(ResponseError::InvalidUpdateVersion.code())
-            .with_error_message(Some(StrBytes::from_string(why)))
+            .with_error_message(Some(StrBytes::from_string(message)));
+    }
+    // Kafka's message for a success is the name of error code 0.
+    let result = |update: FeatureUpdateKey| {
+        UpdatableFeatureResult::default()
+            .with_feature(update.feature)
+            .with_error_message(Some(StrBytes::from_static_str("NONE")))
     };
-    UpdateFeaturesResponse::default()
-        .with_results(request.feature_updates.iter().map(result).collect())
+    let results = request.feature_updates.into_iter().filter(|_| call.version < 2).map(result);
+    UpdateFeaturesResponse::default().with_error_message(None).with_results(results.collect())
 }
 
 /// Features of Kafka that are off here.
 const OFF: [&str; 4] =
     ["eligible.leader.replicas.version", "kraft.version", "share.version", "streams.version"];
 
-fn refused(code: ResponseError, message: String) -> UpdateFeaturesResponse {
-    UpdateFeaturesResponse::default()
-        .with_error_code(code.code())
-        .with_error_message(Some(StrBytes::from_string(message)))
-}
+/// Upgrade, safe downgrade and unsafe downgrade.
+const UPGRADE_TYPES: [i8; 3] = [1, 2, 3];
 
 /// Why an update fails; `None` if the feature already has that level.
 fn rejection(broker: i32, features: &[Feature], update: &FeatureUpdateKey) -> Option<String> {
     let (name, level) = (update.feature.as_str(), update.max_version_level);
     let why = match features.iter().find(|feature| feature.name == name) {
+        _ if !UPGRADE_TYPES.contains(&update.upgrade_type) => {
+            format!("Upgrade type {} is unknown.", update.upgrade_type)
+        }
         Some(feature) if level == feature.finalized => return None,
         None if level == 0 && OFF.contains(&name) => return None,
         Some(Feature { min, max, .. }) if !(*min..=*max).contains(&level) => {

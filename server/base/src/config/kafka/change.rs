@@ -233,14 +233,25 @@ fn definition(scope: Scope, name: &str) -> Option<&'static ConfigDef> {
 /// The same values as Kafka would show them.
 pub fn normal(scope: Scope, mut configs: BTreeMap<String, String>) -> BTreeMap<String, String> {
     for (name, value) in &mut configs {
-        let is_list = definition(scope, name).is_some_and(|def| def.kind == Kind::List);
-        *value = if is_list {
-            let mut seen = BTreeSet::new();
-            let once: Vec<&str> = elements(value).filter(|word| seen.insert(*word)).collect();
-            once.join(",")
-        } else {
-            value.trim().to_owned()
+        let text = value.trim();
+        let respelled = match definition(scope, name).map(|def| def.kind) {
+            Some(Kind::List) => {
+                let mut seen = BTreeSet::new();
+                let once: Vec<&str> = elements(text).filter(|word| seen.insert(*word)).collect();
+                Some(once.join(","))
+            }
+            Some(Kind::Boolean) => Some(text.to_ascii_lowercase()),
+            Some(Kind::Short | Kind::Int | Kind::Long) => {
+                text.parse().ok().map(|number: i64| number.to_string())
+            }
+            // Outside this range Java writes an exponent, and the given spelling is kept.
+            Some(Kind::Double) => {
+                let is_plain = |number: &f64| *number == 0.0 || (1e-3..1e7).contains(number);
+                text.parse().ok().filter(is_plain).map(|number| format!("{number:?}"))
+            }
+            _ => None,
         };
+        *value = respelled.unwrap_or_else(|| text.to_owned());
     }
     configs
 }
