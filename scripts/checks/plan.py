@@ -116,6 +116,7 @@ def client_suites() -> list[Step]:
         script("coordinator failover, consumer protocol", "coordinator.sh", "3", "consumer"),
         script("schema registry and enforcement", "schemas.sh"),
         script("TLS, SASL and ACLs", "security.sh", minutes=15),
+        script("responses compared with Kafka's", "responses.sh"),
         script("kill -9", "crash.sh"),
         script("kill -9 with relaxed durability", "crash.sh", "--kills", "3", "--config", "jangbu.durability=relaxed"),
         script("kill -9 during compaction", "compaction.sh"),
