@@ -84,7 +84,7 @@ def topic_sections() -> list[str]:
         (effective if standing == "Acts" else ignored).append(row)
     return [
         section("Topic configs", "Without an override, a topic inherits the broker config on the right.", effective),
-        section("Ignored topic configs", "These are stored and reported, because Kafka's tools set them.", ignored),
+        section("Ignored topic configs", "A value other than the default causes a warning or is refused.", ignored),
     ]
 
 

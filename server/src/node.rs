@@ -258,6 +258,7 @@ impl Node {
         broker.replicas.reconcile().await.map_err(Error::Start)?;
         opened.status.set_broker(Arc::clone(broker));
         opened.cluster.set_broker(broker);
+        jangbu_broker::ignored_configs::warn_of_stored(&broker.controller.image());
         Ok(())
     }
 

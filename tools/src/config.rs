@@ -1,5 +1,7 @@
 //! `jangbu config`: the settings of topics, brokers and groups.
 
+pub(crate) mod ignored;
+
 use anyhow::bail;
 use jangbu_client::{Broker, Client, ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
 use serde_json::json;
@@ -70,6 +72,8 @@ async fn describe(args: &DescribeArgs, json: bool) -> anyhow::Result<()> {
     let mut configs = client.configs(&of).await?;
     configs.retain(|entry| args.all || entry.source != ConfigSource::Default);
     configs.sort_by(|a, b| a.name.cmp(&b.name));
+    let set = configs.iter().filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?)));
+    ignored::warn(&client, &of, &set.collect::<Vec<_>>(), json).await;
     if json {
         for entry in &configs {
             output::json_line(&json!({
@@ -103,6 +107,11 @@ async fn change(
     let client = connect(brokers).await?;
     let resource = resource(&client, of).await?;
     client.alter_configs(&resource, &changes).await?;
+    let set = changes.iter().filter_map(|change| match change {
+        ConfigChange::Set { name, value } => Some((name.clone(), value.clone())),
+        ConfigChange::Delete { .. } => None,
+    });
+    ignored::warn(&client, &resource, &set.collect::<Vec<_>>(), json).await;
     for change in &changes {
         let (name, value) = match change {
             ConfigChange::Set { name, value } => (name, Some(value)),

@@ -10,6 +10,7 @@ use jangbu_client::{
 use serde_json::{Value, json};
 
 use crate::cli::{Brokers, CreateArgs, TopicCommand};
+use crate::config::ignored;
 use crate::{cluster, clusters, output};
 
 /// Runs one of the topic commands.
@@ -66,6 +67,7 @@ async fn create(args: &CreateArgs, json: bool) -> anyhow::Result<()> {
     };
     client.create_topic(&topic).await?;
     let created = client.topic(&args.name).await?;
+    ignored::warn(&client, &ConfigResource::Topic(topic.name), &args.configs, json).await;
     let partitions = created.partitions.len();
     let factor = created.partitions.first().map_or(0, |partition| partition.replicas.len());
     let text = format!("created {} with {partitions} partitions", args.name);

@@ -15,6 +15,7 @@ pub mod configs;
 pub mod endpoints;
 pub mod error_codes;
 pub mod fetch_sessions;
+pub mod ignored_configs;
 pub mod isolation;
 pub mod leadership;
 pub mod lookup;

@@ -5,6 +5,8 @@
 //! Not here: which ACL a resource needs (`server/broker/src/configs.rs`), valid values (`config/kafka.rs`).
 
 mod audit;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +27,8 @@ use jangbu_broker::access::Access;
 use jangbu_broker::configs::{
     RESOURCE_BROKER, RESOURCE_CLIENT_METRICS, RESOURCE_GROUP, RESOURCE_TOPIC, authorize,
 };
-use jangbu_broker::topics::{Refusal, is_valid_name};
+use jangbu_broker::ignored_configs::warn_of_change;
+use jangbu_broker::topics::{OFFSETS_TOPIC, Refusal, TRANSACTIONS_TOPIC, is_valid_name};
 use jangbu_controller::{Error, SUBSCRIPTIONS_MAX, SUBSCRIPTIONS_VERSION, Topic};
 
 /// How often a change that somebody else got in front of is tried again: each time somebody else's has
@@ -91,9 +94,10 @@ async fn change_topic(
     if validate_only {
         return Ok(Ok(()));
     }
-    let changed = broker.controller.set_topic_configs(topic.id, seen, configs).await;
+    let changed = broker.controller.set_topic_configs(topic.id, seen, configs.clone()).await;
     if changed.is_ok() {
         acts_at_once(broker, topic.id);
+        warn_of_change(scope, &topic.name, &topic.configs, &configs);
     }
     Ok(changed)
 }
@@ -132,7 +136,25 @@ async fn change_broker(
     if validate_only {
         return Ok(Ok(()));
     }
-    Ok(broker.controller.set_broker_configs(id, seen, configs).await)
+    let changed = broker.controller.set_broker_configs(id, seen.clone(), configs.clone()).await;
+    if changed.is_ok() {
+        warn_of_change(Scope::Broker, wish.name, &seen, &configs);
+        warn_of_existing_topics(broker, wish, &configs);
+    }
+    Ok(changed)
+}
+
+/// The partition count of a coordinator's topic is fixed at its creation.
+fn warn_of_existing_topics(broker: &Broker, wish: &Wish<'_>, configs: &BTreeMap<String, String>) {
+    for (name, topic) in [
+        ("offsets.topic.num.partitions", OFFSETS_TOPIC),
+        ("transaction.state.log.num.partitions", TRANSACTIONS_TOPIC),
+    ] {
+        let Some(count) = broker.topic(topic).map(|it| it.partitions.len()) else { continue };
+        if wish.names(name) && configs.get(name).is_some_and(|value| value.parse() != Ok(count)) {
+            jangbu_log::warn!("{name} has no effect: {topic} already has {count} partitions");
+        }
+    }
 }
 
 /// Checks that the configs about groups do not contradict each other once these are set. If they do already, something else

@@ -54,6 +54,7 @@ pub use lag::{LagReport, TopicLag};
 pub use machine::Machine;
 pub use member::{Member, Protocol};
 pub use offsets::Committed;
+pub(crate) use settings::check_interval;
 pub use shard::Shard;
 pub use sync::{Caller, Sync};
 pub use table::Table;

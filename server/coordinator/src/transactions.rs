@@ -29,6 +29,8 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
+#[cfg(test)]
+pub(crate) use self::driver::Settings;
 pub use self::driver::{Driver, find_or_create};
 use self::driver::{Job, Shared, code};
 use self::machine::Reply;

@@ -135,6 +135,8 @@ async fn a_broker_gets_no_more_than_its_own_rate_and_lists_say_of_which_replicas
     assert_eq!(moving(leader).await, 1, "the rest takes months");
     assert!(samples(leader).await[SENT] < 3.0 * 900_000.0);
     // Another replica than this one is to be held back.
+    set(&mut client, TOPIC, "large", "leader.replication.throttled.replicas", "0:9").await;
+    set(&mut client, BROKER, "", "leader.replication.throttled.rate", "1").await;
     set(&mut client, TOPIC, "large", "follower.replication.throttled.replicas", "0:9").await;
     until("it has moved", async || (moving(leader).await == 0).then_some(())).await;
     stop_all(nodes).await;

@@ -4,6 +4,7 @@ use jangbu_client::{Client, ConfigResource};
 use serde_json::{Value, json};
 
 use super::say;
+use crate::config::ignored::is_jangbu;
 use crate::output;
 
 /// Prints `text` or `result`. A warning goes to standard error, and into the JSON result as `warning`.
@@ -30,10 +31,7 @@ pub(crate) async fn report(
     say(as_json, text, result)
 }
 
-/// False for Kafka, which continues with one of two replicas. Only jangbu has `jangbu.*` topic configs.
+/// False for Kafka, which continues with one of two replicas.
 async fn needs_majority(client: &Client, topic: &str) -> bool {
-    match client.configs(&ConfigResource::Topic(topic.to_owned())).await {
-        Ok(configs) => configs.iter().any(|config| config.name.starts_with("jangbu.")),
-        Err(_) => true,
-    }
+    is_jangbu(client, &ConfigResource::Topic(topic.to_owned())).await.unwrap_or(true)
 }

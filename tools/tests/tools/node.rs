@@ -1,5 +1,6 @@
 //! The binary against a node that it started itself, on free ports read from the banner.
 
+mod ignored_configs;
 mod released;
 mod repair;
 

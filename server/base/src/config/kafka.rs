@@ -4,7 +4,7 @@
 //!
 //! Invariants:
 //! - Data and pure functions: no I/O, no clock, no state.
-//! - A value that promises behaviour jangbu does not have is refused, never stored in silence.
+//! - A value that promises behaviour jangbu does not have is refused, or stored with a warning (`ignored.rs`).
 //!
 //! Not here: where topic values are stored (group 0), the node's own settings file, error codes.
 
@@ -16,6 +16,7 @@ pub mod connections;
 mod describe;
 mod effective;
 mod group;
+mod ignored;
 mod settings;
 mod table;
 #[cfg(test)]
@@ -43,6 +44,7 @@ pub use describe::{
 pub use effective::OFFSETS_PARTITIONS_MAX;
 #[doc(hidden)]
 pub use group::{ASSIGNMENT_INTERVAL, HEARTBEAT_INTERVAL, SESSION_TIMEOUT, describe_group};
+pub use ignored::{ignored_reason, ignored_warning};
 pub use jangbu_engine::records::codec::Compression;
 pub use settings::{Durability, TimestampType, TopicSettings};
 #[doc(hidden)]

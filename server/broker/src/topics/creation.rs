@@ -10,6 +10,7 @@ use uuid::Uuid;
 use crate::Broker;
 use crate::access::Access;
 use crate::configs::{RESOURCE_TOPIC, audit_entry};
+use crate::ignored_configs::warn_of_change;
 use crate::topics::quota::MutationQuota;
 use crate::topics::{self, Refusal, factor};
 use jangbu_base::config::PARTITIONS_MAX;
@@ -119,6 +120,7 @@ pub async fn create(
     let created = Created { id, partitions: count, replication_factor, configs };
     if !validate_only {
         access.changed("create_topic", topic.name, &created.audit_detail());
+        warn_of_change(Scope::Topic, topic.name, &BTreeMap::new(), &created.configs);
     }
     Ok(created)
 }

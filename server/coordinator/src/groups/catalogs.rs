@@ -15,6 +15,16 @@ use jangbu_base::resources::journal::Cursor;
 use jangbu_broker::topics::OFFSETS_TOPIC;
 use jangbu_controller::{Image, Topic};
 
+/// The typed form of a group's configs.
+pub(crate) fn overrides(set: &BTreeMap<String, String>) -> Overrides {
+    let number = |name: &str| set.get(name).and_then(|value| value.parse().ok());
+    Overrides {
+        session_timeout_ms: number(SESSION_TIMEOUT),
+        heartbeat_interval_ms: number(HEARTBEAT_INTERVAL),
+        assignment_interval_ms: number(ASSIGNMENT_INTERVAL),
+    }
+}
+
 /// The newest catalog.
 #[derive(Debug)]
 pub struct Catalogs {
@@ -74,16 +84,8 @@ fn read(image: &Image<'_>, last: &mut Newest) -> Catalog {
         };
         (topic.name.clone(), facts)
     };
-    let overrides = |(group, set): (&String, &BTreeMap<String, String>)| {
-        let number = |name: &str| set.get(name).and_then(|value| value.parse().ok());
-        let overrides = Overrides {
-            session_timeout_ms: number(SESSION_TIMEOUT),
-            heartbeat_interval_ms: number(HEARTBEAT_INTERVAL),
-            assignment_interval_ms: number(ASSIGNMENT_INTERVAL),
-        };
-        (group.clone(), overrides)
-    };
-    let overrides = image.group_configs().iter().map(overrides).collect();
+    let overrides =
+        image.group_configs().iter().map(|(group, set)| (group.clone(), overrides(set))).collect();
     let changed = image.topic_changes.since(&mut last.cursor).filter(|_| racks == last.racks);
     let Some(changed) = changed else {
         last.racks.clone_from(&racks);

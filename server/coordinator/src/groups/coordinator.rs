@@ -10,7 +10,7 @@ use kafka_protocol::ResponseError;
 
 use super::driver::{Shared, code};
 use super::trend::Trends;
-use super::{Kept, Limits, Machine, Shard};
+use super::{Kept, Limits, Machine, Shard, check_interval};
 use crate::runtime::{Shards, WriteLimit};
 use jangbu_base::protocol::STRING_BYTES_MAX;
 use jangbu_broker::Broker;
@@ -85,7 +85,8 @@ impl Coordinator {
         let mut cleaned = clock::monotonic();
         loop {
             self.shared.reload_limits();
-            let is_due = clock::monotonic() >= cleaned.saturating_add(check_interval(broker));
+            let interval = check_interval(broker.controller.image().own_configs());
+            let is_due = clock::monotonic() >= cleaned.saturating_add(interval);
             let deletions = broker.controller.image().deletions;
             if std::mem::replace(&mut seen, deletions) != deletions || is_due {
                 cleaned = clock::monotonic();
@@ -116,12 +117,4 @@ impl Coordinator {
             }
         }
     }
-}
-
-/// `offsets.retention.check.interval.ms`.
-fn check_interval(broker: &Broker) -> Duration {
-    let image = broker.controller.image();
-    let ms =
-        image.own_configs().number::<i64>("offsets.retention.check.interval.ms").unwrap_or(600_000);
-    Duration::from_millis(u64::try_from(ms).unwrap_or(600_000).max(1))
 }

@@ -2,9 +2,16 @@
 //!
 //! A running node takes new values of all of them, for itself or for every broker (`config/kafka/broker.rs`).
 
+use std::time::Duration;
+
 use super::Limits;
 use super::consumer::{Assignor, Bounded, ConsumerLimits, Policy};
 use jangbu_base::config::kafka::BrokerConfigs;
+
+/// The interval between checks for expired offsets.
+pub(crate) fn check_interval(configs: &BrokerConfigs) -> Duration {
+    Duration::from_millis(configs.number("offsets.retention.check.interval.ms").unwrap_or(600_000))
+}
 
 impl Limits {
     /// As the node's configs say now.

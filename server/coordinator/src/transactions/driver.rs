@@ -36,16 +36,32 @@ pub struct Shared {
     pub(super) bytes_max: usize,
 }
 
+/// What the broker configs say about transactions.
+#[derive(Debug)]
+pub(crate) struct Settings {
+    timeout_ms_max: i32,
+    expiration_ms: i64,
+    expiry_interval: Duration,
+}
+
+impl Settings {
+    pub(crate) fn of(configs: &BrokerConfigs) -> Self {
+        let interval = configs.number("transaction.remove.expired.transaction.cleanup.interval.ms");
+        Self {
+            timeout_ms_max: configs.number("transaction.max.timeout.ms").unwrap_or(900_000),
+            expiration_ms: configs.number("transactional.id.expiration.ms").unwrap_or(604_800_000),
+            expiry_interval: Duration::from_millis(interval.unwrap_or(3_600_000)),
+        }
+    }
+}
+
 impl Shared {
     fn step<'a>(&self, table: &'a Table, now: Now, fx: &'a mut Effects) -> Step<'a> {
         let image = self.broker.controller.image();
-        let configs = image.own_configs();
+        let Settings { timeout_ms_max, expiration_ms, .. } = Settings::of(image.own_configs());
         let partitions = image.topic(TRANSACTIONS_TOPIC).map_or(1, |topic| topic.partitions.len());
-        let limits = Limits {
-            timeout_ms_max: configs.number("transaction.max.timeout.ms").unwrap_or(900_000),
-            expiration_ms: configs.number("transactional.id.expiration.ms").unwrap_or(604_800_000),
-            bytes_max: self.bytes_max / partitions.max(1),
-        };
+        let limits =
+            Limits { timeout_ms_max, expiration_ms, bytes_max: self.bytes_max / partitions.max(1) };
         Step { table, limits, now, fx }
     }
 }
@@ -193,8 +209,7 @@ fn shape(configs: &BrokerConfigs) -> (usize, usize) {
 
 /// The interval between checks for expired transactional ids.
 pub(super) fn expiry_interval(broker: &Broker) -> Duration {
-    let name = "transaction.remove.expired.transaction.cleanup.interval.ms";
-    Duration::from_millis(broker.controller.image().own_configs().number(name).unwrap_or(3_600_000))
+    Settings::of(broker.controller.image().own_configs()).expiry_interval
 }
 
 /// The topic `__transaction_state`, created if there is none.

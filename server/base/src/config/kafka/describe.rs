@@ -14,6 +14,7 @@ use kafka_protocol::messages::describe_configs_response::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::broker::{BrokerConfigs, broker_config, broker_configs, is_dynamic};
+use super::ignored::documentation;
 use super::settings::effective;
 use super::topic::topic_configs;
 use super::value::{ConfigDef, Kind};
@@ -178,7 +179,7 @@ pub(super) fn row<'a>(
         source,
         synonyms,
         kind: def.kind,
-        documentation: ask.documentation.then_some(def.doc),
+        documentation: ask.documentation.then(|| documentation(def)),
     }
 }
 

@@ -329,7 +329,7 @@ fn what_a_running_broker_takes_kafka_takes_too_but_for_groups() {
     let (groups, others): (Vec<&ConfigDef>, Vec<&ConfigDef>) =
         dynamic.partition(|def| DYNAMIC.contains(&def.name));
     assert!(others.iter().all(|def| !def.read_only));
-    assert_eq!((groups.len(), others.len()), (DYNAMIC.len(), 38));
+    assert_eq!((groups.len(), others.len()), (DYNAMIC.len(), 42));
 }
 
 #[test]
@@ -349,6 +349,7 @@ fn a_broker_reports_what_it_was_started_with_and_hides_secrets() {
     taken.extend(["log.cleaner.backoff.ms", "log.cleaner.io.max.bytes.per.second"]);
     taken.insert("producer.id.expiration.ms");
     taken.extend(DYNAMIC);
+    taken.extend(super::connections::DYNAMIC);
     assert_eq!(changeable.collect::<BTreeSet<_>>(), taken);
     assert_eq!(row(&rows, "node.id").source, Source::StaticBroker);
     assert_eq!(row(&rows, "broker.id").synonyms.len(), 2);

@@ -74,7 +74,7 @@ pub(super) static ROWS: &[ConfigDef] = rows! {
     "offsets.retention.check.interval.ms" Long "600000" (min 1) ro "Interval between checks for expired offsets, in ms.";
     "offsets.retention.minutes" Int "10080" (min 1) ro "Retention time for the offsets of an empty group, in minutes.";
     "offsets.topic.compression.codec" Int "0" () ro "Compression codec ID of the offsets topic.";
-    "offsets.topic.num.partitions" Int "50" (min 1) ro "Number of partitions of the offsets topic.";
+    "offsets.topic.num.partitions" Int "50" (min 1) ro "Number of partitions that the offsets topic is created with; no effect afterwards.";
     "offsets.topic.replication.factor" Short "3" (min 1) ro "Replication factor of the offsets topic.";
     "offsets.topic.segment.bytes" Int "104857600" (min 1) ro "Segment size of the offsets topic.";
     "producer.id.expiration.ms" Int "86400000" (min 1) rw "Time after which the state of an inactive producer expires, in ms.";
@@ -96,7 +96,7 @@ pub(super) static ROWS: &[ConfigDef] = rows! {
     "transaction.remove.expired.transaction.cleanup.interval.ms" Int "3600000" (min 1) ro "Interval between checks for expired transactional IDs, in ms.";
     "transaction.state.log.load.buffer.size" Int "5242880" (min 1) ro "Read buffer size for loading transaction state, in bytes.";
     "transaction.state.log.min.isr" Int "2" (min 1) ro "Minimum number of in-sync replicas for the transaction topic.";
-    "transaction.state.log.num.partitions" Int "50" (min 1) ro "Number of partitions of the transaction topic.";
+    "transaction.state.log.num.partitions" Int "50" (min 1) ro "Number of partitions that the transaction topic is created with; no effect afterwards.";
     "transaction.state.log.replication.factor" Short "3" (min 1) ro "Replication factor of the transaction topic.";
     "transaction.state.log.segment.bytes" Int "104857600" (min 1) ro "Segment size of the transaction topic.";
     "transaction.two.phase.commit.enable" Boolean "false" () ro "Whether transactions may participate in two-phase commit.";
