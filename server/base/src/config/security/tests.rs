@@ -6,7 +6,7 @@ use super::*;
 use crate::config::{self, Config, Error};
 
 fn listeners(text: &str) -> Result<Vec<ListenerConfig>, String> {
-    let config::Settings { node: config, security, http, storage } =
+    let config::Settings { node: config, security, http, storage, .. } =
         config::Settings::from_toml(text).map_err(|error| error.to_string())?;
     storage.validate().map_err(|error| error.to_string())?;
     http.validate()?;
