@@ -4,7 +4,6 @@
 //!
 //! Not here: the exchanges on a connection (`connection/stream.rs`, `connection/login.rs`).
 
-mod pem;
 pub(crate) mod sasl;
 pub(crate) mod scram;
 pub(crate) mod tls;
@@ -41,7 +40,7 @@ impl Security {
     /// The same over TLS 1.2 or 1.3. A broker's certificate must be valid for the host name or IP address that is dialed.
     ///
     /// # Errors
-    /// [`crate::Error::Invalid`] if a file cannot be read, is not PEM, or has a key that is encrypted or does not match.
+    /// [`crate::Error::Invalid`] if a file cannot be read or decrypted, or the key does not match the certificate.
     pub fn with_tls(mut self, config: &TlsConfig) -> Result<Self> {
         self.tls = Some(Arc::new(config.load()?));
         Ok(self)

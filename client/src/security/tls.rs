@@ -7,29 +7,35 @@ mod verifier;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::{error, fmt};
 
+use jangbu_wire::keystore;
 use rustls::client::{ResolvesClientCert, Resumption};
 use rustls::crypto::CryptoProvider;
+use rustls::pki_types::PrivateKeyDer;
 use rustls::sign::CertifiedKey;
 use rustls::{AlertDescription as Alert, CertificateError, ClientConfig, SignatureScheme};
 use zeroize::Zeroizing;
 
 use self::verifier::Verifier;
-use super::pem;
 use crate::{Error, Result};
 
 const FILE_BYTES_MAX: u64 = 8 << 20;
 
-/// The certificates of a TLS client, in PEM. By default it has none of its own, and trusts the system's, or those in
+/// The certificates of a TLS client, in PEM, DER or PKCS#12. By default it has none of its own, and trusts the system's, or those in
 /// `SSL_CERT_FILE` and `SSL_CERT_DIR`.
 #[derive(Debug, Clone, Default)]
 pub struct TlsConfig {
     ca: Option<Source>,
     cert: Option<Source>,
     key: Option<Source>,
+    ca_password: Password,
+    key_password: Password,
 }
+
+#[derive(Clone, Default)]
+struct Password(Option<Zeroizing<String>>);
 
 #[derive(Clone)]
 enum Source {
@@ -50,7 +56,7 @@ impl TlsConfig {
         Self { ca: Some(Source::Text(pem.into().into())), ..self }
     }
 
-    /// Presents the certificate chain in this file, the client's own first. It and the key are read again for each
+    /// Presents the certificate chain in this file or key store. It and the key are read again for each
     /// connection, so they can be renewed; while they are invalid, the last valid pair is used.
     #[must_use]
     pub fn with_cert_file(self, path: impl Into<PathBuf>) -> Self {
@@ -63,7 +69,7 @@ impl TlsConfig {
         Self { cert: Some(Source::Text(pem.into().into())), ..self }
     }
 
-    /// The unencrypted private key (PKCS#8, PKCS#1 or SEC1), unless it is in the certificate's file.
+    /// The private key (PKCS#8, PKCS#1 or SEC1), unless it is in the certificate's file.
     #[must_use]
     pub fn with_key_file(self, path: impl Into<PathBuf>) -> Self {
         Self { key: Some(Source::File(path.into())), ..self }
@@ -75,6 +81,18 @@ impl TlsConfig {
         Self { key: Some(Source::Text(pem.into().into())), ..self }
     }
 
+    /// The password of an encrypted private key or a PKCS#12 key store.
+    #[must_use]
+    pub fn with_key_password(self, password: impl Into<String>) -> Self {
+        Self { key_password: Password(Some(password.into().into())), ..self }
+    }
+
+    /// The password of a PKCS#12 trust store.
+    #[must_use]
+    pub fn with_ca_password(self, password: impl Into<String>) -> Self {
+        Self { ca_password: Password(Some(password.into().into())), ..self }
+    }
+
     pub(crate) fn load(&self) -> Result<ClientConfig> {
         self.build().map_err(|reason| Error::Invalid(format!("cannot set up TLS: {reason}")))
     }
@@ -83,8 +101,10 @@ impl TlsConfig {
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let verifier = match &self.ca {
             Some(ca) => {
-                let found = pem::certificates(&ca.read()?).map_err(str::to_owned);
-                let verifier = found.and_then(|all| Verifier::trusting(all, &provider));
+                let all = keystore::certificates(&ca.read()?, self.ca_password.expose());
+                let all = all.map_err(|reason| format!("{ca}: {reason}"))?;
+                let verifier =
+                    Verifier::trusting(all.into_iter().map(Into::into).collect(), &provider);
                 verifier.map_err(|reason| format!("{ca}: {reason}"))?
             }
             None => Verifier::system(&provider)?,
@@ -96,8 +116,10 @@ impl TlsConfig {
             .with_custom_certificate_verifier(Arc::new(verifier));
         let mut config = match (self.cert.clone(), self.key.clone()) {
             (Some(cert), key) => {
-                let last = Mutex::new(certified_key(&cert, key.as_ref(), &provider)?);
-                builder.with_client_cert_resolver(Arc::new(Identity { cert, key, provider, last }))
+                let (password, last) = (self.key_password.clone(), Mutex::default());
+                let identity = Identity { cert, key, password, provider, last };
+                identity.refresh()?;
+                builder.with_client_cert_resolver(Arc::new(identity))
             }
             (None, Some(_)) => return Err("a private key is given without a certificate".into()),
             (None, None) => builder.with_no_client_auth(),
@@ -105,6 +127,18 @@ impl TlsConfig {
         // A resumed session would keep the principal of a replaced certificate.
         config.resumption = Resumption::disabled();
         Ok(config)
+    }
+}
+
+impl Password {
+    fn expose(&self) -> Option<&str> {
+        self.0.as_deref().map(String::as_str)
+    }
+}
+
+impl fmt::Debug for Password {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.as_ref().map(|_| "[hidden]").fmt(f)
     }
 }
 
@@ -146,24 +180,34 @@ impl fmt::Debug for Source {
 }
 
 /// The client's certificate.
-#[derive(Debug)]
 struct Identity {
     cert: Source,
     key: Option<Source>,
+    password: Password,
     provider: Arc<CryptoProvider>,
-    last: Mutex<Arc<CertifiedKey>>,
+    last: Mutex<Option<Loaded>>,
+}
+
+/// A valid pair, and the contents of its two files, which are decrypted again only when they change.
+struct Loaded {
+    pair: Arc<CertifiedKey>,
+    files: [keystore::Secret; 2],
+}
+
+impl fmt::Debug for Identity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Identity").field("cert", &self.cert).finish_non_exhaustive()
+    }
 }
 
 impl ResolvesClientCert for Identity {
     fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
-        let last = || self.last.lock().unwrap_or_else(PoisonError::into_inner);
-        if self.key.iter().chain([&self.cert]).all(Source::can_be_read_again) {
-            match certified_key(&self.cert, self.key.as_ref(), &self.provider) {
-                Ok(current) => *last() = current,
-                Err(reason) => tracing::warn!(reason, "using the previous client certificate"),
-            }
+        if self.key.iter().chain([&self.cert]).all(Source::can_be_read_again)
+            && let Err(reason) = self.refresh()
+        {
+            tracing::warn!(reason, "using the previous client certificate");
         }
-        Some(Arc::clone(&last()))
+        self.last().as_ref().map(|last| Arc::clone(&last.pair))
     }
 
     fn has_certs(&self) -> bool {
@@ -171,25 +215,40 @@ impl ResolvesClientCert for Identity {
     }
 }
 
-fn certified_key(
-    cert: &Source,
-    key: Option<&Source>,
-    provider: &CryptoProvider,
-) -> std::result::Result<Arc<CertifiedKey>, String> {
-    let cert_pem = cert.read()?;
-    let chain = pem::certificates(&cert_pem).map_err(|reason| format!("{cert}: {reason}"))?;
-    let key_pem = key.map_or(Ok(cert_pem), Source::read)?;
-    let key = key.unwrap_or(cert);
-    let der = pem::private_key(&key_pem).map_err(|reason| format!("{key}: {reason}"))?;
-    match CertifiedKey::from_der(chain, der, provider) {
-        Ok(pair) => Ok(Arc::new(pair)),
-        Err(rustls::Error::InconsistentKeys(_)) => {
-            Err(format!("the private key in {key} does not match the first certificate in {cert}"))
+impl Identity {
+    fn last(&self) -> MutexGuard<'_, Option<Loaded>> {
+        self.last.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn refresh(&self) -> std::result::Result<(), String> {
+        let cert = self.cert.read()?;
+        let key = self.key.as_ref().map_or_else(|| Ok(cert.clone()), Source::read)?;
+        let files = [cert, key];
+        if self.last().as_ref().is_none_or(|last| last.files != files) {
+            let pair = Arc::new(self.decode(&files[0], &files[1])?);
+            *self.last() = Some(Loaded { pair, files });
         }
-        Err(rustls::Error::InvalidCertificate(_)) => {
-            Err(format!("{cert}: not a valid X.509 version 3 certificate"))
-        }
-        Err(error) => Err(format!("{key}: {error}")),
+        Ok(())
+    }
+
+    fn decode(
+        &self,
+        cert_file: &[u8],
+        key_file: &[u8],
+    ) -> std::result::Result<CertifiedKey, String> {
+        let (cert, key) = (&self.cert, self.key.as_ref().unwrap_or(&self.cert));
+        let in_cert = |reason| format!("{cert}: {reason}");
+        let all = keystore::certificates(cert_file, self.password.expose()).map_err(in_cert)?;
+        let der = keystore::private_key(key_file, self.password.expose());
+        let der = der.map_err(|reason| format!("{key}: {reason}"))?;
+        let signer = (PrivateKeyDer::try_from(der.as_slice()).ok())
+            .and_then(|der| self.provider.key_provider.load_private_key(der.clone_key()).ok())
+            .ok_or_else(|| format!("{key}: {}", keystore::UNSUPPORTED_KEY))?;
+        let chain = keystore::chain(&all, signer.public_key().as_deref().unwrap_or_default());
+        let chain = chain.map_err(in_cert)?.ok_or_else(|| {
+            format!("the private key in {key} does not match a certificate in {cert}")
+        })?;
+        Ok(CertifiedKey::new(chain.into_iter().map(Into::into).collect(), signer))
     }
 }
 

@@ -10,6 +10,8 @@ pub mod acl;
 #[cfg(feature = "records")]
 pub mod batch;
 pub mod key_search;
+#[cfg(feature = "keystore")]
+pub mod keystore;
 pub mod layout;
 mod offset;
 #[cfg(feature = "records")]

@@ -77,18 +77,14 @@ impl Import {
         import.set("tls", settings.uses_tls().then_some(true));
         import.set("user", settings.user.as_deref());
         import.set("sasl_mechanism", settings.mechanism.map(|mechanism| mechanism.name()));
-        if let Some(Source::Text(password)) = &settings.password {
-            ensure!(
-                !password.contains(['\r', '\n', '\0']),
-                "a password file cannot hold a password with a line break"
-            );
-        }
         for (key, source, extension) in [
             ("password_file", &settings.password, "password"),
             ("token_file", &settings.token, "token"),
             ("tls_ca", &settings.tls_ca, "ca.pem"),
+            ("tls_ca_password_file", &settings.tls_ca_password, "ca.password"),
             ("tls_cert", &settings.tls_cert, "cert.pem"),
             ("tls_key", &settings.tls_key, "key.pem"),
+            ("tls_key_password_file", &settings.tls_key_password, "key.password"),
         ] {
             match source {
                 Some(Source::File(path)) => {
@@ -102,6 +98,10 @@ impl Import {
                     import.set(key, Some(path.to_str().context("a path is not valid UTF-8")?));
                 }
                 Some(Source::Text(text)) => {
+                    ensure!(
+                        !key.ends_with("password_file") || !text.contains(['\r', '\n', '\0']),
+                        "a password file cannot hold a password with a line break"
+                    );
                     let file_name = format!("{name}.{extension}");
                     import.secrets.push((dir.join(&file_name), format!("{text}\n")));
                     import.set(key, Some(file_name));

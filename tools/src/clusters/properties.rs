@@ -63,7 +63,7 @@ fn parse(text: &str) -> anyhow::Result<Properties> {
         );
     }
     if has_tls {
-        add_tls(&values, &mut properties)?;
+        add_tls(&values, &mut properties);
     }
     if has_sasl {
         add_sasl(&values, &mut properties)?;
@@ -78,20 +78,28 @@ fn addresses(list: &str) -> String {
     bare.collect::<Vec<_>>().join(",")
 }
 
-fn add_tls(values: &Values, properties: &mut Properties) -> anyhow::Result<()> {
+fn add_tls(values: &Values, properties: &mut Properties) {
     let settings = &mut properties.settings;
     settings.tls = true;
-    settings.tls_ca = (values.store("truststore")?)
+    settings.tls_ca = values
+        .file("ssl.truststore.location")
         .or_else(|| values.text(&["ssl.truststore.certificates", "ssl.ca.pem"]))
         .or_else(|| {
             values.file("ssl.ca.location").filter(|it| *it != Source::File("probe".into()))
         });
-    settings.tls_cert = (values.store("keystore")?)
+    settings.tls_cert = values
+        .file("ssl.keystore.location")
         .or_else(|| values.text(&["ssl.keystore.certificate.chain", "ssl.certificate.pem"]))
         .or_else(|| values.file("ssl.certificate.location"));
     settings.tls_key = values
         .text(&["ssl.keystore.key", "ssl.key.pem"])
         .or_else(|| values.file("ssl.key.location"));
+    settings.tls_ca_password = values.text(&["ssl.truststore.password"]);
+    let is_pem = values.get("ssl.keystore.type").is_some_and(|it| it.eq_ignore_ascii_case("PEM"));
+    settings.tls_key_password = match values.get("ssl.keystore.location") {
+        Some(_) if !is_pem => values.text(&["ssl.keystore.password", "ssl.key.password"]),
+        _ => values.text(&["ssl.key.password"]),
+    };
     let algorithm = values.0.get("ssl.endpoint.identification.algorithm");
     if algorithm.is_some_and(|algorithm| !algorithm.trim().eq_ignore_ascii_case("https"))
         || values.get("enable.ssl.certificate.verification") == Some("false")
@@ -100,7 +108,6 @@ fn add_tls(values: &Values, properties: &mut Properties) -> anyhow::Result<()> {
             .warnings
             .push("certificates and host names are always verified; the file turns that off");
     }
-    Ok(())
 }
 
 fn add_sasl(values: &Values, properties: &mut Properties) -> anyhow::Result<()> {
@@ -151,25 +158,6 @@ impl Values {
 
     fn file(&self, key: &str) -> Option<Source> {
         self.get(key).map(|path| Source::File(path.into()))
-    }
-
-    /// The file of a `truststore` or `keystore`, which must be PEM.
-    fn store(&self, store: &str) -> anyhow::Result<Option<Source>> {
-        let (location, kind) = (format!("ssl.{store}.location"), format!("ssl.{store}.type"));
-        let file = self.file(&location);
-        if file.is_none() || self.get(&kind).is_some_and(|kind| kind.eq_ignore_ascii_case("PEM")) {
-            return Ok(file);
-        }
-        let conversion = match store {
-            "truststore" => "`keytool -list -rfc -keystore FILE > ca.pem`",
-            _ => {
-                "`openssl pkcs12 -in FILE -nodes -out client.pem` (for JKS, first `keytool -importkeystore \
-                 -srckeystore FILE -destkeystore client.p12 -deststoretype pkcs12`)"
-            }
-        };
-        bail!(
-            "JKS and PKCS#12 are not supported; convert the {store} with {conversion}, and set {location} and {kind}=PEM"
-        )
     }
 }
 
@@ -238,8 +226,6 @@ ssl.ca.location=certs/ca.pem
     #[test]
     fn what_is_not_supported_is_refused_without_quoting_the_password() {
         for (from, to, cause) in [
-            ("ssl.truststore.type=PEM", "", "keytool -list"),
-            ("acks=all", "ssl.keystore.location=a.p12", "openssl pkcs12"),
             ("SCRAM-SHA-256", "GSSAPI", "unsupported SASL mechanism"),
             ("sasl.mechanism", "#", "sasl.mechanism is missing"),
             ("security.protocol", "#", "security.protocol is missing"),

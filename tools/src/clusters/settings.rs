@@ -26,8 +26,10 @@ pub(super) struct Settings {
     /// TLS even without any certificate.
     pub tls: bool,
     pub tls_ca: Option<Source>,
+    pub tls_ca_password: Option<Source>,
     pub tls_cert: Option<Source>,
     pub tls_key: Option<Source>,
+    pub tls_key_password: Option<Source>,
     pub user: Option<String>,
     pub password: Option<Source>,
     pub mechanism: Option<SaslMechanism>,
@@ -58,8 +60,10 @@ impl Settings {
         Self {
             tls: flags.tls,
             tls_ca: file(&flags.tls_ca),
+            tls_ca_password: file(&flags.tls_ca_password_file),
             tls_cert: file(&flags.tls_cert),
             tls_key: file(&flags.tls_key),
+            tls_key_password: file(&flags.tls_key_password_file),
             user: flags.user.clone(),
             password: file(&flags.password_file),
             mechanism: flags.sasl_mechanism,
@@ -90,7 +94,10 @@ impl Settings {
     /// These settings, completed by those of `base`.
     pub(super) fn over(self, mut base: Self) -> Self {
         if self.tls_cert.is_some() {
-            base.tls_key = None;
+            (base.tls_key, base.tls_key_password) = (None, None);
+        }
+        if self.tls_ca.is_some() {
+            base.tls_ca_password = None;
         }
         if self.token.is_some() {
             (base.user, base.password, base.mechanism) = (None, None, None);
@@ -102,8 +109,10 @@ impl Settings {
         Self {
             tls: self.tls || base.tls,
             tls_ca: self.tls_ca.or(base.tls_ca),
+            tls_ca_password: self.tls_ca_password.or(base.tls_ca_password),
             tls_cert: self.tls_cert.or(base.tls_cert),
             tls_key: self.tls_key.or(base.tls_key),
+            tls_key_password: self.tls_key_password.or(base.tls_key_password),
             user: self.user.or(base.user),
             password: self.password.or(base.password),
             mechanism: self.mechanism.or(base.mechanism),
@@ -113,6 +122,11 @@ impl Settings {
 
     /// Takes a missing password or token from the environment.
     pub(super) fn with_secret_variables(mut self) -> Self {
+        let text = |name| variable(name).map(Source::Text);
+        self.tls_ca_password =
+            self.tls_ca_password.or_else(|| text("JANGBU_CLIENT_TLS_CA_PASSWORD"));
+        self.tls_key_password =
+            self.tls_key_password.or_else(|| text("JANGBU_CLIENT_TLS_KEY_PASSWORD"));
         let is_for_user = |user: &String| variable("JANGBU_USER").is_none_or(|it| it == *user);
         if self.mechanism == Some(SaslMechanism::OAuthBearer) {
             self.token = self.token.or_else(|| variable("JANGBU_TOKEN").map(Source::Text));
@@ -130,7 +144,7 @@ impl Settings {
     pub(super) fn security(&self, place: &str) -> anyhow::Result<Security> {
         let mut security = Security::default();
         if self.uses_tls() {
-            security = security.with_tls(&self.tls_config())?;
+            security = security.with_tls(&self.tls_config()?).map_err(name_password_flags)?;
         }
         Ok(match self.sasl(place)? {
             Some(sasl) => security.with_sasl(sasl),
@@ -138,8 +152,14 @@ impl Settings {
         })
     }
 
-    fn tls_config(&self) -> TlsConfig {
-        let config = TlsConfig::default();
+    fn tls_config(&self) -> anyhow::Result<TlsConfig> {
+        let mut config = TlsConfig::default();
+        if let Some(password) = &self.tls_ca_password {
+            config = config.with_ca_password(password.read()?);
+        }
+        if let Some(password) = &self.tls_key_password {
+            config = config.with_key_password(password.read()?);
+        }
         let config = match self.tls_ca.clone() {
             Some(Source::File(path)) => config.with_ca_file(path),
             Some(Source::Text(pem)) => config.with_ca_pem(pem),
@@ -150,11 +170,11 @@ impl Settings {
             Some(Source::Text(pem)) => config.with_cert_pem(pem),
             None => config,
         };
-        match self.tls_key.clone() {
+        Ok(match self.tls_key.clone() {
             Some(Source::File(path)) => config.with_key_file(path),
             Some(Source::Text(pem)) => config.with_key_pem(pem),
             None => config,
-        }
+        })
     }
 
     fn sasl(&self, place: &str) -> anyhow::Result<Option<Sasl>> {
@@ -186,6 +206,17 @@ impl Settings {
         source.read()?;
         Ok(Sasl::oauth_bearer(move || std::future::ready(source.read())))
     }
+}
+
+/// The client crate's error cannot name this program's settings.
+fn name_password_flags(mut error: jangbu_client::Error) -> jangbu_client::Error {
+    if let jangbu_client::Error::Invalid(reason) = &mut error
+        && reason.ends_with(&jangbu_wire::keystore::Error::NoPassword.to_string())
+    {
+        reason
+            .push_str("; use --tls-key-password-file, or --tls-ca-password-file for a trust store");
+    }
+    error
 }
 
 #[cfg(test)]
