@@ -3,6 +3,7 @@
 //! Not here: finding a broker that responds (`health/fetch.rs`), and brokers without DescribeHealth (`health/fallback.rs`).
 
 mod brokers;
+mod certificates;
 mod damage;
 mod discard;
 mod fallback;
@@ -33,6 +34,7 @@ const DISKS: &str = "disks";
 const CLOCK_SKEW: &str = "clock_skew";
 const VERSIONS: &str = "versions";
 const SCRUB: &str = "scrub";
+const CERTIFICATES: &str = "certificates";
 
 /// The state of a cluster at one moment.
 ///
@@ -171,6 +173,7 @@ impl ClusterHealth {
             HealthCheck { name: CLOCK_SKEW, findings: brokers::clock_skew(view) },
             HealthCheck { name: VERSIONS, findings: brokers::versions(view) },
             HealthCheck { name: SCRUB, findings: brokers::scrub(view) },
+            HealthCheck { name: CERTIFICATES, findings: certificates::check(view) },
         ]
     }
 
@@ -213,6 +216,7 @@ impl HealthCheck {
         CLOCK_SKEW,
         VERSIONS,
         SCRUB,
+        CERTIFICATES,
     ];
 
     /// The status of its most serious finding.

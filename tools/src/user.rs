@@ -119,9 +119,7 @@ async fn delete(args: &DeleteArgs, json: bool) -> anyhow::Result<()> {
 }
 
 async fn delete_one(client: &Client, name: &str, json: bool) -> anyhow::Result<()> {
-    for credential in find(client, name).await?.credentials {
-        client.delete_scram_credential(name, credential.mechanism).await?;
-    }
+    client.delete_user(&find(client, name).await?).await?;
     let shown = visible(name);
     say(json, &format!("deleted user {shown}"), json!({ "deleted": name }))?;
     // A user that is created under the same name would inherit them. A broker without an authorizer refuses the request.

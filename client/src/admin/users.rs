@@ -159,6 +159,29 @@ impl Client {
         self.alter_user(&request, &format!("delete {mechanism} credential of user {user}")).await
     }
 
+    /// Deletes a user with all its credentials; its ACLs remain. A user that may not be deleted keeps every credential.
+    ///
+    /// # Errors
+    /// As [`Client::delete_scram_credential`], or `PolicyViolation` for the last administrator of a jangbu cluster.
+    pub async fn delete_user(&self, user: &UserDescription) -> Result<()> {
+        let deletions = user.credentials.iter().map(|credential| {
+            ScramCredentialDeletion::default()
+                .with_name(StrBytes::from_string(user.name.clone()))
+                .with_mechanism(credential.mechanism as i8)
+        });
+        let request =
+            AlterUserScramCredentialsRequest::default().with_deletions(deletions.collect());
+        // Brokers delete one credential of a user per request, but jangbu first says whether all of them may go.
+        match self.alter_user(&request, &format!("delete user {}", user.name)).await {
+            Err(error) if error.code() == Some(ErrorCode::DuplicateResource) => {}
+            outcome => return outcome,
+        }
+        for credential in &user.credentials {
+            self.delete_scram_credential(&user.name, credential.mechanism).await?;
+        }
+        Ok(())
+    }
+
     async fn alter_user(
         &self,
         request: &AlterUserScramCredentialsRequest,

@@ -133,7 +133,7 @@ pub(super) fn scrub(view: &View) -> Vec<HealthFinding> {
 }
 
 /// One finding about the brokers for which `detail` returns a text.
-fn about_vitals(
+pub(super) fn about_vitals(
     view: &View,
     (status, what, remedy): (HealthStatus, &str, &str),
     detail: impl Fn(&Vitals) -> Option<String>,
@@ -146,7 +146,7 @@ fn unreported(view: &View) -> impl Iterator<Item = &Node> {
     view.snapshot.nodes.iter().filter(|node| node.vitals.is_none())
 }
 
-fn unchecked(view: &View) -> Option<HealthFinding> {
+pub(super) fn unchecked(view: &View) -> Option<HealthFinding> {
     let ids: Vec<i32> = unreported(view).map(|node| node.id).collect();
     let reason = match view.source {
         Source::Survey => format!("not checked: no report from {}", brokers(&ids)),

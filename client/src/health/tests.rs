@@ -333,3 +333,16 @@ fn only_repeated_damage_makes_a_disk_unhealthy() {
     assert_eq!(problems(&snapshot), [DISKS]);
     assert!(finding(&snapshot, DISKS).reason.starts_with("failing disk: broker 1"));
 }
+
+#[test]
+fn a_certificate_is_more_urgent_the_sooner_it_expires() {
+    let mut snapshot = cluster(3, 3);
+    for (days, status) in [(-1, Critical), (0, Warning), (13, Warning), (14, Notice), (29, Notice)]
+    {
+        vitals(&mut snapshot, 1).certificate_seconds_left = Some(days * 86_400);
+        let found = finding(&snapshot, CERTIFICATES);
+        assert_eq!((found.status, found.brokers), (status, vec![BrokerId(1)]));
+    }
+    vitals(&mut snapshot, 1).certificate_seconds_left = Some(30 * 86_400);
+    assert!(health(&snapshot).checks().iter().all(|check| check.findings.is_empty()));
+}

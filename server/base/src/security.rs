@@ -5,6 +5,7 @@
 //! Not here: where users and ACLs are stored (`controller`), which operation a request needs (`api`).
 
 pub mod acl;
+mod administrators;
 pub mod audit;
 pub mod mapping;
 mod oauth;
@@ -56,6 +57,8 @@ pub struct Security {
     pub http_requires_auth: bool,
     /// [`ClientAuth::None`] unless the HTTP port uses TLS.
     pub http_client_auth: ClientAuth,
+    /// Whether a Kafka listener serves clients that do not authenticate.
+    has_open_listener: bool,
 }
 
 impl Security {
@@ -64,8 +67,9 @@ impl Security {
     /// # Errors
     /// A message that names the setting and the cause.
     pub fn load(config: SecurityConfig, listeners: &[Listener]) -> Result<Self, String> {
+        let has_open_listener = !listeners.iter().all(Listener::authenticates);
         let http_requires_auth = match config.http_auth {
-            HttpAuth::Auto => listeners.iter().all(Listener::authenticates),
+            HttpAuth::Auto => !has_open_listener,
             HttpAuth::Required => true,
             HttpAuth::Optional => false,
         };
@@ -78,6 +82,7 @@ impl Security {
             tls_buffers: Arc::new(Semaphore::new(0)),
             http_requires_auth,
             http_client_auth: config.http_client_auth()?,
+            has_open_listener,
             config,
         })
     }
@@ -85,6 +90,18 @@ impl Security {
     /// Whether every HTTP client has to prove who it is, by credentials or in the TLS handshake.
     pub fn http_authenticates(&self) -> bool {
         self.http_requires_auth || self.http_client_auth == ClientAuth::Required
+    }
+
+    /// When the certificates in use expire, in Unix seconds, by config key.
+    pub fn expiries(&self) -> impl Iterator<Item = (&'static str, i64)> {
+        let clients = self.tls.iter().flat_map(|tls| tls.expiries());
+        clients.chain(self.peers.iter().flat_map(|peers| peers.expiries()))
+    }
+
+    /// Why changed certificates or peer credentials are not in use.
+    pub fn reload_error(&self) -> Option<String> {
+        let clients = self.tls.as_ref().and_then(|tls| tls.reload_error());
+        clients.or_else(|| self.peers.as_ref()?.reload_error())
     }
 
     /// Reloads certificates and key sets without waiting for the next poll.

@@ -2,6 +2,7 @@
 //!
 //! Not here: the check for Alter on the cluster, which comes before a request is looked at.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
@@ -9,7 +10,7 @@ use kafka_protocol::ResponseError;
 use super::Broker;
 use super::access::Access;
 use super::topics::Refusal;
-use jangbu_base::security::scram::Users;
+use jangbu_base::security::scram::{Mechanism, Users};
 use jangbu_controller::CredentialChange;
 
 const NAME_BYTES_MAX: usize = 255;
@@ -33,6 +34,34 @@ pub async fn current(broker: &Broker) -> Result<Arc<Users>, Refusal> {
         broker.controller.bootstrap_user(name, user).await?;
     }
     Ok(Arc::clone(&broker.controller.image().users))
+}
+
+/// The administrators, if deleting these credentials would leave none of them. [`last_administrator`] is their refusal.
+///
+/// Concurrent deletions may all pass. A restart with the bootstrap user recovers from that.
+pub fn endangered(broker: &Broker, deletions: &BTreeSet<(&str, i8)>) -> BTreeSet<String> {
+    if deletions.is_empty() || !broker.security.authorizer.is_enabled() {
+        return BTreeSet::new();
+    }
+    let (users, acls) = {
+        let image = broker.controller.image();
+        (Arc::clone(&image.users), Arc::clone(&image.acls))
+    };
+    let is_deleted = |name: &String| {
+        users.get(name).is_some_and(|user| {
+            let mut held = Mechanism::ALL.into_iter().filter(|it| user.credential(*it).is_some());
+            held.all(|mechanism| deletions.contains(&(name.as_str(), mechanism.code())))
+        })
+    };
+    let administrators = broker.security.administrators(&users, &acls);
+    if administrators.iter().all(is_deleted) { administrators } else { BTreeSet::new() }
+}
+
+/// Why one of the [`endangered`] users is not deleted.
+pub fn last_administrator() -> Refusal {
+    let message = "the last administrator cannot be deleted; first allow another user Alter on \
+                   the cluster, or name one in --super-users";
+    Refusal::new(ResponseError::PolicyViolation, message)
 }
 
 /// Stores all of `changes` or none.

@@ -112,6 +112,7 @@ fn apply(data: &mut Data, command: Command) -> proto::Outcome {
         Command::CreateAcls(c) => acls::create(data, &c),
         Command::DeleteAcls(c) => acls::delete(data, &c),
         Command::AlterCredentials(c) => users::alter(data, c),
+        Command::RestoreUser(c) => users::restore(data, c),
         Command::BootstrapUser(c) => users::bootstrap(data, c),
         Command::SetLiveness(c) => brokers::set_liveness(data, &c),
         Command::RemoveBroker(c) => brokers::remove(data, c.broker),

@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - A user exists exactly while it has a credential. Its super-user flag ends with it.
-//! - Only the bootstrap command sets that flag, and only in a cluster without users.
+//! - Only the bootstrap user of a node's settings gets that flag.
 //! - Applying a command twice changes nothing more.
 
 use std::collections::BTreeSet;
@@ -38,6 +38,15 @@ impl Controller {
         }
     }
 
+    /// Stores the bootstrap user again, in place of any user of that name.
+    ///
+    /// # Errors
+    /// [`Error::MetadataVersion`], [`Error::Consensus`].
+    pub async fn restore_user(&self, name: &str, user: &User) -> Result<(), Error> {
+        self.wait_for_version(version::RESTORE_USER).await?;
+        self.submit(Command::RestoreUser(user_to_proto(name, user))).await.map(drop)
+    }
+
     /// Makes all of these changes or none.
     ///
     /// # Errors
@@ -65,6 +74,14 @@ pub(super) fn bootstrap(data: &mut Data, command: proto::User) -> Result<(), out
     Ok(())
 }
 
+/// Exempt from [`USERS_MAX`], since nobody could delete a user to make room.
+pub(super) fn restore(data: &mut Data, command: proto::User) -> Result<(), outcome::Error> {
+    let user = user_from_proto(command).filter(|_| data.metadata_version >= version::RESTORE_USER);
+    let (name, user) = user.ok_or(outcome::Error::Stale)?;
+    Arc::make_mut(&mut data.users).insert(name, user);
+    Ok(())
+}
+
 pub(super) fn alter(
     data: &mut Data,
     command: proto::AlterCredentials,
@@ -77,7 +94,7 @@ pub(super) fn alter(
         .filter(|change| change.credential.is_some() && !data.users.contains_key(&change.user))
         .map(|change| change.user.as_str())
         .collect();
-    if data.users.len() + added.len() > USERS_MAX {
+    if !added.is_empty() && data.users.len() + added.len() > USERS_MAX {
         return Err(outcome::Error::TooManyUsers);
     }
     let users = Arc::make_mut(&mut data.users);
@@ -180,6 +197,18 @@ pub(super) mod tests {
         assert_eq!(bootstrap(&mut data, first("admin", 2)), Err(outcome::Error::Stale));
         assert_eq!(bootstrap(&mut data, first("other", 1)), Err(outcome::Error::Stale));
         assert_eq!(encode(&data.users), [first("admin", 1)]);
+    }
+
+    #[test]
+    fn restoring_needs_its_version_and_leaves_other_users_alone() {
+        let mut data = data();
+        bootstrap(&mut data, first("other", 1)).unwrap();
+        assert_eq!(restore(&mut data, first("admin", 2)), Err(outcome::Error::Stale));
+        data.metadata_version = version::RESTORE_USER;
+        for _ in 0..2 {
+            restore(&mut data, first("admin", 2)).unwrap();
+            assert_eq!(encode(&data.users), [first("admin", 2), first("other", 1)]);
+        }
     }
 
     #[test]

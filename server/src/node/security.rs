@@ -48,7 +48,7 @@ pub(super) fn is_registered(controller: &Controller, own: &jangbu_controller::Br
     })
 }
 
-/// Stores the bootstrap user if the cluster has no user and can hold one, and retires it once the cluster has users.
+/// Stores the bootstrap user if the cluster has no user or no administrator and can hold one, and retires it once the cluster has users.
 ///
 /// # Errors
 /// Those of [`Controller::bootstrap_user`].
@@ -66,11 +66,31 @@ pub(super) async fn store_bootstrap_user(
     }
     if !has_users && controller.bootstrap_user(name, user).await? {
         jangbu_log::info!(user = ?name, "created the bootstrap user as a super user");
+    } else if found >= version::RESTORE_USER && is_locked_out(controller, security).await? {
+        controller.restore_user(name, user).await?;
+        jangbu_log::warn!(user = ?name, "the cluster had no administrator; restored the bootstrap user");
     } else {
         jangbu_log::info!("the cluster has users; this node's bootstrap user setting is ignored");
     }
     security.sasl.retire_bootstrap();
     Ok(())
+}
+
+/// Whether nobody can manage users and ACLs. Asks the quorum only if the local metadata says so.
+async fn is_locked_out(
+    controller: &Controller,
+    security: &Security,
+) -> Result<bool, jangbu_controller::Error> {
+    let has_none = || {
+        let image = controller.image();
+        security.authorizer.is_enabled()
+            && security.administrators(&image.users, &image.acls).is_empty()
+    };
+    if !has_none() {
+        return Ok(false);
+    }
+    controller.linearize().await?;
+    Ok(has_none())
 }
 
 /// Waits for the metadata version, then registers the listeners and stores the bootstrap user.

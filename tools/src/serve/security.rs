@@ -23,12 +23,18 @@ pub(super) fn configure(config: &mut SecurityConfig, args: &ServeArgs) -> anyhow
     let paths = [
         (&mut config.tls_cert, &args.tls_cert),
         (&mut config.tls_key, &args.tls_key),
+        (&mut config.tls_key_password_file, &args.tls_key_password_file),
         (&mut config.tls_ca, &args.tls_ca),
+        (&mut config.tls_ca_password_file, &args.tls_ca_password_file),
+        (&mut config.tls_issuer_ca, &args.tls_issuer_ca),
         (&mut config.oauth_ca, &args.oauth_ca),
+        (&mut config.oauth_ca_password_file, &args.oauth_ca_password_file),
         (&mut config.bootstrap_user_file, &args.bootstrap_user_file),
         (&mut config.peer_cert, &args.peer_cert),
         (&mut config.peer_key, &args.peer_key),
+        (&mut config.peer_key_password_file, &args.peer_key_password_file),
         (&mut config.peer_ca, &args.peer_ca),
+        (&mut config.peer_ca_password_file, &args.peer_ca_password_file),
         (&mut config.peer_secret_file, &args.peer_secret_file),
     ];
     paths.into_iter().for_each(|(value, given)| replace(value, given.as_ref()));
@@ -38,6 +44,8 @@ pub(super) fn configure(config: &mut SecurityConfig, args: &ServeArgs) -> anyhow
     replace(&mut config.oauth_principal_claim, args.oauth_principal_claim.as_ref());
     replace(&mut config.peer_auth, args.peer_auth.as_ref());
     config.sasl_reauth_ms = args.sasl_reauth.unwrap_or(config.sasl_reauth_ms);
+    config.oauth_allow_no_audience =
+        args.oauth_allow_no_audience.unwrap_or(config.oauth_allow_no_audience);
     config.authorize = args.authorize.unwrap_or(config.authorize);
     config.allow_everyone_if_no_acl =
         args.allow_everyone_if_no_acl.unwrap_or(config.allow_everyone_if_no_acl);

@@ -129,6 +129,14 @@ pub struct Vitals {
     pub space: ::core::option::Option<Space>,
     #[prost(message, optional, tag = "13")]
     pub damage: ::core::option::Option<Damage>,
+    /// The setting whose certificate expires first, and the time until then by the node's clock.
+    #[prost(string, tag = "14")]
+    pub certificate_file: ::prost::alloc::string::String,
+    #[prost(sint64, optional, tag = "15")]
+    pub certificate_seconds_left: ::core::option::Option<i64>,
+    /// Why changed TLS files are not in use.
+    #[prost(string, optional, tag = "16")]
+    pub reload_error: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// What a node cannot read, and what it has repaired.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -42,12 +42,18 @@ pub struct SecurityConfig {
     /// `NAME:PROTOCOL` for each listener that is not named after its protocol.
     #[serde(deserialize_with = "file::commas", alias = "listener_security_protocol_map")]
     pub listener_protocol: Vec<String>,
-    /// PEM certificate chain of the Kafka and HTTP ports.
+    /// Certificate chain (PEM or PKCS#12) of the Kafka and HTTP ports.
     pub tls_cert: Option<PathBuf>,
-    /// PEM private key. Default: the key in `tls_cert`.
+    /// Private key. Default: the key in `tls_cert`.
     pub tls_key: Option<PathBuf>,
-    /// PEM certificates of the CAs that sign client certificates.
+    /// File with the password of the key or PKCS#12 key store.
+    pub tls_key_password_file: Option<PathBuf>,
+    /// CAs that sign client certificates, and pinned client certificates (PEM or PKCS#12).
     pub tls_ca: Option<PathBuf>,
+    /// File with the password of a PKCS#12 trust store.
+    pub tls_ca_password_file: Option<PathBuf>,
+    /// CAs that clients trust; a renewed certificate must still verify against them. Default: `tls_ca` and the system's.
+    pub tls_issuer_ca: Option<PathBuf>,
     /// `[NAME:]none|requested|required`. Without a name it applies to SSL listeners; `HTTP` names the HTTP port.
     #[serde(deserialize_with = "file::commas")]
     pub tls_client_auth: Vec<String>,
@@ -63,13 +69,17 @@ pub struct SecurityConfig {
     pub oauth_jwks: Option<String>,
     /// The required `iss` claim.
     pub oauth_issuer: Option<String>,
-    /// The `aud` claim must contain one of these.
+    /// The `aud` claim must contain one of these. In a token without one, `client_id` takes its place.
     #[serde(deserialize_with = "file::commas")]
     pub oauth_audience: Vec<String>,
+    /// Whether a token without an `aud` claim is accepted. Default false.
+    pub oauth_allow_no_audience: bool,
     /// The claim that holds the user name. Default `sub`.
     pub oauth_principal_claim: Option<String>,
-    /// PEM certificates of the CAs that verify the `oauth_jwks` server. Default: the system's.
+    /// Certificates of the CAs that verify the `oauth_jwks` server. Default: the system's.
     pub oauth_ca: Option<PathBuf>,
+    /// File with the password of the key set server's PKCS#12 trust store.
+    pub oauth_ca_password_file: Option<PathBuf>,
     /// The first user as `name:password`. Not a key of the config file.
     #[serde(skip)]
     pub bootstrap_user: Option<Secret>,
@@ -86,12 +96,16 @@ pub struct SecurityConfig {
     pub http_tls: bool,
     /// Whether HTTP requests need credentials.
     pub http_auth: HttpAuth,
-    /// PEM certificate chain with which this node authenticates to other nodes.
+    /// Certificate chain (PEM or PKCS#12) with which this node authenticates to other nodes.
     pub peer_cert: Option<PathBuf>,
-    /// PEM private key. Default: the key in `peer_cert`.
+    /// Private key. Default: the key in `peer_cert`.
     pub peer_key: Option<PathBuf>,
-    /// PEM certificates of the CAs that sign node certificates.
+    /// File with the password of the peer key or PKCS#12 key store.
+    pub peer_key_password_file: Option<PathBuf>,
+    /// Certificates of the CAs that sign node certificates.
     pub peer_ca: Option<PathBuf>,
+    /// File with the password of the peers' PKCS#12 trust store.
+    pub peer_ca_password_file: Option<PathBuf>,
     /// A node's certificate must be valid for one of these names. Default: any certificate of `peer_ca`.
     #[serde(deserialize_with = "file::commas")]
     pub peer_names: Vec<String>,

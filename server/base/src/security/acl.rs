@@ -105,6 +105,10 @@ impl Authorizer {
         self.enabled
     }
 
+    pub(super) fn super_users(&self) -> impl Iterator<Item = &Principal> {
+        self.super_users.iter()
+    }
+
     /// Whether the node's settings name `principal` as a super user.
     pub fn is_super_user(&self, principal: &Principal) -> bool {
         principal.is_node() || self.super_users.contains(principal)

@@ -1,7 +1,8 @@
 //! Verifies OAuth 2 access tokens that are signed JWTs (RFC 7519, KIP-768).
 //!
 //! Invariants:
-//! - A token needs a signature by a public key of the configured key set, the configured issuer and audience, and an expiry.
+//! - A token needs a signature by a public key of the configured key set, the configured issuer, and an expiry.
+//! - An audience must be a configured one. A token without one needs such a `client_id`, or `oauth_allow_no_audience`.
 //! - Nothing in a token chooses a URL or supplies a key.
 //!
 //! Not here: parsing the key set (`oauth/keys.rs`), fetching (`oauth/source.rs`) and refreshing it (`oauth/refresh.rs`).
@@ -44,24 +45,30 @@ pub(super) struct Verifier {
     /// Without algorithms, which depend on the key.
     validation: Validation,
     principal_claim: String,
+    allows_no_audience: bool,
 }
 
 impl Verifier {
     /// `None` without `oauth_jwks`. A file is read now; a URL is not, so that a node can start while its issuer is down.
     pub(super) fn load(config: &SecurityConfig) -> Result<Option<Self>, String> {
         let Some(location) = &config.oauth_jwks else { return Ok(None) };
-        let issuer = config.oauth_issuer.as_ref().filter(|_| !config.oauth_audience.is_empty());
-        let issuer = issuer.ok_or("--oauth-jwks needs --oauth-issuer and --oauth-audience")?;
+        let issuer = config.oauth_issuer.as_ref().ok_or("--oauth-jwks needs --oauth-issuer")?;
         let mut validation = Validation::default();
         validation.algorithms.clear();
         validation.set_issuer(&[issuer]);
         validation.set_audience(&config.oauth_audience);
-        validation.set_required_spec_claims(&["exp", "iss", "aud"]);
+        validation.set_required_spec_claims(&["exp", "iss"]);
         validation.validate_nbf = true;
         validation.leeway = SKEW.as_secs();
-        let keys = Refreshed::new(Source::new(location, config.oauth_ca.as_deref())?)?;
+        let (ca, password) = (config.oauth_ca.as_deref(), config.oauth_ca_password_file.as_deref());
+        let keys = Refreshed::new(Source::new(location, ca, password)?)?;
         let principal_claim = config.oauth_principal_claim.as_deref().unwrap_or("sub").to_owned();
-        Ok(Some(Self { keys, validation, principal_claim }))
+        Ok(Some(Self {
+            keys,
+            validation,
+            principal_claim,
+            allows_no_audience: config.oauth_allow_no_audience,
+        }))
     }
 
     /// Refreshes the key set periodically; never returns.
@@ -88,6 +95,9 @@ impl Verifier {
         let claims =
             checked.find(|result| !matches!(result, Err(error) if *error == BAD_SIGNATURE));
         let claims = claims.unwrap_or(Err(BAD_SIGNATURE))?;
+        if claims.get("aud").is_none_or(Value::is_null) && !self.needs_no_audience(&claims) {
+            return Err(Error::Token("its aud claim is missing; see --oauth-allow-no-audience"));
+        }
         Ok((self.principal(&claims)?, expiry(&claims, SystemTime::now())?))
     }
 
@@ -106,6 +116,13 @@ impl Verifier {
             }
             _ => NOT_A_JWT,
         })
+    }
+
+    /// Amazon Cognito's access tokens name their application in `client_id` instead.
+    fn needs_no_audience(&self, claims: &Claims) -> bool {
+        let client = claims.get("client_id").and_then(Value::as_str);
+        let listed = client.zip(self.validation.aud.as_ref());
+        self.allows_no_audience || listed.is_some_and(|(client, all)| all.contains(client))
     }
 
     fn principal(&self, claims: &Claims) -> Result<Principal, Error> {

@@ -54,10 +54,19 @@ impl PeerAuth {
             return Ok(None);
         }
         let paths: &[_] = match config.peer_cert {
-            Some(_) => &[&config.peer_cert, &config.peer_key, &config.peer_ca, &config.tls_ca],
+            Some(_) => &[
+                &config.peer_cert,
+                &config.peer_key,
+                &config.peer_key_password_file,
+                &config.peer_ca,
+                &config.peer_ca_password_file,
+                &config.tls_ca,
+                &config.tls_ca_password_file,
+            ],
             None => &[&config.peer_secret_file],
         };
-        let loaded = Reloading::load("peer credentials", config, paths, Loaded::read)?;
+        let loaded =
+            Reloading::load("peer credentials", config, paths, |config, _| Loaded::read(config))?;
         Ok(Some(Arc::new(Self { loaded, is_required: config.requires_peer_auth() })))
     }
 
@@ -79,6 +88,10 @@ impl PeerAuth {
         let connector = TlsConnector::from(Arc::clone(&self.loaded.current().client));
         let (socket, session) = Box::pin(connector.connect(name, socket)).await?.into_inner();
         Ok(Stream::tls(socket, session.into()))
+    }
+
+    pub(super) fn reload_error(&self) -> Option<String> {
+        self.loaded.error()
     }
 
     pub(super) async fn reload(&self) {
@@ -115,16 +128,17 @@ impl Loaded {
 
     fn from_certificates(config: &SecurityConfig, cert: &Path) -> Result<Self, String> {
         let ca = config.peer_ca.as_deref().ok_or("--peer-cert needs --peer-ca")?;
-        let authorities = Authorities::read("--peer-ca", ca)?;
-        if let Some(clients) = &config.tls_ca
-            && config.peer_names.is_empty()
-            && authorities.cover(&Authorities::read("--tls-ca", clients)?)
+        let password = ("--peer-ca", config.peer_ca_password_file.as_deref());
+        let authorities = Authorities::read("--peer-ca", ca, password)?;
+        if config.peer_names.is_empty()
+            && Authorities::of_clients(config)?.is_some_and(|clients| authorities.cover(&clients))
         {
             return Err("--peer-ca overlaps --tls-ca, so a client certificate would pass as a \
                         node's; use a separate CA for nodes, or list their names in --peer-names"
                 .to_owned());
         }
-        let identity = Identity::read("peer", cert, config.peer_key.as_deref())?;
+        let password = config.peer_key_password_file.as_deref();
+        let identity = Identity::read("peer", cert, config.peer_key.as_deref(), password)?;
         let verifier = Verifier::issued(&authorities, &config.peer_names)?;
         verifier.check_own(&identity.key.cert).map_err(|error| {
             let (cert, error) = (cert.display(), Error::from(&error));

@@ -6,13 +6,16 @@
 //!
 //! Not here: TLS between nodes (`peer.rs`), the established connection (`stream.rs`), the handshake's deadline (the caller).
 
+mod clients;
 mod error;
 pub(super) mod files;
 pub(super) mod reload;
+mod renewal;
 #[cfg(test)]
 pub mod testing;
 #[cfg(test)]
 mod tests;
+mod x509;
 
 use std::sync::Arc;
 
@@ -20,17 +23,20 @@ use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::SingleCertAndKey;
-use rustls::{CipherSuite, ServerConfig, ServerConnection, SupportedProtocolVersion};
+use rustls::{
+    CipherSuite, RootCertStore, ServerConfig, ServerConnection, SupportedProtocolVersion,
+};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
 pub use self::error::Error;
-use self::files::{Authorities, Identity};
+use self::files::{Authorities, Identity, system_roots};
 use self::reload::Reloading;
 use super::mapping::{self, Rules};
 use super::principal::Principal;
 use super::stream::Stream;
+use crate::config::Config;
 use crate::config::security::{ClientAuth, SecurityConfig};
 use crate::platform::net::TcpStream;
 
@@ -48,6 +54,7 @@ pub struct ServerTls {
 
 /// What was built from the files.
 struct Loaded {
+    identity: Identity,
     none: Arc<ServerConfig>,
     /// These two need a CA.
     requested: Option<Arc<ServerConfig>>,
@@ -66,7 +73,14 @@ impl ServerTls {
         }
         let rules = Rules::parse(config.tls_principal_rules.as_deref().unwrap_or("DEFAULT"))
             .map_err(|reason| format!("--tls-principal-rules: {reason}"))?;
-        let paths = [&config.tls_cert, &config.tls_key, &config.tls_ca];
+        let paths = [
+            &config.tls_cert,
+            &config.tls_key,
+            &config.tls_key_password_file,
+            &config.tls_ca,
+            &config.tls_ca_password_file,
+            &config.tls_issuer_ca,
+        ];
         let loaded = Reloading::load("TLS certificate", config, &paths, Loaded::read)?;
         Ok(Some(Arc::new(Self { loaded, rules })))
     }
@@ -117,6 +131,10 @@ impl ServerTls {
         accept(config.ok_or_else(no_ca)?, socket).await
     }
 
+    pub(super) fn reload_error(&self) -> Option<String> {
+        self.loaded.error()
+    }
+
     pub(super) async fn reload(&self) {
         self.loaded.reload().await;
     }
@@ -133,24 +151,54 @@ impl ServerTls {
 }
 
 impl Loaded {
-    fn read(config: &SecurityConfig) -> Result<Self, String> {
+    fn read(config: &SecurityConfig, in_use: Option<&Self>) -> Result<Self, String> {
         let cert = config.tls_cert.as_deref().ok_or("--tls-cert is not set")?;
-        let identity = Identity::read("tls", cert, config.tls_key.as_deref())?;
-        let server = |verifier| server_config(rustls::ALL_VERSIONS, &identity, verifier);
-        let mut loaded = Self {
-            none: server(WebPkiClientVerifier::no_client_auth())?,
-            requested: None,
-            required: None,
-            expiries: vec![("tls_cert", identity.expiry)],
-        };
-        if let Some(path) = &config.tls_ca {
-            let authorities = Authorities::read("--tls-ca", path)?;
-            loaded.requested = Some(server(authorities.client_verifier(false)?)?);
-            loaded.required = Some(server(authorities.client_verifier(true)?)?);
-            loaded.expiries.extend(authorities.expiry().map(|expiry| ("tls_ca", expiry)));
+        let password = config.tls_key_password_file.as_deref();
+        let identity = Identity::read("tls", cert, config.tls_key.as_deref(), password)?;
+        let issuers = config.tls_issuer_ca.as_deref().map(|path| {
+            Authorities::read(
+                "--tls-issuer-ca",
+                path,
+                ("--tls-ca", config.tls_ca_password_file.as_deref()),
+            )
+        });
+        let (issuers, clients) = (issuers.transpose()?, Authorities::of_clients(config)?);
+        if let Some(old) = in_use.filter(|old| old.identity.key.cert != identity.key.cert) {
+            let trusted = issuers.map_or_else(|| usual_issuers(clients.as_ref()), |it| it.roots);
+            let checked = renewal::check((&old.identity, &identity), &hosts(config), &trusted);
+            checked.map_err(|defect| {
+                format!(
+                    "--tls-cert {}: the new certificate {defect}, so clients would reject it; \
+                     a restart uses it regardless",
+                    cert.display()
+                )
+            })?;
         }
-        Ok(loaded)
+        let server = |verifier| server_config(rustls::ALL_VERSIONS, &identity, verifier);
+        let none = server(WebPkiClientVerifier::no_client_auth())?;
+        let asking = |is_required| {
+            let verifier = clients.as_ref().map(|it| clients::Verifier::new(it, is_required));
+            verifier.map(|verifier| server(Arc::new(verifier))).transpose()
+        };
+        let (requested, required) = (asking(false)?, asking(true)?);
+        let mut expiries = vec![("tls_cert", identity.expiry)];
+        expiries.extend(clients.and_then(|it| it.expiry()).map(|expiry| ("tls_ca", expiry)));
+        Ok(Self { identity, none, requested, required, expiries })
     }
+}
+
+/// The default of `--tls-issuer-ca`: the system's CAs and those of the clients' own certificates.
+fn usual_issuers(clients: Option<&Authorities>) -> Arc<RootCertStore> {
+    let mut roots = system_roots();
+    Arc::make_mut(&mut roots).extend(clients.iter().flat_map(|it| it.roots.roots.clone()));
+    roots
+}
+
+/// The advertised hosts of the TLS listeners, which `Config` alone cannot define.
+fn hosts(config: &SecurityConfig) -> Vec<String> {
+    let listeners = config.listeners(&Config::default()).into_iter().flatten();
+    let with_tls = listeners.filter(|listener| listener.protocol.is_tls());
+    with_tls.map(|it| it.advertised.map_or(it.host, |(host, _)| host)).collect()
 }
 
 /// Whether a connection that starts with `bytes` speaks TLS. As a Kafka frame, they would announce more than 350 MiB.

@@ -173,6 +173,7 @@ fn vitals(broker: &Broker, sizes: Option<Vec<TopicSize>>, unreachable: Vec<i32>)
         (space.largest_topics, space.largest_topic_bytes) = (Some(names.join(",")), bytes);
     }
     let scrub = broker.scrub.summary();
+    let expiring = broker.security.expiries().min_by_key(|(_, expiry)| *expiry);
     Vitals {
         disk_free_bytes: broker.disk.free_bytes(),
         disk_reserve_bytes: broker.disk.reserve_bytes(),
@@ -187,5 +188,8 @@ fn vitals(broker: &Broker, sizes: Option<Vec<TopicSize>>, unreachable: Vec<i32>)
         unreachable,
         space: Some(space),
         damage: Some(super::damage(broker)),
+        certificate_file: expiring.map(|(file, _)| file.to_owned()).unwrap_or_default(),
+        certificate_seconds_left: expiring.map(|(_, at)| at.saturating_sub(now_ms() / 1000)),
+        reload_error: broker.security.reload_error(),
     }
 }

@@ -27,10 +27,7 @@ pub(super) static FAMILIES: &[Family] = &[
         "jangbu_certificate_expiry_timestamp_seconds",
         "Unix time at which a loaded certificate file expires, by the file's role.",
         |from, page| {
-            let security = &from.broker.security;
-            let clients = security.tls.iter().flat_map(|tls| tls.expiries());
-            let peers = security.peers.iter().flat_map(|peers| peers.expiries());
-            for (file, expiry) in clients.chain(peers) {
+            for (file, expiry) in from.broker.security.expiries() {
                 page.labelled(&[file], expiry);
             }
         },

@@ -34,7 +34,13 @@ pub(crate) async fn handle(
     request: AlterUserScramCredentialsRequest,
 ) -> AlterUserScramCredentialsResponse {
     let results = match current_users(broker, &request).await.map(|users| plan(&users, &request)) {
-        Ok(changes) => {
+        Ok(mut changes) => {
+            // This overrides DUPLICATE_RESOURCE, so a client can ask before it deletes the first of two credentials.
+            let deletions = request.deletions.iter().map(|it| (it.name.as_str(), it.mechanism));
+            let endangered = users::endangered(broker, &deletions.collect());
+            for (_, change) in changes.iter_mut().filter(|(name, _)| endangered.contains(**name)) {
+                *change = Err(users::last_administrator());
+            }
             let valid: Vec<&CredentialChange> = changes.values().flatten().collect();
             let failure = users::alter(broker, call.access(), &valid).await.err();
             let results = changes

@@ -46,7 +46,7 @@ class Pki:
         options = ["-subj", f"/O=Example/CN={name}", "-keyout", f"{name}.key", "-out", f"{name}.pem"]
         options += ["-CA", f"{issuer}.pem", "-CAkey", f"{issuer}.key"] if issuer else []
         options += [word for extension in extensions for word in ("-addext", extension)]
-        self.openssl("req", "-x509", "-config", "/dev/null", "-newkey", "rsa:2048", "-nodes", "-days", "2", *options)
+        self.openssl("req", "-x509", "-config", "/dev/null", "-newkey", "rsa:2048", "-nodes", "-days", "90", *options)
 
     def join(self, name: str, *parts: str) -> None:
         (self.home / name).write_text("".join((self.home / part).read_text() for part in parts))

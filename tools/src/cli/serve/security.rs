@@ -19,15 +19,24 @@ pub(crate) struct NodeSecurityArgs {
         value_name = "NAME:PROTOCOL"
     )]
     pub listener_protocol: Vec<String>,
-    /// PEM certificate chain of the Kafka and HTTP ports; reloaded when it changes
+    /// Certificate chain (PEM or PKCS#12) of the Kafka and HTTP ports; reloaded when it changes
     #[arg(long, env = "JANGBU_TLS_CERT", value_name = "FILE")]
     pub tls_cert: Option<PathBuf>,
-    /// PEM private key [default: the key in --tls-cert]
+    /// Private key [default: the key in --tls-cert]
     #[arg(long, env = "JANGBU_TLS_KEY", value_name = "FILE")]
     pub tls_key: Option<PathBuf>,
-    /// PEM certificates of the CAs that sign client certificates
+    /// File with the password of the key or PKCS#12 key store
+    #[arg(long, env = "JANGBU_TLS_KEY_PASSWORD_FILE", value_name = "FILE")]
+    pub tls_key_password_file: Option<PathBuf>,
+    /// CAs that sign client certificates, and pinned client certificates (PEM or PKCS#12)
     #[arg(long, env = "JANGBU_TLS_CA", value_name = "FILE")]
     pub tls_ca: Option<PathBuf>,
+    /// File with the password of a PKCS#12 trust store
+    #[arg(long, env = "JANGBU_TLS_CA_PASSWORD_FILE", value_name = "FILE")]
+    pub tls_ca_password_file: Option<PathBuf>,
+    /// CAs that clients trust; a renewed certificate must still verify against them [default: --tls-ca and the system's]
+    #[arg(long, env = "JANGBU_TLS_ISSUER_CA", value_name = "FILE")]
+    pub tls_issuer_ca: Option<PathBuf>,
     /// Client certificates: none, requested or required. Without a listener name it applies to SSL listeners; the name
     /// HTTP is the HTTP port [default: none]
     #[arg(long, env = "JANGBU_TLS_CLIENT_AUTH", value_name = "[NAME:]MODE")]
@@ -47,16 +56,29 @@ pub(crate) struct NodeSecurityArgs {
     /// Required issuer of bearer tokens
     #[arg(long, env = "JANGBU_OAUTH_ISSUER", value_name = "ISSUER")]
     pub oauth_issuer: Option<String>,
-    /// Accepted audiences of bearer tokens
+    /// Accepted audiences of bearer tokens; for a token without an audience, accepted values of its client_id
     #[arg(long, env = "JANGBU_OAUTH_AUDIENCE", value_name = "AUDIENCE,...")]
     pub oauth_audience: Vec<String>,
+    /// Accept bearer tokens without an audience; one that names an audience must still match --oauth-audience
+    #[arg(
+        long,
+        env = "JANGBU_OAUTH_ALLOW_NO_AUDIENCE",
+        value_name = "BOOL",
+        hide_possible_values = true
+    )]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(value_parser = BoolishValueParser::new())]
+    pub oauth_allow_no_audience: Option<bool>,
     /// Claim that holds the user name [default: sub]
     #[arg(long, env = "JANGBU_OAUTH_PRINCIPAL_CLAIM", value_name = "CLAIM")]
     pub oauth_principal_claim: Option<String>,
-    /// PEM certificates of the CAs that verify the --oauth-jwks server [default: the system's]
+    /// Certificates of the CAs that verify the --oauth-jwks server [default: the system's]
     #[arg(long, env = "JANGBU_OAUTH_CA", value_name = "FILE")]
     pub oauth_ca: Option<PathBuf>,
-    /// File with NAME:PASSWORD of a super user to create if the cluster has no user; or set JANGBU_BOOTSTRAP_USER
+    /// File with the password of the key set server's PKCS#12 trust store
+    #[arg(long, env = "JANGBU_OAUTH_CA_PASSWORD_FILE", value_name = "FILE")]
+    pub oauth_ca_password_file: Option<PathBuf>,
+    /// File with NAME:PASSWORD of a super user to create if the cluster has no user or no administrator; or set JANGBU_BOOTSTRAP_USER
     #[arg(long, env = "JANGBU_BOOTSTRAP_USER_FILE", value_name = "FILE")]
     pub bootstrap_user_file: Option<PathBuf>,
     /// Enforce ACLs; what no ACL allows is denied
@@ -86,15 +108,21 @@ pub(crate) struct NodeSecurityArgs {
     /// does [default: auto]
     #[arg(long, env = "JANGBU_HTTP_AUTH", value_name = "MODE", value_parser = str::parse::<HttpAuth>)]
     pub http_auth: Option<HttpAuth>,
-    /// PEM certificate chain with which this node authenticates to other nodes
+    /// Certificate chain (PEM or PKCS#12) with which this node authenticates to other nodes
     #[arg(long, env = "JANGBU_PEER_CERT", value_name = "FILE")]
     pub peer_cert: Option<PathBuf>,
-    /// PEM private key [default: the key in --peer-cert]
+    /// Private key [default: the key in --peer-cert]
     #[arg(long, env = "JANGBU_PEER_KEY", value_name = "FILE")]
     pub peer_key: Option<PathBuf>,
-    /// PEM certificates of the CAs that sign node certificates
+    /// File with the password of the peer key or PKCS#12 key store
+    #[arg(long, env = "JANGBU_PEER_KEY_PASSWORD_FILE", value_name = "FILE")]
+    pub peer_key_password_file: Option<PathBuf>,
+    /// Certificates of the CAs that sign node certificates
     #[arg(long, env = "JANGBU_PEER_CA", value_name = "FILE")]
     pub peer_ca: Option<PathBuf>,
+    /// File with the password of the peers' PKCS#12 trust store
+    #[arg(long, env = "JANGBU_PEER_CA_PASSWORD_FILE", value_name = "FILE")]
+    pub peer_ca_password_file: Option<PathBuf>,
     /// Accept only node certificates for one of these names [default: any certificate of --peer-ca]
     #[arg(long, env = "JANGBU_PEER_NAMES", value_name = "NAME,...")]
     pub peer_names: Vec<String>,

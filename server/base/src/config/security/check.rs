@@ -17,6 +17,7 @@ impl SecurityConfig {
         self.validate_tls(listeners)?;
         self.validate_sasl()?;
         self.validate_peers()?;
+        self.validate_passwords()?;
         if self.bootstrap_user.is_some() && self.bootstrap_user_file.is_some() {
             let text = "JANGBU_BOOTSTRAP_USER and --bootstrap-user-file are mutually exclusive";
             return Err(text.to_owned());
@@ -32,9 +33,24 @@ impl SecurityConfig {
         needs(self.http_tls, "--http-tls", has_cert, "--tls-cert")?;
         needs(self.tls_key.is_some(), "--tls-key", has_cert, "--tls-cert")?;
         needs(self.tls_ca.is_some(), "--tls-ca", has_cert, "--tls-cert")?;
+        needs(self.tls_issuer_ca.is_some(), "--tls-issuer-ca", has_cert, "--tls-cert")?;
         let asks = self.client_auth_modes()?.values().any(|mode| *mode != ClientAuth::None);
         needs(asks, "--tls-client-auth", self.tls_ca.is_some(), "--tls-ca")?;
         self.http_client_auth().map(drop)
+    }
+
+    fn validate_passwords(&self) -> Result<(), String> {
+        let trusted = if self.tls_ca.is_some() { &self.tls_ca } else { &self.tls_issuer_ca };
+        let passwords = [
+            (&self.tls_key_password_file, "--tls-key", &self.tls_cert, "--tls-cert"),
+            (&self.tls_ca_password_file, "--tls-ca", trusted, "--tls-ca"),
+            (&self.peer_key_password_file, "--peer-key", &self.peer_cert, "--peer-cert"),
+            (&self.peer_ca_password_file, "--peer-ca", &self.peer_ca, "--peer-ca"),
+            (&self.oauth_ca_password_file, "--oauth-ca", &self.oauth_ca, "--oauth-ca"),
+        ];
+        passwords.iter().try_for_each(|(password, flag, file, other)| {
+            needs(password.is_some(), &format!("{flag}-password-file"), file.is_some(), other)
+        })
     }
 
     fn validate_sasl(&self) -> Result<(), String> {
@@ -50,11 +66,13 @@ impl SecurityConfig {
         let has_issuer = self.oauth_issuer.as_ref().is_some_and(|issuer| !issuer.is_empty());
         let has_audience = !self.oauth_audience.is_empty();
         needs(has_jwks, "--oauth-jwks", has_issuer, "--oauth-issuer")?;
-        needs(has_jwks, "--oauth-jwks", has_audience, "--oauth-audience")?;
+        let has_rule = has_audience || self.oauth_allow_no_audience;
+        needs(has_jwks, "--oauth-jwks", has_rule, "--oauth-audience or --oauth-allow-no-audience")?;
         let users_of_jwks = [
             ("--sasl-mechanisms OAUTHBEARER", self.mechanisms().contains(&"OAUTHBEARER")),
             ("--oauth-issuer", has_issuer),
             ("--oauth-audience", has_audience),
+            ("--oauth-allow-no-audience", self.oauth_allow_no_audience),
             ("--oauth-ca", self.oauth_ca.is_some()),
         ];
         users_of_jwks.iter().try_for_each(|(flag, set)| needs(*set, flag, has_jwks, "--oauth-jwks"))

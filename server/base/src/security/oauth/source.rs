@@ -19,7 +19,7 @@ use rustls::{ClientConfig, RootCertStore};
 
 use super::keys::KeySet;
 use crate::platform::spawn_blocking;
-use crate::security::tls::files::{Authorities, read_text};
+use crate::security::tls::files::{Authorities, read_text, system_roots};
 use crate::security::tls::provider;
 
 const BYTES_MAX: usize = 1 << 20;
@@ -35,7 +35,11 @@ pub(super) enum Source {
 
 impl Source {
     /// `location` is a path, or a `file:`, `http:` or `https:` URL. `ca` replaces the system's roots.
-    pub(super) fn new(location: &str, ca: Option<&Path>) -> Result<Self, String> {
+    pub(super) fn new(
+        location: &str,
+        ca: Option<&Path>,
+        ca_password: Option<&Path>,
+    ) -> Result<Self, String> {
         if let Some(path) = location.strip_prefix("file://").or(location.strip_prefix("file:")) {
             return Ok(Self::File(path.into()));
         }
@@ -49,7 +53,7 @@ impl Source {
             return Err("--oauth-jwks must not contain a user name or password".into());
         }
         let roots = match uri.scheme_str() {
-            Some("https") => roots(ca)?,
+            Some("https") => roots(ca, ca_password)?,
             Some("http") => Arc::new(RootCertStore::empty()),
             _ => return Err("--oauth-jwks must be a file, or an http or https URL".into()),
         };
@@ -133,16 +137,15 @@ fn is_loopback(host: &str) -> bool {
         || host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
-fn roots(ca: Option<&Path>) -> Result<Arc<RootCertStore>, String> {
+fn roots(ca: Option<&Path>, ca_password: Option<&Path>) -> Result<Arc<RootCertStore>, String> {
     if let Some(path) = ca {
-        return Ok(Authorities::read("--oauth-ca", path)?.roots);
+        return Ok(Authorities::read("--oauth-ca", path, ("--oauth-ca", ca_password))?.roots);
     }
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    let roots = system_roots();
     if roots.is_empty() {
         return Err(
             "the system has no CA certificates to verify --oauth-jwks; set --oauth-ca".into()
         );
     }
-    Ok(Arc::new(roots))
+    Ok(roots)
 }

@@ -99,6 +99,49 @@ async fn every_claim_is_checked() {
 }
 
 #[tokio::test]
+async fn a_listed_client_id_stands_in_only_for_a_missing_audience() {
+    let signer = Signer::new("a");
+    let verifier = verifier(&[signer.jwk()]);
+    for (audience, client, is_accepted) in
+        [(None, "kafka", true), (None, "other", false), (Some("other"), "kafka", false)]
+    {
+        let mut claims = claims();
+        (claims["aud"], claims["client_id"]) = (json!(audience), json!(client));
+        claims.as_object_mut().unwrap().retain(|_, value| !value.is_null());
+        assert_eq!(user(&verifier, &signer.sign(&claims)).await.is_ok(), is_accepted, "{claims}");
+    }
+}
+
+#[tokio::test]
+async fn allowing_no_audience_does_not_allow_a_foreign_one() {
+    let signer = Signer::new("a");
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), json!({ "keys": [signer.jwk()] }).to_string()).unwrap();
+    for expected in [&[][..], &["kafka".to_owned()]] {
+        let mut config = config(file.path().to_str().unwrap());
+        (config.oauth_audience, config.oauth_allow_no_audience) = (expected.to_vec(), true);
+        config.validate(&[]).unwrap();
+        let verifier = Verifier::load(&config).unwrap().unwrap();
+        for (audience, is_accepted) in [
+            (Value::Null, true),
+            (json!("kafka"), !expected.is_empty()),
+            (json!("other"), false),
+            (json!(["other"]), false),
+            (json!(7), false),
+        ] {
+            let mut claims = claims();
+            claims["aud"] = audience;
+            claims.as_object_mut().unwrap().retain(|_, value| !value.is_null());
+            assert_eq!(
+                user(&verifier, &signer.sign(&claims)).await.is_ok(),
+                is_accepted,
+                "{claims}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
 async fn only_a_public_key_of_the_set_can_verify_a_token() {
     let signer = Signer::new("a");
     let secret = json!({ "kty": "oct", "kid": "a", "k": encoded("secret") });

@@ -66,5 +66,5 @@ fn identity(key: &KeyPair) -> Option<Identity> {
     let chain = vec![params.self_signed(key).ok()?.into()];
     let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());
     let key = CertifiedKey::from_der(chain, key, &provider()).ok()?;
-    Some(Identity { key: Arc::new(key), expiry: i64::MAX })
+    Some(Identity { key: Arc::new(key), parsed: Vec::new(), expiry: i64::MAX })
 }

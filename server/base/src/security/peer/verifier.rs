@@ -55,7 +55,7 @@ impl Verifier {
         };
         Ok(Self::new(Trust::Issued {
             roots: Arc::clone(&authorities.roots),
-            clients: authorities.client_verifier(true)?,
+            clients: authorities.client_verifier()?,
             names: names.iter().map(parse).collect::<Result<_, _>>()?,
         }))
     }

@@ -69,7 +69,7 @@ impl From<&rustls::Error> for Error {
 }
 
 /// Completes "the certificate ...".
-fn defect(error: &CertificateError) -> String {
+pub(super) fn defect(error: &CertificateError) -> String {
     let text = match error {
         CertificateError::ExpiredContext { not_after, .. } => {
             return format!("expired at {}", date(not_after.as_secs()));
@@ -79,6 +79,11 @@ fn defect(error: &CertificateError) -> String {
         }
         CertificateError::InvalidPurposeContext { required, .. } => {
             return format!("lacks the extended key usage {required:?}");
+        }
+        CertificateError::InvalidPurpose => "lacks the extended key usage for its role",
+        CertificateError::UnsupportedSignatureAlgorithmContext { .. } => {
+            "has an unsupported signature, such as SHA-1; reissue it with SHA-256, or pin a \
+             client's by appending it to --tls-ca"
         }
         CertificateError::UnknownIssuer => {
             "is issued by an unknown CA, or an intermediate certificate is missing"
@@ -95,9 +100,13 @@ fn defect(error: &CertificateError) -> String {
         // rustls passes these on as opaque errors.
         CertificateError::Other(other) => match format!("{:?}", other.0).as_str() {
             "UnsupportedCertVersion" => {
-                "is X.509 version 1; reissue it as version 3, with at least one extension"
+                "is X.509 version 1; reissue it with an extension (`openssl x509 -req -extfile \
+                 <(echo basicConstraints=CA:FALSE)`), or pin a client's by appending it to --tls-ca"
             }
-            "CaUsedAsEndEntity" => "is a CA certificate; use a certificate that the CA has issued",
+            "CaUsedAsEndEntity" => {
+                "is marked as a CA; reissue it with basicConstraints=CA:FALSE, or pin a client's by \
+                 appending it to --tls-ca"
+            }
             other => return format!("is invalid: {other}"),
         },
         error => return format!("is invalid: {error}"),
@@ -120,7 +129,7 @@ fn rejection(alert: AlertDescription) -> String {
 }
 
 /// Unix seconds as RFC 3339.
-pub(super) fn date(seconds: u64) -> String {
+fn date(seconds: u64) -> String {
     let date = DateTime::from_unix_duration(Duration::from_secs(seconds));
     date.map_or_else(|_| format!("Unix time {seconds}"), |date| date.to_string())
 }

@@ -1,7 +1,4 @@
-//! Reads certificates, private keys and CA bundles from PEM files as people have them.
-//!
-//! Accepted: PKCS#8, PKCS#1 and SEC1 keys; the key and the chain in one file, in any order; text between the blocks; indentation;
-//! CRLF; a byte order mark; UTF-16.
+//! Reads the files of certificates, private keys, trusted CAs and their passwords. `jangbu_wire::keystore` decodes them.
 //!
 //! Invariant: an error names the flag, the file and the cause, and never quotes the file.
 
@@ -10,26 +7,28 @@ use std::io::{self, Read};
 use std::path::Path;
 use std::sync::Arc;
 
+use jangbu_wire::keystore;
 use rustls::RootCertStore;
-use rustls::pki_types::pem::{self, PemObject};
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::pki_types::{PrivateKeyDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::{CertifiedKey, SigningKey};
 use x509_cert::Certificate;
-use x509_cert::der::{Decode, Encode};
+use x509_cert::der::Decode;
 use zeroize::Zeroizing;
 
-use super::error::date;
-use super::provider;
+use super::error::defect;
+use super::{provider, x509};
+use crate::config::security::SecurityConfig;
 
 /// Ten times a distribution's CA bundle.
 const FILE_BYTES_MAX: u64 = 2 << 20;
-const NOT_PEM: &str = "convert DER, PKCS#12 and JKS files to PEM with openssl or keytool";
 
 /// A certificate chain and the private key of its first certificate.
 pub(in crate::security) struct Identity {
     pub(in crate::security) key: Arc<CertifiedKey>,
+    /// The chain; empty if the key is derived from a secret.
+    pub(in crate::security) parsed: Vec<Certificate>,
     /// When the first certificate of the chain expires, in Unix seconds.
     pub(in crate::security) expiry: i64,
 }
@@ -38,6 +37,36 @@ pub(in crate::security) struct Identity {
 pub(in crate::security) struct Authorities {
     pub(in crate::security) roots: Arc<RootCertStore>,
     certificates: Vec<Certificate>,
+    /// In DER.
+    pub(super) encoded: Vec<Vec<u8>>,
+}
+
+/// The password of a key or a store.
+struct Password {
+    flag: String,
+    text: Option<Zeroizing<String>>,
+}
+
+impl Password {
+    /// Reads the first line of the file of `FLAG-password-file`, as OpenSSL and keytool do.
+    fn read(flag: &str, file: Option<&Path>) -> Result<Self, String> {
+        let flag = format!("{flag}-password-file");
+        let read = |path| read_text(path).map_err(|it| format!("{flag} {}: {it}", path.display()));
+        Ok(Self { text: file.map(read).transpose()?, flag })
+    }
+
+    fn open<T>(
+        &self,
+        path: &Path,
+        decode: fn(&[u8], Option<&str>) -> Result<T, keystore::Error>,
+    ) -> Result<T, String> {
+        let bytes = read_bytes(path).map_err(|error| format!("cannot read the file: {error}"))?;
+        let password = self.text.as_ref().and_then(|text| text.lines().next());
+        decode(&bytes, password).map_err(|error| match error {
+            keystore::Error::Unusable(cause) => cause.to_owned(),
+            error => format!("{error}; see {}", self.flag),
+        })
+    }
 }
 
 impl Identity {
@@ -46,42 +75,57 @@ impl Identity {
         prefix: &str,
         cert: &Path,
         key: Option<&Path>,
+        password: Option<&Path>,
     ) -> Result<Self, String> {
         let in_cert = |cause: String| format!("--{prefix}-cert {}: {cause}", cert.display());
         let in_key = |cause: String| match key {
             Some(key) => format!("--{prefix}-key {}: {cause}", key.display()),
             None => in_cert(format!("{cause} (--{prefix}-key is not set)")),
         };
-        let key = read_pem(key.unwrap_or(cert)).and_then(|text| private_key(&text));
-        let mut chain = read_pem(cert).and_then(|text| certificates(&text)).map_err(in_cert)?;
-        let key = key.map_err(in_key)?;
+        let password = Password::read(&format!("--{prefix}-key"), password)?;
+        let all = password.open(cert, keystore::certificates).map_err(in_cert)?;
+        let key = password.open(key.unwrap_or(cert), signing_key).map_err(in_key)?;
+        let chain = keystore::chain(&all, key.public_key().as_deref().unwrap_or_default());
+        let chain = chain.map_err(|error| in_cert(error.to_string()))?.ok_or_else(|| {
+            in_key(format!("the private key does not match the certificate {}", cert.display()))
+        })?;
         let parsed = chain.iter().map(|der| Certificate::from_der(der));
         let parsed = parsed.collect::<Result<Vec<_>, _>>();
         let parsed = parsed.map_err(|error| in_cert(format!("invalid certificate: {error}")))?;
-        let Some(own) = parsed.iter().position(|certificate| certifies(certificate, &*key)) else {
-            let cause =
-                format!("the private key does not match the certificate {}", cert.display());
-            return Err(in_key(cause));
-        };
-        check_validity(&parsed[own]).map_err(in_cert)?;
-        chain[..=own].rotate_right(1);
+        x509::check_validity(&parsed[0], UnixTime::now())
+            .map_err(|error| in_cert(format!("the certificate {}", defect(&error))))?;
+        let chain = chain.into_iter().map(Into::into).collect();
         // Clients skip an expired certificate of the chain if they know another path to a CA.
         let current = parsed.iter().map(expiry).filter(|expiry| *expiry >= now());
-        let expiry = current.min().unwrap_or_else(|| expiry(&parsed[own]));
-        Ok(Self { key: Arc::new(CertifiedKey::new(chain, key)), expiry })
+        let expiry = current.min().unwrap_or_else(|| expiry(&parsed[0]));
+        Ok(Self { key: Arc::new(CertifiedKey::new(chain, key)), parsed, expiry })
     }
 }
 
 impl Authorities {
-    pub(in crate::security) fn read(flag: &str, path: &Path) -> Result<Self, String> {
+    /// Those of `--tls-ca`, if it is set.
+    pub(in crate::security) fn of_clients(config: &SecurityConfig) -> Result<Option<Self>, String> {
+        let password = ("--tls-ca", config.tls_ca_password_file.as_deref());
+        config.tls_ca.as_deref().map(|path| Self::read("--tls-ca", path, password)).transpose()
+    }
+
+    /// `password` is the flag that `-password-file` extends, and that file.
+    pub(in crate::security) fn read(
+        flag: &str,
+        path: &Path,
+        password: (&str, Option<&Path>),
+    ) -> Result<Self, String> {
         let in_file = |cause: String| format!("{flag} {}: {cause}", path.display());
-        let all = read_pem(path).and_then(|text| certificates(&text)).map_err(in_file)?;
+        let password = Password::read(password.0, password.1)?;
+        let all = password.open(path, keystore::certificates).map_err(in_file)?;
         let parsed = all.iter().filter_map(|der| Certificate::from_der(der).ok()).collect();
         let mut roots = RootCertStore::empty();
-        for der in all {
-            roots.add(der).map_err(|error| in_file(format!("invalid CA certificate: {error}")))?;
+        for der in &all {
+            roots
+                .add(der.as_slice().into())
+                .map_err(|error| in_file(format!("invalid CA certificate: {error}")))?;
         }
-        Ok(Self { roots: Arc::new(roots), certificates: parsed })
+        Ok(Self { roots: Arc::new(roots), certificates: parsed, encoded: all })
     }
 
     /// When the next of them expires, in Unix seconds, or when the last one did.
@@ -107,11 +151,9 @@ impl Authorities {
 
     pub(in crate::security) fn client_verifier(
         &self,
-        is_required: bool,
     ) -> Result<Arc<dyn ClientCertVerifier>, String> {
         let builder =
             WebPkiClientVerifier::builder_with_provider(Arc::clone(&self.roots), provider());
-        let builder = if is_required { builder } else { builder.allow_unauthenticated() };
         builder.build().map_err(|error| error.to_string())
     }
 }
@@ -132,7 +174,7 @@ pub(in crate::security) fn read_text(path: &Path) -> Result<Zeroizing<String>, S
     Ok(decode(&bytes))
 }
 
-pub(super) fn decode(bytes: &[u8]) -> Zeroizing<String> {
+fn decode(bytes: &[u8]) -> Zeroizing<String> {
     let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| -> String {
         let units = bytes.as_chunks().0.iter().copied().map(unit);
         char::decode_utf16(units).map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
@@ -147,80 +189,21 @@ pub(super) fn decode(bytes: &[u8]) -> Zeroizing<String> {
     text
 }
 
-fn read_pem(path: &Path) -> Result<Zeroizing<String>, String> {
-    read_text(path).map(|text| normalize(&text))
+pub(super) fn signing_key(
+    file: &[u8],
+    password: Option<&str>,
+) -> Result<Arc<dyn SigningKey>, keystore::Error> {
+    let der = keystore::private_key(file, password)?;
+    let der = PrivateKeyDer::try_from(der.as_slice()).ok();
+    let key = der.and_then(|der| provider().key_provider.load_private_key(der.clone_key()).ok());
+    key.ok_or(keystore::UNSUPPORTED_KEY)
 }
 
-/// Trims the lines, and separates blocks that were concatenated without a newline.
-pub(super) fn normalize(text: &str) -> Zeroizing<String> {
-    let mut normal = Zeroizing::new(String::with_capacity(text.len() + 64));
-    for line in text.split(['\n', '\r']).map(str::trim) {
-        let at = line.find("----------BEGIN").map_or(line.len(), |at| at + 5);
-        let (first, second) = line.split_at(at);
-        for part in [first, second].into_iter().filter(|part| !part.is_empty()) {
-            normal.push_str(part);
-            normal.push('\n');
-        }
-    }
-    normal
-}
-
-pub(super) fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, String> {
-    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
-    match all.map_err(|error| malformed(&error))? {
-        all if all.is_empty() => Err(format!("the file has no PEM certificate; {NOT_PEM}")),
-        all => Ok(all),
-    }
-}
-
-pub(super) fn private_key(text: &str) -> Result<Arc<dyn SigningKey>, String> {
-    if text.contains("BEGIN ENCRYPTED PRIVATE KEY") || text.contains("Proc-Type: 4,ENCRYPTED") {
-        return Err(
-            "the private key is encrypted; decrypt it with `openssl pkey -in FILE -out NEW`"
-                .to_owned(),
-        );
-    }
-    let key = PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|error| match error {
-        pem::Error::NoItemsFound if text.contains("-----BEGIN") => {
-            "the file has no private key".to_owned()
-        }
-        pem::Error::NoItemsFound => format!("the file has no PEM private key; {NOT_PEM}"),
-        error => malformed(&error),
-    })?;
-    provider().key_provider.load_private_key(key).map_err(|_| {
-        "the private key is invalid or unsupported; use RSA of at least 2048 bits, ECDSA with \
-         P-256, P-384 or P-521, or Ed25519"
-            .to_owned()
-    })
-}
-
-/// The parser's own messages quote the file.
-fn malformed(error: &pem::Error) -> String {
-    match error {
-        pem::Error::MissingSectionEnd { .. } => {
-            "a PEM block has no END line; the file is truncated"
-        }
-        _ => "a PEM block is malformed or encrypted",
-    }
-    .to_owned()
-}
-
-fn certifies(certificate: &Certificate, key: &dyn SigningKey) -> bool {
-    let certified = certificate.tbs_certificate().subject_public_key_info().to_der();
-    certified.is_ok_and(|certified| key.public_key().is_some_and(|own| *own == *certified))
-}
-
-fn check_validity(certificate: &Certificate) -> Result<(), String> {
-    let validity = certificate.tbs_certificate().validity();
-    let start = validity.not_before.to_unix_duration().as_secs();
-    let end = validity.not_after.to_unix_duration().as_secs();
-    match UnixTime::now().as_secs() {
-        now if now > end => Err(format!("the certificate expired at {}", date(end))),
-        now if now < start => {
-            Err(format!("the certificate is not valid before {}; check the clock", date(start)))
-        }
-        _ => Ok(()),
-    }
+/// The CAs that the operating system trusts.
+pub(in crate::security) fn system_roots() -> Arc<RootCertStore> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    Arc::new(roots)
 }
 
 fn expiry(certificate: &Certificate) -> i64 {

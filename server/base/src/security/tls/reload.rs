@@ -23,7 +23,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The hash of each file; `None` if it is unreadable.
 type Fingerprint = Vec<Option<[u8; 32]>>;
-type Build<T> = fn(&SecurityConfig) -> Result<T, String>;
+/// Also gets the value in use, if there is one.
+type Build<T> = fn(&SecurityConfig, Option<&T>) -> Result<T, String>;
 
 /// The value that was last built successfully.
 pub(in crate::security) struct Reloading<T> {
@@ -34,12 +35,13 @@ pub(in crate::security) struct Reloading<T> {
     build: Build<T>,
     current: RwLock<Arc<T>>,
     polled: Mutex<Polled>,
+    /// Apart from `polled`, which is held while files are read.
+    error: Mutex<Option<String>>,
 }
 
 struct Polled {
     loaded: Fingerprint,
     seen: Fingerprint,
-    error: Option<String>,
 }
 
 impl<T: Send + Sync + 'static> Reloading<T> {
@@ -56,13 +58,19 @@ impl<T: Send + Sync + 'static> Reloading<T> {
             paths.clear();
         }
         let loaded = fingerprint(&paths);
-        let current = RwLock::new(Arc::new(build(config)?));
-        let polled = Mutex::new(Polled { seen: loaded.clone(), loaded, error: None });
-        Ok(Arc::new(Self { what, config: config.clone(), paths, build, current, polled }))
+        let current = RwLock::new(Arc::new(build(config, None)?));
+        let polled = Mutex::new(Polled { seen: loaded.clone(), loaded });
+        let error = Mutex::default();
+        Ok(Arc::new(Self { what, config: config.clone(), paths, build, current, polled, error }))
     }
 
     pub(in crate::security) fn current(&self) -> Arc<T> {
         Arc::clone(&self.current.read())
+    }
+
+    /// Why the files are not in use.
+    pub(in crate::security) fn error(&self) -> Option<String> {
+        self.error.lock().clone()
     }
 
     pub(in crate::security) async fn watch(self: &Arc<Self>, stop: CancellationToken) {
@@ -94,26 +102,26 @@ impl<T: Send + Sync + 'static> Reloading<T> {
         let mut polled = self.polled.lock();
         let found = fingerprint(&self.paths);
         if found != polled.seen {
-            (polled.seen, polled.error) = (found, None);
+            (polled.seen, *self.error.lock()) = (found, None);
             return;
         }
         if found == polled.loaded {
             return;
         }
-        match (self.build)(&self.config) {
+        match (self.build)(&self.config, Some(&self.current())) {
             Ok(value) => {
                 *self.current.write() = Arc::new(value);
-                polled.loaded = found;
+                (polled.loaded, *self.error.lock()) = (found, None);
                 jangbu_log::info!("reloaded the {}", self.what);
             }
-            Err(error) if polled.error.as_ref() == Some(&error) => {}
+            Err(error) if self.error().as_ref() == Some(&error) => {}
             Err(error) => {
                 jangbu_log::warn!(
                     error,
                     "failed to reload the {}; the previous version stays in use",
                     self.what
                 );
-                polled.error = Some(error);
+                *self.error.lock() = Some(error);
             }
         }
     }

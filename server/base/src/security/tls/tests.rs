@@ -1,8 +1,12 @@
 //! Certificate files load in the forms that people have them, and every failure names its cause.
 
 use base64::Engine;
+use jangbu_wire::keystore;
 use proptest::prelude::{any, proptest};
-use rcgen::{KeyPair, date_time_ymd};
+use rcgen::{
+    BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, KeyPair, KeyUsagePurpose,
+    date_time_ymd,
+};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, RootCertStore};
 use tokio_rustls::TlsConnector;
@@ -29,15 +33,30 @@ async fn handshake(
     ca: &Ca,
     identity: Option<&str>,
 ) -> Result<Option<String>, String> {
+    let old = handshake_in(&rustls::version::TLS12, server, client_auth, ca, identity).await;
+    let new = handshake_in(&rustls::version::TLS13, server, client_auth, ca, identity).await;
+    assert_eq!(old.as_ref().ok(), new.as_ref().ok(), "{old:?} in TLS 1.2, but {new:?}");
+    new
+}
+
+async fn handshake_in(
+    version: &'static SupportedProtocolVersion,
+    server: &ServerTls,
+    client_auth: ClientAuth,
+    ca: &Ca,
+    identity: Option<&str>,
+) -> Result<Option<String>, String> {
     let mut roots = RootCertStore::empty();
     roots.add(ca.issuer.der().clone()).unwrap();
     let builder =
-        ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
+        ClientConfig::builder_with_provider(provider()).with_protocol_versions(&[version]);
     let builder = builder.unwrap().with_root_certificates(roots);
     let config = match identity {
         Some(text) => {
-            let (chain, key) = (files::certificates(text), files::private_key(text));
-            let key = rustls::sign::CertifiedKey::new(chain.unwrap(), key.unwrap());
+            let chain = keystore::certificates(text.as_bytes(), None).unwrap();
+            let key = files::signing_key(text.as_bytes(), None).unwrap();
+            let key =
+                rustls::sign::CertifiedKey::new(chain.into_iter().map(Into::into).collect(), key);
             builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key)))
         }
         None => builder.with_no_client_auth(),
@@ -108,13 +127,14 @@ fn an_unusable_file_is_refused_with_its_cause() {
     let expired = ca.issue(&dated);
     (dated.not_before, dated.not_after) = (date_time_ymd(3000, 1, 1), date_time_ymd(3001, 1, 1));
     let early = ca.issue(&dated);
-    let legacy = key.replacen("-----\n", "-----\nProc-Type: 4,ENCRYPTED\n", 1);
+    let header = "-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: DES-EDE3-CBC,0011223344556677\n";
+    let legacy = key.replacen("-----\n", header, 1);
     let cases: [(&str, Option<&str>, &str); 11] = [
         (&cert, Some(&expired.1), "key.pem: the private key does not match the certificate"),
         (&expired.0, Some(&expired.1), "cert.pem: the certificate expired at 2020-02-03T00:00:00Z"),
         (&early.0, Some(&early.1), "not valid before 3000-01-01"),
-        (&cert, Some(&pem("ENCRYPTED PRIVATE KEY", b"x")), "the private key is encrypted"),
-        (&cert, Some(&legacy), "the private key is encrypted"),
+        (&cert, Some(&pem("ENCRYPTED PRIVATE KEY", b"x")), "openssl pkey"),
+        (&cert, Some(&legacy), "no password is set; see --tls-key-password-file"),
         (&cert, Some(&pem("PRIVATE KEY", b"x")), "invalid or unsupported"),
         (&cert, Some(&key[..100]), "key.pem: a PEM block has no END line"),
         (&cert, None, "no private key (--tls-key is not set)"),
@@ -208,15 +228,91 @@ async fn only_a_complete_and_stable_pair_replaces_the_old_one() {
     assert_eq!(server.expiries(), [("tls_cert", 4_102_444_800)]);
 }
 
+/// A certificate for `name` and its key, in one text.
+fn issued(ca: &Ca, name: &str, change: fn(&mut CertificateParams)) -> String {
+    let mut params = params(name);
+    change(&mut params);
+    let (cert, key) = ca.issue(&params);
+    cert + &key
+}
+
+#[tokio::test]
+async fn a_pinned_certificate_admits_its_holder_and_nobody_else() {
+    let (ca, foreign) = (Ca::new("ca", None), Ca::new("foreign", None));
+    let (cert, key) = foreign.issue(&params("alice"));
+    let marked = issued(&foreign, "bob", |it| it.is_ca = IsCa::Ca(BasicConstraints::Unconstrained));
+    let expired = issued(&foreign, "old", |it| it.not_after = date_time_ymd(2020, 2, 3));
+    let web = issued(&foreign, "web", |it| {
+        it.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth]
+    });
+    let alice = rcgen::Issuer::new(params("alice"), KeyPair::from_pem(&key).unwrap());
+    let other_key = KeyPair::generate().unwrap();
+    let from_alice = params("admin").signed_by(&other_key, &alice).unwrap().pem();
+    let server = load(&SecurityConfig {
+        tls_ca: ca.write("trust.pem", format!("{cert}{marked}{expired}{web}")),
+        ..settings(&ca, issued(&ca, "localhost", |_| ()), None)
+    });
+    for (identity, outcome) in [
+        (format!("{cert}{key}"), "User:CN=alice"),
+        (marked, "User:CN=bob"),
+        (expired, "expired at"),
+        (web, "extended key usage"),
+        (cert + &other_key.serialize_pem(), "wrong key"),
+        (from_alice + &other_key.serialize_pem(), "unknown CA"),
+        (issued(&foreign, "alice", |_| ()), "unknown CA"),
+    ] {
+        let found = handshake(&server, ClientAuth::Required, &ca, Some(&identity)).await;
+        assert!(format!("{found:?}").contains(outcome), "{outcome}: {found:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_renewal_that_clients_would_reject_is_reported_and_not_used() {
+    let (root, other) = (Ca::new("root", None), Ca::new("other", None));
+    let middle = Ca::new("middle", Some(&root));
+    let chain = |change| issued(&middle, "localhost", change) + &middle.issuer.pem();
+    for tls_issuer_ca in [None, root.file()] {
+        let mut renewals = vec![
+            (issued(&root, "b.example", |_| ()), "names localhost"),
+            (chain(|it| it.subject_alt_names.clear()), "names localhost"),
+            (
+                chain(|it| it.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth]),
+                "serverAuth",
+            ),
+            (chain(|it| it.key_usages = vec![KeyUsagePurpose::CrlSign]), "digitalSignature"),
+            (chain(|it| it.is_ca = IsCa::Ca(BasicConstraints::Unconstrained)), "as a CA"),
+            (issued(&middle, "localhost", |_| ()), "intermediate"),
+        ];
+        if tls_issuer_ca.is_some() {
+            renewals.push((issued(&other, "localhost", |_| ()), "unknown CA"));
+        }
+        let server =
+            load(&SecurityConfig { tls_issuer_ca, ..settings(&root, chain(|_| ()), None) });
+        for (renewed, cause) in renewals {
+            root.write("cert.pem", renewed);
+            server.reload().await;
+            let error = server.reload_error().unwrap_or_default();
+            assert!(error.contains(cause), "{cause}: {error}");
+            assert_eq!(handshake(&server, ClientAuth::None, &root, None).await, Ok(None));
+        }
+        root.write("ca.pem", root.issuer.pem() + &other.issuer.pem());
+        root.write("cert.pem", issued(&other, "localhost", |_| ()));
+        server.reload().await;
+        assert_eq!(server.reload_error(), None);
+        assert_eq!(handshake(&server, ClientAuth::None, &other, None).await, Ok(None));
+        root.file();
+    }
+}
+
 proptest! {
     #[test]
     fn no_file_content_causes_a_panic(
         prefix in any::<Vec<u8>>(),
         blocks in "(-----(BEGIN|END) (CERTIFICATE|PRIVATE KEY)-----|[A-Zé=:-]{0,9}|\r|\n){0,20}",
     ) {
-        let text = files::normalize(&files::decode(&[&prefix[..], blocks.as_bytes()].concat()));
-        assert!(files::private_key(&text).is_err());
-        for certificate in files::certificates(&text).unwrap_or_default() {
+        let file = [&prefix[..], blocks.as_bytes()].concat();
+        assert!(files::signing_key(&file, None).is_err());
+        for certificate in keystore::certificates(&file, None).unwrap_or_default() {
             assert!(mapping::subject(&certificate).is_err());
         }
     }
