@@ -4,6 +4,7 @@
 pub(crate) mod acl;
 pub(crate) mod apply;
 mod bench;
+pub(crate) mod cert;
 mod cluster;
 pub(crate) mod config;
 mod consume;
@@ -93,6 +94,9 @@ pub(crate) enum Command {
     Init(InitArgs),
     /// Make topics, configs, ACLs, quotas, users and schemas match a TOML or YAML file.
     Apply(apply::ApplyArgs),
+    /// Renew and add node certificates with the CA of `init`.
+    #[command(subcommand)]
+    Cert(cert::CertCommand),
     /// Create, list, describe, alter, grow, trim and delete topics.
     #[command(subcommand)]
     Topic(TopicCommand),
@@ -157,6 +161,7 @@ impl Command {
             self,
             Self::Completions { .. }
                 | Self::Init(_)
+                | Self::Cert(_)
                 | Self::Man { .. }
                 | Self::Inspect(_)
                 | Self::Cluster(ClusterCommand::Recover(_) | ClusterCommand::Import(_))

@@ -4,6 +4,7 @@
 //! - Nothing is overwritten, and nothing is written unless the arguments are valid.
 //! - Only the owner can read a file that holds a key, a password or a secret. None is printed.
 
+pub(crate) mod cert;
 mod certificates;
 mod files;
 mod nodes;
@@ -112,7 +113,7 @@ fn next_steps(args: &InitArgs, dir: &Path, nodes: &[Node]) -> String {
     let brokers = nodes.first().map(|node| node.address(node.kafka_port)).unwrap_or_default();
     format!(
         "Wrote {dir}. The password of {admin} is in {password}.\n\
-         Keep {ca_key} private: it issues and renews certificates, and no node needs it.\n\
+         Keep {ca_key} private: `jangbu cert` renews and adds certificates with it, and no node needs it.\n\
          \n\
          Start {which}:\n{starts}\
          \n\

@@ -68,6 +68,7 @@ async fn run(cli: &Cli) -> anyhow::Result<()> {
         Command::Serve(args) => serve::run(args, cli.json).await,
         Command::Init(args) => init::run(args, cli.json),
         Command::Apply(args) => apply::run(args, cli.json).await,
+        Command::Cert(command) => init::cert::run(command, cli.json),
         Command::Topic(command) => topic::run(command, cli.json).await,
         Command::Config(command) => config::run(command, cli.json).await,
         Command::Cluster(command) => cluster::run(command, cli.json).await,

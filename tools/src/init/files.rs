@@ -18,10 +18,10 @@ pub(super) const PROPERTIES: &str = "client.properties";
 pub(super) const NODE_CONFIG: &str = "jangbu.toml";
 /// A link to [`NODE_CONFIG`], for scripts that use the name of release 0.2.0.
 pub(super) const NODE_CONFIG_LINK: &str = "node.toml";
-const NODE_CERT: &str = "tls.pem";
-const NODE_KEY: &str = "tls.key";
+pub(super) const NODE_CERT: &str = "tls.pem";
+pub(super) const NODE_KEY: &str = "tls.key";
 const BOOTSTRAP_USER: &str = "bootstrap-user";
-const PEER_SECRET: &str = "peer.secret";
+pub(super) const PEER_SECRET: &str = "peer.secret";
 
 pub(super) struct File {
     /// Relative to the output directory.
@@ -30,22 +30,21 @@ pub(super) struct File {
     pub(super) is_secret: bool,
 }
 
-fn public(path: impl Into<PathBuf>, text: String) -> File {
+pub(super) fn public(path: impl Into<PathBuf>, text: String) -> File {
     File { path: path.into(), text, is_secret: false }
 }
 
-fn private(path: impl Into<PathBuf>, text: String) -> File {
+pub(super) fn private(path: impl Into<PathBuf>, text: String) -> File {
     File { path: path.into(), text, is_secret: true }
 }
 
 /// All files, with new keys and secrets.
 pub(super) fn all(args: &InitArgs, dir: &Path, nodes: &[Node]) -> anyhow::Result<Vec<File>> {
     let (user, password, peer_secret) = (&args.admin, random::<16>()?, random::<32>()?);
-    let authority = Authority::new(&format!("jangbu CA {}", random::<4>()?))
+    let (authority, ca) = Authority::new(&format!("jangbu CA {}", random::<4>()?))
         .context("cannot generate the CA")?;
-    let ca = authority.pair();
     let mut files = vec![
-        public(CA, ca.certificate),
+        public(CA, ca.certificate.clone()),
         private(CA_KEY, ca.key),
         private(PASSWORD, format!("{password}\n")),
         public(CLUSTERS, profile(nodes, user)),
@@ -58,6 +57,7 @@ pub(super) fn all(args: &InitArgs, dir: &Path, nodes: &[Node]) -> anyhow::Result
             .with_context(|| format!("cannot generate a certificate for {}", node.host))?;
         files.extend([
             public(at(NODE_CONFIG), node_config(args, node, nodes)?),
+            public(at(CA), ca.certificate.clone()),
             public(at(NODE_CERT), pair.certificate),
             private(at(NODE_KEY), pair.key),
             private(at(BOOTSTRAP_USER), format!("{user}:{password}\n")),
@@ -109,6 +109,8 @@ fn node_config(args: &InitArgs, node: &Node, nodes: &[Node]) -> anyhow::Result<S
          tls_cert = {cert}\n\
          tls_key = {key}\n\
          http_tls = true\n\
+         # A renewed certificate must come from a CA in this file.\n\
+         tls_issuer_ca = {ca}\n\
          \n\
          # The same on every node, including those that join later.\n\
          peer_secret_file = {secret}\n\
@@ -122,6 +124,7 @@ fn node_config(args: &InitArgs, node: &Node, nodes: &[Node]) -> anyhow::Result<S
         advertise = node.address(node.kafka_port),
         http = node.bound(node.http_port),
         cert = file(NODE_CERT)?,
+        ca = file(CA)?,
         key = file(NODE_KEY)?,
         secret = file(PEER_SECRET)?,
         user = file(BOOTSTRAP_USER)?,

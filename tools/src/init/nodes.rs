@@ -126,7 +126,7 @@ fn port(ports: &[u16], count: usize, index: usize, neighbors: usize) -> Result<u
     }
 }
 
-fn host(text: &str) -> Result<String, BadUsage> {
+pub(super) fn host(text: &str) -> Result<String, BadUsage> {
     let text = text.trim();
     let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
     match bare.parse::<IpAddr>() {

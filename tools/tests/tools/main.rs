@@ -14,6 +14,7 @@ mod cli;
 mod client;
 mod cluster;
 mod consume_where;
+mod credentials;
 mod everyday;
 mod full_disk;
 mod healing;
