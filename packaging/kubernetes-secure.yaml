@@ -101,6 +101,7 @@ spec:
             - --advertise=SASL_SSL://jangbu-$(POD_INDEX).$(DOMAIN):9092
             - --tls-cert=$(SECRETS)/tls.pem
             - --tls-key=$(SECRETS)/tls.key
+            - --tls-issuer-ca=$(SECRETS)/ca.pem
             - --http-tls
             - --bootstrap-user-file=$(SECRETS)/bootstrap-user
             - --authorize
