@@ -49,7 +49,7 @@ pub(crate) use protocol::{decode_assignment, flat};
 
 #[derive(Debug)]
 enum Phase {
-    /// Nothing is subscribed to.
+    /// Nothing is subscribed to, or the member is fenced.
     Out,
     Join,
     /// What the coordinator says is being waited for, the attempt of this number.
@@ -206,9 +206,9 @@ impl Consumer {
 
     fn want(&mut self, topics: BTreeSet<String>, pattern: Option<Arc<str>>) -> Result<()> {
         let group = self.group.as_mut().ok_or_else(no_group)?;
+        group.link.baseline.subscribe(&self.client, &topics, pattern.is_some());
         // The coordinator keeps a pattern until a heartbeat with an empty one succeeds.
         let pattern = pattern.or_else(|| group.link.pattern.as_ref().map(|_| Arc::from("")));
-        group.link.baseline.subscribe(&self.client, &topics);
         (group.link.topics, group.link.pattern) = (Arc::new(topics), pattern);
         if let Phase::Resolving(_, task) = &group.phase {
             task.abort();
@@ -260,6 +260,7 @@ impl Consumer {
     /// Whether the group waits for something, a rebalance or a commit. As cheap as it must be to be asked for each record.
     pub(super) fn is_wanted(&self) -> bool {
         self.group.as_ref().is_some_and(|group| match group.phase {
+            _ if group.link.committer.coordinator.fenced().is_some() => true,
             Phase::Out => false,
             Phase::Stable => {
                 let commits = group.link.config.auto_commit.is_some();

@@ -25,7 +25,8 @@ pub struct GroupConfig {
     pub id: String,
     /// The protocol. Default: [`GroupProtocol::Classic`].
     pub protocol: GroupProtocol,
-    /// A name of this member that stays over restarts (KIP-345): no rebalance when it comes back within the session.
+    /// A name of this member that stays over restarts (KIP-345): no rebalance when it comes back within the session. If another
+    /// consumer takes it over, this one loses its partitions, and every poll and commit fails with `FencedInstanceId`.
     /// Default: none.
     pub instance_id: Option<String>,
     /// Time without a heartbeat after which the member counts as dead. With the consumer protocol the broker decides

@@ -3,7 +3,7 @@
 //! The connection is shared with nobody. JoinGroup and SyncGroup go over another one: they may be held back for minutes, and what
 //! is behind them with them.
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use kafka_protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse, GroupId};
@@ -20,16 +20,29 @@ pub(crate) struct Coordinator {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) group: String,
     open: Mutex<Option<Arc<Connection>>>,
+    fenced: Arc<OnceLock<Error>>,
 }
 
 impl Coordinator {
     pub(crate) fn new(cluster: Arc<Cluster>, group: String) -> Self {
-        Self { cluster, group, open: Mutex::default() }
+        Self { cluster, group, open: Mutex::default(), fenced: Arc::default() }
     }
 
     /// The same group by a connection of its own.
     pub(crate) fn apart(&self) -> Self {
-        Self::new(Arc::clone(&self.cluster), self.group.clone())
+        let fenced = Arc::clone(&self.fenced);
+        Self { fenced, ..Self::new(Arc::clone(&self.cluster), self.group.clone()) }
+    }
+
+    /// The first response which said that another member has taken over the instance id (KIP-345). It is final.
+    pub(crate) fn fenced(&self) -> Option<&Error> {
+        self.fenced.get()
+    }
+
+    fn note_fencing(&self, error: &Error) {
+        if error.code() == Some(ErrorCode::FencedInstanceId) {
+            self.fenced.get_or_init(|| error.clone());
+        }
     }
 
     pub(crate) fn group_id(&self) -> GroupId {
@@ -46,6 +59,7 @@ impl Coordinator {
         Error::check(code, message, || {
             About::from(format!("{what} for group {}", self.group)).group(&self.group)
         })
+        .inspect_err(|error| self.note_fencing(error))
     }
 
     /// A refusal of what a partition's committed offset was asked for, or was to be.
@@ -61,6 +75,7 @@ impl Coordinator {
             let about = About::from(what).place(topic, partition).group(&self.group);
             offset.into_iter().fold(about, About::offset)
         })
+        .inspect_err(|error| self.note_fencing(error))
     }
 
     /// Asks the coordinator. `extra` is the time for which it may hold the request back.

@@ -137,6 +137,7 @@ impl Link {
         signals: watch::Sender<Option<Signal>>,
     ) {
         let coordinator = &self.committer.coordinator;
+        self.baseline.complete(&coordinator.cluster).await;
         let (mut before, mut answered, mut failures) = (None, Instant::now(), 0);
         let mut target = None;
         loop {

@@ -310,7 +310,7 @@ impl Link {
     pub(super) async fn leave(&self) {
         let identity = self.committer.identity();
         self.committer.become_member(Identity::nobody(identity.instance.clone()));
-        if identity.member.is_empty() {
+        if identity.member.is_empty() || self.committer.coordinator.fenced().is_some() {
             return;
         }
         if self.config.protocol == GroupProtocol::Consumer {
@@ -336,7 +336,12 @@ impl Link {
 
 /// Whether the group has gone on without the member that joins, so that what it had is somebody else's by now.
 pub(super) fn is_lost(error: &Error) -> bool {
-    matches!(error.code(), Some(ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration))
+    matches!(
+        error.code(),
+        Some(
+            ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration | ErrorCode::FencedInstanceId
+        )
+    )
 }
 
 fn by_topic(all: &BTreeSet<TopicPartition>) -> Partitions {

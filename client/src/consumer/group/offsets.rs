@@ -67,6 +67,9 @@ impl Committer {
     /// [`Error::Broker`], for instance with `UnknownMemberId`, `IllegalGeneration` or `FencedMemberEpoch` when the group has
     /// gone on without this member; those of the connection when the request timeout is over.
     pub async fn commit(&self, offsets: &BTreeMap<TopicPartition, i64>) -> Result<()> {
+        if let Some(error) = self.coordinator.fenced() {
+            return Err(error.clone());
+        }
         if offsets.is_empty() {
             return Ok(());
         }

@@ -50,6 +50,13 @@ impl Consumer {
     pub(in crate::consumer) async fn rebalance(&mut self) -> Result<()> {
         loop {
             let Some(group) = &mut self.group else { return Ok(()) };
+            if let Some(error) = group.link.committer.coordinator.fenced().cloned() {
+                // Joining again would fence the successor, and the two would take turns forever.
+                group.pending = None;
+                self.lose().await;
+                self.group.iter_mut().for_each(|group| group.phase = Phase::Out);
+                return Err(error);
+            }
             group.hear();
             match (&group.phase, &group.pending) {
                 (_, Some(Signal::Lost(_))) => self.lose().await,
@@ -219,12 +226,11 @@ impl Consumer {
 
     fn begin_at(&self, place: &TopicPartition, committed: Option<i64>) -> Assigned {
         let cluster = self.client.cluster();
-        let is_new = self.group.as_ref().is_some_and(|it| it.link.baseline.is_new(place, cluster));
+        let start = self.group.as_ref().map(|it| it.link.baseline.start(place, cluster));
         match (committed, self.config.offset_reset) {
             (Some(offset), _) => Assigned { committed, ..Assigned::new(offset, Start::At) },
             (None, OffsetReset::Earliest) => Assigned::new(-1, Start::LookUp(Position::Earliest)),
-            (None, _) if is_new => Assigned::new(-1, Start::LookUp(Position::Earliest)),
-            (None, _) => Assigned::new(-1, Start::LookUp(Position::Latest)),
+            (None, _) => Assigned::new(-1, Start::LookUp(start.unwrap_or(Position::Latest))),
         }
     }
 

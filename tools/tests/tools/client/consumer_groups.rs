@@ -253,3 +253,20 @@ async fn a_busy_member_releases_a_partition_that_it_never_began_to_read() {
     poll_until(&mut [&mut busy, &mut new], |members, _| has(members[1], 1)).await;
     assert_ne!(partitions(&busy), partitions(&new));
 }
+
+#[tokio::test]
+async fn a_pattern_reads_late_topics_from_their_start_and_others_from_their_end() {
+    let broker = Broker::get();
+    let (client, topic) = broker.with_topic(1).await;
+    fill(&client, &topic, 100..110).await;
+    let config = member(&broker, |_| {}).with_offset_reset(jangbu_client::OffsetReset::Latest);
+    let mut consumer = client.consumer(config);
+    consumer.subscribe_pattern(&format!("{topic}.*")).unwrap();
+    // The commands block the runtime, so the first topic exists before the consumer can list any.
+    for late in [format!("{topic}-at-once"), format!("{topic}-later")] {
+        broker.ok(&["topic", "create", &late, "--partitions", "1"]);
+        broker.ok_with(&["produce", &late], "1\n2\n3\n");
+        let read = poll_until(&mut [&mut consumer], |_, read| read[0].len() >= 3).await;
+        assert_eq!(read[0], [1, 2, 3]);
+    }
+}

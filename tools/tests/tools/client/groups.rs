@@ -284,3 +284,25 @@ fn goes_on_where_its_group_was(protocol: &str) {
     assert_eq!(sorted(vec![some, rest]), (0..100).collect::<Vec<_>>());
     assert_eq!(consume(&["--from-beginning"]), [0; 0], "all of it is committed");
 }
+
+#[tokio::test]
+async fn a_fenced_static_member_stops_and_its_successor_keeps_the_partitions() {
+    let broker = Broker::get();
+    let (client, topic) = broker.with_topic(2).await;
+    let config = broker.member(|group| group.instance_id = Some("twin".to_owned()));
+    let (mut old, mut new) = (client.consumer(config.clone()), client.consumer(config));
+    for member in [&mut old, &mut new] {
+        member.subscribe(&[&topic]).unwrap();
+        poll_until(&mut [member], |members, _| has(members[0], 2)).await;
+    }
+    let fenced = Some(jangbu_client::ErrorCode::FencedInstanceId);
+    for _ in 0..3 {
+        assert_eq!(old.poll(PATIENCE).await.unwrap_err().code(), fenced);
+        assert!(old.assignment().is_empty());
+    }
+    assert_eq!(old.commit().await.unwrap_err().code(), fenced);
+    old.close().await.unwrap();
+    fill(&client, &topic, 0..10).await;
+    poll_until(&mut [&mut new], |_, read| read[0].len() >= 10).await;
+    new.commit().await.unwrap();
+}

@@ -193,3 +193,18 @@ async fn the_error_from_a_broker_without_the_protocol_names_the_classic_one() {
         assert!(error.to_string().contains("use the classic protocol"), "{error}");
     }
 }
+
+#[tokio::test]
+async fn a_fenced_static_member_neither_rejoins_nor_leaves_for_its_successor() {
+    let (coordinator, mut consumer) = stable().await;
+    coordinator.state.send_modify(|state| state.failure = Some((ANY, ErrorCode::FencedInstanceId)));
+    for _ in 0..3 {
+        let error = consumer.poll(PATIENCE).await.unwrap_err();
+        assert_eq!(error.code(), Some(ErrorCode::FencedInstanceId));
+        assert!(consumer.assignment().is_empty());
+        consumer.subscribe(&["t"]).unwrap();
+    }
+    consumer.close().await.unwrap();
+    let state = coordinator.state.borrow();
+    assert_eq!(state.heartbeats.iter().filter(|beat| beat.member_epoch <= 0).count(), 1);
+}
