@@ -6,6 +6,7 @@ pub(crate) mod apply;
 mod bench;
 pub(crate) mod cert;
 mod cluster;
+pub(crate) mod compare;
 pub(crate) mod config;
 mod consume;
 mod get;
@@ -121,6 +122,8 @@ pub(crate) enum Command {
     /// List, register, check, delete, export and import schemas.
     #[command(subcommand)]
     Schema(schema::SchemaCommand),
+    /// Check that two clusters have the same committed records, configs and group positions.
+    Compare(compare::CompareArgs),
     /// Monitor brokers, topics and groups in real time.
     Top(top::TopArgs),
     /// Produce records from a file or standard input.

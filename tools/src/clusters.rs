@@ -185,6 +185,18 @@ pub(crate) fn second(args: &LoadArgs) -> anyhow::Result<Option<(String, Security
     Ok(Some((brokers, settings.security(" on the second cluster")?)))
 }
 
+/// The brokers and credentials of one side of a comparison: a named cluster, or addresses. It takes none from the environment.
+///
+/// # Errors
+/// As [`meant`] and [`Cluster::security`].
+pub(crate) fn compared(name: &str, config: Option<&Path>) -> anyhow::Result<(String, Security)> {
+    let cluster =
+        if name.contains(':') { Cluster::at(name.to_owned()) } else { stored(Some(name))? };
+    let settings =
+        config.map(read_properties).transpose()?.map_or(cluster.settings, |it| it.settings);
+    Ok((cluster.brokers, settings.security(&format!(" on {name}"))?))
+}
+
 /// `base` under the flags, and under the variables unless a flag chose it.
 fn overridden(mut base: Settings, flags: &Brokers) -> anyhow::Result<Settings> {
     if flags.cluster.is_none() && flags.security.command_config.is_none() {

@@ -8,6 +8,7 @@ mod bench;
 mod cli;
 mod cluster;
 mod clusters;
+mod compare;
 mod config;
 mod confirm;
 mod consume;
@@ -77,6 +78,7 @@ async fn run(cli: &Cli) -> anyhow::Result<()> {
         Command::User(command) => user::run(command, cli.json).await,
         Command::Acl(command) => acl::run(command, cli.json).await,
         Command::Schema(command) => schema::run(command, cli.json).await,
+        Command::Compare(args) => compare::run(args, cli).await,
         Command::Top(args) => top::run(args, cli.json).await,
         Command::Produce(args) => produce::run(args, cli.json).await,
         Command::Consume(args) => consume::run(args, cli.json).await,

@@ -13,6 +13,7 @@ mod bench;
 mod cli;
 mod client;
 mod cluster;
+mod compare;
 mod consume_where;
 mod credentials;
 mod everyday;

@@ -1,6 +1,7 @@
 //! The commands and the client crate against a secured node: every way to log in, every way to fail, and where
 //! credentials do not go.
 
+mod compare;
 mod site;
 
 use std::fs;

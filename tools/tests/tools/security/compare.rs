@@ -1,0 +1,32 @@
+//! `jangbu compare` with a principal that may not see everything. Both sides are one node, so only ACLs can fail it.
+
+use super::site::Site;
+
+#[test]
+fn nothing_that_the_principal_may_not_read_passes_a_comparison() {
+    let site = Site::start();
+    site.write_profile();
+    site.write("rows.txt", "one\n");
+    for line in ["topic create open", "topic create secret", "produce open rows.txt"] {
+        site.run(line).prints("");
+    }
+    site.run("compare secure secure").prints("agree on 2 topics");
+    let plain = site.address("PLAINTEXT");
+    let compare = |flags: &str| site.run(&format!("compare {plain} {plain} {flags}"));
+    let allow =
+        |rule: &str| site.run(&format!("acl add --allow-principal ANONYMOUS {rule}")).prints("");
+    compare("").ends(1, "topic *: not checked");
+    allow("--topic * --operation describe");
+    compare("--topic open --skip groups").ends(1, "topic open: not checked");
+    allow("--topic * --operation describe-configs");
+    site.run(&format!("compare secure {plain}")).ends(1, "open-0: not checked: on the target");
+    allow("--topic * --operation read");
+    compare("--topic open --skip groups").prints("agree on 1 topic,");
+    compare("--topic open").ends(1, "group *: not checked");
+    site.run("acl add --deny-principal ANONYMOUS --topic sec --pattern prefixed --operation all")
+        .prints("");
+    compare("--skip groups").ends(1, "may hide some");
+    allow("--cluster-resource --operation describe --operation describe-configs");
+    compare("").ends(1, "topic sec*: not checked");
+    compare("--exclude-topic sec*").prints("agree on 1 topic,");
+}
