@@ -1,0 +1,1 @@
+"""The migration guide, executed from a secured Kafka to a secured cluster of three nodes."""

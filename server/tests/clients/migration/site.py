@@ -1,0 +1,136 @@
+"""What the guide's reader has: Kafka, a registry, an empty jangbu cluster, two client files and a shell."""
+
+import json
+import os
+import re
+import select
+import signal
+import subprocess
+import time
+from collections.abc import Callable
+from contextlib import ExitStack, suppress
+from pathlib import Path
+
+from ports import free_port, free_ports
+from security.pki import Pki
+
+CLIENTS = Path(__file__).resolve().parents[1]
+GUIDE = CLIENTS.parents[2] / "docs/guides/migration.md"
+SECONDS = 600
+PASSWORD = "migration-secret"
+SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule required"
+
+
+def wait_until(done: Callable[[], object], what: str) -> None:
+    deadline = time.monotonic() + SECONDS
+    while not done():
+        assert time.monotonic() < deadline, f"timed out waiting until {what}"
+        time.sleep(1)
+
+
+def login(address: str, ca: object, user: str, password: str) -> dict[str, str]:
+    return {
+        "bootstrap.servers": address,
+        "security.protocol": "SASL_SSL",
+        "ssl.ca.location": str(ca),
+        "sasl.mechanism": "SCRAM-SHA-512",
+        "sasl.username": user,
+        "sasl.password": password,
+    }
+
+
+def end(process: subprocess.Popen) -> None:
+    with suppress(ProcessLookupError):
+        os.killpg(process.pid, signal.SIGKILL)
+    process.wait()
+
+
+class Site:
+    def __init__(self, stack: ExitStack, home: Path, jangbu: str, jars: str) -> None:
+        self.stack, self.home = stack, home
+        (home / "jangbu").symlink_to(jangbu)
+        # Maven has Kafka's classes, but not its scripts.
+        launcher = home / "connect-mirror-maker.sh"
+        java = "java -Xmx512m -XX:TieredStopAtLevel=1 -Dorg.slf4j.simpleLogger.defaultLogLevel=warn"
+        launcher.write_text(f'#!/bin/sh\nexec {java} -cp "{jars}/*" org.apache.kafka.connect.mirror.MirrorMaker "$@"\n')
+        launcher.chmod(0o755)
+        self.env = {name: value for name, value in os.environ.items() if not name.startswith("JANGBU_")}
+        self.env |= {"PATH": f"{home}:{os.environ['PATH']}", "JANGBU_CLUSTERS": str(home / "clusters.toml")}
+        self.env |= {f"JANGBU_{name}_PASSWORD": PASSWORD for name in ("NEW", "USER_BILLING", "USER_READER")}
+        self.start_kafka()
+        self.start_jangbu()
+        self.shell = self.spawn("shell", "bash -eu")
+        text = GUIDE.read_text().replace("https://registry.example:8081", self.registry)
+        text = text.replace("jangbu.example:9600", self.http)
+        self.sections = [section.split("\n", 1) for section in text.split("\n## ")[1:]]
+
+    def spawn(self, name: str, line: str) -> subprocess.Popen:
+        with (self.home / f"{name}.log").open("w") as log:
+            pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": log}
+            process = subprocess.Popen(line.split(), cwd=self.home, env=self.env, start_new_session=True, **pipes)
+        self.stack.callback(end, process)
+        return process
+
+    def line_of(self, process: subprocess.Popen) -> bytes:
+        assert select.select([process.stdout], [], [], SECONDS)[0], f"{process.args} timed out"
+        line = process.stdout.readline()
+        assert line, f"{process.args} failed"
+        return line
+
+    def jangbu(self, line: str, code: int = 0) -> str:
+        command = ["jangbu", *line.split()]
+        done = subprocess.run(command, cwd=self.home, env=self.env, capture_output=True, text=True, timeout=SECONDS)
+        assert done.returncode == code, done
+        return done.stdout + done.stderr
+
+    def follow(self, heading: str) -> None:
+        """Runs every command of the guide's next section."""
+        found, text = self.sections.pop(0)
+        blocks = re.findall(r"```sh\n(.*?)```", text, re.DOTALL)
+        assert found == heading and blocks, f"the next section is {found}"
+        self.shell.stdin.write(f"{{\n{''.join(blocks)}}} >&2 </dev/null\necho\n".encode())
+        self.shell.stdin.flush()
+        self.line_of(self.shell)
+        print(f"ok {heading}", flush=True)
+
+    def start_kafka(self) -> None:
+        """Only the test's own setup uses the plaintext listener. The guide's principal can only read."""
+        pki, address = Pki(self.home / "pki"), f"127.0.0.1:{free_port()}"
+        settings = [
+            *pki.kafka_settings(),
+            "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SASL_SSL:SASL_SSL",
+            "sasl.enabled.mechanisms=SCRAM-SHA-512",
+            f"listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config={SCRAM};",
+            "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            "super.users=User:ANONYMOUS",
+            "log.retention.hours=2160",
+            "message.max.bytes=4000000",
+            "log.cleaner.backoff.ms=500",
+            "log.initial.task.delay.ms=0",
+        ]
+        script, directory = CLIENTS / "reference/kafka.sh", self.home / "kafka"
+        env = {**os.environ, "KAFKA_LISTENER": f"SASL_SSL://{address}"}
+        self.stack.callback(subprocess.run, [script, "kill", directory])
+        self.kafka = subprocess.check_output([script, "start", directory, *settings], env=env, text=True).strip()
+        self.old = {"bootstrap.servers": self.kafka}
+        (self.home / "kafka.properties").write_text(
+            f"bootstrap.servers={address}\nsecurity.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-512\n"
+            f'sasl.jaas.config={SCRAM} username="reader" password="{PASSWORD}";\n'
+            f"ssl.truststore.type=PEM\nssl.truststore.location={pki.path('ca.pem')}"
+        )
+
+    def start_jangbu(self) -> None:
+        """A fourth node stands in for Confluent's registry."""
+        ports = {flag: free_ports(3) for flag in ("port", "http-port", "peer-port")}
+        flags = " ".join(f"--{flag} {','.join(map(str, each))}" for flag, each in ports.items())
+        self.jangbu(f"init --secure secure --nodes 127.0.0.1,127.0.0.1,127.0.0.1 {flags}")
+        serve, secure = "jangbu serve --json --memory 256MiB", self.home / "secure"
+        nodes = [self.spawn(f"node-{n}", f"{serve} --config secure/node-{n}/jangbu.toml") for n in (1, 2, 3)]
+        registry = self.spawn("registry", f"{serve} --data registry --listen 127.0.0.1:0 --http 127.0.0.1:0")
+        for node in nodes:
+            self.line_of(node)
+        self.registry = f"http://{json.loads(self.line_of(registry))['http']}/registry"
+        self.http, address = f"127.0.0.1:{ports['http-port'][0]}", f"127.0.0.1:{ports['port'][0]}"
+        self.new = login(address, secure / "ca.pem", "admin", (secure / "admin.password").read_text().strip())
+        self.billing = login(address, secure / "ca.pem", "billing", PASSWORD)
+        (self.home / "jangbu.properties").symlink_to(secure / "client.properties")
