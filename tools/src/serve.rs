@@ -156,6 +156,9 @@ fn configure_http(http: &mut HttpConfig, args: &ServeArgs) {
     http.console_read_only = args.console_read_only.unwrap_or(http.console_read_only);
     http.no_console = args.no_console.unwrap_or(http.no_console);
     http.no_http_api = args.no_http_api.unwrap_or(http.no_http_api);
+    if let Some(prefix) = &args.http_path_prefix {
+        http.http_path_prefix.clone_from(prefix);
+    }
     let hosts: Vec<_> = args.http_allowed_hosts.iter().flat_map(|it| split_list(it, ',')).collect();
     if !hosts.is_empty() {
         http.http_allowed_hosts = hosts;

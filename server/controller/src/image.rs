@@ -157,6 +157,8 @@ pub struct Data {
     pub(super) acl_bytes: usize,
     /// The SCRAM users.
     pub users: Arc<Users>,
+    /// The console sessions.
+    pub sessions: super::SessionTable,
     /// Changes with topics, placements, configs, ACLs and users; not with leaders and liveness.
     pub layout: u64,
     /// The holder's partitions that were created, deleted, moved or reconfigured.

@@ -23,7 +23,7 @@ use prost::Message;
 use uuid::Uuid;
 
 use super::image::{Data, Holder, SharedImage, Topic, TopicPartition};
-use super::{acls, outcomes, users};
+use super::{acls, outcomes, sessions, users};
 use jangbu_base::config::kafka::{ExtraSettings, TopicSettings};
 use jangbu_base::protocol::proto::metadata::{self as proto, command::Command, outcome};
 use jangbu_replication::consensus::{Committed, StateMachine};
@@ -85,6 +85,7 @@ fn changes_layout(command: &Command) -> bool {
             | Command::ReportDamaged(_)
             | Command::AllocateProducerIds(_)
             | Command::AlterQuotas(_)
+            | Command::MergeSessions(_)
             | Command::SetSubscription(_)
             | Command::SetMetadataVersion(_)
     )
@@ -111,8 +112,11 @@ fn apply(data: &mut Data, command: Command) -> proto::Outcome {
         Command::AlterQuotas(c) => quotas::alter(data, c),
         Command::CreateAcls(c) => acls::create(data, &c),
         Command::DeleteAcls(c) => acls::delete(data, &c),
-        Command::AlterCredentials(c) => users::alter(data, c),
-        Command::RestoreUser(c) => users::restore(data, c),
+        Command::RestoreUser(c) => users::restore(data, c).map(|()| sessions::close_outdated(data)),
+        Command::AlterCredentials(c) => {
+            users::alter(data, c).map(|()| sessions::close_outdated(data))
+        }
+        Command::MergeSessions(c) => sessions::merge(data, c),
         Command::BootstrapUser(c) => users::bootstrap(data, c),
         Command::SetLiveness(c) => brokers::set_liveness(data, &c),
         Command::RemoveBroker(c) => brokers::remove(data, c.broker),

@@ -45,7 +45,7 @@ pub(super) async fn authenticate(
         return verify(broker, connection, &credentials).await;
     }
     if let Some(id) = cookie::read(broker, headers) {
-        return sessions.resume(broker, id);
+        return sessions.resume(broker, id).await;
     }
     let anonymous = || (!security.http_requires_auth).then(Principal::anonymous);
     match connection.certificate().cloned().or_else(anonymous) {

@@ -1,6 +1,7 @@
 //! Serves the web console's bundle, which `scripts/console build` writes to `server/console/dist`.
 //!
-//! Every path under `/ui` gets the same page, whose script does the routing.
+//! Every path under `/ui` gets the same page, whose script does the routing. A proxy may have stripped a path prefix, so the
+//! page names its files by a query on its own URL, and its script derives the prefix from [`DEPTH_HEADER`].
 
 use std::io::Write;
 use std::sync::OnceLock;
@@ -9,8 +10,13 @@ use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use percent_encoding::percent_decode_str;
 
+use crate::prefix::decoded_segments;
 use jangbu_base::platform::spawn_blocking;
+
+/// How many segments of a page's path follow the prefix.
+const DEPTH_HEADER: &str = "x-jangbu-depth";
 
 struct Asset {
     name: &'static str,
@@ -44,14 +50,22 @@ static ASSETS: [Asset; 3] = [
     asset!("favicon.svg", "image/svg+xml"),
 ];
 
-pub(super) async fn page(headers: HeaderMap) -> Response {
-    PAGE.respond(&headers).await
+pub(super) async fn page(uri: Uri, headers: HeaderMap) -> Response {
+    if let Some(path) = uri.query().and_then(|query| query.strip_prefix("file=")) {
+        return file(&percent_decode_str(path).decode_utf8_lossy(), &headers).await;
+    }
+    let depth = decoded_segments(uri.path()).len();
+    ([(DEPTH_HEADER, depth.to_string())], PAGE.respond(&headers).await).into_response()
 }
 
 pub(super) async fn asset(uri: Uri, headers: HeaderMap) -> Response {
-    let name = uri.path().strip_prefix("/assets/");
+    file(uri.path(), &headers).await
+}
+
+async fn file(path: &str, headers: &HeaderMap) -> Response {
+    let name = path.strip_prefix("/assets/");
     match ASSETS.iter().find(|asset| Some(asset.name) == name) {
-        Some(asset) => asset.respond(&headers).await,
+        Some(asset) => asset.respond(headers).await,
         None => StatusCode::NOT_FOUND.into_response(),
     }
 }

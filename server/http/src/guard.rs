@@ -31,8 +31,6 @@ use jangbu_base::security::principal::{Caller, Principal};
 use jangbu_broker::access::Access;
 use jangbu_coordinator::schemas::Code;
 
-/// Marks the console's requests, for which a Basic challenge would open the browser's own login dialog.
-const CONSOLE_HEADER: &str = "x-jangbu-console";
 const PAGE_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
     connect-src 'self'; img-src 'self' data:; base-uri 'none'; form-action 'none'; \
     frame-ancestors 'none'";
@@ -47,7 +45,7 @@ pub(super) async fn guard(
     next: Next,
 ) -> Response {
     let (mut head, body) = request.into_parts();
-    let is_console = head.headers.contains_key(CONSOLE_HEADER);
+    let is_console = head.headers.contains_key(origin::CONSOLE_HEADER);
     let mut response = match admit(&shared, rule, &connection, &mut head).await {
         Ok(None) => next.run(Request::from_parts(head, body)).await,
         Ok(Some(busy)) => {

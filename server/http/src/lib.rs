@@ -22,6 +22,7 @@ mod handshake;
 mod keys;
 mod metrics;
 mod origin;
+mod prefix;
 mod proxy;
 mod registry;
 pub mod relay;

@@ -13,6 +13,8 @@ use axum::http::{HeaderMap, header};
 use super::routes::Rule;
 use jangbu_base::config::http::{AllowedHost, host_name, split_origin};
 
+/// Marks the console's requests, for which a Basic challenge would open the browser's own login dialog.
+pub(super) const CONSOLE_HEADER: &str = "x-jangbu-console";
 const SITE: &str = "sec-fetch-site";
 const MODE: &str = "sec-fetch-mode";
 const PRIVATE_DOMAINS: [&str; 5] = ["internal", "lan", "local", "localdomain", "svc"];
@@ -41,14 +43,17 @@ impl Origins {
         let host = text(headers, header::HOST.as_str()).unwrap_or_default();
         // On loopback, the defence against a public name does not depend on recognizing a browser.
         let is_suspect = rule.is_api() && client.is_loopback() && !is_private(&host_name(host));
-        if (is_browser(headers) || is_suspect) && !self.knows(host) {
+        // By default nginx sends the name of its upstream block. Browsers send `Sec-Fetch-Site` only to secure origins,
+        // which a name that is rebound to a plaintext port is not.
+        let is_upstream = !self.is_tls && !host.contains(['.', ':']) && headers.contains_key(SITE);
+        if (is_browser(headers) || is_suspect) && !self.knows(host) && !is_upstream {
             return Err(format!(
                 "the host name '{:.255}' is not allowed; add it to --http-allowed-hosts",
                 host_name(host)
             ));
         }
         if let Some(origin) = text(headers, header::ORIGIN.as_str())
-            && !self.is_own(origin, host)
+            && !self.is_own(origin, host, headers)
         {
             return Err(format!(
                 "requests from the origin '{origin:.255}' are not allowed; if it is a reverse proxy \
@@ -76,12 +81,17 @@ impl Origins {
         host.is_empty() || is_address || self.allowed.iter().any(|it| it.covers(&name))
     }
 
-    fn is_own(&self, origin: &str, host: &str) -> bool {
+    fn is_own(&self, origin: &str, host: &str, headers: &HeaderMap) -> bool {
         let Some((is_https, authority)) = split_origin(origin) else { return false };
         // A reverse proxy that ends TLS makes an https origin arrive on a plaintext port.
         let scheme = if is_https { "https" } else { "http" };
-        let is_same = (is_https || !self.is_tls)
-            && split_origin(&format!("{scheme}://{host}")).is_some_and(|own| own.1 == authority);
+        let is_host =
+            split_origin(&format!("{scheme}://{host}")).is_some_and(|own| own.1 == authority);
+        // A proxy may replace `Host` or drop its port. Without CORS, only a page of the same origin can add a header.
+        let is_vouched =
+            text(headers, SITE) == Some("same-origin") || headers.contains_key(CONSOLE_HEADER);
+        let is_same =
+            (is_https || !self.is_tls) && (is_host || is_vouched) && self.knows(&authority);
         is_same || self.allowed.contains(&AllowedHost::Origin { is_https, authority })
     }
 }
@@ -150,6 +160,26 @@ mod tests {
         }
         let plain = "host: 127.0.0.1:9600|origin: http://console.example";
         assert!(!allows(&listed, Rule::Api, REMOTE, plain));
+    }
+
+    #[test]
+    fn a_proxy_may_change_the_host_of_a_same_origin_request_from_a_known_name() {
+        for (host, origin, sign, is_allowed) in [
+            ("upstream", "https://a.example", "sec-fetch-site: same-origin", true),
+            ("a.example", "http://a.example:81", "x-jangbu-console: 1", true),
+            ("a.example", "http://a.example:81", "accept: */*", false),
+            ("a.example", "https://a.example:81", "sec-fetch-site: same-site", false),
+            ("127.0.0.1:9600", "http://other.example", "x-jangbu-console: 1", false),
+            ("upstream", "https://other.example", "sec-fetch-site: same-origin", false),
+            ("rebound", "http://rebound", "x-jangbu-console: 1", false),
+        ] {
+            let headers = format!("host: {host}|origin: {origin}|{sign}");
+            assert_eq!(
+                allows(&["a.example"], Rule::Api, REMOTE, &headers),
+                is_allowed,
+                "{headers}"
+            );
+        }
     }
 
     #[test]

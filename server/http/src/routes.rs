@@ -13,7 +13,8 @@ use utoipa_axum::router::OpenApiRouter;
 use super::v1::error::{ApiError, Kind};
 use super::v1::parameters::{self, Declared};
 use super::{
-    Shared, console, guard, keys, proxy, readyz, readyz_replicas, registry, show_metrics, v1,
+    Shared, console, guard, keys, origin, prefix, proxy, readyz, readyz_replicas, registry,
+    show_metrics, v1,
 };
 use jangbu_base::config::http::HttpConfig;
 use jangbu_base::security::acl::Operation;
@@ -105,7 +106,7 @@ pub(super) fn router(shared: Shared) -> Router {
         let api = guarded(v1::routes(), Rule::Api);
         router = router.nest(v1::PREFIX, api.merge(guarded(v1::public_routes(), Rule::Public)));
     }
-    router.fallback(unknown_path).with_state(shared)
+    prefix::mount(router.fallback(unknown_path).with_state(shared.clone()), settings)
 }
 
 async fn wrong_method(request: Request) -> ApiError {
@@ -116,6 +117,10 @@ async fn unknown_path(request: Request) -> Response {
     let mut response = match request.uri().path().split('/').nth(1) {
         Some("api") => ApiError::not_found("this node serves no such path").into_response(),
         Some("consumers" | "v3") => proxy::unsupported(),
+        _ if origin::is_browser(request.headers()) => {
+            let text = "not found; a reverse proxy that does not strip its path prefix needs --http-path-prefix\n";
+            (StatusCode::NOT_FOUND, text).into_response()
+        }
         _ => StatusCode::NOT_FOUND.into_response(),
     };
     guard::protect(response.headers_mut(), Rule::Public);
@@ -141,6 +146,8 @@ mod tests {
     #[test]
     fn every_rule_fits_its_path() {
         for (path, rule, _) in ROUTES {
+            let root = path.split('/').nth(1).unwrap();
+            assert!(root.is_empty() || jangbu_base::config::http::ROUTE_ROOTS.contains(&root));
             assert_eq!(path.contains("{topic}/keys"), matches!(rule, Rule::Topic(_)), "{path}");
             assert_eq!(path.starts_with("/registry"), *rule == Rule::Subjects, "{path}");
         }

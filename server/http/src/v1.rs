@@ -26,7 +26,7 @@ use std::sync::Arc;
 use tokio_util::task::TaskTracker;
 use utoipa_axum::router::OpenApiRouter;
 
-use self::context::Services;
+use self::context::{Context, Services};
 use super::Shared;
 use jangbu_broker::Broker;
 use jangbu_coordinator::Coordinators;
@@ -59,6 +59,7 @@ pub fn spawn_tasks(
     services: &Arc<Services>,
     tasks: &TaskTracker,
 ) {
+    tasks.spawn(session::publish::retry(Context::anonymous(broker, coordinators, services)));
     if services.settings.no_http_api {
         return;
     }

@@ -10,7 +10,12 @@ use super::security::{SecurityConfig, file};
 use super::{Config, Error};
 
 pub(super) const KEYS: &[&str] =
-    &["console_read_only", "no_console", "no_http_api", "http_allowed_hosts"];
+    &["console_read_only", "no_console", "no_http_api", "http_allowed_hosts", "http_path_prefix"];
+
+/// The first segments of the HTTP port's routes, which a path prefix would shadow.
+#[doc(hidden)]
+pub const ROUTE_ROOTS: [&str; 9] =
+    ["api", "assets", "brokers", "healthz", "metrics", "readyz", "registry", "topics", "ui"];
 
 /// Turns an encoded DescribeHealth snapshot into the JSON body of `GET /api/v1/cluster/health`, or says why it cannot.
 pub type HealthEvaluator = fn(&[u8]) -> Result<String, String>;
@@ -30,6 +35,8 @@ pub struct HttpConfig {
     /// `https://NAME` for a reverse proxy, or `*` for any name.
     #[serde(deserialize_with = "file::commas")]
     pub http_allowed_hosts: Vec<String>,
+    /// A path such as `/kafka` under which every route is also served, for a reverse proxy that does not strip it.
+    pub http_path_prefix: String,
     /// The health rules, which the client crate holds. Without them, the cluster's health is reported as `unknown`.
     #[serde(skip)]
     pub health_evaluator: Option<HealthEvaluator>,
@@ -44,8 +51,33 @@ impl HttpConfig {
 
     #[doc(hidden)]
     pub fn validate(&self) -> Result<(), String> {
+        check_path_prefix(self.http_path_prefix.trim_end_matches('/'))?;
         self.http_allowed_hosts.iter().try_for_each(|text| text.parse::<AllowedHost>().map(drop))
     }
+}
+
+fn check_path_prefix(prefix: &str) -> Result<(), String> {
+    let reason = match prefix.split('/').nth(1) {
+        _ if prefix.is_empty() => return Ok(()),
+        _ if !is_plain_path(prefix) => {
+            "expected a path such as /kafka, of at most 255 letters, digits and /-._~".to_owned()
+        }
+        Some(root) if ROUTE_ROOTS.contains(&root) => {
+            format!("the node serves /{root} itself; let the proxy strip this prefix instead")
+        }
+        _ => return Ok(()),
+    };
+    Err(format!("invalid --http-path-prefix {prefix:?}: {reason}"))
+}
+
+/// Whether `path` is absolute, has no final slash, and needs no escaping in a URL or a cookie.
+#[doc(hidden)]
+pub fn is_plain_path(path: &str) -> bool {
+    let is_plain = |segment: &str| {
+        !matches!(segment, "" | "." | "..")
+            && segment.chars().all(|it| it.is_ascii_alphanumeric() || "-._~".contains(it))
+    };
+    path.len() <= 255 && path.strip_prefix('/').is_some_and(|rest| rest.split('/').all(is_plain))
 }
 
 /// Reads the text of a config file with node, security and HTTP settings.

@@ -41,6 +41,8 @@ pub const REQUEST_IDS: u32 = 8;
 pub const RENEWAL: u32 = 8;
 /// The first version that restores the bootstrap user in a cluster with other users.
 pub const RESTORE_USER: u32 = 8;
+/// The first version whose nodes share console sessions.
+pub const SESSIONS: u32 = 8;
 /// The first version with detours for every forwarded request.
 pub const DETOURS: u32 = 8;
 /// The first version with mutation quotas, IP quotas and dynamic connection limits.

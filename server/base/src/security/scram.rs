@@ -6,6 +6,8 @@ pub(super) mod exchange;
 
 use std::collections::BTreeMap;
 
+use aws_lc_rs::digest;
+
 pub(super) use jangbu_wire::scram::random;
 pub use jangbu_wire::scram::{Credential, ITERATIONS_MAX, ITERATIONS_MIN, Mechanism};
 
@@ -19,6 +21,13 @@ pub struct User {
 }
 
 impl User {
+    /// A digest that changes with either credential. Sessions store it.
+    pub fn fingerprint(&self) -> Vec<u8> {
+        let mut context = digest::Context::new(&digest::SHA256);
+        self.sha256.iter().chain(&self.sha512).for_each(|it| context.update(&it.stored_key));
+        context.finish().as_ref().to_vec()
+    }
+
     /// The credential for one mechanism.
     pub fn credential(&self, mechanism: Mechanism) -> Option<&Credential> {
         match mechanism {

@@ -12,7 +12,7 @@ use uuid::Uuid;
 use super::quotas;
 use crate::image::{Broker, Data, Holder, Topic, TopicPartition};
 use crate::outcomes::Outcomes;
-use crate::{acls, subscriptions, users};
+use crate::{SessionTable, acls, subscriptions, users};
 use jangbu_base::config::kafka::{ExtraSettings, TopicSettings};
 use jangbu_base::protocol::proto::metadata as proto;
 use jangbu_base::protocol::version;
@@ -62,6 +62,7 @@ pub(super) fn encode(data: &Data) -> Vec<u8> {
         subscriptions: subscriptions::encode(&data.subscriptions),
         acls: acls::encode(&data.acls),
         users: users::encode(&data.users),
+        sessions: data.sessions.to_vec(),
         outcomes: data.outcomes.to_proto(),
     }
     .encode_to_vec()
@@ -98,6 +99,7 @@ pub(super) fn decode(bytes: &[u8], holder: &Holder) -> Result<Data, String> {
     data.subscriptions = Arc::new(subscriptions::decode(stored.subscriptions));
     acls::restore(&mut data, &stored.acls).ok_or("invalid ACL")?;
     data.users = Arc::new(users::decode(stored.users).ok_or("a user has no credential")?);
+    data.sessions = SessionTable::restore(stored.sessions);
     for topic in stored.topics {
         insert_topic(&mut data, topic)?;
     }

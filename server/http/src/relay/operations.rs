@@ -21,4 +21,5 @@ pub(super) static OPERATIONS: &[Entry] = &[
     entry::<crate::v1::transactions::DescribeTransaction>(),
     entry::<crate::v1::transactions::ListTransactions>(),
     entry::<crate::v1::records::leader::ReadRecords>(),
+    entry::<crate::v1::session::publish::HoldSessions>(),
 ];

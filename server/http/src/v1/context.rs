@@ -2,6 +2,7 @@
 //!
 //! Not here: calls to other nodes (`relay.rs`), authentication (`guard.rs`).
 
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +20,7 @@ use jangbu_base::config::http::HttpConfig;
 use jangbu_base::resources::descriptors::Descriptors;
 use jangbu_base::resources::quotas::Client;
 use jangbu_base::security::acl::{Operation, Resource};
+use jangbu_base::security::principal::{Caller, Principal};
 use jangbu_broker::access::Access;
 use jangbu_broker::topics::quota::MutationQuota;
 use jangbu_broker::{Broker, topics};
@@ -95,12 +97,28 @@ impl Context {
         })
     }
 
+    /// For the node's own work, which needs no ACL.
+    pub(super) fn anonymous(
+        broker: &Arc<Broker>,
+        coordinators: &Arc<Coordinators>,
+        services: &Arc<Services>,
+    ) -> Self {
+        let caller = Caller { principal: Principal::anonymous(), host: Ipv4Addr::LOCALHOST.into() };
+        Self {
+            broker: Arc::clone(broker),
+            coordinators: Arc::clone(coordinators),
+            access: broker.access(&caller),
+            services: Arc::clone(services),
+            grant: Grant::default(),
+        }
+    }
+
     /// Takes the caller's current ACLs. A stream calls it before each batch.
     ///
     /// # Errors
     /// 401 once the session or token has ended, or the user's credential has changed.
     pub(crate) fn reauthorize(&mut self) -> Result<(), ApiError> {
-        self.grant.check(&self.broker, &self.access.caller().principal)?;
+        self.grant.check(&self.broker, &self.services.sessions, &self.access.caller().principal)?;
         if let Some(access) = self.broker.access_if_changed(&self.access) {
             self.access = access;
         }

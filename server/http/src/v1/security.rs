@@ -1,8 +1,9 @@
-//! `/security`, `/users` and `/acls`.
+//! `/security`, `/permissions`, `/users` and `/acls`.
 //!
 //! As on the Kafka port, listing needs Describe on the cluster, and a change needs Alter on it.
 
 mod acls;
+mod permissions;
 mod users;
 
 use serde::Serialize;
@@ -20,6 +21,7 @@ pub(super) fn routes() -> OpenApiRouter<Shared> {
     OpenApiRouter::default()
         .routes(routes!(describe_security))
         .merge(acls::routes())
+        .merge(permissions::routes())
         .merge(users::routes())
 }
 

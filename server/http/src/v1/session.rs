@@ -4,9 +4,8 @@
 
 pub(crate) mod cookie;
 pub(crate) mod grant;
+pub(crate) mod publish;
 pub(crate) mod store;
-
-use std::time::SystemTime;
 
 use axum::extract::{ConnectInfo, Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
@@ -16,7 +15,8 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 use zeroize::Zeroizing;
 
-use super::context::starting;
+use self::publish::publish;
+use super::context::{Context, catch_up, starting};
 use super::error::ApiError;
 use super::extract::Json;
 use crate::Shared;
@@ -24,6 +24,7 @@ use crate::authenticate::{authenticate, is_secured, verify};
 use crate::clients::Source;
 use crate::credentials::Credentials;
 use crate::status::Status;
+use jangbu_base::protocol::proto::metadata as proto;
 use jangbu_base::security::principal::Principal;
 
 /// Room for a large token, and too little for anonymous requests to draw on the budget for bodies.
@@ -95,8 +96,15 @@ async fn get_session(
         return Ok((cookies, describe(status, principal)));
     };
     let sessions = &status.services().sessions;
-    if cookie::read(broker, &headers).is_some_and(|id| sessions.resume(broker, id).is_err()) {
-        cookies = cookie::write(broker, &headers, None);
+    if let Some(id) = cookie::read(broker, &headers) {
+        match sessions.resume(broker, id).await {
+            Ok((principal, _)) if !headers.contains_key(header::AUTHORIZATION) => {
+                return Ok((cookies, describe(status, Some(principal))));
+            }
+            Err(error) if !error.is_retriable() => cookies = cookie::write(broker, &headers, None),
+            // A node that cannot tell offers a login, but keeps the cookie for the other nodes.
+            _ => {}
+        }
         headers.remove(header::COOKIE);
     }
     match authenticate(broker, sessions, &connection, &headers).await {
@@ -107,7 +115,7 @@ async fn get_session(
 
 /// Log in
 ///
-/// Sets a session cookie that this node accepts for 12 hours, also under `/registry`. 409 if the node checks no credentials.
+/// Sets a session cookie that every node accepts for 12 hours, also under `/registry`. 409 if the node checks no credentials.
 #[utoipa::path(post, path = "/session", tag = "session", request_body = Login,
     responses((status = 200, description = "The new session", body = Session)))]
 async fn log_in(
@@ -127,12 +135,12 @@ async fn log_in(
         _ => return Err(ApiError::invalid("give either user and password, or token")),
     };
     let broker = status.broker().ok_or_else(|| starting(status))?;
+    // Another node may just have acknowledged the password.
+    catch_up(broker).await;
     let (principal, grant) = verify(broker, &connection, &credentials).await?;
-    let sessions = &status.services().sessions;
-    if let Some(former) = cookie::read(broker, &headers) {
-        sessions.close(former);
-    }
-    let id = sessions.open(principal.clone(), grant, SystemTime::now());
+    let (session, id) = store::create(&principal, grant)?;
+    let former = logout_of(status, &headers).await.unwrap_or_default();
+    record(status, former.into_iter().chain([session]).collect()).await?;
     Ok((cookie::write(broker, &headers, Some(&id)), describe(status, Some(principal))))
 }
 
@@ -144,8 +152,26 @@ async fn log_out(
     headers: HeaderMap,
 ) -> Result<(StatusCode, HeaderMap), ApiError> {
     let broker = shared.status.broker().ok_or_else(|| starting(&shared.status))?;
-    if let Some(id) = cookie::read(broker, &headers) {
-        shared.status.services().sessions.close(id);
+    if let Some(logout) = logout_of(&shared.status, &headers).await? {
+        record(&shared.status, vec![logout]).await?;
     }
     Ok((StatusCode::NO_CONTENT, cookie::write(broker, &headers, None)))
+}
+
+/// The record that closes the request's session, if that is open.
+async fn logout_of(
+    status: &Status,
+    headers: &HeaderMap,
+) -> Result<Option<proto::Session>, ApiError> {
+    let broker = status.broker().ok_or_else(|| starting(status))?;
+    let Some(id) = cookie::read(broker, headers) else { return Ok(None) };
+    let session = status.services().sessions.look_up(broker, id).await?;
+    Ok(session.filter(|it| !it.closed).map(|it| proto::Session { closed: true, ..it }))
+}
+
+async fn record(status: &Status, sessions: Vec<proto::Session>) -> Result<(), ApiError> {
+    let broker = status.broker().ok_or_else(|| starting(status))?;
+    let coordinators = status.coordinators().ok_or_else(|| starting(status))?;
+    publish(&Context::anonymous(broker, &coordinators, status.services()), sessions).await;
+    Ok(())
 }

@@ -27,6 +27,9 @@ pub(crate) struct NodeHttpArgs {
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     #[arg(value_parser = BoolishValueParser::new())]
     pub no_http_api: Option<bool>,
+    /// Also serve the HTTP port's routes under this path, for a reverse proxy that does not strip it
+    #[arg(long, env = "JANGBU_HTTP_PATH_PREFIX", value_name = "PATH")]
+    pub http_path_prefix: Option<String>,
     /// Further names under which browsers may reach the HTTP port: NAME, *.SUFFIX, the origin of a reverse proxy such as
     /// `https://NAME`, or * for any [default: IP addresses, localhost, the host name and the advertised names]
     #[arg(long, env = "JANGBU_HTTP_ALLOWED_HOSTS", value_name = "NAME,...")]

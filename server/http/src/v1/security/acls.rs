@@ -28,12 +28,12 @@ macro_rules! json_enum {
     ($name:ident = $model:ident { $($variant:ident),+ }) => {
         #[derive(Debug, Clone, Copy, Serialize, Deserialize, ToSchema)]
         #[serde(rename_all = "snake_case")]
-        enum $name {
+        pub(super) enum $name {
             $($variant,)+
         }
 
         impl $name {
-            fn of(value: $model) -> Self {
+            pub(super) fn of(value: $model) -> Self {
                 match value {
                     $($model::$variant => Self::$variant,)+
                 }

@@ -1,13 +1,15 @@
-//! The session cookie. Browsers share cookies between the ports of a host, so each node has a name of its own.
+//! The session cookie. Browsers share cookies between the ports of a host, so each cluster has a name of its own.
 
 use axum::http::{HeaderMap, HeaderValue, header};
 
 use super::store::LIFETIME;
+use crate::prefix::FORWARDED_PREFIX;
+use jangbu_base::config::http::is_plain_path;
 use jangbu_broker::Broker;
 
 fn name(broker: &Broker) -> String {
-    let directory = crc32c::crc32c(&broker.peers.identity().directory);
-    format!("jangbu_session_{}_{directory:08x}", broker.id())
+    let cluster = crc32c::crc32c(broker.controller.image().cluster_id.as_bytes());
+    format!("jangbu_session_{cluster:08x}")
 }
 
 /// The session id that a request presents to this node.
@@ -22,15 +24,19 @@ pub(crate) fn read<'a>(broker: &Broker, headers: &'a HeaderMap) -> Option<&'a st
 
 /// The response headers that set the cookie to `id`, or remove it.
 pub(super) fn write(broker: &Broker, request: &HeaderMap, id: Option<&str>) -> HeaderMap {
-    let origin = request.get(header::ORIGIN).map(HeaderValue::as_bytes).unwrap_or_default();
-    let is_tls = broker.security.config.http_tls || origin.starts_with(b"https://");
+    let text = |name: &str| request.get(name).and_then(|it| it.to_str().ok()).unwrap_or_default();
+    // The browser's own word counts first: it would drop a `Secure` cookie on a plaintext page.
+    let scheme = text("origin").split_once("://").map_or(text("x-forwarded-proto"), |it| it.0);
+    let is_tls = broker.security.config.http_tls || scheme == "https";
+    let prefix = text(FORWARDED_PREFIX).trim_end_matches('/');
+    let prefix = if is_plain_path(prefix) { prefix } else { "" };
     let cookie = format!(
-        "{}={}; Path=/; Max-Age={}; HttpOnly; SameSite=Strict{}",
+        "{}={}; Path={prefix}/; Max-Age={}; HttpOnly; SameSite=Strict{}",
         name(broker),
         id.unwrap_or_default(),
         id.map_or(0, |_| LIFETIME.as_secs()),
         if is_tls { "; Secure" } else { "" }
     );
-    let value = HeaderValue::try_from(cookie).expect("a name and an id are visible ASCII");
+    let value = HeaderValue::try_from(cookie).expect("the name, id and path are visible ASCII");
     HeaderMap::from_iter([(header::SET_COOKIE, value)])
 }

@@ -1,10 +1,10 @@
 //! How long a caller's authentication stays valid, for sessions and streams that outlive one request.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
+use super::store::Sessions;
 use crate::v1::error::{ApiError, Kind};
+use jangbu_base::protocol::proto::metadata::Session;
 use jangbu_base::security::Security;
 use jangbu_base::security::principal::Principal;
 use jangbu_base::security::scram::{User, Users};
@@ -13,58 +13,60 @@ use jangbu_broker::Broker;
 /// The conditions of one authentication. The default has none, as for a client certificate.
 #[derive(Debug, Clone, Default)]
 pub struct Grant {
-    /// The credentials that a password was checked against.
-    user: Option<Arc<User>>,
-    expiry: Option<SystemTime>,
-    /// For a session: whether it has been closed. Clones share it.
-    is_closed: Option<Arc<AtomicBool>>,
+    /// The fingerprint of the credentials that a password was checked against.
+    pub(super) credentials: Option<Vec<u8>>,
+    pub(super) expires_ms: Option<u64>,
+    /// The digest of the session that must stay open.
+    session: Option<Vec<u8>>,
 }
 
 impl Grant {
     /// Valid until the credentials of `name` differ from those in `users`.
     pub(crate) fn by_password(security: &Security, users: &Users, name: &str) -> Self {
-        let user = find(security, users, name).cloned().unwrap_or_default();
-        Self { user: Some(Arc::new(user)), ..Self::default() }
+        let credentials = find(security, users, name).map(User::fingerprint).unwrap_or_default();
+        Self { credentials: Some(credentials), ..Self::default() }
     }
 
     pub(crate) fn until(expiry: SystemTime) -> Self {
-        Self { expiry: Some(expiry), ..Self::default() }
+        Self { expires_ms: Some(unix_ms(expiry)), ..Self::default() }
     }
 
-    /// A grant that also ends at `expiry`, or when it is closed.
-    pub(super) fn for_session(self, expiry: SystemTime) -> Self {
-        let expiry = Some(self.expiry.map_or(expiry, |own| own.min(expiry)));
-        Self { expiry, is_closed: Some(Arc::default()), ..self }
+    pub(super) fn by_session(session: Session) -> Self {
+        let Session { credentials, expires_ms, digest, .. } = session;
+        Self { credentials, expires_ms: Some(expires_ms), session: Some(digest) }
     }
 
     pub(crate) fn is_session(&self) -> bool {
-        self.is_closed.is_some()
-    }
-
-    pub(super) fn close(&self) {
-        if let Some(is_closed) = &self.is_closed {
-            is_closed.store(true, Ordering::Release);
-        }
-    }
-
-    pub(super) fn has_ended(&self, now: SystemTime) -> bool {
-        self.expiry.is_some_and(|expiry| expiry <= now)
-            || self.is_closed.as_ref().is_some_and(|is_closed| is_closed.load(Ordering::Acquire))
+        self.session.is_some()
     }
 
     /// # Errors
     /// 401 if it is no longer valid.
-    pub fn check(&self, broker: &Broker, principal: &Principal) -> Result<(), ApiError> {
-        if self.has_ended(SystemTime::now()) {
+    pub fn check(
+        &self,
+        broker: &Broker,
+        sessions: &Sessions,
+        principal: &Principal,
+    ) -> Result<(), ApiError> {
+        let is_closed = |digest| sessions.find(broker, digest).is_none_or(|it| it.closed);
+        if self.expires_ms.is_some_and(|expiry| expiry <= unix_ms(SystemTime::now()))
+            || self.session.as_deref().is_some_and(is_closed)
+        {
             return Err(ended());
         }
-        let Some(user) = self.user.as_deref() else { return Ok(()) };
-        if find(&broker.security, &broker.controller.image().users, principal.name()) == Some(user)
-        {
+        let Some(checked) = &self.credentials else { return Ok(()) };
+        let image = broker.controller.image();
+        let user = find(&broker.security, &image.users, principal.name());
+        if user.is_some_and(|user| user.fingerprint() == *checked) {
             return Ok(());
         }
         Err(Kind::Unauthenticated.error("the user was deleted or has a new password; log in again"))
     }
+}
+
+pub(super) fn unix_ms(time: SystemTime) -> u64 {
+    let elapsed = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    elapsed.as_millis().try_into().unwrap_or(u64::MAX)
 }
 
 pub(super) fn ended() -> ApiError {

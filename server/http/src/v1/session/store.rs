@@ -1,8 +1,12 @@
-//! The sessions of one node. They are kept in memory only, so a restart ends them.
+//! Opens, resumes and closes sessions, which are stored in the cluster metadata.
 //!
-//! Invariant: only digests of session ids are kept and compared.
+//! A login or logout is *pending* in this node's memory until the metadata has it (`publish.rs`), so both work without a
+//! quorum.
+//!
+//! Invariants:
+//! - A session is valid only if neither the metadata nor a pending logout closes it.
+//! - A session is reported as unknown only by a node that has caught up with the controller.
 
-use std::collections::HashMap;
 use std::time::{Duration, SystemTime};
 
 use aws_lc_rs::rand;
@@ -10,102 +14,123 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
+use tokio::sync::Notify;
 
-use super::grant::{Grant, ended};
+use super::grant::{Grant, ended, unix_ms};
+use crate::v1::context::catch_up;
 use crate::v1::error::ApiError;
+use jangbu_base::protocol::proto::metadata::Session;
 use jangbu_base::security::principal::Principal;
 use jangbu_broker::Broker;
+use jangbu_controller::SessionTable;
 
 pub(super) const LIFETIME: Duration = Duration::from_secs(12 * 3600);
-const SESSIONS_MAX: usize = 4096;
-/// Keeps one user's logins from ending the sessions of others.
-const PER_PRINCIPAL_MAX: usize = 64;
+/// How long a request waits for the controller. The console gives up on a node after 8 seconds.
+pub(super) const QUORUM_TIMEOUT: Duration = Duration::from_secs(3);
+/// A token can name any principal, and the name is stored.
+const NAME_BYTES_MAX: usize = 1024;
 
-/// Beyond a limit, a new session ends the oldest one.
+/// This node's view of the sessions.
 #[derive(Default)]
-pub struct Sessions(Mutex<HashMap<[u8; 32], Entry>>);
+pub struct Sessions {
+    /// Locked before the metadata image.
+    pending: Mutex<SessionTable>,
+    pub(super) has_pending: Notify,
+}
 
-struct Entry {
-    principal: Principal,
-    grant: Grant,
-    opened: SystemTime,
+/// A new session and its id.
+///
+/// # Errors
+/// 400 if the principal's name is too long.
+pub(super) fn create(principal: &Principal, grant: Grant) -> Result<(Session, String), ApiError> {
+    if principal.name().len() > NAME_BYTES_MAX {
+        let text = format!("the principal of a session may have at most {NAME_BYTES_MAX} bytes");
+        return Err(ApiError::invalid(text));
+    }
+    let mut random = [0; 32];
+    rand::fill(&mut random).expect("AWS-LC aborts if the system has no entropy source");
+    let (id, now) = (URL_SAFE_NO_PAD.encode(random), SystemTime::now());
+    let session = Session {
+        digest: Sha256::digest(&id).to_vec(),
+        user: principal.name().to_owned(),
+        opened_ms: unix_ms(now),
+        expires_ms: unix_ms(now + LIFETIME).min(grant.expires_ms.unwrap_or(u64::MAX)),
+        credentials: grant.credentials,
+        closed: false,
+    };
+    Ok((session, id))
 }
 
 impl Sessions {
-    /// Returns the id of a new session.
-    pub(super) fn open(&self, principal: Principal, grant: Grant, now: SystemTime) -> String {
-        let mut random = [0; 32];
-        rand::fill(&mut random).expect("AWS-LC aborts if the system has no entropy source");
-        let id = URL_SAFE_NO_PAD.encode(random);
-        let mut entries = self.0.lock();
-        entries.retain(|_, entry| !entry.grant.has_ended(now));
-        let own = entries.values().filter(|entry| entry.principal == principal).count();
-        if own >= PER_PRINCIPAL_MAX || entries.len() >= SESSIONS_MAX {
-            let candidates = entries.iter();
-            let oldest = candidates
-                .filter(|(_, entry)| own < PER_PRINCIPAL_MAX || entry.principal == principal)
-                .min_by_key(|(_, entry)| entry.opened)
-                .map(|(key, _)| *key);
-            if let Some(entry) = oldest.and_then(|key| entries.remove(&key)) {
-                entry.grant.close();
-            }
-        }
-        let grant = grant.for_session(now + LIFETIME);
-        entries.insert(digest(&id), Entry { principal, grant, opened: now });
-        id
-    }
-
     /// # Errors
-    /// 401 for a session that is unknown or no longer valid.
-    pub fn resume(&self, broker: &Broker, id: &str) -> Result<(Principal, Grant), ApiError> {
-        let (principal, grant) = self.find(id).ok_or_else(ended)?;
-        grant.check(broker, &principal)?;
+    /// 401 for a session that is unknown or no longer valid; 503 if this node cannot tell.
+    pub(crate) async fn resume(
+        &self,
+        broker: &Broker,
+        id: &str,
+    ) -> Result<(Principal, Grant), ApiError> {
+        let session = self.look_up(broker, id).await?.ok_or_else(ended)?;
+        let (principal, grant) = (Principal::user(&session.user), Grant::by_session(session));
+        grant.check(broker, self, &principal)?;
         Ok((principal, grant))
     }
 
-    fn find(&self, id: &str) -> Option<(Principal, Grant)> {
-        self.0.lock().get(&digest(id)).map(|entry| (entry.principal.clone(), entry.grant.clone()))
-    }
-
-    /// Ends a session and its streams.
-    pub(super) fn close(&self, id: &str) {
-        if let Some(entry) = self.0.lock().remove(&digest(id)) {
-            entry.grant.close();
+    /// The session or its tombstone, including what other nodes have just acknowledged.
+    ///
+    /// # Errors
+    /// 503 if it is unknown here and no controller responds.
+    pub(super) async fn look_up(
+        &self,
+        broker: &Broker,
+        id: &str,
+    ) -> Result<Option<Session>, ApiError> {
+        let digest = Sha256::digest(id).to_vec();
+        if self.find(broker, &digest).is_some() {
+            catch_up(broker).await;
+            return Ok(self.find(broker, &digest));
+        }
+        let current = tokio::time::timeout(QUORUM_TIMEOUT, broker.controller.linearize()).await;
+        match self.find(broker, &digest) {
+            None if !matches!(current, Ok(Ok(()))) => Err(ApiError::unavailable(
+                "this node does not know the session and no controller is available; retry or log in again",
+            )),
+            found => Ok(found),
         }
     }
-}
 
-fn digest(id: &str) -> [u8; 32] {
-    Sha256::digest(id).into()
+    /// The session or its tombstone, as far as this node knows.
+    pub(super) fn find(&self, broker: &Broker, digest: &[u8]) -> Option<Session> {
+        let (pending, image) = (self.pending.lock(), broker.controller.image());
+        let known = pending.get(digest).into_iter().chain(image.sessions.get(digest));
+        known.max_by_key(|session| session.closed).cloned()
+    }
+
+    /// Makes logins and logouts take effect on this node.
+    pub(super) fn hold(&self, sessions: &[Session]) {
+        sessions.iter().for_each(|session| self.pending.lock().merge(session.clone()));
+        self.has_pending.notify_one();
+    }
+
+    /// Drops what has been stored or has expired, and returns the rest.
+    pub(super) fn still_pending(&self, broker: &Broker) -> Vec<Session> {
+        let (mut pending, image) = (self.pending.lock(), broker.controller.image());
+        let now_ms = unix_ms(SystemTime::now());
+        pending.retain(|session| session.expires_ms > now_ms && !image.sessions.covers(session));
+        pending.to_vec()
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn at(seconds: usize) -> SystemTime {
-        SystemTime::UNIX_EPOCH + Duration::from_secs(seconds as u64)
-    }
-
     #[test]
     fn a_session_ends_with_its_lifetime_or_its_token() {
-        let sessions = Sessions::default();
-        for (grant, end) in [(Grant::default(), at(0) + LIFETIME), (Grant::until(at(9)), at(9))] {
-            let id = sessions.open(Principal::user("a"), grant, at(0));
-            let (_, grant) = sessions.find(&id).unwrap();
-            assert!(grant.has_ended(end) && !grant.has_ended(end - Duration::from_secs(1)));
+        let open = |grant| create(&Principal::user("a"), grant).unwrap().0;
+        let (soon, late) = (SystemTime::now() + LIFETIME / 2, SystemTime::now() + LIFETIME * 2);
+        assert_eq!(open(Grant::until(soon)).expires_ms, unix_ms(soon));
+        for session in [open(Grant::default()), open(Grant::until(late))] {
+            assert_eq!(Duration::from_millis(session.expires_ms - session.opened_ms), LIFETIME);
         }
-    }
-
-    #[test]
-    fn many_logins_end_only_the_oldest_sessions_of_the_same_user() {
-        let sessions = Sessions::default();
-        let open =
-            |user, second| sessions.open(Principal::user(user), Grant::default(), at(second));
-        let (other, first) = (open("other", 0), open("busy", 1));
-        let (_, stream) = sessions.find(&first).unwrap();
-        let later: Vec<_> = (0..PER_PRINCIPAL_MAX).map(|i| open("busy", 2 + i)).collect();
-        assert!(sessions.find(&first).is_none() && stream.has_ended(at(1)));
-        assert!(later.iter().chain([&other]).all(|id| sessions.find(id).is_some()));
     }
 }

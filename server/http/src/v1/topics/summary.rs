@@ -35,6 +35,8 @@ pub(crate) struct TopicSummary {
     /// unavailable.
     #[schema(required)]
     pub(super) records: Option<u64>,
+    /// The offsets that open transactions hide from `read_committed` readers, in the available partitions.
+    unstable_records: u64,
     offline_partitions: usize,
     under_replicated_partitions: usize,
     /// Whether keys can be looked up. False without Read or DescribeConfigs on the topic.
@@ -55,6 +57,9 @@ pub(crate) struct PartitionSummary {
     /// The high watermark.
     #[schema(required)]
     end_offset: Option<i64>,
+    /// Where the first open transaction begins, or else the high watermark.
+    #[schema(required)]
+    last_stable_offset: Option<i64>,
     /// The size of the leader's replica. Null without Describe on the cluster.
     #[schema(required)]
     size_bytes: Option<u64>,
@@ -121,6 +126,7 @@ fn summarize(
         cleanup_policy: shows_configs.then(|| policy.to_owned()),
         size_bytes: usage.iter().map(|usage| usage.and_then(|(_, size)| size)).sum(),
         records: usage.iter().map(|usage| usage.map(records)).sum(),
+        unstable_records: usage.iter().flatten().map(|(it, _)| it.end.abs_diff(it.stable)).sum(),
         offline_partitions,
         under_replicated_partitions,
         key_index: topic.settings.keyed() && (shows_configs || allows(Operation::Read)),
@@ -144,6 +150,7 @@ fn partition(
         offline: replicas.all.iter().copied().filter(is_offline).collect(),
         replicas: replicas.all.clone(),
         start_offset: usage.map(|(bounds, _)| bounds.start),
+        last_stable_offset: usage.map(|(bounds, _)| bounds.stable),
         end_offset: usage.map(|(bounds, _)| bounds.end),
         size_bytes: usage.and_then(|(_, size)| size),
     }
