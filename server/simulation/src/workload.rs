@@ -20,6 +20,7 @@ mod reassign;
 mod repair;
 mod run;
 mod schemas;
+mod sessions;
 mod topics;
 mod transactions;
 
@@ -71,6 +72,9 @@ async fn phases(run: &Rc<Run>) -> Checked {
     stage(run, "liveness/setup", topics::configure_internal(run)).await?;
     stage(run, "liveness/setup", try_join_all(drawn.iter().map(|(.., start)| start(run))))
         .await??;
+    if sessions::is_in(run.context.seed) {
+        stage(run, "liveness/setup", sessions::start(run)).await?;
+    }
     let scenario = Scenario::of(run.context.seed);
     if scenario != Scenario::Intact {
         stage(run, "liveness/setup", repair::start(run, scenario)).await??;

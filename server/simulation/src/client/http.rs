@@ -22,7 +22,7 @@ impl Response {
     fn parse(text: &str) -> Option<Self> {
         let (head, body) = text.split_once("\r\n\r\n")?;
         let status = head.split(' ').nth(1)?.parse().ok()?;
-        let response = Self { status, head: head.to_lowercase(), body: body.to_owned() };
+        let response = Self { status, head: head.to_owned(), body: body.to_owned() };
         let length = response.header("content-length");
         length.is_none_or(|length| length.parse() == Ok(body.len())).then_some(response)
     }
@@ -45,10 +45,24 @@ impl Client {
         path: &str,
         body: Option<&Json>,
     ) -> Option<Response> {
-        let (method, body) = body.map_or(("GET", String::new()), |body| ("POST", body.to_string()));
+        self.http_as(address, if body.is_some() { "POST" } else { "GET" }, path, "", body).await
+    }
+
+    /// The same with any method, and with `cookie` unless that is empty.
+    pub(crate) async fn http_as(
+        &mut self,
+        address: SocketAddr,
+        method: &str,
+        path: &str,
+        cookie: &str,
+        body: Option<&Json>,
+    ) -> Option<Response> {
+        let body = body.map(Json::to_string).unwrap_or_default();
+        let cookie =
+            if cookie.is_empty() { String::new() } else { format!("Cookie: {cookie}\r\n") };
         let request = format!(
             "{method} {path} HTTP/1.0\r\nHost: {address}\r\nContent-Type: application/json\r\n\
-             Content-Length: {}\r\n\r\n{body}",
+             {cookie}Content-Length: {}\r\n\r\n{body}",
             body.len()
         );
         let exchange = async {
@@ -59,7 +73,7 @@ impl Client {
         };
         let outcome = within(TIMEOUT, exchange).await;
         let error = match &outcome {
-            Ok(Response { status: 200, .. }) => {
+            Ok(Response { status: 200 | 204, .. }) => {
                 self.backoff = BACKOFF_MIN;
                 return outcome.ok();
             }
