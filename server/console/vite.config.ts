@@ -21,8 +21,9 @@ const embedLicenses: Plugin = {
   },
 };
 
-export default defineConfig(({ command }) => ({
-  base: command === 'build' ? '/assets/' : '/',
+export default defineConfig({
+  // A query on the page's own URL reaches the node under any path prefix.
+  experimental: { renderBuiltUrl: (name) => `?file=/assets/${name}` },
   plugins: [embedLicenses],
   build: {
     license: { fileName: LICENSES },
@@ -43,4 +44,4 @@ export default defineConfig(({ command }) => ({
   // The proxy keeps the Host header, so that it matches the Origin that the node checks.
   server: { proxy: { '/api/': { target: node }, '/registry/': { target: node } } },
   test: { include: ['src/**/*.test.ts'] },
-}));
+});

@@ -2,7 +2,7 @@
 import type { Page } from '@playwright/test';
 import { readFileSync } from 'node:fs';
 import type { NewPayload, NewRecord, PartitionSummary, Page as List } from '../src/api/types';
-import { checkPage, expect, test } from './support/fixtures';
+import { checkPage, expect, screenshot, test } from './support/fixtures';
 import { button, field, localTime, rows } from './support/locators';
 
 const START_MS = Math.floor(Date.now() / 60_000) * 60_000 - 3_600_000;
@@ -278,4 +278,46 @@ test('a read-only node shows records but no produce form', async ({ page, cluste
   await page.goto(`${cluster.readOnlyUrl}/ui/topics/view-only/records`);
   await expect(records(page)).toHaveCount(1);
   await expect(button(page, 'Produce')).toHaveCount(0);
+});
+
+test('Connect envelopes show their payload, and binary keys their number', async ({
+  page,
+  cluster,
+}) => {
+  const fields = Array.from({ length: 30 }, (_, n) => ({ type: 'int64', field: `column_${n}` }));
+  const schema = JSON.stringify({ type: 'struct', fields });
+  const key = (hex: string) =>
+    ({ format: 'base64', data: Buffer.from(hex, 'hex').toString('base64') }) as const;
+  await cluster.createTopic('connect');
+  await cluster.produce('connect', [
+    {
+      key: key('0020000000000001'),
+      value: text(`{"schema":${schema},"payload":{"id":9007199254740995}}`),
+    },
+    { key: key('ffffffd6'), value: text('{"payload": null, "schema": null}') },
+    { key: key('000000000000002a'), value: text('{"schema":"v1","payload":1}') },
+    { key: text('abcd'), value: text('{"schema":null,"payload":1,"more":2}') },
+  ]);
+  await page.goto('/ui/topics/connect/records');
+  for (const hasText of [
+    /9007199254740993 \(.*\)\{"id": 9007199254740995\}$/,
+    /-42 \(ff ff ff d6\)null$/,
+    /42 \(00 .*\)\{"schema": "v1"/,
+    /abcd\{"schema": null/,
+  ]) {
+    await expect(records(page).filter({ hasText })).toHaveCount(1);
+  }
+  await screenshot(page, 'records-connect');
+  await button(page, 'Key').click();
+  await field(page, 'Encoding').selectOption('int64');
+  await field(page, 'Key').fill('9007199254740993');
+  await button(page, 'Look up').click();
+  await expect(records(page)).toHaveText([/9007199254740995/]);
+  await expect(field(page, 'Key')).toHaveValue('9007199254740993');
+  await records(page).getByRole('link').click();
+  await expect(page.getByRole('dialog')).toContainText(/int64\s+9007199254740993/);
+  await expect(field(page, 'Value')).toHaveText('{ "id": 9007199254740995 }');
+  await screenshot(page, 'record-connect');
+  await button(page, 'Formatted').click();
+  await expect(field(page, 'Value')).toContainText('column_29');
 });

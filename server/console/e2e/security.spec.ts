@@ -1,17 +1,10 @@
 // Login, users and ACLs on a cluster that enforces them.
-import type { Page } from '@playwright/test';
 import { ADMIN } from './support/cluster';
-import { checkPage, confirmByName, expect, test as base } from './support/fixtures';
-import { button, field, link, rows } from './support/locators';
+import { checkPage, confirmByName, expect, screenshot, test as base } from './support/fixtures';
+import { button, field, link, logIn, rows } from './support/locators';
 import { token } from './support/oauth';
 
 const test = base.extend({ cluster: ({ secured }, run) => run(secured) });
-
-async function logIn(page: Page, { user, password }: typeof ADMIN) {
-  await page.getByLabel('User', { exact: true }).fill(user);
-  await page.getByLabel('Password', { exact: true }).fill(password);
-  await page.getByRole('button', { name: 'Log in' }).click();
-}
 
 test('a link survives the login, and a logout ends the session', async ({ page }) => {
   await page.goto('/ui/users?q=adm');
@@ -68,7 +61,7 @@ test('a user sees what its ACLs allow, until its password changes', async ({ pag
   await cluster.api('PUT', '/users/reader', { password: reader.password });
   await cluster.createTopic('shared');
   await cluster.createTopic('private');
-  await cluster.api('POST', '/acls', {
+  const acl = {
     principal: 'User:reader',
     host: '*',
     resource_type: 'topic',
@@ -76,7 +69,8 @@ test('a user sees what its ACLs allow, until its password changes', async ({ pag
     pattern: 'literal',
     operation: 'read',
     permission: 'allow',
-  });
+  };
+  await cluster.api('POST', '/acls', acl);
   const names = page.getByRole('table', { name: 'Topics' }).getByRole('link');
   await page.goto('/ui/topics');
   await logIn(page, ADMIN);
@@ -86,10 +80,18 @@ test('a user sees what its ACLs allow, until its password changes', async ({ pag
   await expect(names.first()).toBeVisible();
   expect(await names.allTextContents()).toEqual(['shared']);
 
+  await expect(button(page, 'Create topic')).toBeDisabled();
   await link(page, 'shared').click();
-  await button(page, 'Produce').click();
-  await button(page, 'Produce record').click();
-  await expect(page.getByRole('dialog').getByRole('alert')).toContainText('lacks Write');
+  await expect(button(page, 'Produce')).toBeDisabled();
+  await expect(button(page, 'Produce')).toHaveAttribute('title', /Write .* on topic shared/);
+  await expect(button(page, 'Delete topic')).toBeDisabled();
+  await screenshot(page, 'topic-restricted');
+  await cluster.api('POST', '/acls', { ...acl, operation: 'write' });
+  await expect(button(page, 'Produce')).toBeEnabled();
+  await link(page, 'Partitions').click();
+  await expect(button(page, 'Add partitions')).toHaveAttribute('title', /Alter permission/);
+  await link(page, 'Users').click();
+  await expect(button(page, 'Create user')).toBeDisabled();
   await page.goto('/ui/topics/private/records');
   await expect(page.getByText('Not authorized', { exact: true })).toBeVisible();
 
@@ -109,13 +111,16 @@ test('a user sees what its ACLs allow, until its password changes', async ({ pag
   await expect(page.getByText('Following')).toBeVisible();
 });
 
-test('a token logs in, and the session ends with its node', async ({ page, cluster }) => {
+test('a token logs in, and the session outlasts its node', async ({ page, cluster }) => {
   await page.goto('/ui/groups');
   await button(page, 'OAuth token').click();
   await field(page, 'Token').fill(`${token('carol')}\n`);
   await button(page, 'Log in').click();
   await expect(page.getByText('carol')).toBeVisible();
+  await page.goto(`${cluster.node(2).url}/ui/groups`);
+  await expect(page.getByText('carol')).toBeVisible();
   await cluster.node(1).kill();
+  await page.reload();
+  await expect(page.getByText('carol')).toBeVisible();
   await cluster.start();
-  await expect(page.getByText('Your session has ended')).toBeVisible();
 });

@@ -1,5 +1,5 @@
 // An open transaction: its records, and aborting it.
-import { checkPage, confirmByName, expect, test } from './support/fixtures';
+import { checkPage, confirmByName, expect, screenshot, test } from './support/fixtures';
 import { rows } from './support/locators';
 
 test('an open transaction is listed and aborted', async ({ page, cluster }) => {
@@ -8,7 +8,13 @@ test('an open transaction is listed and aborted', async ({ page, cluster }) => {
   await cluster.openTransaction(id, 'ledger');
   await page.goto('/ui/topics/ledger/records');
   await expect(page.getByText('No records yet')).toBeVisible();
+  const notice = page.getByText('An open transaction hides');
+  await expect(notice).toBeVisible();
+  await screenshot(page, 'records-hidden');
+  await page.goto('/ui/topics/ledger/records?partition=0');
+  await expect(page.getByText('from offset 0 on')).toBeVisible();
   await page.getByLabel('Include uncommitted').check();
+  await expect(notice).toBeHidden();
   await expect(async () => {
     await page.getByRole('button', { name: 'Reload from the start' }).click();
     expect(await rows(page, 'Records').allTextContents()).toContainEqual(

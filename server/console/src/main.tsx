@@ -10,6 +10,7 @@ import { StrictMode } from 'react';
 import { createRoot } from 'react-dom/client';
 import { BrowserRouter } from 'react-router';
 import { queryClient } from './api/hooks';
+import { discoverPrefix, externalUrl, pathPrefix } from './api/prefix';
 import { AppRoutes } from './app/AppRoutes';
 import { SessionGate } from './app/SessionGate';
 import { applyTheme, storedTheme } from './app/theme';
@@ -19,11 +20,14 @@ const root = document.getElementById('root');
 if (!root) throw new Error('index.html has no #root');
 
 applyTheme(storedTheme());
+await discoverPrefix();
+// A relative icon would be fetched again for every view.
+document.querySelector('link[rel=icon]')?.setAttribute('href', externalUrl('/assets/favicon.svg'));
 createRoot(root).render(
   <StrictMode>
     <QueryClientProvider client={queryClient}>
       {/* Controls whose state is in the URL must update at once. */}
-      <BrowserRouter useTransitions={false}>
+      <BrowserRouter basename={pathPrefix() || '/'} useTransitions={false}>
         <SessionGate>
           <AppRoutes />
         </SessionGate>

@@ -11,6 +11,9 @@ import { oauthFlags } from './oauth';
 
 export const ADMIN = { user: 'admin', password: 'admin-password-1' };
 
+/** The nodes of a secured cluster also serve under this path. */
+export const KEPT_PREFIX = '/tools/jangbu';
+
 const REPLICA_CHECKS = ['quorum', 'brokers', 'offline_partitions', 'under_replicated_partitions'];
 
 const encode = encodeURIComponent;
@@ -27,6 +30,7 @@ export class Cluster {
     writeFileSync(user, `${ADMIN.user}:${ADMIN.password}`, { mode: 0o600 });
     writeFileSync(secret, crypto.randomUUID(), { mode: 0o600 });
     const security = ['--bootstrap-user-file', user, '--peer-secret-file', secret, '--authorize'];
+    security.push('--http-path-prefix', KEPT_PREFIX);
     security.push(...oauthFlags(join(this.directory, 'jwks.json')));
     const flags = (node: Node) => [
       ...['--node', String(node.id), '--rack', `zone-${node.id}`, '--disk-reserve', '256MiB'],

@@ -24,7 +24,7 @@ async function serveBundle(context: BrowserContext, directory: string) {
 }
 
 /** Collects uncaught errors, CSP violations, native dialogs and requests to other origins. */
-function watch(page: Page, cluster: Cluster): string[] {
+function watch(page: Page, origins: string[]): string[] {
   const problems: string[] = [];
   page.on('pageerror', (error) => problems.push(`uncaught: ${error.message}`));
   page.on('dialog', (dialog) => {
@@ -36,13 +36,16 @@ function watch(page: Page, cluster: Cluster): string[] {
     if (message.type() === 'error' && !isHttpError) problems.push(`console: ${message.text()}`);
   });
   page.on('request', (request) => {
-    const isForeign = !cluster.nodes.some(({ url }) => url === new URL(request.url()).origin);
+    const isForeign = !origins.includes(new URL(request.url()).origin);
     if (isForeign) problems.push(`request: ${request.url()}`);
   });
   return problems;
 }
 
-export const test = base.extend<{ cluster: Cluster }, { open: Cluster; secured: Cluster }>({
+export const test = base.extend<
+  { cluster: Cluster; origins: string[] },
+  { open: Cluster; secured: Cluster }
+>({
   // eslint-disable-next-line no-empty-pattern -- Playwright reads dependencies from the pattern
   open: [({}, run) => withCluster(false, run), { scope: 'worker', timeout: 300_000 }],
   // eslint-disable-next-line no-empty-pattern -- as above
@@ -53,15 +56,16 @@ export const test = base.extend<{ cluster: Cluster }, { open: Cluster; secured: 
     await open.start();
   },
   baseURL: ({ cluster }, run) => run(cluster.node(1).url),
-  page: async ({ page, context, cluster }, run) => {
+  origins: ({ cluster }, run) => run(cluster.nodes.map(({ url }) => url)),
+  page: async ({ page, context, origins }, run) => {
     if (process.env.CONSOLE_DIST) await serveBundle(context, process.env.CONSOLE_DIST);
-    const problems = watch(page, cluster);
+    const problems = watch(page, origins);
     await run(page);
     expect(problems).toEqual([]);
   },
 });
 
-async function screenshot(page: Page, name: string) {
+export async function screenshot(page: Page, name: string) {
   const directory = process.env.SCREENSHOTS;
   if (directory) await page.screenshot({ path: join(directory, `${name}.png`), caret: 'initial' });
 }

@@ -12,3 +12,9 @@ export function localTime(ms: number): string {
   const local = new Date(ms - new Date(ms).getTimezoneOffset() * 60_000);
   return local.toISOString().slice(0, 19).replace(/:00$/, '');
 }
+
+export async function logIn(page: Page, { user, password }: { user: string; password: string }) {
+  await field(page, 'User').fill(user);
+  await field(page, 'Password').fill(password);
+  await button(page, 'Log in').click();
+}

@@ -1,5 +1,6 @@
 // Requests to the node that served the page. Every failure becomes an ApiError.
 import { setReachable, notifyUnauthenticated } from './connection';
+import { pathPrefix } from './prefix';
 
 export class ApiError extends Error {
   /** `status` is 0 if no response arrived. For the registry, `code` is Confluent's error code. */
@@ -62,16 +63,19 @@ function unreachable(method: string, signal: AbortSignal | undefined, cause: unk
   return new ApiError(0, 'unreachable', `the node did not respond${outcome}`);
 }
 
-/** Sends a request to an absolute path and returns a successful response with its body unread. */
+/** Sends a request to a path of the node and returns a successful response with its body unread. */
 export async function send(method: string, url: string, options: Options = {}): Promise<Response> {
   const hasBody = options.body !== undefined;
-  const response = await fetch(withParams(url, options.params), {
+  const [pathname = ''] = url.split('?');
+  const response = await fetch(withParams(pathPrefix() + url, options.params), {
     method,
     signal: options.signal,
     body: hasBody ? JSON.stringify(options.body) : undefined,
     headers: {
       // Without this header a 401 would open the browser's password prompt.
       'X-Jangbu-Console': '1',
+      // nginx decodes the slashes in a name when it strips a prefix.
+      ...(pathname.includes('%2F') ? { 'X-Jangbu-Path': pathname } : {}),
       ...(hasBody ? { 'Content-Type': 'application/json' } : {}),
       ...options.headers,
     },

@@ -3,7 +3,7 @@ import { useState } from 'react';
 import { api } from '../api/client';
 import { useAction } from '../api/hooks';
 import { useSession } from '../api/session';
-import type { Login } from '../api/types';
+import type { Login, Session } from '../api/types';
 import { Alert, Button, Card, Field, InlineError, Segmented, useTitle } from '../components';
 import { Brand } from './Brand';
 
@@ -12,10 +12,18 @@ const METHODS = [
   { value: 'token', label: 'OAuth token' },
 ] as const;
 
+async function logIn(body: Login) {
+  await api.post('/session', body);
+  if ((await api.get<Session>('/session')).authenticated) return;
+  throw new Error(
+    "the credentials were accepted, but the session was not; check that cookies are allowed, the proxy's cookie path, and that the nodes reach each other",
+  );
+}
+
 export function LoginPage({ hasEnded }: { hasEnded: boolean }) {
   const session = useSession();
   const [method, setMethod] = useState<'password' | 'token'>('password');
-  const login = useAction((body: Login) => api.post('/session', body));
+  const login = useAction(logIn);
   useTitle('Log in');
   return (
     <main className="centered">

@@ -3,6 +3,7 @@ export { Chart, Sparkline } from './Chart';
 export { Code, Tokens } from './Code';
 export { ConfirmByName, Dialog, FormDialog } from './Dialog';
 export { Checkbox, Field, PartitionPicker, SearchBox, Segmented } from './Field';
+export { GuardedButton } from './GuardedButton';
 export { Icon, type IconName } from './Icon';
 export { Card, Details, PageHeader, Tabs, useTitle } from './Page';
 export { Alert, Empty, ErrorState, InlineError, Loaded, Loading, Warnings } from './States';

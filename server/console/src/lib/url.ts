@@ -1,6 +1,7 @@
 // The console's URLs, and page state that is kept in them.
 import { useLocation, useNavigate, useSearchParams } from 'react-router';
 import { path, withParams, type Params } from '../api/client';
+import { pathPrefix } from '../api/prefix';
 
 type TopicTab = 'records' | 'partitions' | 'consumers' | 'configs';
 
@@ -38,7 +39,8 @@ export function useUrlParams() {
   const update = (changes: Params, { push = false } = {}) => {
     // The window's location already has earlier changes of the same event.
     const current = Object.fromEntries(new URLSearchParams(window.location.search));
-    void navigate(withParams(window.location.pathname, { ...current, ...changes }), {
+    const pathname = window.location.pathname.slice(pathPrefix().length);
+    void navigate(withParams(pathname, { ...current, ...changes }), {
       replace: !push,
     });
   };

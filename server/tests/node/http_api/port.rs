@@ -169,3 +169,29 @@ async fn requests_that_never_send_their_body_do_not_lock_out_probes_and_metrics(
     until("room again", async || (http.get(TOPICS).await.status == 200).then_some(())).await;
     node.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn routes_are_served_under_the_path_prefix_and_at_the_root() {
+    let dir = tempdir().unwrap();
+    let node = start_http(dir.path(), |http| http.http_path_prefix = "/a/b/".to_owned()).await;
+    let http = Http::new(&node);
+    for (path, status) in [
+        ("/a/b", 200),
+        ("/healthz", 200),
+        ("/a/b/healthz", 200),
+        ("/a/bhealthz", 404),
+        ("/a/healthz", 404),
+        ("/a/b/api/v1/topics?limit=1", 200),
+        ("/a/b/api/v1/topics?unknown=1", 400),
+        ("/a/b/ui?file=/assets/other.js", 404),
+    ] {
+        assert_eq!(http.get(path).await.status, status, "{path}");
+    }
+    assert_eq!(http.header("x-jangbu-path", "/metrics").get("/healthz").await.text(), "ok\n");
+    node.shutdown().await;
+    for prefix in ["kafka", "/a b", "/a//b", "/a/..", "/a;b", "/api/kafka", "https://a/b"] {
+        let mut settings = HttpConfig::default();
+        settings.http_path_prefix = prefix.to_owned();
+        assert!(settings.validate().unwrap_err().contains("--http-path-prefix"), "{prefix}");
+    }
+}

@@ -1,5 +1,6 @@
 //! Logins with a session cookie, and whose permissions a relayed request has.
 
+use jangbu_server::Node;
 use serde_json::{Value, json};
 use tempfile::tempdir;
 
@@ -13,12 +14,59 @@ const SESSION: &str = "/api/v1/session";
 const TOPICS: &str = "/api/v1/topics";
 
 async fn log_in(http: &Http, user: &str) -> Http {
+    http.header("cookie", &cookie_of(http, user).await)
+}
+
+async fn cookie_of(http: &Http, user: &str) -> String {
     let login = json!({"user": user, "password": format!("{user}:secret")});
     let response = http.post(SESSION, &login).await;
     assert_eq!(response.expect(200)["principal"], format!("User:{user}"));
     let (cookie, attributes) = response.header("set-cookie").unwrap().split_once(';').unwrap();
     assert!(attributes.ends_with("HttpOnly; SameSite=Strict"), "{attributes}");
-    http.header("cookie", &format!("other=1; {cookie}"))
+    format!("other=1; {cookie}")
+}
+
+/// Waits until every node responds to the session with `status`.
+async fn everywhere(nodes: &[Node], cookie: &str, status: u16) {
+    for node in nodes {
+        let http = Http::new(node).header("cookie", cookie);
+        let responds = async || (http.get("/api/v1/security").await.status == status).then_some(());
+        until("the session's state on every node", responds).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn logins_and_logouts_reach_every_node_also_if_there_was_no_quorum() {
+    let plan = Plan::new();
+    let mut nodes = start_cluster_with(&plan, &secured()).await;
+    add_users(&nodes, &["root", "alice", "bob"]).await;
+    let (first, last) = (Http::new(&nodes[0]), Http::new(&nodes[2]));
+    let mut cookies = Vec::new();
+    for user in ["root", "root", "alice", "bob"] {
+        cookies.push(cookie_of(&last, user).await);
+        everywhere(&nodes, cookies.last().unwrap(), 200).await;
+    }
+    let root = first.header("cookie", &cookies[0]);
+    first.header("cookie", &cookies[1]).delete(SESSION).await.expect(204);
+    root.delete("/api/v1/users/alice").await.expect(204);
+    set_password(&mut Client::connect(&nodes[0]).await, "bob", "changed").await;
+    for ended in &cookies[1..] {
+        everywhere(&nodes, ended, 401).await;
+    }
+
+    stop_all(nodes.split_off(1)).await;
+    everywhere(&nodes, &cookies[0], 200).await;
+    let (late, logout) = tokio::join!(cookie_of(&first, "root"), root.delete(SESSION));
+    logout.expect(204);
+    everywhere(&nodes, &late, 200).await;
+    everywhere(&nodes, &cookies[0], 401).await;
+
+    let restart = |id| Node::start_with(plan.config(id), secured());
+    let (second, third) = tokio::join!(Box::pin(restart(2)), Box::pin(restart(3)));
+    nodes.extend([second.unwrap(), third.unwrap()]);
+    everywhere(&nodes, &late, 200).await;
+    everywhere(&nodes, &cookies[0], 401).await;
+    stop_all(nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -75,7 +123,7 @@ async fn a_relay_has_the_permissions_of_its_caller_and_fails_once_its_broker_is_
     assert_eq!(id.unwrap()["value"], "3");
     nodes.pop().unwrap().shutdown().await;
     until("a 503", async || (alice.get(path).await.status == 503).then_some(())).await;
-    nodes.push(jangbu_server::Node::start_with(plan.config(3), secured()).await.unwrap());
+    nodes.push(Node::start_with(plan.config(3), secured()).await.unwrap());
     until("a new connection", async || (alice.get(path).await.status == 200).then_some(())).await;
     stop_all(nodes).await;
 }

@@ -6,12 +6,12 @@ import { useSession } from '../../api/session';
 import type { ConfigEntry, Configs } from '../../api/types';
 import {
   Badge,
-  Button,
   Card,
   Checkbox,
   Empty,
   Field,
   FormDialog,
+  GuardedButton,
   Loaded,
   LocalTable,
   SearchBox,
@@ -28,6 +28,8 @@ interface Props {
   url: string;
   /** The `source` of a value that is set on this resource. */
   level: ConfigEntry['source'];
+  /** The topic whose ACLs apply, if not the cluster's. */
+  topic?: string;
 }
 
 /** Lets a line break after each period. */
@@ -124,7 +126,7 @@ function columnsOf(level: Props['level']): Column<ConfigEntry>[] {
   ];
 }
 
-export function ConfigEditor({ title, url, level }: Props) {
+export function ConfigEditor({ title, url, level, topic }: Props) {
   const { read_only } = useSession();
   const query = useApi<Configs>(url);
   const [search, setSearch] = useUrlState('q');
@@ -135,7 +137,8 @@ export function ConfigEditor({ title, url, level }: Props) {
     actions: true,
     cell: (row) =>
       !row.read_only && (
-        <Button
+        <GuardedButton
+          needs={['alter_configs', topic ? 'topic' : 'cluster', topic]}
           variant="ghost"
           small
           icon="edit"

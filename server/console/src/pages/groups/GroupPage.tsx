@@ -7,10 +7,10 @@ import { useSession } from '../../api/session';
 import type { Group } from '../../api/types';
 import {
   Alert,
-  Button,
   Card,
   Chart,
   ConfirmByName,
+  GuardedButton,
   Loaded,
   PageHeader,
   Stat,
@@ -93,12 +93,20 @@ export function GroupPage() {
   const group = currentData(query);
   const actions = !useSession().read_only && group && (
     <>
-      <Button icon="refresh" onClick={() => setDialog('reset')}>
+      <GuardedButton
+        needs={['read', 'group', id]}
+        icon="refresh"
+        onClick={() => setDialog('reset')}
+      >
         Reset offsets
-      </Button>
-      <Button icon="trash" onClick={() => setDialog('delete')}>
+      </GuardedButton>
+      <GuardedButton
+        needs={['delete', 'group', id]}
+        icon="trash"
+        onClick={() => setDialog('delete')}
+      >
         Delete
-      </Button>
+      </GuardedButton>
     </>
   );
   return (

@@ -5,6 +5,8 @@ import type { History } from '../../api/types';
 import { Alert, Button, Card, Empty, Field, Loaded, Warnings } from '../../components';
 import { useDraft } from '../../lib/draft';
 import { plural } from '../../lib/format';
+import { decodeBase64 } from '../../lib/syntax/hex';
+import { encodeInteger, readNumbers } from '../../lib/syntax/number';
 import { useUrlParams } from '../../lib/url';
 import { useRegistry } from '../schemas/api';
 import { PREVIEW_BYTES, useRecords, type Scope } from './api';
@@ -12,6 +14,7 @@ import { RecordTable } from './RecordTable';
 import { SearchResults, searchUrl } from './Search';
 
 const HISTORY_RECORDS = 100;
+const INTEGER_BITS: Record<string, number> = { int16: 16, int32: 32, int64: 64 };
 
 function KeyHistory({ topic, params }: { topic: string; params: Params }) {
   const [showsAll, setShowsAll] = useState(false);
@@ -58,7 +61,9 @@ interface FormProps {
   /** The registry has the subject TOPIC-key. */
   hasSubject: boolean;
   applied: Key;
-  onSubmit: (key: Key) => void;
+  /** The integer type in which `key_base64` was entered. */
+  integerType: string | null;
+  onSubmit: (key: Key, integerType: string | null) => void;
 }
 
 function encodingOf({ key, key_base64, key_schema }: Key, hasSubject: boolean): string {
@@ -66,12 +71,25 @@ function encodingOf({ key, key_base64, key_schema }: Key, hasSubject: boolean): 
   return key_schema || (key === null && hasSubject) ? 'schema' : 'text';
 }
 
-function KeyForm({ topic, hasSubject, applied, onSubmit }: FormProps) {
+function integerOf({ key_base64 }: Key, integerType: string | null) {
+  try {
+    return readNumbers(decodeBase64(key_base64 ?? '')).find(({ type }) => type === integerType);
+  } catch {
+    return undefined;
+  }
+}
+
+function KeyForm({ topic, hasSubject, applied, integerType, onSubmit }: FormProps) {
+  const integer = integerOf(applied, integerType);
   const [draft, edit] = useDraft({
-    encoding: encodingOf(applied, hasSubject),
-    key: applied.key_base64 ?? applied.key ?? '',
+    encoding: integer?.type ?? encodingOf(applied, hasSubject),
+    key: integer?.text ?? applied.key_base64 ?? applied.key ?? '',
     subject: applied.key_schema ?? `${topic}-key`,
   });
+  const bits = INTEGER_BITS[draft.encoding];
+  const typed = draft.encoding === 'base64' ? draft.key : null;
+  const base64 = bits ? encodeInteger(draft.key.trim(), bits) : typed;
+  const problem = bits && base64 === null ? `Enter a signed integer of ${bits} bits.` : '';
   const input = (name: 'key' | 'subject') => ({
     required: true,
     spellCheck: false,
@@ -84,19 +102,31 @@ function KeyForm({ topic, hasSubject, applied, onSubmit }: FormProps) {
       className="records-form"
       onSubmit={(event) => {
         event.preventDefault();
-        onSubmit({
-          key: draft.encoding === 'base64' ? null : draft.key,
-          key_base64: draft.encoding === 'base64' ? draft.key : null,
-          key_schema: draft.encoding === 'schema' ? draft.subject : null,
-        });
+        onSubmit(
+          {
+            key: base64 === null ? draft.key : null,
+            key_base64: base64,
+            key_schema: draft.encoding === 'schema' ? draft.subject : null,
+          },
+          bits ? draft.encoding : null,
+        );
       }}
     >
       <Field label="Key">
-        <input className="mono" {...input('key')} />
+        <input
+          className="mono"
+          ref={(element) => element?.setCustomValidity(problem)}
+          {...input('key')}
+        />
       </Field>
       <Field label="Encoding">
         <select value={draft.encoding} onChange={(event) => edit({ encoding: event.target.value })}>
           <option value="text">Text</option>
+          {Object.entries(INTEGER_BITS).map(([type, size]) => (
+            <option key={type} value={type}>
+              {size}-bit integer
+            </option>
+          ))}
           <option value="base64">Base64</option>
           <option value="schema">Registered schema</option>
         </select>
@@ -125,9 +155,9 @@ export function KeyLookup({ scope, hasIndex }: { scope: Scope; hasIndex: boolean
   const subjects = useRegistry<string[]>('/subjects', { subjectPrefix: subject });
   const lookup = { partition: scope.params.partition, ...applied };
   const url = searchUrl(scope.topic, lookup);
-  const submit = (key: Key) => {
+  const submit = (key: Key, key_type: string | null) => {
     if (JSON.stringify(key) === JSON.stringify(applied)) setRun(run + 1);
-    else update(key, { push: true });
+    else update({ ...key, key_type }, { push: true });
   };
   return (
     <>
@@ -135,6 +165,7 @@ export function KeyLookup({ scope, hasIndex }: { scope: Scope; hasIndex: boolean
         topic={scope.topic}
         hasSubject={subjects.data?.includes(subject) ?? false}
         applied={applied}
+        integerType={params.get('key_type')}
         onSubmit={submit}
       />
       {!hasIndex && (

@@ -5,6 +5,7 @@ import { Alert, Badge, Button, Code, CopyButton, Segmented, Visible } from '../.
 import { formatBytes } from '../../lib/format';
 import { decodeBase64, hexBytes, hexDump } from '../../lib/syntax/hex';
 import { formatJson } from '../../lib/syntax/json';
+import { isNumberSize, readNumbers } from '../../lib/syntax/number';
 import { textOf, type Token } from '../../lib/syntax/token';
 import { formatXml } from '../../lib/syntax/xml';
 import { payloadText, syntaxOf } from './api';
@@ -25,15 +26,37 @@ const FORMATS: Record<Payload['format'], string> = {
 };
 
 const VIEWS = [
+  { value: 'payload', label: 'Payload' },
   { value: 'formatted', label: 'Formatted' },
   { value: 'text', label: 'Text' },
+  { value: 'number', label: 'Number' },
   { value: 'hex', label: 'Hex' },
   { value: 'base64', label: 'Base64' },
 ] as const;
 type View = (typeof VIEWS)[number]['value'];
 
+function hasView(payload: Payload, view: View): boolean {
+  if (view === 'payload') return payload.connect_payload !== undefined;
+  if (view === 'formatted') return ['json', 'xml'].includes(syntaxOf(payload));
+  return view !== 'number' || isNumberSize(payload.size);
+}
+
+function firstView(payload: Payload): View {
+  if (syntaxOf(payload) === 'binary') return hasView(payload, 'number') ? 'number' : 'hex';
+  return VIEWS.find(({ value }) => hasView(payload, value))?.value ?? 'text';
+}
+
 function render(payload: Payload, view: View): { tokens: Token[]; copy: string; isCut: boolean } {
   const base64 = payload.base64 ?? '';
+  if (view === 'payload') return render({ ...payload, data: payload.connect_payload }, 'formatted');
+  if (view === 'number') {
+    const numbers = readNumbers(decodeBase64(base64));
+    const tokens = numbers.flatMap(({ type, text }, index): Token[] => [
+      { kind: 'comment', text: (index ? '\n' : '') + type.padEnd(9) },
+      { kind: 'number', text },
+    ]);
+    return { tokens, copy: numbers[0]?.text ?? '', isCut: false };
+  }
   if (view === 'hex') {
     const bytes = decodeBase64(base64);
     const width = window.matchMedia('(max-width: 760px)').matches ? 8 : 16;
@@ -68,24 +91,20 @@ interface Props {
 }
 
 export function PayloadView({ label, payload, fileName }: Props) {
-  const syntax = syntaxOf(payload);
-  const isStructured = syntax === 'json' || syntax === 'xml';
-  const [view, setView] = useState<View>(
-    isStructured ? 'formatted' : syntax === 'text' ? 'text' : 'hex',
-  );
+  const [view, setView] = useState(() => firstView(payload));
   const { tokens, copy, isCut } = useMemo(() => render(payload, view), [payload, view]);
   const noun = label.toLowerCase();
   return (
     <section className="payload">
       <div className="row">
         <h3>{label}</h3>
-        <Badge>{FORMATS[payload.format]}</Badge>
+        <Badge>{payload.connect_payload ? 'Connect JSON' : FORMATS[payload.format]}</Badge>
         {payload.schema_id != null && <Badge tone="info">Schema {payload.schema_id}</Badge>}
         <span className="muted">{formatBytes(payload.size)}</span>
         <div className="row records-end">
           <Segmented
             label={`View of the ${noun}`}
-            options={isStructured ? VIEWS : VIEWS.slice(1)}
+            options={VIEWS.filter(({ value }) => hasView(payload, value))}
             value={view}
             onChange={setView}
           />

@@ -1,5 +1,6 @@
 // One record in full. It is read by its position, so that a link to it works from anywhere.
 import { Link } from 'react-router';
+import { externalUrl } from '../../api/prefix';
 import type { HeaderView, Payload, Records, RecordView } from '../../api/types';
 import {
   CopyButton,
@@ -81,7 +82,7 @@ function RecordDetails({ scope, record }: { scope: Scope; record: RecordView }) 
   const share = (
     <span className="row">
       <Link to={link}>{`${topic}-${record.partition}@${record.offset}`}</Link>
-      <CopyButton text={window.location.origin + link} label="Copy a link to this record" />
+      <CopyButton text={externalUrl(link)} label="Copy a link to this record" />
     </span>
   );
   return (

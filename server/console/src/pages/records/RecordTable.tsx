@@ -6,15 +6,30 @@ import type { Payload, RecordView } from '../../api/types';
 import { Table, Tokens, type Column } from '../../components';
 import { formatTime } from '../../lib/format';
 import { decodeBase64, hexBytes } from '../../lib/syntax/hex';
-import { formatJson } from '../../lib/syntax/json';
+import { formatJson, jsonError } from '../../lib/syntax/json';
+import { readNumbers } from '../../lib/syntax/number';
 import type { Token } from '../../lib/syntax/token';
 import { payloadText, PREVIEW_BYTES, recordId, syntaxOf } from './api';
 
+/** Bytes carry no type, so a number is followed by its hexadecimal form. */
+function binaryPreview(bytes: Uint8Array): Token[] {
+  const [number] = readNumbers(bytes);
+  if (!number) return [{ kind: 'comment', text: hexBytes(bytes) }];
+  return [
+    { kind: 'number', text: number.text },
+    { kind: 'comment', text: ` (${hexBytes(bytes)})` },
+  ];
+}
+
+function isCut({ connect_payload, truncated }: Payload) {
+  return connect_payload ? jsonError(connect_payload) !== null : truncated;
+}
+
 function previewOf(payload: Payload): Token[] {
   const syntax = syntaxOf(payload);
-  const text = payloadText(payload).slice(0, PREVIEW_BYTES);
+  const text = payload.connect_payload ?? payloadText(payload).slice(0, PREVIEW_BYTES);
   if (syntax === 'json') return formatJson(text, 'line');
-  if (syntax === 'binary') return [{ kind: 'comment', text: hexBytes(decodeBase64(text)) }];
+  if (syntax === 'binary') return binaryPreview(decodeBase64(text));
   return [{ kind: 'plain', text: syntax === 'xml' ? text.replace(/>\s+</g, '><') : text }];
 }
 
@@ -23,7 +38,7 @@ const Preview = memo(function Preview({ payload }: { payload: Payload | null }) 
   return (
     <code>
       <Tokens tokens={previewOf(payload)} />
-      {payload.truncated && '…'}
+      {isCut(payload) && '…'}
     </code>
   );
 });

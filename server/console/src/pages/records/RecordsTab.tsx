@@ -4,10 +4,11 @@ import { useOutletContext } from 'react-router';
 import type { Params } from '../../api/client';
 import { useSession } from '../../api/session';
 import type { TopicSummary } from '../../api/types';
-import { Button, Checkbox, PartitionPicker, Segmented } from '../../components';
+import { Checkbox, GuardedButton, PartitionPicker, Segmented } from '../../components';
 import { useUrlParams } from '../../lib/url';
 import type { Scope } from './api';
 import { Browse } from './Browse';
+import { HiddenRecords } from './HiddenRecords';
 import { KeyLookup } from './KeyLookup';
 import { ProduceDialog } from './ProduceDialog';
 import { RecordDrawer } from './RecordDrawer';
@@ -56,16 +57,18 @@ export function RecordsTab() {
           />
         )}
         {canProduce && (
-          <Button
+          <GuardedButton
+            needs={['write', 'topic', topic.name]}
             className="records-end"
             variant="primary"
             icon="send"
             onClick={() => setProducing(true)}
           >
             Produce
-          </Button>
+          </GuardedButton>
         )}
       </div>
+      {!isolation && <HiddenRecords topic={topic} partition={partition} />}
       {view === 'browse' && <Browse scope={scope} />}
       {view === 'live' && <Tail scope={scope} />}
       {view === 'search' && <Search scope={scope} />}

@@ -1,8 +1,9 @@
 // The compatibility level of a subject or of the whole registry.
 import { useState } from 'react';
 import { path, registry } from '../../api/client';
+import { onSubject } from '../../api/permissions';
 import { useSession } from '../../api/session';
-import { Badge, Button, Field, FormDialog } from '../../components';
+import { Badge, Field, FormDialog, GuardedButton } from '../../components';
 import { unless, useRegistry } from './api';
 
 const LEVELS: Record<string, string> = {
@@ -65,7 +66,8 @@ export function Compatibility({ subject }: { subject?: string }) {
       </span>
       <Badge title={LEVELS[level]}>{level}</Badge>
       {!read_only && (
-        <Button
+        <GuardedButton
+          needs={onSubject('alter_configs', subject)}
           variant="ghost"
           small
           icon="edit"

@@ -3,6 +3,7 @@ import { useMutation } from '@tanstack/react-query';
 import { useState } from 'react';
 import { useNavigate } from 'react-router';
 import { path, registry } from '../../api/client';
+import { onSubject, useDenial } from '../../api/permissions';
 import { useSession } from '../../api/session';
 import {
   Alert,
@@ -51,6 +52,7 @@ function VerdictAlert({ verdict }: { verdict: Verdict }) {
 export function SchemaDialog({ base, onClose }: { base?: Version; onClose: () => void }) {
   const navigate = useNavigate();
   const { read_only } = useSession();
+  const denial = useDenial(base ? onSubject('write', base.subject) : ['write', 'topic']);
   const [draft, setDraft] = useState(() => ({
     subject: base?.subject ?? '',
     schemaType: base?.schemaType ?? 'AVRO',
@@ -135,7 +137,7 @@ export function SchemaDialog({ base, onClose }: { base?: Version; onClose: () =>
       {check.data && <VerdictAlert verdict={check.data} />}
     </>
   );
-  if (read_only) {
+  if (read_only || denial) {
     return (
       <Dialog title="Check a schema" size="wide" onClose={onClose}>
         <div className="stack">{fields}</div>

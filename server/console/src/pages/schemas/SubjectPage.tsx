@@ -3,6 +3,7 @@ import { useState } from 'react';
 import { Link } from 'react-router';
 import { path, withParams } from '../../api/client';
 import { currentData } from '../../api/hooks';
+import { onSubject, useDenial } from '../../api/permissions';
 import { useSession } from '../../api/session';
 import {
   Badge,
@@ -11,6 +12,7 @@ import {
   Code,
   CopyButton,
   Details,
+  GuardedButton,
   Loaded,
   PageHeader,
   Visible,
@@ -52,7 +54,8 @@ function VersionCard({ version, isDeleted, compare, onDelete }: VersionProps) {
       <Badge tone="info">Schema {version.id}</Badge>
       <CopyButton text={version.schema} label="Copy the schema" />
       {onDelete && (
-        <Button
+        <GuardedButton
+          needs={onSubject('delete', version.subject)}
           variant="ghost"
           small
           icon="trash"
@@ -114,6 +117,7 @@ function VersionPicker({ versions, current }: { versions: Listed<number>[]; curr
 function Subject({ subject, versions }: { subject: string; versions: Listed<number>[] }) {
   const [params] = useUrlParams();
   const { read_only } = useSession();
+  const onlyChecks = useDenial(onSubject('write', subject)) !== null || read_only;
   const [editing, setEditing] = useState<Version | null>(null);
   const [deleting, setDeleting] = useState<Deletion | null>(null);
   const latest = latestOf(versions);
@@ -125,19 +129,20 @@ function Subject({ subject, versions }: { subject: string; versions: Listed<numb
     <>
       <Button
         variant="primary"
-        icon={read_only ? 'check' : 'plus'}
+        icon={onlyChecks ? 'check' : 'plus'}
         disabled={!shown.data}
         onClick={() => setEditing(shown.data ?? null)}
       >
-        {read_only ? 'Check a schema' : 'New version'}
+        {onlyChecks ? 'Check a schema' : 'New version'}
       </Button>
       {!read_only && (
-        <Button
+        <GuardedButton
+          needs={onSubject('delete', subject)}
           icon="trash"
           onClick={() => setDeleting({ isDeleted: !latest, next: links.schemas })}
         >
           {latest ? 'Delete' : 'Delete permanently'}
-        </Button>
+        </GuardedButton>
       )}
     </>
   );

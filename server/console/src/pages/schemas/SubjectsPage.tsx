@@ -1,13 +1,14 @@
 // The subjects of the registry. Only the rows on screen load their latest version.
 import { useState, type ReactNode } from 'react';
 import { Link } from 'react-router';
+import { externalUrl } from '../../api/prefix';
 import { useSession } from '../../api/session';
 import {
   Badge,
-  Button,
   Card,
   Checkbox,
   Empty,
+  GuardedButton,
   Loaded,
   LocalTable,
   PageHeader,
@@ -65,16 +66,21 @@ export function SubjectsPage() {
   const isShown = ({ value, isDeleted }: Subject) =>
     (!isDeleted || deleted === 'true') && value.toLowerCase().includes(q.trim().toLowerCase());
   const register = !useSession().read_only && (
-    <Button variant="primary" icon="plus" onClick={() => setRegistering(true)}>
+    <GuardedButton
+      needs={['write', 'topic']}
+      variant="primary"
+      icon="plus"
+      onClick={() => setRegistering(true)}
+    >
       Register schema
-    </Button>
+    </GuardedButton>
   );
   const empty = q ? (
     <Empty icon="search" title="No subjects match" />
   ) : (
     <Empty icon="schema" title="No schemas">
       Serializers register theirs with this setting:
-      <pre className="code">schema.registry.url={window.location.origin}/registry</pre>
+      <pre className="code">schema.registry.url={externalUrl('/registry')}</pre>
     </Empty>
   );
   return (

@@ -10,10 +10,11 @@ import {
   ConfirmByName,
   Details,
   Empty,
+  GuardedButton,
   Loaded,
   Name,
-  PagedTable,
   PageHeader,
+  PagedTable,
   SearchBox,
   Visible,
   type Column,
@@ -67,7 +68,8 @@ function AclList({ principal, onShowAll }: { principal: string; onShowAll: () =>
     header: 'Actions',
     actions: true,
     cell: (acl) => (
-      <Button
+      <GuardedButton
+        needs={['alter', 'cluster']}
         variant="ghost"
         small
         icon="trash"
@@ -131,9 +133,14 @@ export function AclsPage() {
         actions={
           security.data?.authorization &&
           !read_only && (
-            <Button variant="primary" icon="plus" onClick={() => setCreating(true)}>
+            <GuardedButton
+              needs={['alter', 'cluster']}
+              variant="primary"
+              icon="plus"
+              onClick={() => setCreating(true)}
+            >
               Create ACL
-            </Button>
+            </GuardedButton>
           )
         }
       />

@@ -8,15 +8,15 @@ import type { Page, SecurityState, User } from '../../api/types';
 import {
   Alert,
   Badge,
-  Button,
   Card,
   ConfirmByName,
   Empty,
   Field,
   FormDialog,
+  GuardedButton,
   Name,
-  PagedTable,
   PageHeader,
+  PagedTable,
   SearchBox,
   type Column,
 } from '../../components';
@@ -107,14 +107,16 @@ export function UsersPage() {
     actions: true,
     cell: ({ name: user }) => (
       <>
-        <Button
+        <GuardedButton
+          needs={['alter', 'cluster']}
           variant="ghost"
           small
           icon="key"
           aria-label={`Change the password of ${user}`}
           onClick={() => setOpen({ dialog: 'password', user })}
         />
-        <Button
+        <GuardedButton
+          needs={['alter', 'cluster']}
           variant="ghost"
           small
           icon="trash"
@@ -130,9 +132,14 @@ export function UsersPage() {
         title="Users"
         actions={
           !read_only && (
-            <Button variant="primary" icon="plus" onClick={() => setOpen({ dialog: 'password' })}>
+            <GuardedButton
+              needs={['alter', 'cluster']}
+              variant="primary"
+              icon="plus"
+              onClick={() => setOpen({ dialog: 'password' })}
+            >
               Create user
-            </Button>
+            </GuardedButton>
           )
         }
       />

@@ -7,10 +7,10 @@ import type { PartitionSummary } from '../../api/types';
 import {
   Alert,
   Badge,
-  Button,
   Card,
   Field,
   FormDialog,
+  GuardedButton,
   PagedTable,
   type Column,
 } from '../../components';
@@ -113,9 +113,15 @@ export function PartitionsTab() {
       flush
       actions={
         !read_only && (
-          <Button small icon="plus" disabled={!total} onClick={() => setAdding(true)}>
+          <GuardedButton
+            needs={['alter', 'topic', topic]}
+            small
+            icon="plus"
+            disabled={!total}
+            onClick={() => setAdding(true)}
+          >
             Add partitions
-          </Button>
+          </GuardedButton>
         )
       }
     >

@@ -5,7 +5,7 @@ import { api, path } from '../../api/client';
 import { currentData, useApi } from '../../api/hooks';
 import { useSession } from '../../api/session';
 import type { TopicSummary } from '../../api/types';
-import { Button, ConfirmByName, Loaded, PageHeader, Tabs } from '../../components';
+import { ConfirmByName, GuardedButton, Loaded, PageHeader, Tabs } from '../../components';
 import { formatBytes, formatLabel, plural } from '../../lib/format';
 import { links, useName } from '../../lib/url';
 import { ConfigEditor } from '../configs/ConfigEditor';
@@ -32,7 +32,15 @@ function Summary({ topic }: { topic: TopicSummary }) {
 }
 
 export function ConfigsTab() {
-  return <ConfigEditor title="Configs" url={path`/topics/${useName()}/configs`} level="topic" />;
+  const topic = useName();
+  return (
+    <ConfigEditor
+      title="Configs"
+      url={path`/topics/${topic}/configs`}
+      topic={topic}
+      level="topic"
+    />
+  );
 }
 
 export function TopicPage() {
@@ -55,9 +63,13 @@ export function TopicPage() {
           topic &&
           !topic.internal &&
           !read_only && (
-            <Button icon="trash" onClick={() => setDeleting(true)}>
+            <GuardedButton
+              needs={['delete', 'topic', name]}
+              icon="trash"
+              onClick={() => setDeleting(true)}
+            >
               Delete topic
-            </Button>
+            </GuardedButton>
           )
         }
       />

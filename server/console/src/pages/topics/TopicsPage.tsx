@@ -4,12 +4,12 @@ import { usePaged } from '../../api/hooks';
 import { useSession } from '../../api/session';
 import type { TopicSummary } from '../../api/types';
 import {
-  Button,
   Card,
   Checkbox,
   Empty,
-  PagedTable,
+  GuardedButton,
   PageHeader,
+  PagedTable,
   SearchBox,
   type Column,
 } from '../../components';
@@ -73,9 +73,14 @@ export function TopicsPage() {
         title="Topics"
         actions={
           !read_only && (
-            <Button variant="primary" icon="plus" onClick={() => setCreating(true)}>
+            <GuardedButton
+              needs={['create', 'topic']}
+              variant="primary"
+              icon="plus"
+              onClick={() => setCreating(true)}
+            >
               Create topic
-            </Button>
+            </GuardedButton>
           )
         }
       />

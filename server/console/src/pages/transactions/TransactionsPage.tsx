@@ -6,14 +6,14 @@ import { useSession } from '../../api/session';
 import type { Transaction } from '../../api/types';
 import {
   Badge,
-  Button,
   Card,
   ConfirmByName,
   Details,
   Empty,
+  GuardedButton,
   Name,
-  PagedTable,
   PageHeader,
+  PagedTable,
   SearchBox,
   type Column,
   type Tone,
@@ -96,9 +96,14 @@ export function TransactionsPage() {
     actions: true,
     cell: (row) =>
       row.state === 'Ongoing' && (
-        <Button small aria-label={`Abort ${row.id}`} onClick={() => setAborting(row)}>
+        <GuardedButton
+          needs={['write', 'transactional_id', row.id]}
+          small
+          aria-label={`Abort ${row.id}`}
+          onClick={() => setAborting(row)}
+        >
           Abort
-        </Button>
+        </GuardedButton>
       ),
   };
   const columns = useSession().read_only ? COLUMNS : [...COLUMNS, abort];

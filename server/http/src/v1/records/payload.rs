@@ -6,6 +6,7 @@
 //!
 //! Not here: reading records, and filtering them (`filter.rs`).
 
+mod connect;
 mod content;
 mod decoder;
 #[cfg(test)]
@@ -97,6 +98,10 @@ pub(super) struct Payload {
     /// Whether `data` is only the beginning.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) truncated: bool,
+    /// With `truncate` or `raw`: the JSON text of `payload` in a Kafka Connect envelope, cut like `data`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub(super) connect_payload: Option<String>,
     /// All stored bytes, with `raw=true`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -130,6 +135,7 @@ impl Payload {
             let shown = &stored[..stored.len().min(limit)];
             (PayloadFormat::Binary, (string(&STANDARD.encode(shown)), shown.len() < stored.len()))
         };
+        let mut connect_payload = None;
         let (detected, (data, truncated)) = match content {
             Content::Value(Value::String(text)) if format == Some(PayloadFormat::XmlSchema) => {
                 (PayloadFormat::Xml, cut_text(&text, limit))
@@ -138,7 +144,13 @@ impl Payload {
                 (PayloadFormat::Json, cut_json(to_raw_value(&value).unwrap_or_default(), limit))
             }
             Content::Text(text) => match one_line_json(text) {
-                Some(json) => (PayloadFormat::Json, cut_json(json, limit)),
+                Some(json) => {
+                    if rendering.raw || rendering.truncate.is_some() {
+                        let cut = |text: &str| text[..text.floor_char_boundary(limit)].to_owned();
+                        connect_payload = connect::payload(json.get()).map(cut);
+                    }
+                    (PayloadFormat::Json, cut_json(json, limit))
+                }
                 None if format.is_none() && !is_readable(text) => binary(),
                 None if is_xml(text) => (PayloadFormat::Xml, cut_text(text, limit)),
                 None => (PayloadFormat::Text, cut_text(text, limit)),
@@ -152,6 +164,7 @@ impl Payload {
             schema_id,
             error: failure.map(|failure| failure.reason.to_string()),
             truncated,
+            connect_payload,
             base64: rendering.raw.then(|| STANDARD.encode(stored)),
         }
     }
