@@ -8,10 +8,12 @@
 //! Invariant: a value is loaded exactly or its row is refused. A row's number stands in for a line number.
 
 mod batches;
+mod footer;
 mod leaf;
 mod pages;
 mod plain;
 mod shape;
+mod thrift;
 mod typed;
 
 use std::fs::File;

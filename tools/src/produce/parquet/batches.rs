@@ -7,6 +7,7 @@
 
 use std::cell::Cell;
 use std::fs::File;
+use std::io::ErrorKind;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::{Arc, Once};
 
@@ -20,6 +21,7 @@ use parquet::file::metadata::{
     RowGroupMetaData,
 };
 
+use super::footer;
 use super::pages::RowGroup;
 use super::shape::{self, Member};
 use crate::produce::input::Counter;
@@ -67,12 +69,18 @@ impl Batches {
         row_bytes_max: usize,
         counter: Counter,
     ) -> anyhow::Result<(Self, Vec<Member>)> {
+        let unreadable =
+            |cause| anyhow!("the file is truncated, encrypted or not Parquet: {cause}");
+        footer::check(&file).map_err(|error| match error.kind() {
+            ErrorKind::FileTooLarge => error.into(),
+            _ => unreadable(error.to_string()),
+        })?;
         let options = ParquetMetaDataOptions::new()
             .with_column_stats_policy(ParquetStatisticsPolicy::SkipAll)
             .with_size_stats_policy(ParquetStatisticsPolicy::SkipAll);
         let footer = ParquetMetaDataReader::new().with_metadata_options(Some(options));
         let metadata = guarded(|| footer.parse_and_finish(&file).map_err(|error| cause(&error)))
-            .map_err(|cause| anyhow!("the file is truncated, encrypted or not Parquet: {cause}"))?;
+            .map_err(unreadable)?;
         let (levels, members) = guarded(|| shape::of(metadata.file_metadata().schema_descr()))
             .map_err(|cause| anyhow!("the Parquet schema is not supported: {cause}"))?;
         let rows = metadata.row_groups().iter().map(|group| count(group.num_rows()));
@@ -124,7 +132,13 @@ impl Batches {
             }
             let bytes_max = rows.max(1).saturating_mul(self.row_bytes_max);
             check(group, bytes_max)?;
-            let pages = RowGroup { file: &self.file, metadata: &self.metadata, group, bytes_max };
+            let pages = RowGroup {
+                file: &self.file,
+                metadata: &self.metadata,
+                group,
+                bytes_max,
+                held_bytes: Arc::default(),
+            };
             let size = batch_rows(group);
             let reader =
                 ParquetRecordBatchReader::try_new_with_row_groups(&self.levels, &pages, size, None);

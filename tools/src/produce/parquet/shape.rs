@@ -24,7 +24,7 @@ use super::batches::cause;
 use super::leaf::{Leaf, Scalar};
 
 /// Levels of nested groups, which bound every recursion over a row.
-const DEPTH_MAX: usize = 128;
+pub(super) const DEPTH_MAX: usize = 128;
 
 enum Shape {
     Leaf(Leaf),

@@ -75,6 +75,38 @@ fn oversized_rows_are_refused_as_early_as_the_file_shows_them() {
     assert_refused(&list(101), &options, 1, "has a list that is too large");
 }
 
+#[test]
+fn a_page_is_not_decompressed_beyond_its_declared_size() {
+    for codec in [Compression::GZIP(Default::default()), Compression::BROTLI(Default::default())] {
+        let properties = WriterProperties::builder().set_compression(codec).build();
+        let mut bytes = file_with("REQUIRED BYTE_ARRAY s;", properties, 1, |group| {
+            column::<ByteArrayType>(group, &[vec![0; 100_000].into()], None);
+        });
+        // The last byte of the first page's uncompressed size.
+        bytes[9] = 1;
+        assert_refused(&bytes, &Options::for_test(&[]), 1, "decompresses to more than");
+    }
+}
+
+#[test]
+fn a_footer_beyond_a_limit_is_refused_before_it_is_parsed() {
+    // Lists of 2^28 - 1 structs, as the schema and as the row groups.
+    let [schema, groups] = [0x29_u8, 0x49].map(|field| vec![field, 0xfc, 0xff, 0xff, 0xff, 0x7f]);
+    for (footer, reason) in [
+        (vec![0; (64 << 20) + 1], "64 MiB"),
+        ([schema.clone(), [0x55, 2, 0].repeat(200)].concat(), "128 levels"),
+        ([schema, vec![0; 100_001]].concat(), "100000 fields"),
+        ([groups.clone(), vec![0; 1_000_001]].concat(), "1000000 row groups"),
+        (groups, "malformed"),
+        (vec![0x29, 0x1c, 0x55, 0xfe, 0xff, 0xff, 0x7f, 0, 0], "malformed"),
+    ] {
+        let length = u32::try_from(footer.len()).unwrap().to_le_bytes();
+        let bytes = [&b"PAR1"[..], &footer, &length, b"PAR1"].concat();
+        let error = open(&bytes, &Options::for_test(&[])).err().unwrap();
+        assert!(error.to_string().contains(reason), "{error}");
+    }
+}
+
 fn nested() -> Vec<u8> {
     let fields = "OPTIONAL BYTE_ARRAY s (UTF8); REQUIRED INT64 t (TIMESTAMP_MICROS);
         OPTIONAL GROUP l (LIST) { REPEATED GROUP list { OPTIONAL INT32 element (DECIMAL(5, 2)); } }";
