@@ -29,6 +29,7 @@ use self::graph::{Graph, Id, Kind};
 use crate::format::{
     Column, EncodeOptions, Format, Import, Incompatibility, InvalidSchema, Policy, Violation,
 };
+use crate::memory::Meter;
 
 /// A valid Avro schema.
 #[derive(Debug)]
@@ -103,8 +104,8 @@ impl Format for Avro {
         self.encode_as(value, if options.is_text { Notation::Text } else { Notation::Plain }, out)
     }
 
-    fn decode(&self, payload: &[u8]) -> Result<Value, Violation> {
-        Ok(decode::payload(&self.graph, payload)?)
+    fn decode_within(&self, payload: &[u8], meter: &mut Meter<'_>) -> Result<Value, Violation> {
+        Ok(decode::payload(&self.graph, payload, meter)?)
     }
 
     fn columns(&self, payload: &[u8]) -> Option<Vec<Column>> {

@@ -9,7 +9,11 @@ use std::fmt;
 
 use serde_json::Value;
 
+use crate::memory::Meter;
+
 /// A registered schema that another one refers to, directly or not.
+///
+/// In XML Schema a name may repeat in a list of imports. To each document it means the nearest earlier entry.
 #[derive(Debug, Clone, Copy)]
 pub struct Import<'a> {
     /// The name of the reference: an Avro type name, a `$ref` URL, an import path or a `schemaLocation`.
@@ -129,8 +133,13 @@ pub(crate) trait Format: Sized + Send + Sync + fmt::Debug {
         options: EncodeOptions<'_>,
         out: &mut Vec<u8>,
     ) -> Result<(), Violation>;
-    fn decode(&self, payload: &[u8]) -> Result<Value, Violation>;
+    fn decode_within(&self, payload: &[u8], meter: &mut Meter<'_>) -> Result<Value, Violation>;
     fn columns(&self, payload: &[u8]) -> Option<Vec<Column>>;
+
+    #[cfg(test)]
+    fn decode(&self, payload: &[u8]) -> Result<Value, Violation> {
+        self.decode_within(payload, &mut Meter::default())
+    }
 
     fn serialized(&self) -> Option<String> {
         None

@@ -13,14 +13,18 @@ mod compile;
 mod explain;
 mod graph;
 mod number;
-mod payload;
+pub(crate) mod outline;
+mod pattern;
+pub(crate) mod payload;
 mod read;
 mod resolve;
 mod row;
 mod simplify;
+mod steps;
 #[cfg(test)]
 mod tests;
 mod types;
+mod walk;
 
 use std::borrow::Cow;
 use std::fmt::{self, Write};
@@ -30,10 +34,13 @@ use serde_json::Value;
 
 use self::compile::{Compiled, Parts};
 use self::graph::{Graph, Id, Node};
+use self::pattern::Patterns;
 use crate::format::{
     Column, EncodeOptions, Format, Import, Incompatibility, InvalidSchema, Policy, Violation,
 };
 use crate::json_text;
+use crate::limits::SCHEMA_BYTES_MAX;
+use crate::memory::Meter;
 
 /// The length of a name, a value or a library's message in an error.
 const EXCERPT_CHARS_MAX: usize = 160;
@@ -48,8 +55,10 @@ pub(crate) struct Json {
     graph: Graph,
     /// The nesting of a payload that can be validated within the stack.
     depth_max: usize,
-    validator: Compiled,
-    /// Built on first use: valid payloads do not need it.
+    patterns: Patterns,
+    /// Absent if the patterns need [`walk`].
+    validator: Option<Compiled>,
+    /// Built on first use if there is a `validator`: valid payloads then do not need it.
     parts: OnceLock<Option<Parts>>,
 }
 
@@ -57,17 +66,23 @@ impl Format for Json {
     fn parse(text: &str, imports: &[Import<'_>]) -> Result<Self, InvalidSchema> {
         let document = json_text::parse(text)?;
         let mut graph = read::read(&document, imports)?;
-        compile::check_patterns(&graph)?;
+        let patterns = Patterns::new(&graph)?;
         simplify::simplify(&mut graph)?;
         bounds::check_unevaluated(&graph)?;
         let depth_max = bounds::payload_depth_max(&graph)?;
+        let (validator, parts) = if patterns.needs_walk {
+            (None, Some(Parts::new(&graph, &patterns)?).into())
+        } else {
+            (Some(compile::whole(&graph, &patterns)?), OnceLock::new())
+        };
         Ok(Self {
             text: document.to_string(),
             title: document.get("title").and_then(Value::as_str).map(str::to_owned),
-            validator: compile::whole(&graph)?,
+            patterns,
+            validator,
             graph,
             depth_max,
-            parts: OnceLock::new(),
+            parts,
         })
     }
 
@@ -80,15 +95,24 @@ impl Format for Json {
     }
 
     fn incompatibilities(&self, writer: &Self, policy: Policy) -> Vec<Incompatibility> {
-        compat::incompatibilities(self, writer, policy, compat::STEPS_MAX)
+        let compare = || compat::incompatibilities(self, writer, policy, compat::STEPS_MAX);
+        steps::within(SCHEMA_BYTES_MAX, compare).unwrap_or_else(|reason| {
+            vec![Incompatibility { rule: "SCHEMA_TOO_COMPLEX", path: "$".to_owned(), reason }]
+        })
     }
 
     fn validate(&self, payload: &[u8]) -> Result<(), Violation> {
-        let value = payload::parse(payload, self.depth_max)?;
-        if self.validator.is_valid(&value) {
+        let mut value = payload::parse(payload, self.depth_max)?;
+        let check = || match &self.validator {
+            Some(validator) => validator.is_valid(&value),
+            None => self.accepts(self.graph.root, &mut value),
+        };
+        if steps::within(payload.len(), check).map_err(at_root)? {
             return Ok(());
         }
-        Err(explain::explain(self, value, payload.len()))
+        let explained =
+            steps::within(payload.len(), || explain::explain(self, value, payload.len()));
+        Err(explained.unwrap_or_else(|_| at_root(explain::MISMATCH.to_owned())))
     }
 
     fn record_name(&self, _payload: &[u8]) -> Option<Cow<'_, str>> {
@@ -102,7 +126,9 @@ impl Format for Json {
         out: &mut Vec<u8>,
     ) -> Result<(), Violation> {
         let text = if options.is_text {
-            row::convert(self, value)?.to_string()
+            steps::within(SCHEMA_BYTES_MAX, || row::convert(self, value))
+                .map_err(at_root)??
+                .to_string()
         } else {
             value.to_string()
         };
@@ -111,7 +137,8 @@ impl Format for Json {
         Ok(())
     }
 
-    fn decode(&self, payload: &[u8]) -> Result<Value, Violation> {
+    fn decode_within(&self, payload: &[u8], meter: &mut Meter<'_>) -> Result<Value, Violation> {
+        meter.spend(outline::weight(payload)).map_err(at_root)?;
         payload::parse_exactly(payload)
     }
 
@@ -122,7 +149,7 @@ impl Format for Json {
 
 impl Json {
     fn parts(&self) -> Option<&Parts> {
-        self.parts.get_or_init(|| Parts::new(&self.graph)).as_ref()
+        self.parts.get_or_init(|| Parts::new(&self.graph, &self.patterns).ok()).as_ref()
     }
 
     /// Whether `value`, which is nested at most `depth_max` deep, is valid under a node.
@@ -131,6 +158,7 @@ impl Json {
         match id {
             Id::ANY => true,
             Id::NEVER => false,
+            _ if self.patterns.needs_walk => walk::accepts(self, id, value),
             _ => self.parts().is_some_and(|parts| parts.accepts(id, value)),
         }
     }
@@ -149,6 +177,10 @@ impl Json {
         }
         found
     }
+}
+
+fn at_root(reason: String) -> Violation {
+    Violation { path: "$".to_owned(), reason }
 }
 
 /// The beginning of `text`, for an error.

@@ -5,11 +5,13 @@
 //! Not here: subjects, versions and ids (`server/coordinator/src/schemas.rs`).
 
 mod avro;
+mod cell;
 mod format;
 pub mod frame;
 mod json;
 mod json_text;
 pub mod limits;
+pub mod memory;
 mod protobuf;
 mod schema;
 mod xml;
@@ -17,4 +19,5 @@ mod xml;
 pub use format::{
     Column, ColumnType, EncodeOptions, Import, Incompatibility, InvalidSchema, Policy, Violation,
 };
+pub use json::payload::parse_value;
 pub use schema::{Schema, SchemaType};

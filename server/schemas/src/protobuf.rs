@@ -15,6 +15,7 @@ mod encode;
 mod indexes;
 mod link;
 mod literal;
+mod options;
 mod print;
 mod relax;
 mod scalar;
@@ -37,13 +38,14 @@ use base64::prelude::BASE64_STANDARD;
 use prost_reflect::{DescriptorPool, MessageDescriptor};
 use serde_json::Value;
 
-use self::link::Linker;
+use self::link::{Linked, Linker};
 use self::source::Source;
 use self::table::{Message, Table};
 use crate::format::{
     Column, EncodeOptions, Format, Import, Incompatibility, InvalidSchema, Policy, Violation,
 };
 use crate::limits::SCHEMA_BYTES_MAX;
+use crate::memory::Meter;
 
 /// The length of a reason or a path in an error.
 const ERROR_BYTES_MAX: usize = 400;
@@ -54,6 +56,8 @@ pub(crate) struct Protobuf {
     /// The registered text; `None` if a descriptor was registered.
     text: Option<String>,
     canonical: String,
+    /// The options that `canonical` and `descriptor` lack.
+    set_aside: Vec<u8>,
     descriptor: Vec<u8>,
     table: Table,
     /// The encoded files that make up `pool`, imports first.
@@ -65,7 +69,7 @@ impl Protobuf {
     /// Confluent's registry does not resolve options, so its schemas use `confluent.field_meta` without importing it.
     fn compile_leniently(text: &str, imports: &[Import<'_>]) -> Result<Self, String> {
         Self::compile(text, imports).or_else(|reason| {
-            if !(reason.contains("confluent.") && reason.ends_with("_meta' is not defined")) {
+            if !options::lacks_confluent_import(&reason) {
                 return Err(reason);
             }
             Self::compile(&format!("{text}\nimport \"confluent/meta.proto\";\n"), imports)
@@ -94,13 +98,14 @@ impl Protobuf {
     }
 
     fn link(linker: Linker<'_>, source: &Source) -> Result<Self, String> {
-        let (file, files) = linker.finish(source)?;
+        let Linked { file, files, set_aside } = linker.finish(source)?;
         Ok(Self {
             text: None,
             canonical: print::file(&file, &source.header),
             descriptor: source::with_header(&file.encode_to_vec(), link::ROOT, &source.header)?,
             table: Table::new(&file)?,
             files,
+            set_aside,
             pool: OnceLock::new(),
         })
     }
@@ -145,7 +150,7 @@ impl Format for Protobuf {
     }
 
     fn identity(&self) -> Vec<u8> {
-        self.canonical.clone().into_bytes()
+        [self.canonical.as_bytes(), &self.set_aside].concat()
     }
 
     fn incompatibilities(&self, writer: &Self, _: Policy) -> Vec<Incompatibility> {
@@ -174,9 +179,9 @@ impl Format for Protobuf {
         validate::message(&self.table, message, &out[start..])
     }
 
-    fn decode(&self, payload: &[u8]) -> Result<Value, Violation> {
+    fn decode_within(&self, payload: &[u8], meter: &mut Meter<'_>) -> Result<Value, Violation> {
         let (message, body) = self.checked(payload)?;
-        decode::record(self.reflect(message)?, body)
+        decode::record(self.reflect(message)?, body, meter)
     }
 
     fn columns(&self, payload: &[u8]) -> Option<Vec<Column>> {

@@ -10,6 +10,7 @@ use crate::format::{
     Column, EncodeOptions, Format, Import, Incompatibility, InvalidSchema, Policy, Violation,
 };
 use crate::limits::{IMPORT_BYTES_MAX, IMPORTS_MAX, INCOMPATIBILITIES_MAX, SCHEMA_BYTES_MAX};
+use crate::memory::Meter;
 use crate::{avro, json, protobuf, xml};
 
 /// A schema language.
@@ -207,13 +208,29 @@ impl Schema {
     /// # Errors
     /// If the payload is malformed.
     pub fn decode(&self, payload: &[u8]) -> Result<Value, Violation> {
+        self.decode_within(payload, &mut Meter::default())
+    }
+
+    /// Like [`Self::decode`], and charges `meter` for the result.
+    ///
+    /// # Errors
+    /// If the payload is malformed or exceeds the meter's budget.
+    pub fn decode_within(&self, payload: &[u8], meter: &mut Meter<'_>) -> Result<Value, Violation> {
         let mut payload = Cow::Borrowed(payload);
         if self.is_raw() {
             let mut length = Vec::new();
             prost::encoding::encode_varint(2 * payload.len() as u64, &mut length);
             payload = Cow::Owned([&length, &*payload].concat());
         }
-        dispatch!(self, parsed => parsed.decode(&payload))
+        dispatch!(self, parsed => parsed.decode_within(&payload, meter))
+    }
+
+    /// An estimate of the bytes of memory for parsing and checking a record that is given as JSON or XML text.
+    pub fn weight(&self, text: &[u8]) -> usize {
+        match &self.0 {
+            Parsed::Xml(xml) => xml.weight(text),
+            _ => json::outline::weight(text),
+        }
     }
 
     /// The top-level fields of the record type that `payload` has; `None` if it is not a record with declared fields.

@@ -18,8 +18,10 @@ mod sources;
 #[cfg(test)]
 mod tests;
 mod validate;
+mod weight;
 
 use std::borrow::Cow;
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use serde_json::Value;
@@ -28,32 +30,52 @@ use self::sources::Sources;
 use crate::format::{
     Column, EncodeOptions, Format, Import, Incompatibility, InvalidSchema, Policy, Violation,
 };
+use crate::memory::Meter;
 
 /// The length of a path or a reason in an error.
 const MESSAGE_BYTES_MAX: usize = 400;
 
-/// A valid XML Schema.
+/// A valid XML Schema, or a fragment that is complete only beside other references.
 #[derive(Debug)]
 pub(crate) struct Xml {
+    text: Box<str>,
     sources: Arc<Sources>,
+}
+
+impl Xml {
+    /// An estimate of the memory for validating a document.
+    pub(crate) fn weight(&self, document: &[u8]) -> usize {
+        weight::of(&self.sources, document)
+    }
 }
 
 impl Format for Xml {
     fn parse(text: &str, imports: &[Import<'_>]) -> Result<Self, InvalidSchema> {
-        let check = || {
+        let check = |imports: &[Import<'_>]| -> Result<Self, String> {
             let sources = Sources::new(text, imports)?;
-            engine::check(&sources)?;
-            Ok(Self { sources: Arc::new(sources) })
+            if sources.incomplete.is_none() {
+                engine::check(&sources)?;
+            }
+            Ok(Self { text: text.into(), sources: Arc::new(sources) })
         };
-        check().map_err(|reason: String| InvalidSchema(shorten(&reason)))
+        let checked = check(imports).or_else(|reason| {
+            // Documents of one name that clash are revisions of one file, and the last replaces the others.
+            let last: HashMap<_, _> = imports.iter().map(|each| (each.name, each.text)).collect();
+            if last.len() == imports.len() {
+                return Err(reason);
+            }
+            let replaced = imports.iter().map(|each| Import { text: last[each.name], ..*each });
+            check(&replaced.collect::<Vec<_>>()).or(Err(reason))
+        });
+        checked.map_err(|reason| InvalidSchema(shorten(&reason)))
     }
 
     fn text(&self) -> &str {
-        self.sources.main_text()
+        &self.text
     }
 
     fn identity(&self) -> Vec<u8> {
-        let text = self.text();
+        let text = self.sources.main_text();
         document::parse(text).map_or_else(|_| text.into(), |tree| document::canonical(&tree))
     }
 
@@ -84,8 +106,9 @@ impl Format for Xml {
         Ok(())
     }
 
-    fn decode(&self, payload: &[u8]) -> Result<Value, Violation> {
+    fn decode_within(&self, payload: &[u8], meter: &mut Meter<'_>) -> Result<Value, Violation> {
         let text = encoding::decode(payload).map_err(at_root)?;
+        meter.spend(self.weight(text.as_bytes())).map_err(at_root)?;
         validate::document(&self.sources, &text)?;
         Ok(Value::String(text.into_owned()))
     }

@@ -13,25 +13,31 @@ use super::temporal::Temporal;
 use super::validate;
 use super::wire::Cursor;
 use crate::format::{Column, ColumnType};
+use crate::memory::{ITEM_BYTES, MEMBER_BYTES, Meter, OBJECT_BYTES};
 
 /// The memory of the result, besides [`EXPANSION_MAX`] for each byte of the payload. Field names and
 /// symbols come from the schema, so one byte can stand for any amount of JSON.
 const JSON_BYTES_MAX: usize = 256 << 20;
 const EXPANSION_MAX: usize = 256;
 
-pub(super) fn payload(graph: &Graph, payload: &[u8]) -> Result<Value, Fault> {
+pub(super) fn payload(
+    graph: &Graph,
+    payload: &[u8],
+    meter: &mut Meter<'_>,
+) -> Result<Value, Fault> {
     validate::payload(graph, payload)?;
     let bytes_left = payload.len().saturating_mul(EXPANSION_MAX).saturating_add(JSON_BYTES_MAX);
-    Decoder { graph, cursor: Cursor::new(payload), bytes_left }.value(graph.root)
+    Decoder { graph, cursor: Cursor::new(payload), bytes_left, meter }.value(graph.root)
 }
 
-struct Decoder<'a> {
+struct Decoder<'a, 'b> {
+    meter: &'a mut Meter<'b>,
     graph: &'a Graph,
     cursor: Cursor<'a>,
     bytes_left: usize,
 }
 
-impl Decoder<'_> {
+impl Decoder<'_, '_> {
     fn value(&mut self, id: Id) -> Result<Value, Fault> {
         let graph = self.graph;
         let Node { kind, logical } = &graph[id];
@@ -52,20 +58,22 @@ impl Decoder<'_> {
             Kind::Map(values) => self.map(*values)?,
             Kind::Union(union) => return self.cursor.branch(union).and_then(|id| self.value(id)),
         };
-        self.spend(size_of::<Value>() + value.as_str().map_or(0, str::len))?;
+        self.spend(0, value.as_str().unwrap_or(""))?;
         Ok(value)
     }
 
-    fn spend(&mut self, bytes: usize) -> Result<(), Fault> {
+    /// The meter is charged twice for text, which is copied when the value is serialized.
+    fn spend(&mut self, bytes: usize, text: &str) -> Result<(), Fault> {
         let too_large = || Fault::new("the value is too large to convert to JSON");
-        self.bytes_left = self.bytes_left.checked_sub(bytes).ok_or_else(too_large)?;
-        Ok(())
+        self.bytes_left = self.bytes_left.checked_sub(bytes + text.len()).ok_or_else(too_large)?;
+        self.meter.spend(bytes + 2 * text.len()).map_err(Fault::new)
     }
 
     fn record(&mut self, record: &Record) -> Result<Value, Fault> {
+        self.spend(OBJECT_BYTES + record.fields.len() * MEMBER_BYTES, "")?;
         let mut object = Map::with_capacity(record.fields.len());
         for field in &record.fields {
-            self.spend(field.name.len())?;
+            self.spend(0, &field.name)?;
             let value = self.value(field.id).map_err(|fault| fault.in_field(&field.name))?;
             object.insert(String::from(&*field.name), value);
         }
@@ -75,7 +83,13 @@ impl Decoder<'_> {
     fn array(&mut self, id: Id) -> Result<Value, Fault> {
         let mut items = Vec::new();
         while let Some(block) = self.cursor.block()? {
-            for _ in 0..block.count {
+            let count = usize::try_from(block.count).unwrap_or(usize::MAX);
+            // Further blocks make the array grow by doubling.
+            self.spend(count.saturating_mul(ITEM_BYTES << u8::from(!items.is_empty())), "")?;
+            if items.is_empty() {
+                items.reserve_exact(count);
+            }
+            for _ in 0..count {
                 items.push(self.value(id).map_err(|fault| fault.in_item(items.len() as u64))?);
             }
         }
@@ -87,6 +101,8 @@ impl Decoder<'_> {
         while let Some(block) = self.cursor.block()? {
             for _ in 0..block.count {
                 let key = self.cursor.string()?;
+                // A map starts with room for three entries, and grows by doubling.
+                self.spend(if object.is_empty() { 3 } else { 2 } * MEMBER_BYTES, key)?;
                 object.insert(key.to_owned(), self.value(id).map_err(|fault| fault.in_entry(key))?);
             }
         }

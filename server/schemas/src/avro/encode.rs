@@ -108,6 +108,12 @@ impl<'a> Encoder<'a> {
             (kind, _) => {
                 if let Kind::Fixed(fixed) = kind {
                     self.spend(fixed.size / STEP_BYTES)?;
+                    // A decimal is padded to this size, however short its text.
+                    if graph[id].logical.is_some()
+                        && self.out.len() - self.start + fixed.size > DEFAULTED_BYTES_MAX
+                    {
+                        return Err(Fault::new("the value is too large to encode"));
+                    }
                 }
                 let is_raw = matches!(how, Notation::Default | Notation::Standard);
                 scalar::encode(&graph[id], value, is_raw, self.out)

@@ -6,7 +6,7 @@
 //!
 //! A change that the rules cannot prove safe is refused. Three unsafe ones pass, as in Confluent's
 //! registry: a newly required property with a `default`, alternatives of a `oneOf` that overlap,
-//! and under [`Policy::Lenient`] a property added to an open object or removed from a closed one.
+//! and under [`Policy::Lenient`] an added or removed property, or an object that is closed or narrowed.
 
 mod arrays;
 mod objects;

@@ -3,23 +3,16 @@
 use std::collections::BTreeSet;
 use std::{mem, thread};
 
-use jsonschema::{Draft, PatternOptions, ValidationOptions, Validator};
+use jsonschema::Validator;
 use serde_json::{Map, Value, json};
 
 use super::excerpt;
 use super::graph::{Graph, Id, Node};
+use super::pattern::Patterns;
 use crate::format::InvalidSchema;
 
 /// The nesting of subschemas in the document, which the library compiles recursively.
 const INLINE_DEPTH_MAX: usize = 3;
-/// The compiled size of one pattern.
-const PATTERN_BYTES_MAX: usize = 16 << 20;
-/// A pattern is charged the first of these sizes that it compiles within.
-const PATTERN_SIZES: [usize; 4] = [32 << 10, 256 << 10, 2 << 20, PATTERN_BYTES_MAX];
-/// The charges for all distinct patterns of a schema.
-const PATTERNS_BYTES_MAX: usize = 64 << 20;
-/// The states that matching one pattern caches.
-const PATTERN_CACHE_BYTES_MAX: usize = 256 << 10;
 /// The stack for compiling `unevaluated*`, whose chains of subschemas can nest in each other.
 const UNEVALUATED_STACK_BYTES: usize = 32 << 20;
 /// The stack that dropping a validator takes for each node, unoptimised and with a margin.
@@ -36,8 +29,8 @@ pub(super) struct Compiled {
 }
 
 impl Compiled {
-    fn new(graph: &Graph, document: &Value) -> Result<Self, InvalidSchema> {
-        let build = || options(PATTERN_BYTES_MAX).build(document).map_err(excerpt);
+    fn new(graph: &Graph, patterns: &Patterns, document: &Value) -> Result<Self, InvalidSchema> {
+        let build = || patterns.options().build(document).map_err(excerpt);
         let built = if graph.nodes.iter().any(Node::has_unevaluated) {
             with_stack(UNEVALUATED_STACK_BYTES, build)
                 .unwrap_or_else(|| Err("cannot start a thread".to_owned()))
@@ -72,68 +65,46 @@ fn with_stack<T: Send>(stack_bytes: usize, work: impl FnOnce() -> T + Send) -> O
     thread::scope(|scope| builder.spawn_scoped(scope, work).ok()?.join().ok())
 }
 
-fn options(pattern_bytes_max: usize) -> ValidationOptions<'static> {
-    let patterns = PatternOptions::regex()
-        .size_limit(pattern_bytes_max)
-        .dfa_size_limit(PATTERN_CACHE_BYTES_MAX);
-    jsonschema::options().with_draft(Draft::Draft202012).offline().with_pattern_options(patterns)
-}
-
-/// Checks that every pattern runs in linear time, and that together they fit in memory.
-pub(super) fn check_patterns(graph: &Graph) -> Result<(), InvalidSchema> {
-    let patterns = graph.nodes.iter().filter_map(|node| node.assertion("pattern")?.as_str());
-    let mut total_bytes = 0;
-    for pattern in patterns.collect::<BTreeSet<_>>() {
-        let schema = json!({ "pattern": pattern });
-        let size = PATTERN_SIZES.into_iter().find(|size| options(*size).build(&schema).is_ok());
-        total_bytes += size.ok_or_else(|| {
-            InvalidSchema(format!(
-                "the pattern \"{}\" is invalid, is too large, or uses look-around or a \
-                 back-reference; patterns must run in linear time",
-                excerpt(pattern)
-            ))
-        })?;
-        if total_bytes > PATTERNS_BYTES_MAX {
-            return Err(InvalidSchema(format!(
-                "the schema's patterns compile to more than {PATTERNS_BYTES_MAX} bytes"
-            )));
-        }
-    }
-    Ok(())
-}
-
 /// The validator of the root.
-pub(super) fn whole(graph: &Graph) -> Result<Compiled, InvalidSchema> {
+pub(super) fn whole(graph: &Graph, patterns: &Patterns) -> Result<Compiled, InvalidSchema> {
     let mut uses = vec![0_usize; graph.nodes.len()];
     for id in graph.nodes.iter().flat_map(Node::children).chain([graph.root]) {
         uses[id.0] += 1;
     }
-    let mut writer = Writer { graph, uses, named: BTreeSet::new(), pending: Vec::new() };
+    let mut writer = Writer { graph, patterns, uses, named: BTreeSet::new(), pending: Vec::new() };
     let mut document = writer.subschema(graph.root, 0);
     while let Some(id) = writer.pending.pop() {
         let definition = keywords(&graph[id], &mut |child| writer.subschema(child, 1));
-        document["$defs"][id.0.to_string()] = definition;
+        document["$defs"][id.0.to_string()] = patterns.apply(definition);
     }
-    Compiled::new(graph, &document)
+    Compiled::new(graph, patterns, &document)
 }
 
 /// Validates against any node: the library's own map of subschemas takes quadratic memory.
 ///
 /// Node `n` is the schema of the property `"n"`, and a value is moved there to be validated.
+/// If the patterns need `walk.rs`, a node has only its own assertions.
 #[derive(Debug)]
 pub(super) struct Parts(Compiled);
 
 impl Parts {
-    pub(super) fn new(graph: &Graph) -> Option<Self> {
+    pub(super) fn new(graph: &Graph, patterns: &Patterns) -> Result<Self, InvalidSchema> {
+        let define = |id: Id| {
+            patterns.apply(if patterns.needs_walk {
+                assertions(&graph[id]).into()
+            } else {
+                keywords(&graph[id], &mut |child| reference(graph, child))
+            })
+        };
         let indexes = Id::NEVER.0 + 1..graph.nodes.len();
         let table = |write: &dyn Fn(Id) -> Value| -> Value {
             indexes.clone().map(|index| (index.to_string(), write(Id(index)))).collect()
         };
         let document = Value::from_iter([
             ("properties", table(&|id| reference(graph, id))),
-            ("$defs", table(&|id| keywords(&graph[id], &mut |child| reference(graph, child)))),
+            ("$defs", table(&define)),
         ]);
-        Compiled::new(graph, &document).ok().map(Self)
+        Compiled::new(graph, patterns, &document).map(Self)
     }
 
     /// Whether `value` is valid under a node other than the two constants.
@@ -173,6 +144,7 @@ fn reference(graph: &Graph, id: Id) -> Value {
 /// Writes a node where it is used if it is used once, and under `$defs` otherwise.
 struct Writer<'a> {
     graph: &'a Graph,
+    patterns: &'a Patterns,
     uses: Vec<usize>,
     named: BTreeSet<Id>,
     pending: Vec<Id>,
@@ -185,7 +157,9 @@ impl Writer<'_> {
                 && depth <= INLINE_DEPTH_MAX
                 && !self.graph[id].has_unevaluated()
             {
-                return keywords(&self.graph[id], &mut |child| self.subschema(child, depth + 1));
+                let schema =
+                    keywords(&self.graph[id], &mut |child| self.subschema(child, depth + 1));
+                return self.patterns.apply(schema);
             }
             if self.named.insert(id) {
                 self.pending.push(id);
@@ -195,8 +169,8 @@ impl Writer<'_> {
     }
 }
 
-/// The schema object for `node`, with `write` giving its subschemas.
-pub(super) fn keywords(node: &Node, write: &mut dyn FnMut(Id) -> Value) -> Value {
+/// The keywords of `node` that hold no schema.
+fn assertions(node: &Node) -> Map<String, Value> {
     let mut schema = Map::new();
     let mut set = |keyword: &str, value: Value| schema.insert(keyword.to_owned(), value);
     if let Some(types) = node.declared {
@@ -214,6 +188,13 @@ pub(super) fn keywords(node: &Node, write: &mut dyn FnMut(Id) -> Value) -> Value
     if !node.required.is_empty() {
         set("required", node.required.as_slice().into());
     }
+    schema
+}
+
+/// The schema object for `node`, with `write` giving its subschemas.
+pub(super) fn keywords(node: &Node, write: &mut dyn FnMut(Id) -> Value) -> Value {
+    let mut schema = assertions(node);
+    let mut set = |keyword: &str, value: Value| schema.insert(keyword.to_owned(), value);
     let maps: [(_, Vec<_>); 3] = [
         ("properties", node.properties.iter().map(|each| (&each.name, each.schema)).collect()),
         ("patternProperties", node.patterns.iter().map(|each| (&each.text, each.schema)).collect()),

@@ -15,7 +15,7 @@ use crate::format::Violation;
 const REVISITED_BYTES_MAX: usize = 32 << 20;
 /// The steps that a payload of any size gets.
 const STEPS_MIN: usize = 8;
-const MISMATCH: &str = "the value does not match the schema";
+pub(super) const MISMATCH: &str = "the value does not match the schema";
 
 enum Step {
     /// The fault is under this schema and value, which extend the path by this text.

@@ -8,7 +8,7 @@ use std::fmt;
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value};
 
-use super::{excerpt, number};
+use super::{excerpt, number, outline};
 use crate::format::Violation;
 use crate::limits::PAYLOAD_DEPTH_MAX;
 
@@ -17,12 +17,26 @@ const VALUES_MAX: usize = 1_000_000;
 
 /// Parses one JSON value. Of properties with the same name, the last counts.
 pub(super) fn parse(payload: &[u8], depth_max: usize) -> Result<Value, Violation> {
-    let mut parser = serde_json::Deserializer::from_slice(payload);
-    let value = Level { depth: 0, depth_max, values: &Cell::new(0) }.deserialize(&mut parser);
-    value.and_then(|value| parser.end().map(|()| value)).map_err(|error| Violation {
+    parse_within(payload, depth_max, VALUES_MAX).map_err(|error| Violation {
         path: "$".to_owned(),
         reason: if error.is_data() { error.to_string() } else { format!("invalid JSON: {error}") },
     })
+}
+
+/// Parses a value for [`crate::Schema::encode`], in the memory that [`crate::Schema::weight`] estimates.
+///
+/// # Errors
+/// If `text` is not JSON.
+pub fn parse_value(text: &str) -> serde_json::Result<Value> {
+    parse_within(text.as_bytes(), usize::MAX, usize::MAX)
+}
+
+fn parse_within(text: &[u8], depth_max: usize, values_max: usize) -> serde_json::Result<Value> {
+    let lengths = outline::lengths(text, values_max);
+    let whole = Whole { depth_max, values_max, lengths, ..Whole::default() };
+    let mut parser = serde_json::Deserializer::from_slice(text);
+    let value = Level { depth: 0, whole: &whole }.deserialize(&mut parser)?;
+    parser.end().map(|()| value)
 }
 
 /// As [`parse`], but refuses a number that would be rounded.
@@ -55,18 +69,34 @@ fn numbers(json: &[u8]) -> impl Iterator<Item = &str> {
         .filter_map(|token| str::from_utf8(token).ok())
 }
 
+/// The limits and the progress of one text.
+#[derive(Default)]
+struct Whole {
+    depth_max: usize,
+    values_max: usize,
+    values: Cell<usize>,
+    /// Containers that grow would take several times the memory.
+    lengths: Vec<u32>,
+    containers: Cell<usize>,
+}
+
+impl Whole {
+    fn next_length(&self) -> usize {
+        let index = self.containers.replace(self.containers.get() + 1);
+        self.lengths.get(index).map_or(0, |length| *length as usize)
+    }
+}
+
 #[derive(Clone, Copy)]
 struct Level<'a> {
     depth: usize,
-    depth_max: usize,
-    /// Those of the whole payload so far.
-    values: &'a Cell<usize>,
+    whole: &'a Whole,
 }
 
 impl Level<'_> {
     fn inner<E: Error>(self) -> Result<Self, E> {
-        if self.depth == self.depth_max {
-            return Err(E::custom(format!("nested deeper than {} levels", self.depth_max)));
+        if self.depth == self.whole.depth_max {
+            return Err(E::custom(format!("nested deeper than {} levels", self.depth)));
         }
         Ok(Self { depth: self.depth + 1, ..self })
     }
@@ -76,8 +106,9 @@ impl<'de> DeserializeSeed<'de> for Level<'_> {
     type Value = Value;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Value, D::Error> {
-        if self.values.replace(self.values.get() + 1) == VALUES_MAX {
-            return Err(Error::custom(format!("more than {VALUES_MAX} values")));
+        let Whole { values, values_max, .. } = self.whole;
+        if values.replace(values.get() + 1) == *values_max {
+            return Err(Error::custom(format!("more than {values_max} values")));
         }
         deserializer.deserialize_any(self)
     }
@@ -116,7 +147,7 @@ impl<'de> Visitor<'de> for Level<'_> {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut access: A) -> Result<Value, A::Error> {
         let inner = self.inner()?;
-        let mut items = Vec::new();
+        let mut items = Vec::with_capacity(self.whole.next_length());
         while let Some(item) = access.next_element_seed(inner)? {
             items.push(item);
         }
@@ -125,7 +156,7 @@ impl<'de> Visitor<'de> for Level<'_> {
 
     fn visit_map<A: MapAccess<'de>>(self, mut access: A) -> Result<Value, A::Error> {
         let inner = self.inner()?;
-        let mut members = Map::new();
+        let mut members = Map::with_capacity(self.whole.next_length());
         while let Some(name) = access.next_key::<String>()? {
             members.insert(name, access.next_value_seed(inner)?);
         }

@@ -7,6 +7,7 @@ use serde_json::{Map, Number, Value};
 use super::graph::{Graph, Id};
 use super::types::Types;
 use super::{Json, member_step, number, payload};
+use crate::cell;
 use crate::format::{Column, ColumnType, Violation};
 
 /// The declared properties of an object, those of its alternatives and conditions included.
@@ -112,6 +113,11 @@ fn parse_cell(text: &str, types: Types) -> Result<Option<Value>, String> {
     if types.overlaps(Types::NUMBER)
         && let Some(number) = parse_number(text)
     {
+        if !types.overlaps(Types::NUMBER - Types::INTEGER)
+            && let Some(reason) = cell::rounded(text)
+        {
+            return Err(reason);
+        }
         if !number::is_representable(text) {
             return Err(payload::rounded(text));
         }
@@ -120,12 +126,10 @@ fn parse_cell(text: &str, types: Types) -> Result<Option<Value>, String> {
     if types.overlaps(Types::ARRAY | Types::OBJECT) && text.starts_with(['[', '{']) {
         return payload::parse_exactly(text.as_bytes()).map(Some).map_err(|error| error.reason);
     }
-    Ok(match text.to_ascii_lowercase().as_str() {
-        "true" | "1" if types.overlaps(Types::BOOLEAN) => Some(Value::Bool(true)),
-        "false" | "0" if types.overlaps(Types::BOOLEAN) => Some(Value::Bool(false)),
-        "null" if types.overlaps(Types::NULL) => Some(Value::Null),
-        _ => None,
-    })
+    if types.overlaps(Types::NULL) && text.eq_ignore_ascii_case("null") {
+        return Ok(Some(Value::Null));
+    }
+    Ok(cell::boolean(text).filter(|_| types.overlaps(Types::BOOLEAN)).map(Value::Bool))
 }
 
 fn parse_number(text: &str) -> Option<Number> {

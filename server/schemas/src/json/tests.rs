@@ -4,6 +4,7 @@ mod compatibility;
 mod fuzz;
 mod limits;
 mod parsing;
+mod patterns;
 mod payloads;
 
 use serde_json::Value;

@@ -1,7 +1,7 @@
 //! Whether a reader's schema can read what a writer's wrote, by field number.
 //!
-//! Messages are paired by full name, starting from those that the writer's file declares and
-//! following fields into imports. Each pair is compared once, so the time is linear.
+//! Messages are paired by their names within their packages, starting from those that the writer's file declares and
+//! following fields into imports. Each pair is compared once.
 //! Enums, services, options and field names never matter.
 
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
@@ -12,6 +12,9 @@ use super::table::{self, Field, Label, Message, Table};
 use super::wire;
 use crate::format::Incompatibility;
 use crate::limits::INCOMPATIBILITIES_MAX;
+
+/// The fields of all pairs. A message can be paired with its namesake in every package.
+const FIELDS_MAX: usize = 1_000_000;
 
 pub(super) fn check(reader: &Table, writer: &Table) -> Vec<Incompatibility> {
     let mut comparison = Comparison {
@@ -36,7 +39,14 @@ pub(super) fn check(reader: &Table, writer: &Table) -> Vec<Incompatibility> {
             comparison.report("MESSAGE_REMOVED", &written.name, reason);
         }
     }
+    let mut fields = 0;
     while let Some((read, written)) = comparison.pending.pop_front() {
+        fields += read.fields.len() + written.fields.len();
+        if fields > FIELDS_MAX {
+            let reason = format!("the comparison covers more than {FIELDS_MAX} fields");
+            comparison.report("SCHEMA_TOO_COMPLEX", &written.name, reason);
+            break;
+        }
         comparison.fields(read, written);
         comparison.oneofs(read, written);
     }
@@ -47,13 +57,13 @@ struct Comparison<'a> {
     reader: &'a Table,
     writer: &'a Table,
     pending: VecDeque<(&'a Message, &'a Message)>,
-    paired: HashSet<&'a str>,
+    paired: HashSet<(&'a str, &'a str)>,
     found: Vec<Incompatibility>,
 }
 
 impl<'a> Comparison<'a> {
     fn pair(&mut self, read: &'a Message, written: &'a Message) {
-        if self.paired.insert(&written.name) {
+        if self.paired.insert((&read.name, &written.name)) {
             self.pending.push_back((read, written));
         }
     }
@@ -110,7 +120,7 @@ impl<'a> Comparison<'a> {
         } else if new.kind == old.kind {
             let read = &self.reader.messages[new.message];
             let written = &self.writer.messages[old.message];
-            if read.name == written.name {
+            if read.local_name() == written.local_name() {
                 self.pair(read, written);
             } else {
                 self.report_types("FIELD_NAMED_TYPE_CHANGED", path, new, old);
@@ -135,7 +145,7 @@ impl<'a> Comparison<'a> {
             let by_member = members.iter().find_map(|old| oneof_of(old));
             let by_name = new_oneofs.contains_key(name).then_some(name);
             let Some(successor) = by_member.or(by_name) else { continue };
-            for old in members.iter().filter(|old| oneof_of(old) != Some(successor)) {
+            for old in members.iter().filter(|old| read.field(old.number).is_none()) {
                 let number = old.number;
                 let reason = format!("the reader's oneof '{successor}' lacks field {number}");
                 self.report("ONEOF_FIELD_REMOVED", &path(written, old), reason);

@@ -250,6 +250,11 @@ fn field(slot: &Slot, value: &Value, at: Place, out: &mut Vec<u8>) -> Encoded {
 }
 
 fn single(slot: &Slot, value: &Value, at: Place, out: &mut Vec<u8>) -> Encoded {
+    if at.is_text
+        && let Some(reason) = scalar::doubt(&slot.kind, value)
+    {
+        return Err(violation(reason));
+    }
     let start = out.len();
     match &slot.kind {
         Kind::Message(group) if slot.wire_type == wire::GROUP_START => {

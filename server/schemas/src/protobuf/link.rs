@@ -5,12 +5,14 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use prost::Message;
+use prost_reflect::prost_types::FileDescriptorProto;
 use prost_reflect::{DescriptorPool, FileDescriptor};
 
-use super::builtin;
 use super::relax::PROTO3_MARKER;
 use super::shape::Totals;
 use super::source::{self, Header, Source, Visibility};
+use super::{builtin, options};
 use crate::format::Import;
 use crate::limits::REFERENCE_DEPTH_MAX;
 
@@ -20,6 +22,17 @@ pub(super) const ROOT: &str = "default";
 const IMPORT_DEPTH_MAX: usize = REFERENCE_DEPTH_MAX + 4;
 /// The imports of all files, after public ones are expanded.
 const EXPANDED_IMPORTS_MAX: usize = 200_000;
+/// The descriptors that are linked again after failed attempts.
+const REBUILT_BYTES_MAX: usize = 16 << 20;
+
+/// The schema's own file.
+pub(super) struct Linked {
+    pub(super) file: FileDescriptor,
+    /// The input of [`rebuild`].
+    pub(super) files: Vec<Vec<u8>>,
+    /// The result of [`options::set_aside`].
+    pub(super) set_aside: Vec<u8>,
+}
 
 #[derive(Debug, Clone)]
 pub(super) struct Linker<'a> {
@@ -31,6 +44,7 @@ pub(super) struct Linker<'a> {
     /// The files whose imports are being linked.
     chain: Vec<String>,
     expanded_imports: usize,
+    rebuilt_bytes: usize,
     totals: Totals,
 }
 
@@ -43,6 +57,7 @@ impl<'a> Linker<'a> {
             exports: HashMap::new(),
             chain: vec![ROOT.to_owned()],
             expanded_imports: 0,
+            rebuilt_bytes: 0,
             totals: Totals::default(),
         }
     }
@@ -79,17 +94,15 @@ impl<'a> Linker<'a> {
         Ok(())
     }
 
-    /// Links the schema's own file, after its imports. Also returns the input of [`rebuild`].
-    pub(super) fn finish(
-        mut self,
-        source: &Source,
-    ) -> Result<(FileDescriptor, Vec<Vec<u8>>), String> {
-        self.add(ROOT, source)?;
+    /// Links the schema's own file, after its imports.
+    pub(super) fn finish(mut self, source: &Source) -> Result<Linked, String> {
+        let set_aside = self.add(ROOT, source)?;
         let file = self.pool.get_file_by_name(ROOT).ok_or("the file was not linked")?;
-        Ok((file, self.files))
+        Ok(Linked { file, files: self.files, set_aside })
     }
 
-    fn add(&mut self, name: &str, source: &Source) -> Result<(), String> {
+    /// Returns the options that were set aside.
+    fn add(&mut self, name: &str, source: &Source) -> Result<Vec<u8>, String> {
         let (mut visible, mut exports) = (BTreeSet::new(), BTreeSet::new());
         for (path, visibility) in &source.header.imports {
             for each in self.exports.get(path).into_iter().flatten().chain([path]) {
@@ -109,9 +122,49 @@ impl<'a> Linker<'a> {
         }
         let imports = marker.into_iter().chain(visible).map(|path| (path, Visibility::Plain));
         let is_proto3 = source.header.is_proto3 && !source.needs_marker;
-        self.add_to_pool(&source.bytes, name, &Header { is_proto3, imports: imports.collect() })?;
         self.exports.insert(name.to_owned(), exports);
+        self.add_leniently(source, name, &Header { is_proto3, imports: imports.collect() })
+    }
+
+    /// `prost-reflect` undoes a failed attempt, but cuts the extensions of each message at the number of messages.
+    fn repair_pool(&mut self) -> Result<(), String> {
+        let linked = self.pool.all_extensions().len();
+        if self.totals.extensions == linked && linked <= self.pool.all_messages().len() {
+            return Ok(());
+        }
+        self.rebuilt_bytes += self.files.iter().map(Vec::len).sum::<usize>();
+        if self.rebuilt_bytes > REBUILT_BYTES_MAX {
+            return Err("too many imported files have undefined options".to_owned());
+        }
+        self.pool = rebuild(&self.files).ok_or("the imports cannot be linked again")?;
         Ok(())
+    }
+
+    fn add_leniently(
+        &mut self,
+        source: &Source,
+        name: &str,
+        header: &Header,
+    ) -> Result<Vec<u8>, String> {
+        let may_import =
+            name == ROOT && header.imports.iter().all(|(path, _)| path != "confluent/meta.proto");
+        let (mut result, mut set_aside) =
+            (self.add_to_pool(&source.bytes, name, header), Vec::new());
+        for keep in options::ATTEMPTS {
+            let Err(reason) = &result else { break };
+            if source.is_descriptor || (may_import && options::lacks_confluent_import(reason)) {
+                break;
+            }
+            let mut file = FileDescriptorProto::decode(&source.bytes[..])
+                .map_err(|error| error.to_string())?;
+            let removed = options::set_aside(&mut file, keep);
+            if removed != set_aside {
+                self.repair_pool()?;
+                (result, set_aside) =
+                    (self.add_to_pool(&file.encode_to_vec(), name, header), removed);
+            }
+        }
+        result.map(|()| set_aside)
     }
 
     /// The pool ignores a file whose name it already has.

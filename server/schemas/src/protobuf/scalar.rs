@@ -10,6 +10,7 @@ use prost_reflect::Kind;
 use serde_json::Value;
 
 use super::wire;
+use crate::cell;
 
 /// Above this, a JSON number with a point or an exponent may have been rounded by its parser.
 const EXACT_DOUBLE_MAX: f64 = 9_007_199_254_740_992.0;
@@ -122,11 +123,24 @@ where
 }
 
 fn boolean(value: &Value, is_text: bool) -> Result<bool, String> {
-    match (value, value.as_str().filter(|_| is_text).map(str::trim)) {
-        (Value::Bool(value), _) => Ok(*value),
-        (_, Some(text)) if text == "1" || text.eq_ignore_ascii_case("true") => Ok(true),
-        (_, Some(text)) if text == "0" || text.eq_ignore_ascii_case("false") => Ok(false),
-        _ => Err(expected("a boolean", value)),
+    let spelled = || cell::boolean(value.as_str().filter(|_| is_text)?);
+    value.as_bool().or_else(spelled).ok_or_else(|| expected("a boolean", value))
+}
+
+/// Why a CSV cell that would convert is probably wrong for this type.
+pub(super) fn doubt(kind: &Kind, value: &Value) -> Option<String> {
+    let text = value.as_str()?;
+    match kind {
+        Kind::Float | Kind::Double | Kind::Bool | Kind::String | Kind::Bytes | Kind::Enum(_) => {
+            None
+        }
+        Kind::Message(message) => match message.full_name() {
+            "google.protobuf.Timestamp" => cell::rounded(text)
+                .or_else(|| cell::mistaken_timestamp(integer(value, "int64").ok()?, 3)),
+            "google.type.Decimal" | "confluent.type.Decimal" => cell::rounded(text),
+            _ => None,
+        },
+        _ => cell::rounded(text),
     }
 }
 

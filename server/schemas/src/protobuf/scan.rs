@@ -2,10 +2,11 @@
 //!
 //! Comments are removed here, so the parser cannot disagree about where they end.
 
+use super::options::Lists;
 use super::relax::Reserved;
 use crate::limits::SCHEMA_DEPTH_MAX;
 
-/// The parser copies the options of an `extensions` statement for each of its ranges.
+/// The parser copies the options of an `extensions` statement for each of its ranges, and a list repeats its option's name.
 const COPIED_OPTION_BYTES_MAX: usize = 1 << 20;
 
 /// The text without comments. Line numbers are kept.
@@ -14,6 +15,7 @@ pub(super) fn clean(text: &str) -> Result<String, String> {
     let mut depth = 0_usize;
     let mut copies = Copies::default();
     let mut reserved = Reserved::default();
+    let mut lists = Lists::default();
     let mut rest = text;
     while let Some(first) = rest.chars().next() {
         let fail = |reason: &str| format!("line {}: {reason}", clean.matches('\n').count() + 1);
@@ -33,10 +35,16 @@ pub(super) fn clean(text: &str) -> Result<String, String> {
         if depth > SCHEMA_DEPTH_MAX {
             return Err(format!("the schema is nested deeper than {SCHEMA_DEPTH_MAX} levels"));
         }
+        let replacement = lists.replace(token, &clean);
+        if replacement.is_some_and(|text| copies.add(text) > COPIED_OPTION_BYTES_MAX) {
+            return Err(fail("the lists in options are too long"));
+        }
         if copies.after(token) > COPIED_OPTION_BYTES_MAX {
             return Err(fail("too many extension ranges share their options"));
         }
-        if first == '#' || (first == '/' && bytes > 1) {
+        if let Some(replacement) = replacement {
+            clean.push_str(replacement);
+        } else if first == '#' || (first == '/' && bytes > 1) {
             clean.push(' ');
             clean.extend(token.matches('\n'));
         } else if matches!(first, '"' | '\'') && !token.is_ascii() {
@@ -117,6 +125,13 @@ struct Copies {
 }
 
 impl Copies {
+    /// Counts text that is not in the source.
+    fn add(&mut self, text: &str) -> usize {
+        let copies = 1 + self.list.map_or(0, |(copies, _)| copies);
+        self.bytes = self.bytes.saturating_add(copies.saturating_mul(text.len()));
+        self.bytes
+    }
+
     fn after(&mut self, token: &str) -> usize {
         if let Some((copies, open)) = self.list {
             self.bytes = self.bytes.saturating_add(copies.saturating_mul(token.len()));

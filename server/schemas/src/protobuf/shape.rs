@@ -35,7 +35,7 @@ const DEFAULT_STEPS_MAX: usize = 50_000_000;
 pub(super) struct Totals {
     definitions: usize,
     names_bytes: usize,
-    extensions: usize,
+    pub(super) extensions: usize,
     named_defaults: usize,
     largest_enum: usize,
 }

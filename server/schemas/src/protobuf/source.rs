@@ -10,7 +10,7 @@ use prost::Message;
 use prost_reflect::prost_types::FileDescriptorProto;
 
 use super::shape::{self, Totals};
-use super::{relax, scan, wire};
+use super::{options, relax, scan, wire};
 use crate::limits::PAYLOAD_DEPTH_MAX;
 
 /// The fields of `FileDescriptorProto` that [`with_header`] replaces: `name`, `dependency`,
@@ -74,6 +74,7 @@ impl Source {
         let mut file = FileDescriptorProto::from(parsed);
         file.source_code_info = None;
         totals.check(&mut file)?;
+        options::set_aside(&mut file, |option| option.identifier_value() != options::NO_ITEM);
         relax::restore_reserved(&mut file.message_type, &mut file.enum_type);
         Self::new(&file, file.encode_to_vec(), false)
     }

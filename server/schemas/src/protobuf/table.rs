@@ -32,6 +32,8 @@ pub(super) struct Children {
 pub(super) struct Message {
     /// The full name.
     pub(super) name: Box<str>,
+    /// The length of its package in `name`.
+    package_bytes: usize,
     /// Fields and known extensions, by ascending number.
     pub(super) fields: Box<[Field]>,
     /// The position in `fields` of each small number; out of range if it has none.
@@ -126,6 +128,11 @@ impl Table {
 }
 
 impl Message {
+    /// Its name without the package.
+    pub(super) fn local_name(&self) -> &str {
+        self.name[self.package_bytes..].trim_start_matches('.')
+    }
+
     #[inline]
     pub(super) fn field(&self, number: u32) -> Option<&Field> {
         self.fields.get(match self.positions.get(number as usize) {
@@ -200,6 +207,7 @@ impl Builder<'_> {
             required_count: required_count.into(),
             nested,
             is_map_entry: message.is_map_entry(),
+            package_bytes: message.package_name().len(),
             is_imported,
         })
     }

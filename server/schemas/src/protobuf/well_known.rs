@@ -88,7 +88,9 @@ fn timestamp(value: &Value) -> Option<Value> {
 
 /// Paths are separated by commas, and their names are in lower camel case.
 fn field_mask(value: &Value) -> Option<Value> {
-    let text = value.as_str()?;
+    /// Each path becomes a JSON value that no meter counts.
+    const PATHS_MAX: usize = 10_000;
+    let text = value.as_str().filter(|text| text.matches(',').count() < PATHS_MAX)?;
     if !text.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | ',')) {
         return None;
     }

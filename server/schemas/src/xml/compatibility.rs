@@ -61,6 +61,11 @@ pub(super) fn check(reader: &Sources, writer: &Sources) -> Vec<Incompatibility> 
 }
 
 fn compare(reader: &Sources, writer: &Sources) -> Result<Vec<Incompatibility>, String> {
+    if let Some(reason) = reader.incomplete.as_ref().or(writer.incomplete.as_ref()) {
+        return Err(format!(
+            "{reason}; add that reference, or set the subject's compatibility to NONE"
+        ));
+    }
     let (reader_trees, writer_trees) = (reader.trees()?, writer.trees()?);
     let budget = Budget(Cell::new(STEPS_MAX));
     let reader = Side::new(reader.components(&reader_trees)?.0, &budget);

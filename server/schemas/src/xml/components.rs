@@ -105,6 +105,12 @@ impl<'a> Item<'a> {
         Name { local: self.get("name").unwrap_or(""), namespace }
     }
 
+    /// The QNames of the types that it refers to.
+    pub(super) fn type_names(self) -> impl Iterator<Item = &'a str> {
+        let attributes = ["type", "base", "itemType", "memberTypes"].into_iter();
+        attributes.filter_map(move |each| self.get(each)).flat_map(str::split_ascii_whitespace)
+    }
+
     /// Expands a QName that refers to a component.
     pub(super) fn expand(self, qname: &'a str) -> Option<Name<'a>> {
         let (namespace, local) = match qname.split_once(':') {
@@ -212,6 +218,15 @@ impl<'a> Components<'a> {
             self.items.extend(item.children());
             next += 1;
         }
+    }
+
+    /// Whether an item has one of `tags`, or refers to one of the built-in `types`.
+    pub(super) fn uses(&self, tags: &[&str], types: &[&str]) -> bool {
+        self.items.iter().any(|item| {
+            let mut names = item.type_names().filter_map(|qname| item.expand(qname));
+            tags.contains(&item.tag())
+                || names.any(|name| name.namespace == XS && types.contains(&name.local))
+        })
     }
 
     /// The global component of that name.

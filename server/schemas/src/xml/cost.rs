@@ -66,7 +66,7 @@ pub(super) struct Measured {
     pub(super) work: Work,
 }
 
-/// Checks that all references resolve and that the expansion is within the limits.
+/// Checks that the expansion is within the limits. All references must resolve.
 pub(super) fn measure(components: &Components<'_>) -> Result<Measured, String> {
     let mut work = Work::default();
     let substitutes = work::substitutes(components, &mut work)?;
@@ -74,7 +74,6 @@ pub(super) fn measure(components: &Components<'_>) -> Result<Measured, String> {
     let (mut ambiguity, mut total) = (Ambiguity::default(), 0);
     let mut ambiguous = Vec::new();
     for &item in &components.items {
-        check_references(components, item).map_err(|reason| locate(item, &reason))?;
         work.add_item(&mut meter, item).map_err(|reason| locate(item, &reason))?;
         if !matches!(item.tag(), "complexType" | "simpleType" | "group" | "attributeGroup")
             || item.get("ref").is_some()
@@ -108,22 +107,30 @@ fn locate(item: Item<'_>, reason: &str) -> String {
     format!("xs:{}{name} at line {line}: {reason}", item.tag())
 }
 
-fn check_references<'a>(components: &Components<'a>, item: Item<'a>) -> Result<(), String> {
-    let types =
-        ["type", "base", "itemType", "memberTypes"].into_iter().filter_map(|each| item.get(each));
-    for qname in types.flat_map(str::split_ascii_whitespace) {
-        if components.resolve_type(item, qname).is_none() {
-            return Err(format!("the type {qname} is not defined"));
+/// Checks that all references resolve, except those into a namespace that is imported without a document.
+/// Returns such a namespace, if one is used.
+pub(super) fn check_references<'a>(components: &Components<'a>) -> Result<Option<&'a str>, String> {
+    let tagged = |tag| components.items.iter().filter(move |item| item.tag() == tag);
+    let mut absent: HashSet<_> =
+        tagged("import").map(|item| item.get("namespace").unwrap_or("")).collect();
+    tagged("schema").for_each(|schema| _ = absent.remove(schema.namespace));
+    let mut needed = None;
+    for &item in &components.items {
+        let types =
+            item.type_names().filter(|qname| components.resolve_type(item, qname).is_none());
+        let others = [("ref", item.space()), ("substitutionGroup", Some(Space::Element))];
+        let others = others.into_iter().filter_map(|(attribute, space)| {
+            let qname = item.get(attribute)?;
+            components.resolve(item, space?, qname).is_none().then_some(("", qname))
+        });
+        for (kind, qname) in types.map(|qname| ("the type ", qname)).chain(others) {
+            match item.expand(qname) {
+                Some(name) if absent.contains(name.namespace) => needed = Some(name.namespace),
+                _ => return Err(locate(item, &format!("{kind}{qname} is not defined"))),
+            }
         }
     }
-    for (attribute, space) in [("ref", item.space()), ("substitutionGroup", Some(Space::Element))] {
-        if let (Some(qname), Some(space)) = (item.get(attribute), space)
-            && components.resolve(item, space, qname).is_none()
-        {
-            return Err(format!("{qname} is not defined"));
-        }
-    }
-    Ok(())
+    Ok(needed)
 }
 
 fn collect_names<'a>(components: &Components<'a>, mut pending: Vec<Item<'a>>, out: &mut Ambiguity) {

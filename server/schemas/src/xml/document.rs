@@ -11,6 +11,33 @@ pub(super) const ATTRIBUTES_MAX: usize = 1_000;
 /// The namespace declarations on an element of a schema and its ancestors.
 const NAMESPACES_MAX: usize = 256;
 
+/// `text` with spaces in place of its DOCTYPE, so that no entity is defined and positions stay the same.
+///
+/// An external DTD may add attributes, so it stays to be refused, unless it is W3C's own for schemas.
+pub(super) fn without_doctype(text: &str) -> String {
+    let text = text.trim_start_matches('\u{feff}');
+    let mut reader = Reader::from_str(text);
+    loop {
+        let start = text.len() - reader.get_ref().len();
+        match reader.read_event() {
+            Ok(Event::Decl(_) | Event::Comment(_) | Event::PI(_) | Event::Text(_)) => {}
+            Ok(Event::DocType(_)) => {
+                let end = text.len() - reader.get_ref().len();
+                let start = text[..=start].rfind('<').unwrap_or(start);
+                let head =
+                    text[start..end].split(['[', '>']).next().unwrap_or("").to_ascii_uppercase();
+                if head.contains(['"', '\'']) && !head.contains("-//W3C//DTD XMLSCHEMA ") {
+                    return text.to_owned();
+                }
+                let blank =
+                    text[start..end].bytes().map(|byte| if byte == b'\n' { '\n' } else { ' ' });
+                return text[..start].chars().chain(blank).chain(text[end..].chars()).collect();
+            }
+            _ => return text.to_owned(),
+        }
+    }
+}
+
 /// Parses a schema document.
 pub(super) fn parse(text: &str) -> Result<Document<'_>, String> {
     check_shape(text)?;
@@ -27,7 +54,11 @@ fn check_shape(text: &str) -> Result<(), String> {
             Ok(Event::Start(tag)) => open.push(check_tag(&tag, &open)?),
             Ok(Event::Empty(tag)) => _ = check_tag(&tag, &open)?,
             Ok(Event::End(_)) => _ = open.pop(),
-            Ok(Event::DocType(_)) => return Err("a DTD is not allowed".to_owned()),
+            Ok(Event::DocType(_)) => {
+                return Err(
+                    "an external or misplaced DTD is not allowed; remove the DOCTYPE".to_owned()
+                );
+            }
             Ok(Event::Eof) if open.is_empty() => return Ok(()),
             Ok(Event::Eof) => {
                 return Err("not well-formed XML: an element is not closed".to_owned());

@@ -102,6 +102,9 @@ fn contain<T>(task: impl FnOnce() -> T) -> Result<T, String> {
 }
 
 fn compile(sources: &Sources) -> Result<Compiled, String> {
+    if let Some(reason) = &sources.incomplete {
+        return Err(reason.clone());
+    }
     let texts: Vec<String> = sources.documents.iter().map(|each| each.rewritten()).collect();
     let main = format!("{SCHEME}{}", texts.len() - 1);
     let resolver = SchemaResolver::with_loader(Box::new(Loader(texts)));

@@ -42,7 +42,7 @@ pub(super) struct Source {
 
 impl Source {
     fn new(name: &str, text: &str) -> Self {
-        Self { name: name.to_owned(), text: text.to_owned(), edits: Vec::new() }
+        Self { name: name.to_owned(), text: document::without_doctype(text), edits: Vec::new() }
     }
 
     /// The text with resolved locations and translated patterns.
@@ -72,6 +72,12 @@ pub(super) struct Sources {
     pub(super) has_base64: bool,
     /// Whether it mentions `anyURI`.
     pub(super) has_uri: bool,
+    /// Whether it has list types, whose items the library holds in memory.
+    pub(super) has_lists: bool,
+    /// Whether it has identity constraints or IDs, whose values the library holds in memory.
+    pub(super) has_keys: bool,
+    /// For a fragment, what it lacks. It is then neither measured nor compiled.
+    pub(super) incomplete: Option<String>,
     /// An estimate of the compiled schema's memory.
     pub(super) compiled_bytes: usize,
 }
@@ -95,6 +101,14 @@ impl Sources {
 
         let trees = sources.trees()?;
         let (components, links) = sources.components(&trees)?;
+        if let Some(namespace) = cost::check_references(&components)? {
+            let incomplete = Some(format!(
+                "the schema is a fragment: it uses the namespace \"{namespace}\", which none of its references defines"
+            ));
+            return Ok(Self { incomplete, ..sources });
+        }
+        let has_lists = components.uses(&["list"], &["NMTOKENS", "IDREFS", "ENTITIES"]);
+        let has_keys = components.uses(&["key", "keyref", "unique"], &["ID", "IDREF"]);
         let mut measured = cost::measure(&components)?;
         let mut translator = pattern::Translator::default();
         let edits = edits(&trees, &components, &links, &mut translator)?;
@@ -105,13 +119,14 @@ impl Sources {
         sources.compiled_bytes = measured.bytes + translator.compiled_bytes();
         let mentions = |name| sources.documents.iter().any(|each| each.text.contains(name));
         (sources.has_base64, sources.has_uri) = (mentions("base64Binary"), mentions("anyURI"));
+        (sources.has_lists, sources.has_keys) = (has_lists, has_keys);
         sources.uncounted = translator.uncounted;
         sources.ambiguity = measured.ambiguity;
         sources.patterns = translator.originals;
         Ok(sources)
     }
 
-    /// The schema as it was given.
+    /// The schema without its DOCTYPE.
     pub(super) fn main_text(&self) -> &str {
         self.documents.last().map_or("", |source| &source.text)
     }
@@ -139,20 +154,28 @@ impl Sources {
         trees: &'a [Document<'a>],
     ) -> Result<(Components<'a>, Links<'a>), String> {
         let imports = &self.documents[..self.documents.len() - 1];
-        let names: HashMap<_, _> = imports.iter().map(|each| each.name.as_str()).zip(0..).collect();
-        let paths: HashMap<_, _> =
-            imports.iter().map(|each| join("", &each.name)).zip(0..).collect();
+        let mut paths: HashMap<String, Vec<usize>> = HashMap::new();
+        // One document can have several names. Its first entry stands for all.
+        let (mut by_text, mut firsts) = (HashMap::new(), Vec::new());
+        for (index, each) in imports.iter().enumerate() {
+            paths.entry(join("", &each.name)).or_default().push(index);
+            firsts.push(*by_text.entry(each.text.as_str()).or_insert(index));
+        }
         let target = |tree: &'a Document<'a>| {
             tree.root_element().attribute("targetNamespace").map(str::trim_ascii)
         };
         // The last document of a namespace is the one that includes the others.
-        let namespaces: HashMap<_, _> =
-            trees[..imports.len()].iter().map(target).zip(0..).collect();
+        let namespaces: HashMap<_, _> = (0..imports.len())
+            .filter(|at| firsts[*at] == *at)
+            .map(|at| (target(&trees[at]), at))
+            .collect();
         Components::load(trees, |from, directive| {
             let location = directive.get("schemaLocation");
             let by_location = location.and_then(|location| {
-                let relative = || paths.get(&join(&self.documents[from].name, location));
-                names.get(location).or_else(relative)
+                let names = ["", &self.documents[from].name].map(|base| join(base, location));
+                let named = names.iter().filter_map(|name| paths.get(name)).flatten();
+                // A document's own references are the nearest before it.
+                named.max_by_key(|index| (**index < from, **index))
             });
             let by_namespace =
                 namespaces.get(&directive.get("namespace")).filter(|_| directive.tag() == "import");
@@ -161,7 +184,7 @@ impl Sources {
                     "schemaLocation \"{location}\" is not among the references; register that \
                      schema and refer to it under this name"
                 )),
-                (found, _) => Ok(found.copied()),
+                (found, _) => Ok(found.map(|index| firsts[*index])),
             }
         })
     }

@@ -11,6 +11,7 @@ use crate::avro::decode::double;
 use crate::avro::fault::Fault;
 use crate::avro::graph::{Id, Kind, Logical, Node, Union};
 use crate::avro::temporal::Temporal;
+use crate::cell;
 
 /// After every rank of a plain value.
 const LOOSE_RANK: u8 = 4;
@@ -23,6 +24,7 @@ impl Encoder<'_> {
                 self.value(id, &Value::Null, Notation::Plain, depth)
             }
             Kind::Union(union) => self.union_cell(id, union, cell, depth),
+            _ if let Some(reason) = doubt(&graph[id], cell) => Err(Fault::new(reason)),
             _ => self.value(id, &convert(&graph[id], cell), Notation::Plain, depth),
         };
         // The converted values are gone, and others may take their addresses.
@@ -39,9 +41,13 @@ impl Encoder<'_> {
             .iter()
             .map(|&id| if is_nested(&graph[id]) { Value::Null } else { convert(&graph[id], cell) })
             .collect();
-        let mut candidates = Vec::new();
+        let (mut candidates, mut doubted) = (Vec::new(), None);
         for (branch, (&id, converted)) in union.branches.iter().zip(&values).enumerate() {
             let node = &graph[id];
+            if let Some(reason) = doubt(node, cell) {
+                doubted = Some(reason);
+                continue;
+            }
             let value = literal.as_ref().filter(|_| is_nested(node)).unwrap_or(converted);
             // With a string among the branches, `007` is not the number 7, nor `1` the boolean true.
             let is_loose = !value.is_string() && literal.as_ref() != Some(value);
@@ -50,6 +56,7 @@ impl Encoder<'_> {
         }
         match self.first_match(union, candidates, Notation::Plain, depth) {
             Some((_, result)) => result,
+            None if let Some(reason) = doubted => Err(Fault::new(reason)),
             None => {
                 let value = literal.filter(Value::is_object).unwrap_or_else(|| cell.into());
                 self.value(id, &value, Notation::Plain, depth)
@@ -62,14 +69,24 @@ fn is_nested(node: &Node) -> bool {
     matches!(node.kind, Kind::Record(_) | Kind::Array(_) | Kind::Map(_))
 }
 
+/// Why a cell that would convert is probably wrong for this type.
+fn doubt(node: &Node, cell: &str) -> Option<String> {
+    match (&node.kind, node.logical) {
+        (
+            _,
+            Some(Logical::Temporal(Temporal::Timestamp(digits) | Temporal::LocalTimestamp(digits))),
+        ) => cell::rounded(cell).or_else(|| {
+            cell::mistaken_timestamp(Digits::parse(cell.trim())?.to_integer()?, digits)
+        }),
+        (Kind::Int | Kind::Long, _) | (_, Some(Logical::Decimal(_))) => cell::rounded(cell),
+        _ => None,
+    }
+}
+
 fn convert(node: &Node, cell: &str) -> Value {
     let trimmed = cell.trim();
     let converted = match node.kind {
-        Kind::Boolean => match trimmed.to_ascii_lowercase().as_str() {
-            "true" | "1" => Some(true.into()),
-            "false" | "0" => Some(false.into()),
-            _ => None,
-        },
+        Kind::Boolean => cell::boolean(cell).map(Value::from),
         Kind::Int | Kind::Long => Digits::parse(trimmed)
             .and_then(|digits| digits.to_integer())
             // 20261226 is more likely a date without separators than a count of days.

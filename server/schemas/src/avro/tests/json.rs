@@ -139,7 +139,7 @@ fn csv_cells_are_converted_to_the_type_of_their_field() {
         (json!(["int", "string"]), "7", json!(7)),
         (json!(["boolean", "int"]), "1", json!(1)),
         (json!(["null", "int", "double"]), "1.5", json!(1.5)),
-        (json!(["null", millis()]), "1000", json!("1970-01-01T00:00:01.000Z")),
+        (json!(["null", millis()]), "1769860800000", json!("2026-01-31T12:00:00.000Z")),
         (json!(["null", decimal(20, 2)]), "123456789012345678.9", json!("123456789012345678.90")),
         (json!(["null", array(json!("string"))]), r#"["", "1"]"#, json!(["", "1"])),
         (map(json!("int")), r#"{"a": 1}"#, json!({"a": 1})),

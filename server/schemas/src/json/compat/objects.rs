@@ -43,7 +43,8 @@ impl Rules<'_, '_> {
             let reason = "the writer accepts property names that the reader does not";
             self.require("", vec![goal], finding("PROPERTY_NAMES_NARROWED", reason));
         }
-        if self.node.unevaluated_properties.is_some_and(|rest| rest != Id::ANY) {
+        if !self.is_lenient && self.node.unevaluated_properties.is_some_and(|rest| rest != Id::ANY)
+        {
             let reason = "the reader has unevaluatedProperties beside alternatives, conditions \
                 or included patterns, and is not the same as the writer";
             self.fail("", "UNEVALUATED_PROPERTIES_CHANGED", reason);
@@ -64,8 +65,7 @@ impl Rules<'_, '_> {
         let (is_read, is_written) =
             (self.node.property(name).is_some(), self.writer_declares(name));
         for schema in self.reader.member_schemas(self.node, name) {
-            let is_tolerated = if is_written { !is_read && schema == Id::NEVER } else { is_open };
-            if schema == Id::ANY || (is_tolerated && self.is_lenient) {
+            if schema == Id::ANY || (self.is_lenient && is_read != is_written) {
                 continue;
             }
             let finding = match (is_read, is_written) {
@@ -143,6 +143,11 @@ impl Rules<'_, '_> {
             }
         }
         let Some(rest) = node.additional.filter(|rest| *rest != Id::ANY) else { return };
+        // Two schemas for the values of a map are compared under either policy.
+        let is_map = |writer: &Node| writer.additional.is_some_and(|id| id > Id::NEVER);
+        if self.is_lenient && (rest == Id::NEVER || !self.writers().any(is_map)) {
+            return;
+        }
         let (rule, reason) = if rest == Id::NEVER {
             (
                 "ADDITIONAL_PROPERTIES_REMOVED",

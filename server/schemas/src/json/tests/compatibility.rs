@@ -94,15 +94,21 @@ fn objects_follow_their_content_model() {
 }
 
 #[test]
-fn the_lenient_policy_allows_only_adding_and_removing_properties() {
+fn the_lenient_policy_allows_adding_and_removing_properties_and_closing_objects() {
     let table = "
     {} => {'properties':{'a':{'type':'string'}}} => ok
     {'properties':{'a':{}},'additionalProperties':false} => {'additionalProperties':false} => ok
     {} => {'properties':{'a':{'type':'string'}},'required':['a']} => REQUIRED_ATTRIBUTE_ADDED $.a
     {'properties':{'a':{'type':'null'}}} => {'properties':{'a':{'type':'string'}}} => TYPE_CHANGED $.a
     {'oneOf':[{'properties':{'a':{'type':'null'}}}]} => {'properties':{'a':{'type':'string'}}} => TYPE_CHANGED $.a
-    {} => {'additionalProperties':false} => ADDITIONAL_PROPERTIES_REMOVED $.*";
-    check(Policy::Lenient, None, table);
+    {} => {'additionalProperties':false} => ok
+    {} => {'additionalProperties':{'type':'string'}} => ok
+    {'additionalProperties':{'type':'null'}} => {'additionalProperties':false} => ok
+    {'additionalProperties':{'type':'null'}} => {'properties':{'a':{'type':'string'}}} => ok
+    {'additionalProperties':{'type':'null'}} => {'additionalProperties':{'type':'string'}} => ADDITIONAL_PROPERTIES_NARROWED $.*
+    {} => {'unevaluatedProperties':false} => ok
+    {'required':['a']} => {'anyOf':[{'required':['a']},{'required':['b']}],'unevaluatedProperties':false} => ok";
+    check(Policy::Lenient, Some(DRAFT_2020), table);
 }
 
 #[test]

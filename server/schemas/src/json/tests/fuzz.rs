@@ -131,7 +131,11 @@ proptest! {
             return Ok(());
         };
         let original = jsonschema::validator_for(&text).unwrap();
+        let walked = json!({"allOf": [{"$ref": "part"}], "patternProperties": {"(?=z)": false}});
+        let walked = parse_with(&walked, &[("part", text.clone())]).unwrap();
+        prop_assert!(walked.patterns.needs_walk);
         for value in values {
+            prop_assert_eq!(accepts(&walked, &value), original.is_valid(&value), "{} {}", text, value);
             prop_assert_eq!(accepts(&schema, &value), original.is_valid(&value), "{} {}", text, value);
         }
     }

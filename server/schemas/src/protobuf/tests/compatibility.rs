@@ -80,7 +80,8 @@ fn a_oneof_keeps_its_fields_and_joins_no_independent_ones() {
             (&oneof("o", both), both, ""),
             (&oneof("o", both), &oneof("o", a), "ONEOF_FIELD_REMOVED A.b"),
             (&oneof("o", a), &oneof("o", b), "ONEOF_FIELD_REMOVED A.a"),
-            (&oneof("o", both), &(oneof("p", a) + b), "ONEOF_FIELD_REMOVED A.b"),
+            (&oneof("o", both), &(oneof("p", a) + b), ""),
+            (&oneof("o", both), &(oneof("o", a) + &oneof("p", b)), ""),
             (both, &oneof("o", both), "MULTIPLE_FIELDS_MOVED_TO_ONEOF A.b"),
             (&(oneof("o", b) + a), &oneof("o", both), "FIELD_MOVED_TO_EXISTING_ONEOF A.a"),
             (
@@ -109,4 +110,16 @@ fn a_schema_reads_itself_but_not_another_package() {
     let (one, other) = (parse(PROTO2), parse(PROTO3));
     assert_eq!(findings(&one, &one) + &findings(&other, &other), "");
     assert_eq!(findings(&one, &other), "PACKAGE_CHANGED package");
+}
+
+#[test]
+fn a_type_may_move_to_another_package_with_its_fields() {
+    let schema = |package: &str, kind: &str| {
+        let text = format!("syntax = 'proto3'; import 'i'; message A {{ {package}.M m = 1; }}");
+        let import = format!("syntax = 'proto3'; package {package}; message M {{ {kind} n = 1; }}");
+        parse_with(&text, &[("i", &import)]).unwrap()
+    };
+    let writer = schema("old", "int32");
+    assert_eq!(findings(&schema("new.v2", "int32"), &writer), "");
+    assert_eq!(findings(&schema("new", "string"), &writer), "FIELD_SCALAR_KIND_CHANGED new.M.n");
 }

@@ -237,3 +237,42 @@ fn confluents_options_need_no_import() {
     assert_eq!(implied.identity(), explicit.identity());
     assert_eq!(parse(implied.text()).text(), implied.text());
 }
+
+#[test]
+fn a_list_in_an_option_is_one_assignment_for_each_item() {
+    for list in ["['a,]', 'b']", "[]"] {
+        let schema = |value: String| {
+            let own = format!("option (confluent.message_meta){value};");
+            proto3(&format!("message A {{ {own} int32 n = 1 [(confluent.field_meta){value}]; }}"))
+        };
+        let expected = match list {
+            "[]" => proto3("message A { int32 n = 1; }"),
+            _ => schema(format!(" = {{ tags: {list} }}")),
+        };
+        assert_eq!(schema(format!(".tags = {list}")).canonical, expected.canonical);
+    }
+}
+
+#[test]
+fn undefined_options_count_for_identity_and_change_no_encoding() {
+    let template = "option (f) = @; option unknown = @;
+        message A { option (m).x = { a: [@, 3] };
+          repeated int32 n = 1 [(x.y) = [@, 3], packed = true, (confluent.field_meta).tags = 'PII'];
+          oneof o { option (o) = @; E e = 2; } extensions 10 to 20 [(r) = @]; }
+        extend A { optional int32 x = 10 [(x) = @]; }
+        enum E { option (e) = @; X = 0 [(v) = @]; }
+        service S { option (s) = @; rpc R(A) returns (A) { option (r) = @; } }";
+    parse(&format!("{PROTO2} option (undefined) = 1;"));
+    let mut identities = std::collections::HashSet::new();
+    for changed in 0..=template.matches('@').count() {
+        let schema = parse(&template.replacen('@', "2", changed).replace('@', "1"));
+        assert!(identities.insert(schema.identity()));
+        assert_eq!(parse(&schema.text().replace(' ', "  ")).identity(), schema.identity());
+        assert_eq!(encode(&schema, &json!({"n": [7]})).unwrap(), [0, 10, 1, 7]);
+        assert!(parse(&schema.serialized().unwrap()).text().contains("PII"));
+        parse_with("import 'a'; message B { optional A a = 1; }", &[("a", schema.text())]).unwrap();
+    }
+    parse(
+        "message A { extensions 4 to 9 [declaration = { number: 4 }, verification = DECLARATION]; }",
+    );
+}

@@ -36,7 +36,7 @@ fn invalid_schemas_are_refused() {
     for text in ["", "{}", "<a/>", "<schema/>", &(document("", "") + "<a/>")] {
         assert!(parse_with(text, &[]).is_err(), "{text}");
     }
-    let dtd = format!("<!DOCTYPE s [<!ENTITY e 'x'>]>{}", document("", ""));
+    let dtd = format!("<!DOCTYPE s SYSTEM 's.dtd'>{}", document("", ""));
     assert!(parse_with(&dtd, &[]).unwrap_err().contains("DTD"));
     refuse("<xs:element name='r' type='Missing'/>", "Missing is not defined");
     refuse("<xs:element name='r' type='xs:strng'/>", "xs:strng is not defined");

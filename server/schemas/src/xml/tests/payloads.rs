@@ -108,3 +108,14 @@ fn identity_ignores_layout_comments_and_attribute_order_only() {
     assert_ne!(bound("urn:a"), bound("urn:b"));
     assert_eq!(schema(spaced).text(), document("", spaced));
 }
+
+#[test]
+fn list_items_and_distinct_names_add_to_the_weight_of_a_document() {
+    let is_heavy = |kind: &str, content: String| {
+        let schema = super::schema(&format!("<xs:element name='r' type='xs:{kind}'/>"));
+        schema.weight(format!("<r>{content}</r>").as_bytes()) > 1 << 20
+    };
+    assert!(!is_heavy("anyType", "<a>b c</a>".repeat(10_000)));
+    assert!(is_heavy("anyType", (0..10_000).map(|index| format!("<a{index}/>")).collect()));
+    assert!(is_heavy("NMTOKENS", "a ".repeat(10_000)));
+}

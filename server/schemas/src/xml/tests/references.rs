@@ -109,3 +109,57 @@ fn an_error_in_a_reference_names_it() {
         assert!(error.contains("c.xsd"), "{error}");
     }
 }
+
+#[test]
+fn a_document_with_two_names_is_loaded_once() {
+    let (types, part) = (code("targetNamespace='urn:c'", 3), importer("schemaLocation='c.xsd'"));
+    let main = document(
+        "",
+        "<xs:import namespace='urn:c' schemaLocation='../x/c.xsd'/><xs:include schemaLocation='p.xsd'/>",
+    );
+    let imports = [("../x/c.xsd", &*types), ("c.xsd", &types), ("p.xsd", &part)];
+    assert_length_is_three(&parse_with(&main, &imports).unwrap(), "");
+}
+
+#[test]
+fn a_name_means_the_nearest_earlier_document_unless_the_two_clash() {
+    let part = importer("schemaLocation='c.xsd'");
+    for (inner, namespace, outer) in [(3, "urn:d", 9), (9, "urn:c", 3)] {
+        let inner = code("targetNamespace='urn:c'", inner);
+        let outer = code(&format!("targetNamespace='{namespace}'"), outer);
+        let body = format!(
+            "<xs:import namespace='{namespace}' schemaLocation='c.xsd'/><xs:include schemaLocation='p.xsd'/>"
+        );
+        let imports = [("c.xsd", &*inner), ("p.xsd", &part), ("c.xsd", &outer)];
+        assert_length_is_three(&parse_with(&document("", &body), &imports).unwrap(), "");
+    }
+}
+
+#[test]
+fn a_fragment_validates_only_beside_its_siblings() {
+    let (fragment, types) = (importer(""), code("targetNamespace='urn:c'", 3));
+    let alone = parse_with(&fragment, &[]).unwrap();
+    assert!(alone.validate(b"<r>a</r>").unwrap_err().reason.contains("\"urn:c\""));
+    assert!(parse_with(&fragment.replace("c:Code", "Code"), &[]).is_err());
+    let main = document("", "<xs:include schemaLocation='f.xsd'/>");
+    let whole = parse_with(&main, &[("f.xsd", &fragment), ("c.xsd", &types)]).unwrap();
+    assert_length_is_three(&whole, "");
+    assert_ne!(findings(&alone, &whole), "");
+}
+
+#[test]
+fn a_doctype_is_skipped_and_defines_no_entity() {
+    let plain = document("", "<xs:element name='r'/>");
+    for prolog in [
+        "<!DOCTYPE schema [<!ENTITY e 'r'>]>",
+        "<?xml version='1.0'?>\n<!-- é -->\n<!DOCTYPE schema [\n<!-- ]> ' --><!ENTITY e 'é]>'>\n]>\n",
+        "<!DOCTYPE schema PUBLIC '-//W3C//DTD XMLSchema 200102//EN' 'XMLSchema.dtd'>",
+    ] {
+        let text = format!("{prolog}{plain}");
+        let schema = parse_with(&text, &[]).unwrap();
+        schema.validate(b"<r/>").unwrap();
+        assert_eq!(schema.text(), text);
+        assert_eq!(schema.identity(), parse_with(&plain, &[]).unwrap().identity());
+        assert!(parse_with(&text.replace("name='r'", "name='&e;'"), &[]).is_err());
+    }
+}
