@@ -146,19 +146,28 @@ impl Registry {
 
     /// Every schema that `definition` refers to, directly or not, each before those that refer to it. Cached.
     ///
-    /// A reference name is listed once, with the first target that a depth-first walk finds for it.
+    /// A reference name is listed once, with the first target that a depth-first walk finds for it. In XML, where names
+    /// are relative, a name that stands for several subjects repeats, and to each schema it means the nearest earlier entry.
     ///
     /// # Errors
     /// [`Error::InvalidSchema`] beyond 64 levels, 1,000 schemas or 16 MiB; `SUBJECT_NOT_FOUND` or `VERSION_NOT_FOUND`.
     pub async fn dependencies(&self, definition: &Definition) -> Result<Vec<Dependency>> {
+        let is_xml = definition.schema_type == super::SchemaType::Xml;
         let (mut done, mut seen, mut bytes) = (Vec::new(), HashSet::new(), 0);
         let mut stack = vec![(None, definition.references.clone().into_iter())];
         while let Some((_, references)) = stack.last_mut() {
             let Some(reference) = references.next() else {
-                done.extend(stack.pop().and_then(|(finished, _)| finished));
+                let finished: Option<Dependency> = stack.pop().and_then(|(finished, _)| finished);
+                if is_xml {
+                    repeat_hidden(
+                        &mut done,
+                        finished.as_ref().map_or(definition, |it| &it.target.definition),
+                    );
+                }
+                done.extend(finished);
                 continue;
             };
-            if !seen.insert(reference.name.clone()) {
+            if !seen.insert((reference.name.clone(), is_xml.then(|| reference.subject.clone()))) {
                 continue;
             }
             let (subject, version) = (&reference.subject, reference.version);
@@ -198,6 +207,19 @@ impl Registry {
     /// A cache for what a decoder derives from schemas.
     pub(super) fn new_cache<V: Clone>(&self) -> Cache<Tag, V> {
         Cache::new(self.0.cache_bytes_max, None)
+    }
+}
+
+/// Repeats each reference of `owner` that a later entry of the same name hides.
+fn repeat_hidden(done: &mut Vec<Dependency>, owner: &Definition) {
+    for reference in &owner.references {
+        let mut named = done.iter().rev().filter(|each| each.name == reference.name).enumerate();
+        if done.len() <= DEPENDENCIES_MAX
+            && let Some((1.., own)) =
+                named.find(|(_, each)| each.target.subject == reference.subject)
+        {
+            done.push(own.clone());
+        }
     }
 }
 

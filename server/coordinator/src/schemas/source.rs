@@ -65,6 +65,7 @@ pub(super) fn pin(
 
 impl Imports {
     /// Follows `references`. If a name stands for several schemas, the direct reference wins, then the first.
+    /// In XML that holds only among the versions of a subject, because a name is relative to its document.
     pub(super) fn collect(
         table: &Table,
         kind: SchemaType,
@@ -76,7 +77,14 @@ impl Imports {
                 return Err(invalid(format!("two references are named '{}'", reference.name)));
             }
         }
-        let mut walk = Walk { table, kind, direct, heights: HashMap::new(), found: Vec::new() };
+        let mut walk = Walk {
+            table,
+            kind,
+            direct,
+            heights: HashMap::new(),
+            positions: HashMap::new(),
+            found: Vec::new(),
+        };
         walk.visit(references, 0)?;
         Ok(Self(walk.found))
     }
@@ -91,17 +99,37 @@ struct Walk<'a> {
     table: &'a Table,
     kind: SchemaType,
     direct: HashMap<&'a str, &'a Reference>,
-    /// For each visited name, the length of the longest chain that begins with it.
-    heights: HashMap<&'a str, usize>,
+    /// For each visited [key](Self::key), the length of the longest chain that begins with it.
+    heights: HashMap<(&'a str, &'a str), usize>,
+    /// Its first entry in `found`.
+    positions: HashMap<(&'a str, &'a str), usize>,
     found: Vec<(String, Arc<Stored>)>,
 }
 
 impl<'a> Walk<'a> {
+    /// References with equal keys stand for one import.
+    fn key(&self, reference: &'a Reference) -> (&'a str, &'a str) {
+        (&reference.name, if self.kind == SchemaType::Xml { &reference.subject } else { "" })
+    }
+
+    /// Repeats each of a document's references that a later import of the same name hides.
+    fn repeat_hidden(&mut self, references: &'a [Reference]) {
+        for reference in references {
+            if let Some(&own) = self.positions.get(&self.key(reference))
+                && self.found.len() <= IMPORTS_MAX
+                && let Some((_, nearest)) = self.found.iter().rfind(|it| it.0 == reference.name)
+                && !Arc::ptr_eq(nearest, &self.found[own].1)
+            {
+                self.found.push(self.found[own].clone());
+            }
+        }
+    }
+
     /// Visits references that are `depth` links from the root, and returns the length of their longest chain.
     fn visit(&mut self, references: &'a [Reference], depth: usize) -> Result<usize, Error> {
         let mut longest = 0;
         for reference in references {
-            let height = match self.heights.get(reference.name.as_str()) {
+            let height = match self.heights.get(&self.key(reference)) {
                 Some(height) => *height,
                 None if depth < REFERENCE_DEPTH_MAX => self.add(reference, depth)?,
                 None => 1,
@@ -114,6 +142,9 @@ impl<'a> Walk<'a> {
             }
             longest = longest.max(height);
         }
+        if self.kind == SchemaType::Xml {
+            self.repeat_hidden(references);
+        }
         Ok(longest)
     }
 
@@ -121,8 +152,13 @@ impl<'a> Walk<'a> {
         if self.heights.len() >= IMPORTS_MAX {
             return Err(invalid(format!("it refers to more than {IMPORTS_MAX} schemas")));
         }
-        let Reference { name, subject, version } =
-            self.direct.get(reference.name.as_str()).copied().unwrap_or(reference);
+        let key = self.key(reference);
+        let Reference { name, subject, version } = self
+            .direct
+            .get(key.0)
+            .copied()
+            .filter(|direct| self.key(direct) == key)
+            .unwrap_or(reference);
         let table = self.table;
         let (_, version) = table.version(subject, Selector::Number(*version), Visibility::All)?;
         let stored = table.schema(version.id)?;
@@ -130,9 +166,10 @@ impl<'a> Walk<'a> {
             let (found, kind) = (stored.schema_type, self.kind);
             return Err(invalid(format!("reference '{name}' has type {found}, not {kind}")));
         }
-        self.heights.insert(name, 0);
+        self.heights.insert(key, 0);
         let height = 1 + self.visit(&stored.references, depth + 1)?;
-        self.heights.insert(name, height);
+        self.heights.insert(key, height);
+        self.positions.insert(key, self.found.len());
         self.found.push((name.clone(), Arc::clone(stored)));
         Ok(height)
     }

@@ -259,19 +259,27 @@ impl Model {
         &'a self,
         of: &'a Definition,
         depth: usize,
-        seen: &mut HashSet<&'a str>,
+        seen: &mut HashSet<(&'a str, Option<&'a str>)>,
         imports: &mut Vec<Import<'a>>,
     ) -> Verdict<()> {
+        let (is_xml, mut own) =
+            (kind(of.schema_type) == jangbu_schemas::SchemaType::Xml, Vec::new());
         for to in &of.references {
             let stored = self.subjects.get(&to.subject).and_then(|it| it.versions.get(&to.version));
             let Some(Stored { definition, .. }) = stored.filter(|_| depth < DEPTH_MAX) else {
                 return Err(format!("reference {} is missing or nested too deeply", to.name));
             };
-            if seen.insert(&to.name) {
+            own.extend(is_xml.then_some(Import { name: &to.name, text: &definition.schema }));
+            if seen.insert((&to.name, is_xml.then_some(&to.subject))) {
                 self.collect_imports(definition, depth + 1, seen, imports)?;
                 imports.push(Import { name: &to.name, text: &definition.schema });
             }
         }
+        // In XML a name means the nearest earlier import.
+        own.retain(|own| {
+            imports.iter().rfind(|it| it.name == own.name).is_some_and(|it| it.text != own.text)
+        });
+        imports.extend(own);
         Ok(())
     }
 
