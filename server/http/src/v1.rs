@@ -7,6 +7,7 @@
 pub mod cluster;
 pub mod configs;
 pub(crate) mod context;
+mod conversions;
 mod coordinators;
 pub mod error;
 pub(crate) mod extract;

@@ -40,6 +40,7 @@ pub struct Services {
     pub(crate) throughput: jangbu_broker::throughput::History,
     pub(crate) produce: super::produce::producer::State,
     pub(crate) records: super::records::workers::Workers,
+    pub(super) conversions: super::conversions::Conversions,
     streams: Streams,
 }
 

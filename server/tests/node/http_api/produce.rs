@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use jangbu_client::Partitioner;
-use jangbu_server::Node;
+use jangbu_server::{Config, Node};
 use kafka_protocol::records::Record;
 use serde_json::{Value, json};
 use tempfile::tempdir;
@@ -12,7 +12,7 @@ use super::client::{Http, add_users, allow, secured};
 use crate::configs::{TOPIC, set};
 use crate::forming::{Plan, stop_all};
 use crate::harness::{
-    Client, FETCH_VERSION, decoded, fetch_request, record_bytes, start, start_cluster_with,
+    Client, FETCH_VERSION, config, decoded, fetch_request, record_bytes, start, start_cluster_with,
 };
 use crate::quotas::alter;
 use crate::replication::{create, leader, topic, until};
@@ -226,4 +226,61 @@ async fn acls_and_quotas_apply_to_the_callers_user() {
     assert_eq!(alter(&mut admin, &user, "producer_byte_rate", None).await, 0);
     alice.post("/topics/t", &body).await.expect(200);
     stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_record_beyond_the_memory_budget_is_neither_encoded_nor_decoded() {
+    let dir = tempdir().unwrap();
+    let node = Node::start(Config { memory: Some(64 << 20), ..config(dir.path()) }).await.unwrap();
+    Client::connect(&node).await.create_topic("t", 1).await;
+    let (http, path) = (Http::new(&node), "/api/v1/topics/t/records");
+    let symbol = json!({"type": "enum", "name": "E", "symbols": ["S".repeat(1_000)]});
+    let avro = json!({"type": "array", "items": symbol}).to_string();
+    let data = format!("[{}0]", "0,".repeat(1_100_000));
+    for (kind, schema) in [("AVRO", &*avro), ("PROTOBUF", "message A {}"), ("JSON", "{}")] {
+        let body = json!({"schemaType": kind, "schema": schema});
+        http.post(&format!("/registry/subjects/{kind}/versions"), &body).await.expect(200);
+        let body = values(&[json!({"format": "schema", "subject": kind, "data": data})]);
+        let refused = http.post(path, &body).await.expect(422).to_string();
+        assert!(refused.contains("72 MiB of memory"), "{refused}");
+    }
+    // Schema id 1, then 1,000 blocks of 50 symbols.
+    let data = format!("\0\0\0\0\x01{}\0", format!("d{}", "\0".repeat(50)).repeat(1_000));
+    http.post(path, &values(&[json!({"format": "text", "data": data})])).await.expect(200);
+    until("the record is shown with the reason", async || {
+        http.get(path).await.text().contains("72 MiB of memory").then_some(())
+    })
+    .await;
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_xsd_location_resolves_among_the_references_of_its_own_document() {
+    let dir = tempdir().unwrap();
+    let node = start(dir.path()).await;
+    Client::connect(&node).await.create_topic("t", 1).await;
+    let http = Http::new(&node);
+    for (subject, includes) in [
+        ("a", &[][..]),
+        ("b", &[]),
+        ("part", &[("types.xsd", "b")]),
+        ("t-value", &[("types.xsd", "a"), ("x/part.xsd", "part")]),
+    ] {
+        let (head, references): (String, Vec<_>) = (includes.iter())
+            .map(|(name, to)| {
+                let reference = json!({"name": name, "subject": to, "version": 1});
+                (format!("<include schemaLocation='{name}'/>"), reference)
+            })
+            .unzip();
+        let schema = format!(
+            "<schema xmlns='http://www.w3.org/2001/XMLSchema'>{head}<element name='{subject}'/></schema>"
+        );
+        let body = json!({"schemaType": "XML", "schema": schema, "references": references});
+        http.post(&format!("/registry/subjects/{subject}/versions"), &body).await.expect(200);
+    }
+    for (data, status) in [("<a/>", 200), ("<b/>", 200), ("<c/>", 422)] {
+        let body = values(&[json!({"format": "schema", "data": data})]);
+        http.post("/api/v1/topics/t/records", &body).await.expect(status);
+    }
+    node.shutdown().await;
 }

@@ -2,13 +2,15 @@
 
 use std::sync::Arc;
 
-use jangbu_schemas::{EncodeOptions, Schema, SchemaType, frame};
+use jangbu_schemas::memory::Budget;
+use jangbu_schemas::{EncodeOptions, Schema, SchemaType, frame, parse_value};
 use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::json::put_compact;
 use crate::v1::context::Context;
+use crate::v1::conversions;
 use crate::v1::error::{ApiError, Kind};
 use jangbu_coordinator::schemas::{Code, Error, Form, Query, Request, Selector, Visibility};
 
@@ -26,6 +28,7 @@ pub(crate) enum Notation<'a> {
 pub(crate) struct Encoder {
     pub(crate) id: i32,
     schema: Arc<Schema>,
+    budget: Arc<Budget>,
 }
 
 impl Encoder {
@@ -35,7 +38,7 @@ impl Encoder {
         let found = registry.schema_as(&context.access, frame::Tag::Id(id)).await?;
         let missing = || Code::SchemaNotFound.error(format!("schema id {id} is not registered"));
         let (id, schema) = found.ok_or_else(missing)?;
-        Ok(Self { id, schema })
+        Ok(Self { id, schema, budget: conversions::budget(context) })
     }
 
     /// The schema whose id the registry returns for `request`.
@@ -69,13 +72,15 @@ impl Encoder {
     /// Appends the schema id and the payload for `text`.
     ///
     /// # Errors
-    /// Why `text` is malformed or does not match the schema.
+    /// Why `text` is malformed, does not match the schema or exceeds the memory budget.
     pub(crate) fn encode(
         &self,
         text: &str,
         notation: Notation<'_>,
         out: &mut Vec<u8>,
     ) -> Result<(), String> {
+        let mut meter = self.budget.meter();
+        meter.spend(self.schema.weight(text.as_bytes()))?;
         frame::put_prefix(self.id, out);
         let malformed = |error| format!("invalid JSON: {error}");
         let value = match self.kind() {
@@ -86,9 +91,7 @@ impl Encoder {
                 return self.schema.validate(&out[start..]).map_err(|error| error.to_string());
             }
             SchemaType::Xml => Value::from(text),
-            SchemaType::Avro | SchemaType::Protobuf => {
-                serde_json::from_str(text).map_err(malformed)?
-            }
+            SchemaType::Avro | SchemaType::Protobuf => parse_value(text).map_err(malformed)?,
         };
         let encoded = match notation {
             Notation::AvroJson => self.schema.encode_avro_json(&value, out),

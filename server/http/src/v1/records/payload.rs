@@ -111,7 +111,10 @@ pub(super) struct Payload {
 impl Decoder {
     /// The record with its key and value decoded by the schemas that are resolved.
     pub(super) fn view(&self, record: &RawRecord<'_>, rendering: Rendering) -> RecordView {
-        let side = |side| self.decode(record, side).map(|decoded| Payload::new(decoded, rendering));
+        let side = |side| {
+            let mut meter = self.meter();
+            self.decode(record, side, &mut meter).map(|decoded| Payload::new(decoded, rendering))
+        };
         let header = |(key, value): &(&[u8], Option<&[u8]>)| HeaderView {
             key: String::from_utf8_lossy(key).into_owned(),
             value: value.map(|bytes| Payload::new(Decoded::plain(bytes), rendering)),

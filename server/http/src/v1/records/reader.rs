@@ -22,6 +22,7 @@ use super::payload::{Decoder, Rendering};
 use super::step::{Sink, Step, Stop, Tally};
 use super::workers::Lane;
 use crate::v1::context::Context;
+use crate::v1::conversions;
 use crate::v1::error::ApiError;
 use jangbu_base::resources::quotas::{Account, Kind, as_number, at_most};
 use jangbu_base::security::acl::Operation;
@@ -95,6 +96,7 @@ impl Reader {
             IsolationLevel::ReadUncommitted => Isolation::ReadUncommitted,
         };
         Ok(Self {
+            decoder: Decoder::within(conversions::budget(&context)),
             context,
             isolation,
             tally: Tally::default(),
@@ -104,7 +106,6 @@ impl Reader {
             key: selection.key.map(Bytes::from),
             filter,
             rendering: selection.rendering,
-            decoder: Decoder::new(),
         })
     }
 

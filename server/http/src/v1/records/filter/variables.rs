@@ -8,6 +8,7 @@ use cel::common::types::{CelBytes, CelInt, CelMap, CelMapKey, CelNull, CelString
 use cel::common::value::{CowVal, Val};
 use cel::context::VariableResolver;
 use chrono::DateTime;
+use jangbu_schemas::memory::Meter;
 use serde::de::DeserializeSeed;
 use serde_json::Value;
 
@@ -100,6 +101,7 @@ pub(super) struct Sources<'a> {
     record: &'a RawRecord<'a>,
     key: Option<Decoded<'a>>,
     value: Option<Decoded<'a>>,
+    _meter: Meter<'a>,
 }
 
 /// The values of the used variables, in the order of [`Variable`].
@@ -113,9 +115,11 @@ impl VariableResolver for Variables<'_> {
 }
 
 impl<'a> Sources<'a> {
-    pub(super) fn new(uses: &'a Uses, record: &'a RawRecord<'a>, decoder: &Decoder) -> Self {
-        let decode = |side| if uses.has(side) { decoder.decode(record, side) } else { None };
-        Self { uses, record, key: decode(Side::Key), value: decode(Side::Value) }
+    pub(super) fn new(uses: &'a Uses, record: &'a RawRecord<'a>, decoder: &'a Decoder) -> Self {
+        let mut meter = decoder.meter();
+        let mut decode =
+            |side| if uses.has(side) { decoder.decode(record, side, &mut meter) } else { None };
+        Self { uses, record, key: decode(Side::Key), value: decode(Side::Value), _meter: meter }
     }
 
     /// Whether a schema has decoded the key or value from a binary form.

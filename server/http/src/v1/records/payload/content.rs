@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use jangbu_schemas::limits::PAYLOAD_DEPTH_MAX;
+use jangbu_schemas::memory::Meter;
 use jangbu_schemas::{Schema, SchemaType};
+use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -36,7 +38,7 @@ pub(in super::super) enum Content<'a> {
 #[derive(Debug, Clone)]
 pub(in super::super) struct Failure {
     pub(in super::super) reason: Arc<str>,
-    /// Whether the registry failed or refused, so that the payload may well be valid.
+    /// Whether the registry failed or refused, or memory ran out, so that the payload may well be valid.
     pub(in super::super) is_inconclusive: bool,
 }
 
@@ -69,9 +71,13 @@ pub(super) fn decode<'a>(
     schema: &Schema,
     indexes: &[u8],
     payload: &'a [u8],
+    meter: &mut Meter<'_>,
 ) -> Result<(PayloadFormat, Content<'a>), String> {
-    let decode = |payload: &[u8]| {
-        schema.decode(payload).map(Content::Value).map_err(|violation| violation.to_string())
+    let mut decode = |payload: &[u8]| {
+        schema
+            .decode_within(payload, meter)
+            .map(Content::Value)
+            .map_err(|violation| violation.to_string())
     };
     Ok(match schema.kind() {
         SchemaType::Avro => (PayloadFormat::Avro, decode(payload)?),
@@ -96,15 +102,17 @@ pub(super) fn one_line_json(text: &str) -> Option<Box<RawValue>> {
     let json: &RawValue = serde_json::from_str(text).ok()?;
     let text = json.get();
     // Many parsers reject a lone surrogate, and with it the whole response.
-    if text.contains(r"\ud") || text.contains(r"\uD") {
-        serde_json::from_str::<Value>(text).ok()?;
-    }
+    let has_surrogates = text.contains(r"\ud") || text.contains(r"\uD");
     let (mut compact, mut copied) = (String::new(), 0);
     let (mut depth, mut is_in_string, mut is_escaped) = (0, false, false);
     for (at, byte) in text.bytes().enumerate() {
         match byte {
             _ if is_escaped => is_escaped = false,
             b'\\' => is_escaped = true,
+            b'"' if has_surrogates && !is_in_string => {
+                String::deserialize(&mut serde_json::Deserializer::from_str(&text[at..])).ok()?;
+                is_in_string = true;
+            }
             b'"' => is_in_string = !is_in_string,
             _ if is_in_string => {}
             b'[' | b'{' if depth == PAYLOAD_DEPTH_MAX => return None,

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use jangbu_schemas::Schema;
 use jangbu_schemas::frame::{self, KEY_HEADER, Tag, VALUE_HEADER};
+use jangbu_schemas::memory::{Budget, Meter};
 use tokio::time::{Instant, timeout_at};
 
 use super::RawRecord;
@@ -39,6 +40,7 @@ pub(in super::super) enum Side {
 pub(in super::super) struct Decoder {
     /// By [`Side`], so that binary keys cannot use up the look-ups of values.
     sides: [Schemas; 2],
+    budget: Arc<Budget>,
 }
 
 #[derive(Debug, Default)]
@@ -76,6 +78,16 @@ impl Side {
 }
 
 impl Decoder {
+    pub(in super::super) fn within(budget: Arc<Budget>) -> Self {
+        Self { budget, sides: Default::default() }
+    }
+
+    /// The meter for the key and value of one record.
+    pub(in super::super) fn meter(&self) -> Meter<'_> {
+        self.budget.meter()
+    }
+
+    #[cfg(test)]
     pub(in super::super) fn new() -> Self {
         Self::default()
     }
@@ -114,6 +126,7 @@ impl Decoder {
         &self,
         record: &RawRecord<'a>,
         side: Side,
+        meter: &mut Meter<'_>,
     ) -> Option<Decoded<'a>> {
         let stored = side.of(record)?;
         let Some((tag, indexes, payload)) = side.unframe(record) else {
@@ -125,16 +138,22 @@ impl Decoder {
         };
         let is_long = named.is_some() && stored.len() == LONG_BYTES;
         Some(match self.sides[side as usize].entries.get(&tag) {
-            Some(Entry::Resolved(id, schema)) => match content::decode(schema, indexes, payload) {
-                Ok((format, content)) => {
-                    let (format, schema_id) = (Some(format), Some(*id));
-                    Decoded { stored, content, format, schema_id, failure: None }
+            Some(Entry::Resolved(id, schema)) => {
+                match content::decode(schema, indexes, payload, meter) {
+                    Ok((format, content)) => {
+                        let (format, schema_id) = (Some(format), Some(*id));
+                        Decoded { stored, content, format, schema_id, failure: None }
+                    }
+                    Err(reason) if meter.is_exceeded() => {
+                        Decoded::failed(stored, Some(*id), Failure::inconclusive(reason))
+                    }
+                    Err(reason) => {
+                        let failure =
+                            Failure::new(format!("not valid for schema id {id}: {reason}"));
+                        Decoded::failed(stored, Some(*id), failure)
+                    }
                 }
-                Err(reason) => {
-                    let failure = Failure::new(format!("not valid for schema id {id}: {reason}"));
-                    Decoded::failed(stored, Some(*id), failure)
-                }
-            },
+            }
             Some(Entry::Failed(failure)) if failure.is_inconclusive || !is_long => {
                 Decoded::failed(stored, named, failure.clone())
             }
