@@ -11,6 +11,7 @@ mod decode;
 mod encode;
 mod fault;
 mod graph;
+mod inline;
 mod parse;
 mod spelling;
 mod syntax;
@@ -26,6 +27,8 @@ use serde_json::Value;
 
 use self::encode::Notation;
 use self::graph::{Graph, Id, Kind};
+pub use self::inline::InlineAvro;
+pub use self::spelling::without_comments;
 use crate::format::{
     Column, EncodeOptions, Format, Import, Incompatibility, InvalidSchema, Policy, Violation,
 };
@@ -71,8 +74,20 @@ impl Avro {
 
 impl Format for Avro {
     fn parse(text: &str, imports: &[Import<'_>]) -> Result<Self, InvalidSchema> {
-        let graph = parse::compile(text, imports)?;
-        Ok(Self { text: spelling::compact(text).into(), graph })
+        let text = without_comments(text);
+        let graph = parse::compile(&text, imports)?;
+        Ok(Self { text: spelling::compact(&text).into(), graph })
+    }
+
+    fn check_new(&self) -> Result<(), InvalidSchema> {
+        let own = &self.graph.nodes[self.graph.first_own..];
+        syntax::check_names(own)?;
+        encode::check_defaults(&self.graph, own, true)
+    }
+
+    fn check_strict(&self) -> Result<(), InvalidSchema> {
+        syntax::check_names(&self.graph.nodes)?;
+        encode::check_defaults(&self.graph, &self.graph.nodes, false)
     }
 
     fn text(&self) -> &str {

@@ -141,6 +141,14 @@ pub(crate) trait Format: Sized + Send + Sync + fmt::Debug {
         self.decode_within(payload, &mut Meter::default())
     }
 
+    fn check_new(&self) -> Result<(), InvalidSchema> {
+        Ok(())
+    }
+
+    fn check_strict(&self) -> Result<(), InvalidSchema> {
+        Ok(())
+    }
+
     fn serialized(&self) -> Option<String> {
         None
     }

@@ -13,9 +13,11 @@ mod json_text;
 pub mod limits;
 pub mod memory;
 mod protobuf;
+pub mod references;
 mod schema;
 mod xml;
 
+pub use avro::{InlineAvro, without_comments};
 pub use format::{
     Column, ColumnType, EncodeOptions, Import, Incompatibility, InvalidSchema, Policy, Violation,
 };

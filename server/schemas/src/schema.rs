@@ -100,6 +100,22 @@ impl Schema {
         }))
     }
 
+    /// Applies the rules that old registries did not enforce, so that only a new schema must follow them.
+    ///
+    /// # Errors
+    /// For an invalid Avro name or default outside the imports.
+    pub fn check_new(&self) -> Result<(), InvalidSchema> {
+        dispatch!(self, parsed => parsed.check_new())
+    }
+
+    /// Applies the rules without which brokers before metadata version 8 cannot parse a schema.
+    ///
+    /// # Errors
+    /// For any invalid Avro name or default.
+    pub fn check_strict(&self) -> Result<(), InvalidSchema> {
+        dispatch!(self, parsed => parsed.check_strict())
+    }
+
     /// Its language.
     pub fn kind(&self) -> SchemaType {
         match self.0 {

@@ -197,6 +197,7 @@ enum Mismatch {
     Type,
     Name,
     Size,
+    Decimal,
 }
 
 fn mismatch(reader: &Node, writer: &Node) -> Option<Mismatch> {
@@ -215,9 +216,9 @@ fn mismatch(reader: &Node, writer: &Node) -> Option<Mismatch> {
         return Some(Mismatch::Size);
     }
     match (reader.logical, writer.logical) {
-        (Some(Logical::Decimal(own)), Some(Logical::Decimal(other))) => {
-            (own.scale != other.scale || own.precision < other.precision).then_some(Mismatch::Type)
-        }
+        (Some(Logical::Decimal(own)), Some(Logical::Decimal(other))) => (own.scale != other.scale
+            || own.precision < other.precision)
+            .then_some(Mismatch::Decimal),
         _ => None,
     }
 }
@@ -237,14 +238,19 @@ impl Mismatch {
     /// The rule and the reason.
     fn explain(self, reader: &Node, writer: &Node) -> (&'static str, String) {
         let (rule, verb) = match self {
-            Self::Type => ("TYPE_MISMATCH", "cannot read"),
+            Self::Type | Self::Decimal => ("TYPE_MISMATCH", "cannot read"),
             Self::Name => ("NAME_MISMATCH", "has no alias for"),
             Self::Size => ("FIXED_SIZE_MISMATCH", "differs in size from"),
         };
-        (
-            rule,
-            format!("the reader's {} {verb} the writer's {}", describe(reader), describe(writer)),
-        )
+        let remedy = match self {
+            Self::Decimal => {
+                ", because values would be misread. Add a new field instead, or set the subject's \
+                 compatibility to NONE for this version if all consumers use the writer's schema"
+            }
+            _ => "",
+        };
+        let (reader, writer) = (describe(reader), describe(writer));
+        (rule, format!("the reader's {reader} {verb} the writer's {writer}{remedy}"))
     }
 }
 

@@ -14,7 +14,7 @@ use std::collections::HashMap;
 use serde_json::{Map, Value};
 
 use super::fault::{Fault, clip};
-use super::graph::{Field, Graph, Id, Kind, Record};
+use super::graph::{Field, Graph, Id, Kind, Node, Record};
 use super::validate::check_depth;
 use super::wire::{put_bytes, put_count};
 use crate::format::{InvalidSchema, Violation};
@@ -50,10 +50,15 @@ pub(super) fn payload(
     Encoder::new(graph, out, PAYLOAD_STEPS_MAX).value(graph.root, value, notation, 0)
 }
 
-pub(super) fn check_defaults(graph: &Graph) -> Result<(), InvalidSchema> {
+pub(super) fn check_defaults(
+    graph: &Graph,
+    nodes: &[Node],
+    takes_any_string: bool,
+) -> Result<(), InvalidSchema> {
     let mut out = Vec::new();
     let mut encoder = Encoder::new(graph, &mut out, DEFAULTS_STEPS_MAX);
-    for node in &graph.nodes {
+    encoder.takes_any_string = takes_any_string;
+    for node in nodes {
         let Kind::Record(record) = &node.kind else { continue };
         for field in &record.fields {
             let Some(default) = &field.default else { continue };
@@ -75,6 +80,8 @@ struct Encoder<'a> {
     /// Where the payload begins in `out`.
     start: usize,
     steps_left: usize,
+    /// Whether every string passes for an enum or a fixed, as when Java checks a default. The output is then unusable.
+    takes_any_string: bool,
     /// What was chosen for a union and the address of an object. Without it, each retry of an outer
     /// branch would repeat the search in all unions below. It has at most one entry per step.
     choices: HashMap<(Id, usize), union::Choice>,
@@ -82,7 +89,14 @@ struct Encoder<'a> {
 
 impl<'a> Encoder<'a> {
     fn new(graph: &'a Graph, out: &'a mut Vec<u8>, steps_left: usize) -> Self {
-        Self { graph, start: out.len(), out, steps_left, choices: HashMap::new() }
+        Self {
+            graph,
+            start: out.len(),
+            out,
+            steps_left,
+            takes_any_string: false,
+            choices: HashMap::new(),
+        }
     }
 
     fn spend(&mut self, steps: usize) -> Result<(), Fault> {
@@ -105,6 +119,7 @@ impl<'a> Encoder<'a> {
             }
             (Kind::Array(id), Value::Array(items)) => self.array(*id, items, how, depth + 1),
             (Kind::Map(id), Value::Object(object)) => self.map(*id, object, how, depth + 1),
+            (Kind::Enum(_) | Kind::Fixed(_), Value::String(_)) if self.takes_any_string => Ok(()),
             (kind, _) => {
                 if let Kind::Fixed(fixed) = kind {
                     self.spend(fixed.size / STEP_BYTES)?;
@@ -158,7 +173,17 @@ impl<'a> Encoder<'a> {
                 let limit = DEFAULTED_BYTES_MAX >> 20;
                 Err(Fault::new(format!("with its defaults, the value exceeds {limit} MiB")))
             }
-            (None, Some(default)) => self.value(field.id, default, Notation::Default, depth),
+            (None, Some(default)) if how == Notation::Default => {
+                self.value(field.id, default, how, depth)
+            }
+            (None, Some(default)) => {
+                self.value(field.id, default, Notation::Default, depth).map_err(|fault| {
+                    let reason = Violation::from(fault).reason;
+                    Fault::new(format!(
+                        "the field is missing, and its default is unusable: {reason}"
+                    ))
+                })
+            }
             (None, None) if how != Notation::Default && self.graph.is_nullable(field.id) => {
                 self.value(field.id, &Value::Null, how, depth)
             }

@@ -19,6 +19,8 @@ pub(super) type Id = usize;
 pub(super) struct Graph {
     pub(super) nodes: Box<[Node]>,
     pub(super) root: Id,
+    /// The types before it are primitive or imported.
+    pub(super) first_own: Id,
 }
 
 impl Index<Id> for Graph {

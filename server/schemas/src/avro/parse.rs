@@ -16,7 +16,7 @@ use super::graph::{
     self, Enum, Field, Fixed, Graph, Id, Implied, Kind, Logical, Lookup, Name, Node, Record, Union,
 };
 use super::temporal::Temporal;
-use super::{encode, spelling, syntax};
+use super::{spelling, syntax};
 use crate::format::{Import, InvalidSchema};
 use crate::json_text;
 
@@ -27,14 +27,29 @@ const NAMES_BYTES_MAX: usize = 16 << 20;
 
 type Object = Map<String, Value>;
 
+/// Named types by their full names.
+pub(super) type Definitions<'a> = HashMap<Box<str>, (Id, &'a Object)>;
+
 pub(super) fn compile(text: &str, imports: &[Import<'_>]) -> Result<Graph, InvalidSchema> {
+    compile_with(text, imports, |graph, _, _| Ok(graph))
+}
+
+/// Passes the graph, the schema's JSON and all definitions to `finish`.
+pub(super) fn compile_with<T>(
+    text: &str,
+    imports: &[Import<'_>],
+    finish: impl FnOnce(Graph, &Value, &Definitions<'_>) -> Result<T, InvalidSchema>,
+) -> Result<T, InvalidSchema> {
     let in_import = |import: &Import<'_>, error: InvalidSchema| {
         InvalidSchema(format!("in the reference {}: {error}", clip(import.name)))
     };
     let schema = json_text::parse(text)?;
     let documents = imports
         .iter()
-        .map(|import| json_text::parse(import.text).map_err(|error| in_import(import, error)))
+        .map(|import| {
+            json_text::parse(&spelling::without_comments(import.text))
+                .map_err(|error| in_import(import, error))
+        })
         .collect::<Result<Vec<_>, _>>()?;
     let mut compiler = Compiler::default();
     compiler.nodes.extend(Kind::PRIMITIVES.map(|kind| Node { kind, logical: None }));
@@ -42,15 +57,14 @@ pub(super) fn compile(text: &str, imports: &[Import<'_>]) -> Result<Graph, Inval
         compiler.document(document).map_err(|error| in_import(import, error))?;
     }
     let root = compiler.document(&schema)?;
-    let graph = Graph { nodes: compiler.nodes.into(), root };
-    encode::check_defaults(&graph)?;
-    Ok(graph)
+    let graph = Graph { nodes: compiler.nodes.into(), root, first_own: compiler.document_start };
+    finish(graph, &schema, &compiler.definitions)
 }
 
 #[derive(Default)]
 struct Compiler<'a> {
     nodes: Vec<Node>,
-    definitions: HashMap<Box<str>, (Id, &'a Object)>,
+    definitions: Definitions<'a>,
     /// The first id of the current text.
     document_start: Id,
     names_bytes: usize,
@@ -191,7 +205,10 @@ impl<'a> Compiler<'a> {
                 self.location.get_or_insert_with(location);
             })?);
         }
-        syntax::check_record(&name, &fields)?;
+        let by_name = Lookup::new(fields.len(), |index| &fields[index].name);
+        if let Some(twice) = by_name.duplicate(|index| &fields[index].name) {
+            return Err(format!("Duplicate field name {}", clip(twice)));
+        }
         let mut stored = Vec::with_capacity(fields.len());
         let mut implied = Implied::default();
         for (position, field) in fields.iter().enumerate() {
@@ -205,7 +222,7 @@ impl<'a> Compiler<'a> {
         }
         Ok(Kind::Record(Box::new(Record {
             name,
-            by_name: Lookup::new(fields.len(), |index| &fields[index].name),
+            by_name,
             fields: fields.into(),
             is_empty: stored.is_empty(),
             stored: stored.into(),
@@ -232,8 +249,13 @@ impl<'a> Compiler<'a> {
 fn enumeration(object: &Object, name: Name) -> Result<Kind, String> {
     let symbols = strings(object, "symbols")?;
     let default = object.get("default").filter(|default| !default.is_null());
-    syntax::check_enum(&name, &symbols, default)?;
     let by_symbol = Lookup::new(symbols.len(), |index| &symbols[index]);
+    if let Some(twice) = by_symbol.duplicate(|index| &symbols[index]) {
+        return Err(format!("Duplicate enum symbol {}", clip(twice)));
+    }
+    if default.is_some_and(|default| !symbols.iter().any(|each| *default == **each)) {
+        return Err("the default is not one of the symbols".to_owned());
+    }
     Ok(Kind::Enum(Box::new(Enum { name, symbols, by_symbol, has_default: default.is_some() })))
 }
 
@@ -242,7 +264,6 @@ fn fixed(object: &Object, name: Name) -> Result<Kind, String> {
         .as_i64()
         .and_then(|size| usize::try_from(i32::try_from(size).ok()?).ok())
         .ok_or_else(|| format!("\"size\" must be an integer from 0 to {}", i32::MAX))?;
-    syntax::check_fixed(&name, size)?;
     Ok(Kind::Fixed(Box::new(Fixed { name, size })))
 }
 

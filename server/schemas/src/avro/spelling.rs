@@ -9,6 +9,31 @@ use serde_json::{Map, Value};
 use super::graph::{primitive, qualify, split_name};
 use crate::json_text;
 
+/// JSON with spaces in place of the `//` and `/* */` comments that Avro's Java parser allows. Positions stay the same.
+pub fn without_comments(text: &str) -> String {
+    let (mut is_in_string, mut is_escaped) = (false, false);
+    let (mut plain, mut rest) = (String::with_capacity(text.len()), text);
+    while let Some(c) = rest.chars().next() {
+        let length = match rest.as_bytes() {
+            [b'/', b'/', ..] if !is_in_string => rest.find(['\n', '\r']).unwrap_or(rest.len()),
+            [b'/', b'*', ..] if !is_in_string => match rest[2..].find("*/") {
+                Some(end) => end + 4,
+                None => break,
+            },
+            _ => {
+                is_in_string ^= c == '"' && !is_escaped;
+                is_escaped = c == '\\' && !is_escaped;
+                plain.push(c);
+                rest = &rest[c.len_utf8()..];
+                continue;
+            }
+        };
+        plain.extend(rest[..length].bytes().map(|byte| if byte == b'\n' { '\n' } else { ' ' }));
+        rest = &rest[length..];
+    }
+    plain + rest
+}
+
 /// Valid JSON without the whitespace between tokens. Numbers and strings stay as they were written.
 pub(super) fn compact(text: &str) -> String {
     let (mut is_in_string, mut is_escaped) = (false, false);
@@ -38,7 +63,7 @@ pub(super) fn is_same_definition(a: &Map<String, Value>, b: &Map<String, Value>)
 }
 
 /// Writes every name in full, and a type without attributes as its name.
-fn normalize(schema: &mut Value, namespace: &str) {
+pub(super) fn normalize(schema: &mut Value, namespace: &str) {
     match schema {
         Value::String(name) if primitive(name).is_none() => *name = qualify(name, namespace),
         Value::Array(branches) => branches.iter_mut().for_each(|each| normalize(each, namespace)),

@@ -1,5 +1,5 @@
 //! Has `apache-avro` parse each record, enum, fixed and union, for the specification's rules on
-//! names, duplicates and branches.
+//! names and branches.
 //!
 //! The library sees one definition at a time, without nested types, aliases or field defaults. Given
 //! a whole schema, it copies each record once per alias and per enclosing record, and expands
@@ -10,24 +10,26 @@
 use serde_json::{Value, json};
 
 use super::fault::{clip, clip_to};
-use super::graph::{Field, Kind, Name};
+use super::graph::{Kind, Name, Node};
+use crate::format::InvalidSchema;
 
-pub(super) fn check_record(name: &Name, fields: &[Field]) -> Result<(), String> {
-    let fields = fields.iter().map(|field| json!({"name": field.name, "type": "null"}));
-    check_named(name, "record", [("fields", fields.collect())])
-}
-
-pub(super) fn check_enum(
-    name: &Name,
-    symbols: &[Box<str>],
-    default: Option<&Value>,
-) -> Result<(), String> {
-    let default = default.map(|default| ("default", default.clone()));
-    check_named(name, "enum", [("symbols", json!(symbols))].into_iter().chain(default))
-}
-
-pub(super) fn check_fixed(name: &Name, size: usize) -> Result<(), String> {
-    check_named(name, "fixed", [("size", size.into())])
+/// Checks the names of these types, and of their fields and symbols.
+pub(super) fn check_names(nodes: &[Node]) -> Result<(), InvalidSchema> {
+    for Node { kind, .. } in nodes {
+        let (name, members) = match kind {
+            Kind::Record(record) => {
+                let fields =
+                    record.fields.iter().map(|it| json!({"name": it.name, "type": "null"}));
+                (&record.name, ("fields", fields.collect()))
+            }
+            Kind::Enum(symbols) => (&symbols.name, ("symbols", json!(symbols.symbols))),
+            Kind::Fixed(fixed) => (&fixed.name, ("size", fixed.size.into())),
+            _ => continue,
+        };
+        check_named(name, kind.keyword(), [members])
+            .map_err(|reason| InvalidSchema(format!("{}: {reason}", clip(&name.full))))?;
+    }
+    Ok(())
 }
 
 pub(super) fn check_union<'a>(branches: impl Iterator<Item = &'a Kind>) -> Result<(), String> {

@@ -6,14 +6,15 @@ use super::{
     array, assert_refused, chain, decimal, encode, enumeration, fixed, holding, logical, map,
     parse, record, with,
 };
-use crate::avro::Avro;
+use crate::avro::{Avro, InlineAvro};
 use crate::format::{Format, Import, InvalidSchema, Policy};
 use crate::limits::SCHEMA_DEPTH_MAX;
 
 fn try_parse(schema: &Value, imports: &[&Value]) -> Result<Avro, InvalidSchema> {
     let texts: Vec<String> = imports.iter().map(ToString::to_string).collect();
     let imports: Vec<_> = texts.iter().map(|text| Import { name: "import", text }).collect();
-    Avro::parse(&schema.to_string(), &imports)
+    let parsed = Avro::parse(&schema.to_string(), &imports)?;
+    parsed.check_new().map(|()| parsed)
 }
 
 fn defaulted(schema: Value, default: Value) -> Value {
@@ -54,7 +55,7 @@ fn invalid_schemas_are_refused_with_the_place_and_the_reason() {
 }
 
 #[test]
-fn invalid_defaults_are_refused() {
+fn an_invalid_default_fails_in_a_new_schema_and_when_it_is_needed() {
     let inner = record("I", json!([{"name": "a", "type": "int"}]));
     for (schema, default) in [
         (json!("int"), json!("1")),
@@ -67,12 +68,18 @@ fn invalid_defaults_are_refused() {
         (json!([]), json!(null)),
         (json!("R"), json!({})),
         (logical("int", "date"), json!("2026-12-26")),
-        (fixed("F", 2), json!("a")),
-        (enumeration("E", &["A"]), json!("B")),
+        (fixed("F", 2), json!(1)),
+        (enumeration("E", &["A"]), json!(null)),
         (array(json!("int")), json!([1, true])),
         (inner, json!({})),
     ] {
-        assert_refused(try_parse(&defaulted(schema, default), &[]), "R.f: invalid default");
+        let schema = defaulted(schema, default);
+        assert_refused(try_parse(&schema, &[]), "R.f: invalid default");
+        assert_refused(encode(&parse(&schema), &json!({})), "its default is unusable");
+        assert_refused(
+            try_parse(&json!("R"), &[&schema]).unwrap().check_strict(),
+            "invalid default",
+        );
     }
 }
 
@@ -209,4 +216,46 @@ fn a_record_as_large_as_the_size_limit_allows_is_usable() {
     let schema = parse(&record("Wide", (0..15_000).map(field).collect()));
     assert_eq!(schema.incompatibilities(&schema, Policy::Strict), []);
     assert_eq!(encode(&schema, &json!({})), Ok(vec![0; 15_000]));
+}
+
+#[test]
+fn any_string_may_be_the_default_of_an_enum_or_a_fixed() {
+    let symbols = enumeration("E", &["A"]);
+    for schema in [fixed("F", 2), json!([fixed("F", 2), "null"]), json!([symbols, "null"]), symbols]
+    {
+        let schema = try_parse(&defaulted(schema, json!("")), &[]).unwrap();
+        assert_refused(schema.check_strict(), "invalid default");
+        assert_refused(encode(&schema, &json!({})), "its default is unusable");
+    }
+}
+
+#[test]
+fn comments_are_dropped_outside_strings() {
+    let text = "/*/ é \" */{\"type\": // \"x\r\n\"int\", \"doc\": \"\\\" // /* */\"} // end";
+    assert_eq!(Avro::parse(text, &[]).unwrap().text(), r#"{"type":"int","doc":"\" // /* */"}"#);
+    assert_refused(Avro::parse("/*\n*/ \"int\" /* open", &[]), "line 2");
+}
+
+#[test]
+fn the_inline_form_defines_each_type_at_its_first_use() {
+    let fields = |types: Value| -> Value {
+        let types = types.as_array().unwrap().iter().enumerate();
+        types.map(|(at, it)| json!({"name": format!("f{at}"), "type": it})).collect()
+    };
+    let outer = record("b.Outer", fields(json!([fixed("Inner", 1), ["null", "Outer"]])));
+    let texts = [fixed("Global", 2), outer].map(|it| it.to_string());
+    let imports = texts.each_ref().map(|text| Import { name: "import", text });
+    let short = record(
+        "a.R",
+        fields(json!([map(json!("b.Inner")), {"type": "b.Outer"}, "Global", "Global"])),
+    );
+    let outer = record("b.Outer", fields(json!(["Inner", ["null", "Outer"]])));
+    let global = with(fixed("Global", 2), "namespace", json!(""));
+    let whole = record("a.R", fields(json!([map(fixed("b.Inner", 1)), outer, global, "Global"])));
+    let inline = InlineAvro::new(&short.to_string(), &imports).unwrap();
+    assert_eq!(Avro::parse(&inline.text(), &[]).unwrap().identity(), parse(&whole).identity());
+    assert_eq!(inline.identity(), InlineAvro::new(&whole.to_string(), &[]).unwrap().identity());
+
+    let text = &chain(fixed("T0", 1), 2_000, |inner| fields(json!([inner]))).to_string();
+    assert_refused(InlineAvro::new("\"T2000\"", &[Import { name: "T", text }]), "nested deeper");
 }
