@@ -16,3 +16,6 @@ pub use node::Local;
 pub use node::{BoundListener, DRAIN_TIMEOUT, Error, HAND_OVER_TIMEOUT, Node, recover};
 #[cfg(feature = "simulation")]
 pub use node::{scale, simulation};
+
+#[doc(hidden)]
+pub use jangbu_http::registry_checks;

@@ -78,6 +78,7 @@ pub struct Node {
     /// At least one.
     listeners: Vec<BoundListener>,
     http_addr: SocketAddr,
+    registry_addr: Option<SocketAddr>,
     failed: CancellationToken,
     local: Local,
 }
@@ -243,6 +244,7 @@ impl Node {
             tasks: opened.tasks.clone(),
             listeners: opened.kafka.iter().map(listeners::Bound::describe).collect(),
             http_addr: opened.http_addr,
+            registry_addr: opened.status.services().settings.registry_listen,
             failed: opened.failed.clone(),
         };
         node.spawn(kafka, opened);
@@ -356,6 +358,12 @@ impl Node {
     #[must_use]
     pub fn http_addr(&self) -> SocketAddr {
         self.http_addr
+    }
+
+    /// Where the port of [`HttpConfig::registry_listen`] listens.
+    #[must_use]
+    pub fn registry_addr(&self) -> Option<SocketAddr> {
+        self.registry_addr
     }
 
     /// Resolves when the node must end: a write or sync has failed, or a partition cannot run.

@@ -154,6 +154,7 @@ fn configure(args: &ServeArgs) -> anyhow::Result<Settings> {
 fn configure_http(http: &mut HttpConfig, args: &ServeArgs) {
     let args = &args.console;
     http.console_read_only = args.console_read_only.unwrap_or(http.console_read_only);
+    http.registry_listen = args.registry_listen.or(http.registry_listen);
     http.no_console = args.no_console.unwrap_or(http.no_console);
     http.no_http_api = args.no_http_api.unwrap_or(http.no_http_api);
     if let Some(prefix) = &args.http_path_prefix {
@@ -196,6 +197,7 @@ fn banner(
     let version = env!("CARGO_PKG_VERSION");
     let data = data.display();
     let console = has_console.then(|| console_url(node, http_scheme));
+    let registry = node.registry_addr().map(|address| format!("{http_scheme}://{address}"));
     if as_json {
         let listener = |listener: &BoundListener| {
             json!({
@@ -213,6 +215,7 @@ fn banner(
             "kafka": kafka.to_string(),
             "http": http.to_string(),
             "console": console,
+        "registry": registry,
             "data": data.to_string(),
             "listeners": node.listeners().iter().map(listener).collect::<Vec<_>>(),
         }));
@@ -220,12 +223,14 @@ fn banner(
     let listeners = listener_lines(node.listeners());
     let brokers = node.listeners().first().map(client_flags).unwrap_or_default();
     let console = console.map(|url| format!("console: {url}\n")).unwrap_or_default();
+    let registry = registry.map(|url| format!("registry: {url}\n")).unwrap_or_default();
     output::line(&format!(
         "jangbu {version} is ready\n\
          kafka: {kafka}\n\
          {listeners}\
          http: {http_scheme}://{http} (/healthz, /readyz, /metrics)\n\
          {console}\
+         {registry}\
          data: {data}\n\
          \n\
          Try it in another terminal:\n  \

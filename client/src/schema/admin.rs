@@ -53,7 +53,16 @@ impl Registry {
         let version = version.map(|version| format!("/{version}")).unwrap_or_default();
         let path =
             format!("/compatibility/subjects/{}/versions{version}?verbose=true", segment(subject)?);
-        self.http().call(Method::POST, &path, Some(&json!(definition))).await
+        let verdict: Verdict =
+            self.http().call(Method::POST, &path, Some(&json!(definition))).await?;
+        match &verdict.messages[..] {
+            // A verbose check reports this as an incompatibility.
+            [message] if message.starts_with("Invalid schema") => {
+                let message = message.clone();
+                Err(Error::Rejected { status: 422, code: code::INVALID_SCHEMA, message })
+            }
+            _ => Ok(verdict),
+        }
     }
 
     /// The settings of a subject, which are empty if it has none of its own, or the global ones for `None`.

@@ -12,11 +12,13 @@
 mod authorize;
 mod cache;
 mod changes;
+mod contract;
 mod enforce;
 mod error;
 mod leader;
 mod machine;
 mod model;
+mod names;
 mod queries;
 mod reader;
 mod records;
@@ -24,6 +26,7 @@ mod register;
 mod request;
 mod route;
 mod source;
+mod submission;
 mod table;
 
 use std::sync::Arc;
@@ -31,6 +34,7 @@ use std::sync::Arc;
 use tokio::sync::{Mutex, Semaphore};
 
 use self::cache::Cache;
+pub use self::contract::{CONTRACT_BYTES_MAX, is_same_contract};
 pub use self::enforce::{Checker, Verdict};
 pub use self::error::{Code, Error};
 pub use self::machine::Machine;

@@ -6,6 +6,7 @@ use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -29,6 +30,7 @@ const IDLE_TIME: Duration = Duration::from_secs(60);
 /// The listener of the HTTP port.
 pub(super) struct Clients {
     listener: TcpListener,
+    registry: Option<TcpListener>,
     security: Arc<Security>,
     slots: Slots,
     /// Each holds a slot, which bounds their number.
@@ -36,17 +38,27 @@ pub(super) struct Clients {
 }
 
 impl Clients {
-    pub(super) fn new(listener: TcpListener, security: Arc<Security>) -> Self {
+    pub(super) fn new(
+        listener: TcpListener,
+        registry: Option<TcpListener>,
+        security: Arc<Security>,
+    ) -> Self {
         let slots = Slots::new(Descriptors::of_process().http());
-        Self { listener, security, slots, handshakes: JoinSet::new() }
+        Self { listener, registry, security, slots, handshakes: JoinSet::new() }
     }
 
     /// The client, unless it is refused or needs a handshake first.
-    async fn admit(&mut self, stream: TcpStream, peer: SocketAddr) -> Option<Client> {
+    async fn admit(
+        &mut self,
+        stream: TcpStream,
+        peer: SocketAddr,
+        is_for_registry: bool,
+    ) -> Option<Client> {
         let Some(slot) = self.slots.take(peer).await else {
             jangbu_log::warn!(%peer, "connection refused: the limit of {} HTTP connections is reached", self.slots.count);
             return None;
         };
+        slot.connection.is_for_registry.store(is_for_registry, Ordering::Relaxed);
         // Answers are written whole; waiting to fill a segment would only delay them.
         if let Err(error) = stream.set_nodelay(true) {
             jangbu_log::debug!(%peer, %error, "failed to set TCP_NODELAY");
@@ -63,6 +75,18 @@ impl Clients {
     }
 }
 
+/// The next connection of either port, and whether that is the registry's.
+async fn next(
+    http: &mut TcpListener,
+    registry: Option<&mut TcpListener>,
+) -> ((TcpStream, SocketAddr), bool) {
+    let Some(registry) = registry else { return (Listener::accept(http).await, false) };
+    tokio::select! {
+        accepted = Listener::accept(http) => (accepted, false),
+        accepted = Listener::accept(registry) => (accepted, true),
+    }
+}
+
 impl Listener for Clients {
     type Io = Client;
     type Addr = SocketAddr;
@@ -72,7 +96,9 @@ impl Listener for Clients {
             let client = tokio::select! {
                 biased;
                 Some(finished) = self.handshakes.join_next() => finished.ok().flatten(),
-                (stream, peer) = Listener::accept(&mut self.listener) => self.admit(stream, peer).await,
+                ((stream, peer), is_for_registry) = next(&mut self.listener, self.registry.as_mut()) => {
+                    self.admit(stream, peer, is_for_registry).await
+                }
             };
             if let Some(client) = client {
                 let peer = client.slot.connection.peer;

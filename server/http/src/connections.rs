@@ -30,6 +30,8 @@ const EVICTION_TIMEOUT: Duration = Duration::from_millis(250);
 pub(super) struct Connection {
     pub(super) peer: SocketAddr,
     pub(super) evicted: CancellationToken,
+    /// Whether it came through `--registry-listen`.
+    pub(super) is_for_registry: AtomicBool,
     certificate: OnceLock<Principal>,
     is_trusted: AtomicBool,
     /// `None` while a request is in progress.
@@ -119,6 +121,7 @@ impl Slots {
             peer,
             evicted: CancellationToken::new(),
             certificate: OnceLock::new(),
+            is_for_registry: AtomicBool::new(false),
             is_trusted: AtomicBool::new(false),
             idle_since: Mutex::new(Some(Instant::now())),
             requests: Arc::clone(&self.requests),

@@ -42,6 +42,7 @@ use tokio_util::sync::CancellationToken;
 use self::clients::{Clients, Source};
 use self::origin::Origins;
 pub use self::registry::local::call_registry;
+pub use self::registry::offline as registry_checks;
 use self::upload::Uploads;
 use crate::status::Status;
 use jangbu_base::platform::net::TcpListener;
@@ -64,10 +65,12 @@ struct Shared {
 pub async fn run(
     status: Arc<Status>,
     listener: TcpListener,
+    registry_listener: Option<TcpListener>,
     mut names: Vec<String>,
     draining: CancellationToken,
 ) {
-    let clients = Clients::new(listener, Arc::clone(status.security()));
+    let has_registry_port = registry_listener.is_some();
+    let clients = Clients::new(listener, registry_listener, Arc::clone(status.security()));
     names.extend_from_slice(&status.services().settings.http_allowed_hosts);
     let shared = Shared {
         origins: Arc::new(Origins::new(&names, status.security().config.http_tls)),
@@ -76,7 +79,9 @@ pub async fn run(
         uploads: Uploads::default(),
         changes: Arc::new(Semaphore::new(CHANGES_MAX)),
     };
-    let routes = routes::router(shared).into_make_service_with_connect_info::<Source>();
+    let routes = routes::router(shared);
+    let routes = if has_registry_port { registry::root::around(routes) } else { routes };
+    let routes = routes.into_make_service_with_connect_info::<Source>();
     let serving = axum::serve(clients, routes).with_graceful_shutdown(draining.cancelled_owned());
     if let Err(error) = serving.await {
         jangbu_log::error!(%error, "the HTTP server failed");

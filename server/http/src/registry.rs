@@ -5,7 +5,10 @@
 
 mod input;
 pub(crate) mod local;
+pub mod offline;
+pub(crate) mod root;
 mod routes;
+mod settings;
 
 use std::sync::Arc;
 
@@ -19,6 +22,7 @@ use serde_json::json;
 use self::routes::Route;
 use super::Shared;
 use super::upload::Failure;
+use jangbu_broker::Broker;
 use jangbu_broker::access::Access;
 use jangbu_coordinator::schemas::{Code, Error};
 
@@ -53,21 +57,31 @@ async fn respond(shared: &Shared, request: Request<Body>) -> Result<Response, Er
             Failure::Busy => Code::Unavailable.error(failure.to_string()),
             Failure::Slow | Failure::Broken(_) => Code::BadRequest.error(failure.to_string()),
         })?;
+    let starting = || Code::NoLeader.error("the node is starting; retry");
     let request = match routes::route(&head.method, &head.uri, &upload.bytes)? {
         Route::Constant(text) => return Ok(response(StatusCode::OK, text.len(), text.into())),
+        Route::ClusterId => {
+            let text = cluster_id(shared.status.broker().ok_or_else(starting)?);
+            return Ok(response(StatusCode::OK, text.len(), text.into()));
+        }
         Route::Call(request) => *request,
     };
-    let starting = || Code::NoLeader.error("the node is starting; retry");
     let broker = shared.status.broker().ok_or_else(starting)?;
     let access = head.extensions.get::<Access>().ok_or_else(starting)?;
     let registry = Arc::clone(&shared.status.coordinators().ok_or_else(starting)?.schemas);
-    // Only reads have large responses, so the request is repeated instead of holding one while waiting for memory.
+    // A read is repeated instead of holding its large response while waiting for memory.
     let mut reserved = None;
     loop {
         let body: Bytes = registry.call_as(access, request.clone()).await?;
         let bytes = body.len();
         if bytes < LARGE_BYTES || request.is_write() {
-            return Ok(response(StatusCode::OK, bytes, body.into()));
+            let mut response = response(StatusCode::OK, bytes, body.into());
+            if let Some(warning) = settings::warning(&request, &upload.bytes) {
+                jangbu_log::warn!(path = head.uri.path(), "registry settings are {warning}");
+                let value = HeaderValue::try_from(format!("299 jangbu \"{warning}\""));
+                response.headers_mut().extend(value.map(|value| (header::WARNING, value)));
+            }
+            return Ok(response);
         }
         if let Some(room) = reserved.or_else(|| broker.answers.reserve_now(bytes)) {
             let body = super::body::spilling(Arc::clone(broker), body, room);
@@ -76,6 +90,12 @@ async fn respond(shared: &Shared, request: Request<Body>) -> Result<Response, Er
         drop(body);
         reserved = Some(broker.answers.reserve(bytes).await);
     }
+}
+
+fn cluster_id(broker: &Broker) -> String {
+    let id = broker.controller.image().cluster_id.clone();
+    let clusters = json!({"kafka-cluster": id, "schema-registry-cluster": "schema-registry"});
+    json!({"scope": {"path": [], "clusters": clusters}, "id": id}).to_string()
 }
 
 fn response(status: StatusCode, bytes: usize, body: Body) -> Response {

@@ -85,7 +85,7 @@ fn advertised(config: &ListenerConfig, bound: SocketAddr) -> Endpoint {
 pub(super) fn exposure(
     security: &Security,
     kafka: &[Bound],
-    http: SocketAddr,
+    http: impl IntoIterator<Item = SocketAddr>,
     peer: Option<SocketAddr>,
 ) -> Vec<String> {
     let is_exposed = |address: &SocketAddr| !address.ip().to_canonical().is_loopback();
@@ -107,15 +107,17 @@ pub(super) fn exposure(
             warnings.push(format!("{port} receives passwords without encryption; use SASL_SSL"));
         }
     }
-    if is_exposed(&http) && !security.http_authenticates() {
-        warnings.push(format!(
-            "the HTTP port on {http} accepts clients without authentication: {consequence}; \
+    for http in http.into_iter().filter(is_exposed) {
+        if !security.http_authenticates() {
+            warnings.push(format!(
+                "the HTTP port on {http} accepts clients without authentication: {consequence}; \
              see --http-auth"
-        ));
-    } else if is_exposed(&http) && !config.http_tls {
-        warnings.push(format!(
-            "the HTTP port on {http} receives passwords without encryption; use --http-tls"
-        ));
+            ));
+        } else if !config.http_tls {
+            warnings.push(format!(
+                "the HTTP port on {http} receives passwords without encryption; use --http-tls"
+            ));
+        }
     }
     if let Some(peer) = peer.filter(|peer| is_exposed(peer) && !config.requires_peer_auth()) {
         let remedy = match config.has_peer_credentials() {
@@ -147,7 +149,7 @@ mod tests {
         };
         let bound: Vec<_> = configs.iter().map(pretend).collect();
         let other = SocketAddr::new(ip.parse().unwrap(), 1);
-        exposure(&Security::load(settings, &listeners).unwrap(), &bound, other, Some(other))
+        exposure(&Security::load(settings, &listeners).unwrap(), &bound, [other], Some(other))
     }
 
     #[test]

@@ -71,9 +71,14 @@ impl Opened {
     pub(super) async fn open(
         config: Config,
         settings: SecurityConfig,
-        http: HttpConfig,
+        mut http: HttpConfig,
     ) -> Result<(Self, Ports), Error> {
         let (security, configs) = security::load(&config, settings)?;
+        let registry = match http.registry_listen {
+            Some(address) => Some(bind(address, "--registry-listen").await?),
+            None => None,
+        };
+        http.registry_listen = registry.as_ref().map(local).transpose()?;
         let status = Arc::new(Status::new(security, http));
         let (bound, kafka) = listeners::bind(&configs).await?;
         let http = bind(config.http, "--http").await?;
@@ -81,7 +86,7 @@ impl Opened {
         let (tasks, draining) = (TaskTracker::new(), CancellationToken::new());
         let abandoned = draining.clone().drop_guard();
         // Before the engine opens, so that a liveness probe does not end a long salvage.
-        tasks.spawn(jangbu_http::run(Arc::clone(&status), http, names, draining.clone()));
+        tasks.spawn(jangbu_http::run(Arc::clone(&status), http, registry, names, draining.clone()));
         let opening = async {
             let (sizes, failed) = (Sizes::of(&config), CancellationToken::new());
             sizes.log();
@@ -128,7 +133,8 @@ impl Opened {
         let node = directory.node_of(&config, &role)?;
         let listener = parts::bind_peers(&config, &role, node, kafka[0].address.ip()).await?;
         let listening = listener.as_ref().map(local).transpose()?;
-        for warning in listeners::exposure(status.security(), &kafka, http_addr, listening) {
+        let http = [http_addr].into_iter().chain(status.services().settings.registry_listen);
+        for warning in listeners::exposure(status.security(), &kafka, http, listening) {
             jangbu_log::warn!("{warning}");
         }
         let own = Own {

@@ -2,6 +2,7 @@
 //!
 //! Not here: the address of the HTTP port (`config.rs`), its TLS and authentication (`security.rs`).
 
+use std::net::SocketAddr;
 use std::str::FromStr;
 
 use serde::Deserialize;
@@ -9,8 +10,14 @@ use serde::Deserialize;
 use super::security::{SecurityConfig, file};
 use super::{Config, Error};
 
-pub(super) const KEYS: &[&str] =
-    &["console_read_only", "no_console", "no_http_api", "http_allowed_hosts", "http_path_prefix"];
+pub(super) const KEYS: &[&str] = &[
+    "console_read_only",
+    "no_console",
+    "no_http_api",
+    "http_allowed_hosts",
+    "http_path_prefix",
+    "registry_listen",
+];
 
 /// The first segments of the HTTP port's routes, which a path prefix would shadow.
 #[doc(hidden)]
@@ -37,6 +44,8 @@ pub struct HttpConfig {
     pub http_allowed_hosts: Vec<String>,
     /// A path such as `/kafka` under which every route is also served, for a reverse proxy that does not strip it.
     pub http_path_prefix: String,
+    /// A further port that serves only the schema registry, at its root. Default: none.
+    pub registry_listen: Option<SocketAddr>,
     /// The health rules, which the client crate holds. Without them, the cluster's health is reported as `unknown`.
     #[serde(skip)]
     pub health_evaluator: Option<HealthEvaluator>,

@@ -53,6 +53,8 @@ pub const REPAIR: u32 = 8;
 pub const ROUTING_REPORTS: u32 = 8;
 /// The first version that takes the appends of many groups in one frame.
 pub const SHARED_FRAMES: u32 = 8;
+/// The first version with the registry's aliases, contract settings and schemas that only a lenient parser accepts.
+pub const CONTRACTS: u32 = 8;
 
 /// The version in a protobuf field that version 1 does not set.
 pub fn decode(field: u32) -> u32 {

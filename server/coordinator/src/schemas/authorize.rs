@@ -5,16 +5,18 @@
 //!
 //! Invariants:
 //! - A request that names a subject is denied whether or not the subject exists.
-//! - No list and no error names a subject that the caller may not read, unless the caller named it.
+//! - No list and no error names a subject that the caller may not read, unless the caller named it or an alias of it.
+//! - A request through an alias needs its permission on both subjects.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use serde_json::{Map, Value};
 
 use super::Registry;
 use super::error::{Code, Error};
-use super::model::Mode;
+use super::model::{Config, Mode};
 use super::request::{Candidate, Change, Listing, Query, Request, Visibility};
 use super::table::GLOBAL;
 use jangbu_base::security::acl::{Operation, Resource};
@@ -30,9 +32,28 @@ impl Registry {
         access: &Access,
         mut request: Request,
     ) -> Result<Bytes, Error> {
+        match (self.call_directly(access, request.clone()).await, request.subject_mut()) {
+            (Err(error), Some(subject)) if error.is(Code::Aliased) => *subject = error.message,
+            (result, _) => return result,
+        }
+        self.call_directly(access, request).await.map_err(|error| match error.is(Code::Aliased) {
+            true => Code::Store.error("the alias changed during the request; retry"),
+            false => error,
+        })
+    }
+
+    async fn call_directly(
+        self: &Arc<Self>,
+        access: &Access,
+        mut request: Request,
+    ) -> Result<Bytes, Error> {
         if !access.is_unrestricted() && self.authorize(access, &mut request).await? == Left::Nothing
         {
             return Ok(Bytes::from_static(b"[]"));
+        }
+        if let Some(form) = request.form_mut().filter(|form| form.is_resolved) {
+            let is_bare = std::mem::take(&mut form.is_bare);
+            return release_resolved(access, &self.call(request).await?, is_bare);
         }
         let Request::Change(change) = request else { return self.call(request).await };
         match self.change_audited(access, change).await {
@@ -78,6 +99,7 @@ impl Registry {
                 require_readable(access, subject)?;
                 require_references(access, candidate)?;
             }
+            Request::Search { subject, .. } => require_readable(access, subject)?,
             Request::Revision | Request::Invalidate => return Err(internal()),
         }
         Ok(Left::Something)
@@ -96,7 +118,7 @@ impl Registry {
                     require_any(access, &self.subjects_of(*id).await?)?;
                 }
             }
-            Query::SchemaByGuid { guid, .. } => {
+            Query::SchemaByGuid { guid, .. } | Query::IdsOfGuid { guid } => {
                 require_any(access, &self.names(Query::SubjectsOfGuid { guid: *guid }).await?)?;
             }
             Query::SubjectsOfId { id, listing } | Query::VersionsOfId { id, listing } => {
@@ -159,6 +181,21 @@ pub(super) enum Left {
     Nothing,
 }
 
+/// A resolved schema shows those that it refers to, so the leader adds their subjects, which must all be readable.
+fn release_resolved(access: &Access, response: &[u8], is_bare: bool) -> Result<Bytes, Error> {
+    let malformed = |error| Code::Store.error(format!("malformed response: {error}"));
+    let mut shown: Map<String, Value> = serde_json::from_slice(response).map_err(malformed)?;
+    let inlined = shown.shift_remove("inlined").unwrap_or_default();
+    for subject in inlined.as_array().into_iter().flatten().filter_map(Value::as_str) {
+        let text = "Not authorized: format=resolved needs Read on every referenced subject";
+        require_readable(access, subject).map_err(|_| Code::Denied.error(text))?;
+    }
+    Ok(match shown.get("schema").and_then(Value::as_str) {
+        Some(text) if is_bare => text.to_owned().into(),
+        _ => Value::Object(shown).to_string().into(),
+    })
+}
+
 fn authorize_change(access: &Access, change: &Change) -> Result<(), Error> {
     match change {
         Change::DeleteSubject { subject, .. } | Change::DeleteVersion { subject, .. } => {
@@ -167,6 +204,11 @@ fn authorize_change(access: &Access, change: &Change) -> Result<(), Error> {
         // An import chooses ids and GUIDs, which all subjects share.
         Change::SetMode { mode: Mode::Import, .. } => {
             require(access, Operation::AlterConfigs, GLOBAL)
+        }
+        // The topic's records are then validated against the target, and rejections describe its schemas.
+        Change::SetConfig { subject, config: Config { alias: Some(target), .. }, .. } => {
+            require(access, Operation::AlterConfigs, subject)?;
+            require_readable(access, target)
         }
         Change::SetConfig { subject, .. }
         | Change::DeleteConfig { subject }
@@ -184,8 +226,13 @@ fn event(change: &Change) -> (&'static str, String, String) {
         Change::DeleteVersion { subject, selector, is_permanent } => {
             ("delete_subject_version", subject, format!("{selector:?} permanent={is_permanent}"))
         }
-        Change::SetConfig { subject, config } => {
-            ("set_subject_config", subject, serde_json::json!(config).to_string())
+        Change::SetConfig { subject, config, unset } => {
+            let mut detail = serde_json::json!(config);
+            // Metadata and rule parameters may be secret.
+            let values = detail.as_object_mut().into_iter().flat_map(|all| all.values_mut());
+            values.filter(|value| value.is_object()).for_each(|value| *value = "(set)".into());
+            unset.iter().for_each(|name| detail[name] = Value::Null);
+            ("set_subject_config", subject, detail.to_string())
         }
         Change::DeleteConfig { subject } => ("delete_subject_config", subject, String::new()),
         Change::SetMode { subject, mode, .. } => ("set_subject_mode", subject, format!("{mode:?}")),

@@ -4,11 +4,13 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::error::{Code, Error};
 use super::model::{Config, Mode, Version};
-use super::records::Record;
+use super::names;
+use super::records::{Record, json};
 use super::request::{Change, Selector, Visibility};
 use super::table::{GLOBAL, Table};
 
@@ -37,11 +39,7 @@ pub(super) fn plan(table: &Table, change: &Change) -> Result<Plan, Error> {
         Change::DeleteVersion { subject, selector, is_permanent } => {
             delete_version(table, subject, *selector, *is_permanent)
         }
-        Change::SetConfig { subject, config } => {
-            table.check_writable(subject)?;
-            let merged = config.or(table.own_config(subject).unwrap_or_default());
-            Ok(Plan::one(Record::Config(subject.clone(), Some(merged)), echo(*config)))
-        }
+        Change::SetConfig { subject, config, unset } => set_config(table, subject, config, unset),
         Change::DeleteConfig { subject } => {
             if subject != GLOBAL && table.own_config(subject).is_none() {
                 return Err(Error::no_subject(subject));
@@ -67,9 +65,29 @@ pub(super) fn plan(table: &Table, change: &Change) -> Result<Plan, Error> {
     }
 }
 
+fn set_config(
+    table: &Table,
+    subject: &str,
+    config: &Config,
+    unset: &[String],
+) -> Result<Plan, Error> {
+    table.check_writable(subject)?;
+    if let Some(target) = &config.alias {
+        names::check_alias(table, subject, target)?;
+    }
+    let merged = json(&config.clone().or(table.own_config(subject).cloned().unwrap_or_default()));
+    let malformed = |error| Code::Store.error(format!("malformed config: {error}"));
+    let mut fields: BTreeMap<String, &RawValue> =
+        serde_json::from_slice(&merged).map_err(malformed)?;
+    fields.retain(|name, _| !unset.contains(name));
+    let kept = serde_json::from_slice(&json(&fields)).map_err(malformed)?;
+    let record = Record::Config(subject.to_owned(), (!fields.is_empty()).then_some(kept));
+    Ok(Plan::one(record, echo(config)))
+}
+
 /// A config as a PUT spells it.
-fn echo(config: Config) -> Value {
-    let mut response = json!(Config { level: None, ..config });
+fn echo(config: &Config) -> Value {
+    let mut response = json!(Config { level: None, ..config.clone() });
     if let Some(level) = config.level {
         response["compatibility"] = json!(level);
     }

@@ -3,10 +3,13 @@
 use jangbu_schemas::InvalidSchema;
 
 use crate::runtime;
+use jangbu_base::protocol::version::CONTRACTS;
 
 /// An error code. Its first three digits are the HTTP status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Code {
+    /// The subject is an alias of the one in the message. The node that received the request follows it.
+    Aliased = 307,
     BadRequest = 400,
     Unauthenticated = 401,
     NotFound = 404,
@@ -63,6 +66,13 @@ impl Error {
 
     pub(super) fn no_subject(subject: &str) -> Self {
         Code::SubjectNotFound.error(format!("Subject '{subject}' not found."))
+    }
+
+    pub(super) fn not_upgraded(what: &str, broker: i32) -> Self {
+        Code::NotPermitted.error(format!(
+            "{what} needs metadata version {CONTRACTS}, but broker {broker} is down or runs an \
+             older release; upgrade every broker first"
+        ))
     }
 
     pub(super) fn no_leader() -> Self {

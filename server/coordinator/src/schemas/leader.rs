@@ -8,17 +8,19 @@ use super::machine::Store;
 use super::queries::query;
 use super::records::json;
 use super::request::{Query, Request};
-use super::{Registry, register};
+use super::{Registry, names, register};
+use jangbu_base::protocol::version;
 
 impl Registry {
     /// Executes `request` on `store` and returns the response body.
     pub(super) async fn execute(
         self: &Arc<Self>,
         store: Store,
-        request: Request,
+        mut request: Request,
     ) -> Result<Vec<u8>, Error> {
         if !is_immutable(&store, &request) {
             store.linearize().await?;
+            store.read(|table| names::check(table, &mut request))?;
         }
         match request {
             Request::Query(asked) => {
@@ -39,8 +41,15 @@ impl Registry {
                     move || register::test(&store, &subject, &candidate, against, is_verbose);
                 self.compute(work).await
             }
+            Request::Search { subject, properties, visibility, form } => {
+                let work =
+                    move || register::search(&store, &subject, &properties, visibility, form);
+                self.compute(work).await
+            }
             Request::Register { subject, candidate } => {
-                self.write(store, move |store| register::plan(store, &subject, &candidate)).await
+                let older = self.broker.lacking(version::CONTRACTS);
+                self.write(store, move |store| register::plan(store, &subject, &candidate, older))
+                    .await
             }
             Request::Change(change) => {
                 self.write(store, move |store| store.read(|t| changes::plan(t, &change))).await
@@ -81,7 +90,7 @@ impl Registry {
 /// Whether the response needs no confirmation that this node still leads.
 fn is_immutable(store: &Store, request: &Request) -> bool {
     match request {
-        Request::Query(Query::SchemaById { id, .. }) => {
+        Request::Query(Query::SchemaById { id, form }) if !form.has_max_id => {
             store.read(|table| table.schema(*id).map(drop)).is_ok()
         }
         Request::Revision => true,

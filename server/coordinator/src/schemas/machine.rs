@@ -159,8 +159,9 @@ impl Store {
 fn grows(table: &Table, records: &[Record]) -> bool {
     records.iter().any(|record| match record {
         Record::Version(_, _, Some(version)) => !version.deleted,
-        Record::Config(subject, Some(_)) => {
-            !subject.is_empty() && table.own_config(subject).is_none()
+        Record::Config(subject, Some(new)) => {
+            !subject.is_empty()
+                && table.own_config(subject).is_none_or(|old| old.bytes() < new.bytes())
         }
         Record::Mode(subject, Some(_)) => !subject.is_empty() && table.own_mode(subject).is_none(),
         _ => false,

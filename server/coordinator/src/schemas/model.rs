@@ -10,9 +10,9 @@ use uuid::Uuid;
 #[serde(rename_all = "camelCase")]
 pub struct Stored {
     pub(super) schema_type: SchemaType,
-    /// A hash of the schema and its references, equal for all spellings.
+    /// A hash of the schema and its references, equal for all spellings. It covers the contract only if that has rules.
     pub(super) digest: Uuid,
-    /// The digest, unless the schema was imported with another GUID.
+    /// Unique, unless it was imported.
     pub(super) guid: Uuid,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) references: Vec<Reference>,
@@ -26,6 +26,16 @@ pub struct Stored {
 }
 
 impl Stored {
+    /// Whether it has a resolved form that differs from its text.
+    pub(super) fn is_resolvable(&self) -> bool {
+        self.schema_type == SchemaType::Avro && !self.references.is_empty()
+    }
+
+    /// The JSON of its metadata and its rules.
+    pub(super) fn contract(&self) -> [Option<&str>; 2] {
+        [&self.metadata, &self.rule_set].map(|json| json.as_deref().map(RawValue::get))
+    }
+
     /// The size of its variable parts.
     pub(super) fn bytes(&self) -> usize {
         let references = self.references.iter().map(|r| r.name.len() + 2 * r.subject.len() + 128);
@@ -95,7 +105,8 @@ pub enum Policy {
 }
 
 /// The settings of a subject or of the registry. Unset ones are inherited.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct Config {
     #[serde(rename = "compatibilityLevel", default, skip_serializing_if = "Option::is_none")]
     pub level: Option<Level>,
@@ -104,6 +115,29 @@ pub struct Config {
     /// Reported back, without effect: schemas are always compared in normalized form.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub normalize: Option<bool>,
+    /// The subject that requests for this one go to.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub alias: Option<String>,
+    /// A metadata property. Only versions with the same value of it are compared.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub compatibility_group: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub validate_new_schemas: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub default_metadata: Option<Box<RawValue>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub override_metadata: Option<Box<RawValue>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub default_rule_set: Option<Box<RawValue>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub override_rule_set: Option<Box<RawValue>>,
+    /// Reported back without effect, as are the following.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub validate_fields: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub validate_rules: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub alias_for_deks: Option<String>,
 }
 
 impl Config {
@@ -113,7 +147,50 @@ impl Config {
             level: self.level.or(other.level),
             policy: self.policy.or(other.policy),
             normalize: self.normalize.or(other.normalize),
+            alias: self.alias.or(other.alias),
+            compatibility_group: self.compatibility_group.or(other.compatibility_group),
+            validate_new_schemas: self.validate_new_schemas.or(other.validate_new_schemas),
+            default_metadata: self.default_metadata.or(other.default_metadata),
+            override_metadata: self.override_metadata.or(other.override_metadata),
+            default_rule_set: self.default_rule_set.or(other.default_rule_set),
+            override_rule_set: self.override_rule_set.or(other.override_rule_set),
+            validate_fields: self.validate_fields.or(other.validate_fields),
+            validate_rules: self.validate_rules.or(other.validate_rules),
+            alias_for_deks: self.alias_for_deks.or(other.alias_for_deks),
         }
+    }
+
+    /// The metadata and rules that are merged into new versions.
+    pub(super) fn layers(&self) -> impl Iterator<Item = &RawValue> {
+        [
+            &self.default_metadata,
+            &self.override_metadata,
+            &self.default_rule_set,
+            &self.override_rule_set,
+        ]
+        .into_iter()
+        .filter_map(Option::as_deref)
+    }
+
+    /// The size of its variable parts.
+    pub(super) fn bytes(&self) -> usize {
+        let names =
+            [&self.alias, &self.compatibility_group, &self.alias_for_deks].into_iter().flatten();
+        names.map(String::len).chain(self.layers().map(|json| json.get().len())).sum()
+    }
+
+    /// A setting that brokers before `version::CONTRACTS` would drop.
+    pub(super) fn newer_setting(&self) -> Option<&'static str> {
+        let settings = [
+            ("alias", self.alias.is_some()),
+            ("compatibilityGroup", self.compatibility_group.is_some()),
+            ("validateNewSchemas", self.validate_new_schemas.is_some()),
+            ("defaultMetadata", self.default_metadata.is_some()),
+            ("overrideMetadata", self.override_metadata.is_some()),
+            ("defaultRuleSet", self.default_rule_set.is_some()),
+            ("overrideRuleSet", self.override_rule_set.is_some()),
+        ];
+        settings.into_iter().find_map(|(name, is_set)| is_set.then_some(name))
     }
 }
 

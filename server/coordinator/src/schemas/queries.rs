@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::cache::Described;
 use super::error::{Code, Error};
-use super::model::{Reference, Stored, Version};
+use super::model::{Config, Reference, Stored, Version};
 use super::records::json;
 use super::request::{Form, Listing, Query, Selector, Visibility, Wanted};
 use super::source::Source;
@@ -42,18 +42,17 @@ impl Place {
 #[derive(Debug)]
 pub(super) enum Found {
     Value(Value),
-    Schema(Option<Place>, Source, Form),
+    Config(Config),
+    Schema { place: Option<Place>, source: Source, form: Form, last_id: i32 },
     Schemas(Vec<(Place, Arc<Stored>)>),
     Binding { id: i32, source: Source, subjects: BTreeSet<String> },
 }
 
 pub(super) fn query(table: &Table, query: &Query) -> Result<Found, Error> {
     Ok(Found::Value(match query {
-        Query::SchemaById { id, form } => {
-            return Ok(Found::Schema(None, Source::of(table, *id)?, *form));
-        }
+        Query::SchemaById { id, form } => return Found::schema(table, *id, None, *form),
         Query::SchemaByGuid { guid, form } => {
-            return Ok(Found::Schema(None, Source::of(table, id_of(table, *guid)?)?, *form));
+            return Found::schema(table, id_of(table, *guid)?, None, *form);
         }
         Query::Version { subject, selector, visibility, form } => {
             let found = table.version(subject, *selector, *visibility)?;
@@ -64,6 +63,10 @@ pub(super) fn query(table: &Table, query: &Query) -> Result<Found, Error> {
         }
         Query::Binding(wanted) => return binding(table, wanted),
         Query::SubjectsOfGuid { guid } => json!(subjects_of_guid(table, *guid)?),
+        Query::IdsOfGuid { guid } => {
+            id_of(table, *guid)?;
+            table.ids_by_guid(*guid).map(|id| json!({"context": ".", "id": id})).collect()
+        }
         Query::SubjectsOfId { id, listing } => {
             table.schema(*id)?;
             let subjects: BTreeSet<_> = uses(table, *id, listing).map(|u| u.0).collect();
@@ -94,14 +97,7 @@ pub(super) fn query(table: &Table, query: &Query) -> Result<Found, Error> {
             let is_used = |id: &i32| uses(table, *id, listing).next().is_some();
             json!(listing.page(table.referrers(subject, number).filter(is_used)))
         }
-        Query::Config { subject, inherits } => {
-            if !inherits && subject != GLOBAL && table.own_config(subject).is_none() {
-                return Err(Code::ConfigNotFound.error(format!(
-                    "Subject '{subject}' does not have subject-level compatibility configured"
-                )));
-            }
-            json!(table.config(subject))
-        }
+        Query::Config { subject, inherits } => return config(table, subject, *inherits),
         Query::Mode { subject, inherits } => {
             if !inherits && subject != GLOBAL && table.own_mode(subject).is_none() {
                 let text =
@@ -113,6 +109,21 @@ pub(super) fn query(table: &Table, query: &Query) -> Result<Found, Error> {
     }))
 }
 
+fn config(table: &Table, subject: &str, inherits: bool) -> Result<Found, Error> {
+    let effective = table.config(subject);
+    if inherits || subject == GLOBAL {
+        return Ok(Found::Config(effective));
+    }
+    let own = table.own_config(subject).ok_or_else(|| {
+        Code::ConfigNotFound.error(format!(
+            "Subject '{subject}' does not have subject-level compatibility configured"
+        ))
+    })?;
+    // Clients expect these three. Copying any other inherited setting would detach it from the global one.
+    let Config { level, policy, normalize, .. } = effective;
+    Ok(Found::Config(Config { level, policy, normalize, ..own.clone() }))
+}
+
 fn id_of(table: &Table, guid: Uuid) -> Result<i32, Error> {
     let missing = || Code::SchemaNotFound.error(format!("Schema {guid} not found"));
     table.ids_by_guid(guid).next().ok_or_else(missing)
@@ -120,7 +131,9 @@ fn id_of(table: &Table, guid: Uuid) -> Result<i32, Error> {
 
 /// The subjects of the schema that `guid` resolves to. An import may have given another schema the same GUID.
 fn subjects_of_guid(table: &Table, guid: Uuid) -> Result<BTreeSet<&str>, Error> {
-    let ids = table.ids_by_digest(table.schema(id_of(table, guid)?)?.digest);
+    let stored = table.schema(id_of(table, guid)?)?;
+    let is_same = |id: &i32| table.schema(*id).is_ok_and(|it| it.contract() == stored.contract());
+    let ids = table.ids_by_digest(stored.digest).filter(is_same);
     Ok(ids.flat_map(|id| table.uses(id, Visibility::All)).map(|(subject, _)| subject).collect())
 }
 
@@ -153,13 +166,17 @@ fn schemas(table: &Table, listing: &Listing, is_latest_only: bool) -> Result<Fou
 }
 
 fn binding(table: &Table, wanted: &Wanted) -> Result<Found, Error> {
-    let subjects_of = |id| table.uses(id, Visibility::Live).map(|(subject, _)| subject.to_owned());
+    let subjects_of = |id| {
+        let subjects = table.uses(id, Visibility::Live).map(|(subject, _)| subject);
+        subjects.flat_map(|subject| table.aliases(subject).chain([subject])).map(str::to_owned)
+    };
     let (id, subjects) = match wanted {
         Wanted::Id(id) => (*id, subjects_of(*id).collect()),
         Wanted::Guid(guid) => {
             (id_of(table, *guid)?, table.ids_by_guid(*guid).flat_map(subjects_of).collect())
         }
         Wanted::Latest(subject) => {
+            let subject = table.target(subject).unwrap_or(subject);
             (table.version(subject, Selector::Latest, Visibility::Live)?.1.id, BTreeSet::new())
         }
     };
@@ -182,6 +199,11 @@ struct Shown<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     rule_set: Option<&'a RawValue>,
     schema: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    max_id: Option<i32>,
+    /// The subjects in a resolved schema. `authorize.rs` checks and removes them.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    inlined: BTreeSet<&'a str>,
 }
 
 fn show<'a>(place: Option<&'a Place>, stored: &'a Stored, schema: &'a str) -> Shown<'a> {
@@ -193,21 +215,26 @@ fn show<'a>(place: Option<&'a Place>, stored: &'a Stored, schema: &'a str) -> Sh
         metadata: stored.metadata.as_deref(),
         rule_set: stored.rule_set.as_deref(),
         schema,
+        max_id: None,
+        inlined: BTreeSet::new(),
     }
 }
 
 impl Found {
     pub(super) fn version(table: &Table, place: Place, form: Form) -> Result<Self, Error> {
-        let source = Source::of(table, place.id)?;
-        Ok(Self::Schema(Some(place), source, form))
+        Self::schema(table, place.id, Some(place), form)
+    }
+
+    fn schema(table: &Table, id: i32, place: Option<Place>, form: Form) -> Result<Self, Error> {
+        Ok(Self::Schema { place, source: Source::of(table, id)?, form, last_id: table.last_id() })
     }
 
     /// Whether rendering it may take more than a few milliseconds.
     pub(super) fn is_costly(&self) -> bool {
         match self {
-            Self::Schema(_, source, form) => needs_parser(source, *form),
+            Self::Schema { source, form, .. } => form.is_resolved || needs_parser(source, *form),
             Self::Schemas(_) => true,
-            Self::Value(_) | Self::Binding { .. } => false,
+            Self::Value(_) | Self::Config(_) | Self::Binding { .. } => false,
         }
     }
 
@@ -215,15 +242,20 @@ impl Found {
     pub(super) fn render(self) -> Result<Vec<u8>, Error> {
         Ok(match self {
             Self::Value(value) => json(&value),
-            Self::Schema(place, source, form) => {
+            Self::Config(config) => json(&config),
+            Self::Schema { place, source, form, last_id } => {
                 let parsed = needs_parser(&source, form).then(|| source.parse()).transpose()?;
                 let serialized = parsed.and_then(|schema| schema.serialized());
-                let text = serialized.as_deref().unwrap_or(&source.stored.text);
-                if form.is_bare {
-                    text.into()
-                } else {
-                    json(&show(place.as_ref(), &source.stored, text))
+                let is_resolved = form.is_resolved && source.stored.is_resolvable();
+                let converted =
+                    if is_resolved { Some(source.inline()?.text()) } else { serialized };
+                let text = converted.as_deref().unwrap_or(&source.stored.text);
+                let mut shown = show(place.as_ref(), &source.stored, text);
+                shown.max_id = form.has_max_id.then_some(last_id);
+                if is_resolved {
+                    (shown.references, shown.inlined) = (&[], source.referenced().collect());
                 }
+                if form.is_bare { text.into() } else { json(&shown) }
             }
             Self::Schemas(all) => {
                 let shown =

@@ -12,6 +12,18 @@ use super::request::{Form, Query, Wanted};
 use jangbu_broker::access::Access;
 
 impl Registry {
+    /// Whether schema `id` is a live version of `subject`, or of the subject that it is an alias of.
+    ///
+    /// # Errors
+    /// If the registry is unavailable.
+    pub async fn is_version_of(self: &Arc<Self>, id: i32, subject: &str) -> Result<bool, Error> {
+        let wanted = Wanted::Id(id);
+        if self.cache.binding(&wanted).is_some_and(|cached| cached.subjects.contains(subject)) {
+            return Ok(true);
+        }
+        Ok(self.fetch_binding(&wanted).await?.is_some_and(|found| found.subjects.contains(subject)))
+    }
+
     /// The id and schema of `tag`; `None` if it is not registered.
     ///
     /// # Errors

@@ -4,67 +4,23 @@
 
 use std::sync::Arc;
 
-use jangbu_schemas::Schema;
-use jangbu_schemas::limits::{INCOMPATIBILITIES_MAX, SCHEMA_BYTES_MAX};
-use serde_json::value::RawValue;
+use jangbu_schemas::SchemaType;
+use jangbu_schemas::limits::INCOMPATIBILITIES_MAX;
+use serde_json::value::to_raw_value;
 use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
 use super::changes::Plan;
+use super::contract::{CONTRACT_BYTES_MAX, Contract};
 use super::error::{Code, Error};
 use super::machine::Store;
-use super::model::{Mode, Policy, Reference, Stored, Version};
+use super::model::{Mode, Policy, Stored, Version};
 use super::queries::{Found, Place};
 use super::records::{Record, json};
 use super::request::{Candidate, Form, Selector, Visibility};
-use super::source::{Imports, Source, pin};
+use super::source::Source;
+use super::submission::{Entry, Submission};
 use super::table::Table;
-
-/// A valid candidate.
-struct Parsed {
-    schema: Schema,
-    references: Vec<Reference>,
-    digest: Uuid,
-}
-
-impl Parsed {
-    /// Parses `candidate`, whose references must name versions of this visibility.
-    fn new(store: &Store, candidate: &Candidate, visibility: Visibility) -> Result<Self, Error> {
-        let (references, imports) = store.read(|table| {
-            let references = pin(table, &candidate.references, visibility)?;
-            let imports = Imports::collect(table, candidate.kind, &references)?;
-            Ok((references, imports))
-        })?;
-        let schema = imports.parse(candidate.kind, &candidate.text)?;
-        if schema.text().len() > SCHEMA_BYTES_MAX {
-            let text = format!("Invalid schema: its text exceeds {SCHEMA_BYTES_MAX} bytes");
-            return Err(Code::InvalidSchema.error(text));
-        }
-        Ok(Self { digest: digest(&schema, &references, candidate), schema, references })
-    }
-
-    /// The newest version of `subject` that has this schema.
-    fn find(&self, table: &Table, subject: &str, visibility: Visibility) -> Option<(i32, Version)> {
-        let ids: Vec<i32> = table.ids_by_digest(self.digest).collect();
-        table.versions(subject, visibility).rfind(|(_, version)| ids.contains(&version.id))
-    }
-}
-
-/// Rules change what clients write, so a schema with rules differs from the same one without.
-fn digest(schema: &Schema, references: &[Reference], candidate: &Candidate) -> Uuid {
-    let mut references: Vec<_> = references.iter().collect();
-    references.sort();
-    let [rule_set, metadata] = [&candidate.rule_set, &candidate.metadata]
-        .map(|text| text.as_deref().and_then(|text| serde_json::from_str::<Value>(text).ok()));
-    let mut lists = rule_set.iter().filter_map(Value::as_object).flat_map(|o| o.values());
-    let has_rules = lists.any(|list| list.as_array().is_some_and(|rules| !rules.is_empty()));
-    let mut contract = json!(has_rules.then_some((&rule_set, &metadata)));
-    contract.sort_all_objects();
-    let head = json(&(schema.kind(), references, contract));
-    let hash = Sha256::new().chain_update(head).chain_update(schema.identity()).finalize();
-    Uuid::from_bytes(std::array::from_fn(|at| hash[at]))
-}
 
 pub(super) fn look_up(
     store: &Store,
@@ -74,13 +30,35 @@ pub(super) fn look_up(
     form: Form,
 ) -> Result<Vec<u8>, Error> {
     store.read(|table| table.version(subject, Selector::Latest, visibility))?;
-    let parsed = Parsed::new(store, candidate, Visibility::All)?;
-    let found = store.read(|table| {
-        let missing = || Code::SchemaNotFound.error("Schema not found");
-        let found = parsed.find(table, subject, visibility).ok_or_else(missing)?;
-        Found::version(table, Place::new(subject, found), form)
-    });
-    found?.render()
+    let submission = Submission::new(store, subject, candidate, Visibility::All)?;
+    let versions = Entry::list(store, subject, visibility)?;
+    render(store, subject, submission.find(store, &versions, true)?, form)
+}
+
+pub(super) fn search(
+    store: &Store,
+    subject: &str,
+    properties: &[(String, String)],
+    visibility: Visibility,
+    form: Form,
+) -> Result<Vec<u8>, Error> {
+    store.read(|table| table.version(subject, Selector::Latest, visibility))?;
+    let has_all = |contract: Contract| {
+        properties.iter().all(|(name, value)| contract.property(name).as_ref() == Some(value))
+    };
+    let versions = Entry::list(store, subject, visibility)?;
+    render(store, subject, versions.iter().find(|entry| has_all(entry.contract())), form)
+}
+
+fn render(
+    store: &Store,
+    subject: &str,
+    found: Option<&Entry>,
+    form: Form,
+) -> Result<Vec<u8>, Error> {
+    let entry = found.ok_or_else(|| Code::SchemaNotFound.error("Schema not found"))?;
+    let place = Place::new(subject, (entry.number, entry.version));
+    store.read(|table| Found::version(table, place, form))?.render()
 }
 
 pub(super) fn test(
@@ -90,17 +68,9 @@ pub(super) fn test(
     against: Option<Selector>,
     is_verbose: bool,
 ) -> Result<Vec<u8>, Error> {
-    let versions = store.read(|table| match against {
-        Some(Selector::Latest) => Ok(newest(table, subject, 1)),
-        Some(selector) => Ok(vec![table.version(subject, selector, Visibility::Live)?]),
-        None => Ok(compared(table, subject)),
-    })?;
-    let parsed = Parsed::new(store, candidate, Visibility::Live)?;
-    let is_registered = store.read(|table| Ok(parsed.find(table, subject, Visibility::Live)))?;
-    let messages = match (against, is_registered) {
-        // Registering it again would succeed.
-        (None, Some(_)) => Vec::new(),
-        _ => compare(store, subject, &parsed.schema, &versions)?,
+    let messages = match objections(store, subject, candidate, against) {
+        Err(error) if is_verbose && error.is(Code::InvalidSchema) => vec![error.message],
+        messages => messages?,
     };
     let mut response = json!({"is_compatible": messages.is_empty()});
     if is_verbose {
@@ -109,30 +79,55 @@ pub(super) fn test(
     Ok(json(&response))
 }
 
-fn newest(table: &Table, subject: &str, count: usize) -> Vec<(i32, Version)> {
-    table.versions(subject, Visibility::Live).rev().take(count).collect()
-}
-
-/// The versions that a new one is compared with, newest first.
-fn compared(table: &Table, subject: &str) -> Vec<(i32, Version)> {
-    newest(table, subject, table.config(subject).level.unwrap_or_default().reach())
-}
-
-/// How `new` breaks the subject's compatibility level, for the first of `versions` with which it does.
-fn compare(
+fn objections(
     store: &Store,
     subject: &str,
-    new: &Schema,
-    versions: &[(i32, Version)],
+    candidate: &Candidate,
+    against: Option<Selector>,
 ) -> Result<Vec<String>, Error> {
-    let config = store.read(|table| Ok(table.config(subject)))?;
+    let mut versions = Entry::list(store, subject, Visibility::Live)?;
+    if let Some(selector @ Selector::Number(_)) = against {
+        store.read(|table| table.version(subject, selector, Visibility::Live))?;
+    }
+    let submission = Submission::new(store, subject, candidate, Visibility::Live)?;
+    let is_registered =
+        submission.find(store, &versions, counts_as_given(candidate, &submission))?.is_some();
+    if !is_registered {
+        submission.check_new(&versions)?;
+    }
+    match against {
+        Some(Selector::Latest) => versions.truncate(1),
+        Some(Selector::Number(number)) => versions.retain(|entry| entry.number == number),
+        // Registering it again would succeed.
+        None if is_registered => versions.clear(),
+        None => {}
+    }
+    compare(store, &submission, &versions)
+}
+
+/// Whether a registration may return a version that lacks what it would inherit. It may not evade the config's rules.
+fn counts_as_given(candidate: &Candidate, submission: &Submission) -> bool {
+    !candidate.text.is_empty() && submission.config.layers().next().is_none()
+}
+
+/// How a schema breaks its subject's compatibility level, for the first of `versions` in its group with which it does.
+fn compare(
+    store: &Store,
+    submission: &Submission,
+    versions: &[Entry],
+) -> Result<Vec<String>, Error> {
+    let Submission { schema: new, config, inherited, .. } = submission;
+    let is_in_group = |entry: &&Entry| {
+        let group = config.compatibility_group.as_ref();
+        group.is_none_or(|name| entry.contract().property(name) == inherited.property(name))
+    };
     let level = config.level.unwrap_or_default();
     let policy = match config.policy {
         Some(Policy::Lenient) => jangbu_schemas::Policy::Lenient,
         Some(Policy::Strict) | None => jangbu_schemas::Policy::Strict,
     };
     let mut messages = Vec::new();
-    for (number, version) in versions.iter().take(level.reach()) {
+    for Entry { number, version, .. } in versions.iter().filter(is_in_group).take(level.reach()) {
         let old = store.read(|table| Source::of(table, version.id))?.parse()?;
         let (new_name, old_name) = ("the new schema".to_owned(), format!("version {number}"));
         let backward = level.is_backward().then_some((new, &new_name, &old, &old_name));
@@ -152,84 +147,159 @@ fn compare(
 }
 
 /// Plans a registration. The table must not change until the plan is committed.
-pub(super) fn plan(store: &Store, subject: &str, candidate: &Candidate) -> Result<Plan, Error> {
-    let is_import = store.read(|table| Ok(table.mode(subject) == Mode::Import))?;
-    let visibility = if is_import { Visibility::All } else { Visibility::Live };
-    let parsed = Parsed::new(store, candidate, visibility)?;
-    if let Some(plan) = store.read(|table| existing(table, subject, candidate, &parsed))? {
-        return Ok(plan);
+///
+/// `older` is a broker that may still have the strict parser.
+pub(super) fn plan(
+    store: &Store,
+    subject: &str,
+    candidate: &Candidate,
+    older: Option<i32>,
+) -> Result<Plan, Error> {
+    let mode = store.read(|table| Ok(table.mode(subject)))?;
+    let visibility = if mode == Mode::Import { Visibility::All } else { Visibility::Live };
+    let submission = Submission::new(store, subject, candidate, visibility)?;
+    if let Some(response) = existing(store, subject, candidate, &submission, mode)? {
+        return Ok(Plan { batches: Vec::new(), response });
     }
-    let (id, number) = store.read(|table| place(table, subject, candidate, &parsed))?;
-    if !is_import {
-        let (versions, level) =
-            store.read(|table| Ok((compared(table, subject), table.config(subject).level)))?;
-        let messages = compare(store, subject, &parsed.schema, &versions)?;
-        if !messages.is_empty() {
-            return Err(Code::Incompatible.error(format!(
-                "Schema being registered is incompatible with an earlier schema for subject \
-                 \"{subject}\" at level {}: {}",
-                json!(level).as_str().unwrap_or_default(),
-                messages.join("; ")
-            )));
-        }
+    let number = store.read(|table| next_number(table, subject, candidate))?;
+    let imported = candidate.id.filter(|_| mode == Mode::Import);
+    let contract = if imported.is_some() {
+        submission.given.clone()
+    } else {
+        admit(store, subject, &submission)?;
+        submission.inherited.clone().numbered(Some(number))
+    };
+    if let Some(broker) = older
+        && let Err(error) = submission.schema.check_strict()
+    {
+        return Err(Error::not_upgraded(&format!("This schema ({error})"), broker));
     }
     let mut records = Vec::new();
-    let guid = store.read(|table| Ok(table.schema(id).ok().map(|stored| stored.guid)))?;
-    let guid = guid.unwrap_or_else(|| {
-        let stored = stored(candidate, parsed, is_import);
-        let guid = stored.guid;
-        records.push(Record::Schema(id, Some(Arc::new(stored))));
-        guid
+    let (id, stored) = match identify(store, &submission, &contract, imported)? {
+        (id, Some(stored)) => (id, stored),
+        (id, None) => {
+            let guid = imported.and(candidate.guid);
+            let guid = guid.map_or_else(|| submission.guid(store, &contract), Ok)?;
+            let stored = Arc::new(stored(&submission, &contract, guid)?);
+            records.push(Record::Schema(id, Some(Arc::clone(&stored))));
+            (id, stored)
+        }
+    };
+    let entry = Entry { number, version: Version { id, deleted: false }, stored };
+    records.push(Record::Version(subject.to_owned(), number, Some(entry.version)));
+    Ok(Plan { batches: vec![records], response: registered(&entry, candidate, &submission) })
+}
+
+/// The checks that an import skips.
+fn admit(store: &Store, subject: &str, submission: &Submission) -> Result<(), Error> {
+    let versions = Entry::list(store, subject, Visibility::Live)?;
+    submission.check_new(&versions)?;
+    let messages = compare(store, submission, &versions)?;
+    if messages.is_empty() {
+        return Ok(());
+    }
+    Err(Code::Incompatible.error(format!(
+        "Schema being registered is incompatible with an earlier schema for subject \
+         \"{subject}\" at level {}: {}",
+        json!(submission.config.level).as_str().unwrap_or_default(),
+        messages.join("; ")
+    )))
+}
+
+/// Clients take the contract only from a response with a `schema`. They cache that, so it has the form that they sent.
+fn registered(entry: &Entry, candidate: &Candidate, submission: &Submission) -> Value {
+    let Entry { number, version, stored } = entry;
+    let mut response = json!({"id": version.id, "version": number, "guid": stored.guid});
+    if stored.contract() == [None, None] && !candidate.text.is_empty() {
+        return response;
+    }
+    let Contract { metadata, rule_set } = entry.contract();
+    let fields = [
+        ("schemaType", json!(Some(stored.schema_type).filter(|kind| *kind != SchemaType::Avro))),
+        ("references", json!(Some(&submission.references).filter(|all| !all.is_empty()))),
+        ("metadata", metadata),
+        ("ruleSet", rule_set),
+        ("schema", json!(if candidate.text.is_empty() { &*stored.text } else { &*candidate.text })),
+    ];
+    for (name, value) in fields.into_iter().filter(|(_, value)| !value.is_null()) {
+        response[name] = value;
+    }
+    response
+}
+
+fn stored(submission: &Submission, contract: &Contract, guid: Uuid) -> Result<Stored, Error> {
+    let raw = |name: &str, part: &Value| match to_raw_value(part) {
+        Ok(json) if json.get().len() <= CONTRACT_BYTES_MAX => Ok((!part.is_null()).then_some(json)),
+        _ => Err(Code::InvalidSchema.error(format!(
+            "Invalid schema: its merged {name} exceeds {CONTRACT_BYTES_MAX} bytes"
+        ))),
+    };
+    Ok(Stored {
+        schema_type: submission.schema.kind(),
+        digest: submission.digest(contract),
+        guid,
+        references: submission.references.clone(),
+        metadata: raw("metadata", &contract.metadata)?,
+        rule_set: raw("ruleSet", &contract.rule_set)?,
+        text: submission.schema.text().into(),
+    })
+}
+
+/// The response, if the subject has this schema under the requested id and version.
+fn existing(
+    store: &Store,
+    subject: &str,
+    candidate: &Candidate,
+    submission: &Submission,
+    mode: Mode,
+) -> Result<Option<Value>, Error> {
+    // Some clients send id 0 for none.
+    let id = candidate.id.filter(|id| *id > 0 || mode == Mode::Import);
+    let mut versions = Entry::list(store, subject, Visibility::Live)?;
+    versions.retain(|entry| {
+        id.is_none_or(|given| given == entry.version.id)
+            && candidate.version.is_none_or(|given| given == entry.number)
     });
-    records.push(Record::Version(subject.to_owned(), number, Some(Version { id, deleted: false })));
-    Ok(Plan { batches: vec![records], response: registered(id, number, guid) })
+    let found = if mode == Mode::Import && id.is_some() {
+        versions.iter().find(|entry| submission.equals(&entry.stored, &submission.given))
+    } else {
+        // Running producers keep their versions while no new one can be added.
+        let as_given = mode != Mode::ReadWrite || counts_as_given(candidate, submission);
+        submission.find(store, &versions, as_given)?
+    };
+    Ok(found.map(|entry| registered(entry, candidate, submission)))
 }
 
-/// The response has no `schema`: clients would cache it in place of the form that they sent.
-fn registered(id: i32, number: i32, guid: Uuid) -> Value {
-    json!({"id": id, "version": number, "guid": guid})
-}
-
-fn stored(candidate: &Candidate, parsed: Parsed, is_import: bool) -> Stored {
-    let raw =
-        |text: &Option<String>| text.clone().and_then(|text| RawValue::from_string(text).ok());
-    Stored {
-        schema_type: candidate.kind,
-        digest: parsed.digest,
-        guid: candidate.guid.filter(|_| is_import).unwrap_or(parsed.digest),
-        references: parsed.references,
-        metadata: raw(&candidate.metadata),
-        rule_set: raw(&candidate.rule_set),
-        text: parsed.schema.text().into(),
+/// The id of a new version, and its schema if that is stored already.
+fn identify(
+    store: &Store,
+    submission: &Submission,
+    contract: &Contract,
+    imported: Option<i32>,
+) -> Result<(i32, Option<Arc<Stored>>), Error> {
+    let digest = submission.digest(contract);
+    let (known, last_id) = store.read(|table| {
+        let ids = imported.map_or_else(|| table.ids_by_digest(digest).collect(), |id| vec![id]);
+        let known = ids.into_iter().filter_map(|id| Some((id, Arc::clone(table.schema(id).ok()?))));
+        Ok((known.collect::<Vec<_>>(), table.last_id()))
+    })?;
+    match (known.iter().find(|(_, stored)| submission.equals(stored, contract)), imported) {
+        (Some((id, stored)), _) => Ok((*id, Some(Arc::clone(stored)))),
+        (None, Some(id)) if known.is_empty() => Ok((id, None)),
+        (None, Some(id)) => Err(Code::NotPermitted.error(format!(
+            "Overwrite new schema with id {id} is not permitted: another schema has this id"
+        ))),
+        (None, None) => Ok((last_id.checked_add(1).ok_or_else(|| exhausted("schema id"))?, None)),
     }
 }
 
-/// The empty plan, if the subject has this schema under the requested id and version.
-fn existing(
-    table: &Table,
-    subject: &str,
-    candidate: &Candidate,
-    parsed: &Parsed,
-) -> Result<Option<Plan>, Error> {
-    let ids = table.ids_by_digest(parsed.digest);
-    let ids: Vec<i32> = ids.filter(|id| candidate.id.is_none_or(|given| given == *id)).collect();
-    let found = table.versions(subject, Visibility::Live).rfind(|(number, version)| {
-        ids.contains(&version.id) && candidate.version.is_none_or(|given| given == *number)
-    });
-    let Some((number, Version { id, .. })) = found else { return Ok(None) };
-    let response = registered(id, number, table.schema(id)?.guid);
-    Ok(Some(Plan { batches: Vec::new(), response }))
+fn exhausted(what: &str) -> Error {
+    Code::NotPermitted.error(format!("No {what} is left to assign"))
 }
 
-/// The id and the version number of a new version, if the subject's mode allows it.
-fn place(
-    table: &Table,
-    subject: &str,
-    candidate: &Candidate,
-    parsed: &Parsed,
-) -> Result<(i32, i32), Error> {
+/// The number of a new version, if the subject's mode allows it.
+fn next_number(table: &Table, subject: &str, candidate: &Candidate) -> Result<i32, Error> {
     let refuse = |text: String| Err(Code::NotPermitted.error(text));
-    let exhausted = |what| Code::NotPermitted.error(format!("No {what} is left to assign"));
     table.check_writable(subject)?;
     let last = table.versions(subject, Visibility::All).next_back().map_or(0, |last| last.0);
     let next = last.checked_add(1).ok_or_else(|| exhausted("version number"));
@@ -238,17 +308,12 @@ fn place(
             refuse(format!("Subject {subject} is not in read-write mode: an import needs an id"))
         }
         (Mode::Import, Some(id)) => {
-            if table.schema(id).is_ok_and(|stored| stored.digest != parsed.digest) {
-                return refuse(format!(
-                    "Overwrite new schema with id {id} is not permitted: another schema has this id"
-                ));
-            }
             let number = candidate.version.map_or(next, Ok)?;
             match table.version(subject, Selector::Number(number), Visibility::All) {
                 Ok((_, Version { id: other, .. })) if other != id => refuse(format!(
                     "Version {number} of subject {subject} already exists with id {other}"
                 )),
-                _ => Ok((id, number)),
+                _ => Ok(number),
             }
         }
         (_, Some(1..)) => refuse(format!("Subject {subject} is not in import mode")),
@@ -258,9 +323,7 @@ fn place(
                 let text = format!("Version is not one more than previous version {last}");
                 return Err(Code::InvalidSchema.error(text));
             }
-            let id = table.ids_by_digest(parsed.digest).next();
-            let id = id.or_else(|| table.last_id().checked_add(1));
-            Ok((id.ok_or_else(|| exhausted("schema id"))?, next))
+            Ok(next)
         }
     }
 }

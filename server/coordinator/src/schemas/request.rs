@@ -34,6 +34,13 @@ pub enum Request {
         against: Option<Selector>,
         is_verbose: bool,
     },
+    /// Finds the newest version of a subject whose metadata has these properties.
+    Search {
+        subject: String,
+        properties: Vec<(String, String)>,
+        visibility: Visibility,
+        form: Form,
+    },
     /// Returns a number that changes with every write and every leader.
     Revision,
     /// From the leader: the receiver's cache is out of date.
@@ -93,23 +100,48 @@ pub enum Query {
     SubjectsOfGuid {
         guid: Uuid,
     },
+    IdsOfGuid {
+        guid: Uuid,
+    },
 }
 
 /// A write that needs no parser.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum Change {
-    DeleteSubject { subject: String, is_permanent: bool },
-    DeleteVersion { subject: String, selector: Selector, is_permanent: bool },
-    SetConfig { subject: String, config: Config },
-    DeleteConfig { subject: String },
-    SetMode { subject: String, mode: Mode, is_forced: bool },
-    DeleteMode { subject: String },
+    DeleteSubject {
+        subject: String,
+        is_permanent: bool,
+    },
+    DeleteVersion {
+        subject: String,
+        selector: Selector,
+        is_permanent: bool,
+    },
+    SetConfig {
+        subject: String,
+        config: Config,
+        /// The settings to remove, by their JSON names.
+        #[serde(default)]
+        unset: Vec<String>,
+    },
+    DeleteConfig {
+        subject: String,
+    },
+    SetMode {
+        subject: String,
+        mode: Mode,
+        is_forced: bool,
+    },
+    DeleteMode {
+        subject: String,
+    },
 }
 
 /// A schema as a client submits it.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Candidate {
     pub kind: SchemaType,
+    /// Empty for the schema of the latest version.
     pub text: String,
     pub references: Vec<Reference>,
     /// Compact JSON, as is `rule_set`.
@@ -150,6 +182,12 @@ pub struct Form {
     pub is_serialized: bool,
     /// Only its text, without the JSON object around it.
     pub is_bare: bool,
+    /// Avro with its references inline. Leaders before `version::CONTRACTS` ignore this and the next.
+    #[serde(default)]
+    pub is_resolved: bool,
+    /// With the registry's highest id.
+    #[serde(default)]
+    pub has_max_id: bool,
 }
 
 /// The filters and the page of a list.
@@ -188,6 +226,48 @@ pub enum Wanted {
 impl Request {
     pub fn is_write(&self) -> bool {
         matches!(self, Self::Register { .. } | Self::Change(_))
+    }
+
+    /// The subject whose versions it reads or changes.
+    pub(super) fn subject_mut(&mut self) -> Option<&mut String> {
+        match self {
+            Self::Register { subject, .. }
+            | Self::LookUp { subject, .. }
+            | Self::Test { subject, .. }
+            | Self::Search { subject, .. }
+            | Self::Query(
+                Query::Versions { subject, .. }
+                | Query::Version { subject, .. }
+                | Query::ReferencedBy { subject, .. },
+            )
+            | Self::Change(
+                Change::DeleteSubject { subject, .. } | Change::DeleteVersion { subject, .. },
+            ) => Some(subject),
+            _ => None,
+        }
+    }
+
+    pub(super) fn form_mut(&mut self) -> Option<&mut Form> {
+        match self {
+            Self::LookUp { form, .. }
+            | Self::Search { form, .. }
+            | Self::Query(
+                Query::SchemaById { form, .. }
+                | Query::SchemaByGuid { form, .. }
+                | Query::Version { form, .. },
+            ) => Some(form),
+            _ => None,
+        }
+    }
+
+    /// What in it needs `version::CONTRACTS`.
+    pub(super) fn newer_feature(&self) -> Option<&'static str> {
+        match self {
+            Self::Search { .. } => Some("A look-up by metadata"),
+            Self::Query(Query::IdsOfGuid { .. }) => Some("Listing the ids of a GUID"),
+            Self::Change(Change::SetConfig { config, .. }) => config.newer_setting(),
+            _ => None,
+        }
     }
 
     /// Whether it can succeed only once the registry's topic exists.

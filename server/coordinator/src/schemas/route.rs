@@ -49,6 +49,11 @@ impl Registry {
     }
 
     async fn call_leader(self: &Arc<Self>, request: &Request) -> Result<Bytes, Error> {
+        if let Some(feature) = request.newer_feature()
+            && let Some(broker) = self.broker.lacking(version::CONTRACTS)
+        {
+            return Err(Error::not_upgraded(feature, broker));
+        }
         let started = Instant::now();
         loop {
             let attempt = timeout_at(started + REQUEST_TIMEOUT, self.attempt(request)).await;

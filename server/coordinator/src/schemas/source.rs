@@ -1,10 +1,10 @@
 //! Collects the schemas that a schema refers to, so that it can be parsed without the table.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
-use jangbu_schemas::limits::{IMPORTS_MAX, REFERENCE_DEPTH_MAX};
-use jangbu_schemas::{Import, Schema, SchemaType};
+use jangbu_schemas::limits::IMPORTS_MAX;
+use jangbu_schemas::references::{Link, collect};
+use jangbu_schemas::{Import, InlineAvro, Schema, SchemaType};
 
 use super::error::{Code, Error};
 use super::model::{Reference, Stored};
@@ -27,6 +27,19 @@ impl Source {
         let stored = Arc::clone(table.schema(id)?);
         let imports = Imports::collect(table, stored.schema_type, &stored.references)?;
         Ok(Self { stored, imports })
+    }
+
+    /// Its self-contained form, if it is Avro.
+    pub(super) fn inline(&self) -> Result<InlineAvro, Error> {
+        let imports =
+            self.imports.0.iter().map(|(name, stored)| Import { name, text: &stored.text });
+        Ok(InlineAvro::new(&self.stored.text, &imports.collect::<Vec<_>>())?)
+    }
+
+    /// The subjects that it refers to, directly or not.
+    pub(super) fn referenced(&self) -> impl Iterator<Item = &str> {
+        let all = self.imports.0.iter().map(|(_, stored)| stored).chain([&self.stored]);
+        all.flat_map(|stored| &stored.references).map(|to| to.subject.as_str())
     }
 
     pub(super) fn parse(&self) -> Result<Schema, Error> {
@@ -64,29 +77,21 @@ pub(super) fn pin(
 }
 
 impl Imports {
-    /// Follows `references`. If a name stands for several schemas, the direct reference wins, then the first.
-    /// In XML that holds only among the versions of a subject, because a name is relative to its document.
+    /// Follows `references`.
     pub(super) fn collect(
         table: &Table,
         kind: SchemaType,
         references: &[Reference],
     ) -> Result<Self, Error> {
-        let mut direct = HashMap::new();
-        for reference in references {
-            if direct.insert(reference.name.as_str(), reference).is_some_and(|r| r != reference) {
-                return Err(invalid(format!("two references are named '{}'", reference.name)));
-            }
-        }
-        let mut walk = Walk {
-            table,
-            kind,
-            direct,
-            heights: HashMap::new(),
-            positions: HashMap::new(),
-            found: Vec::new(),
-        };
-        walk.visit(references, 0)?;
-        Ok(Self(walk.found))
+        let found = collect(kind, &links(references), |link| {
+            let selector = Selector::Number(link.version);
+            let (_, version) = table.version(link.subject, selector, Visibility::All).ok()?;
+            let stored = table.schema(version.id).ok()?;
+            Some((stored, stored.schema_type, links(&stored.references)))
+        })?;
+        Ok(Self(
+            found.into_iter().map(|(name, stored)| (name.to_owned(), Arc::clone(stored))).collect(),
+        ))
     }
 
     pub(super) fn parse(&self, kind: SchemaType, text: &str) -> Result<Schema, Error> {
@@ -95,82 +100,9 @@ impl Imports {
     }
 }
 
-struct Walk<'a> {
-    table: &'a Table,
-    kind: SchemaType,
-    direct: HashMap<&'a str, &'a Reference>,
-    /// For each visited [key](Self::key), the length of the longest chain that begins with it.
-    heights: HashMap<(&'a str, &'a str), usize>,
-    /// Its first entry in `found`.
-    positions: HashMap<(&'a str, &'a str), usize>,
-    found: Vec<(String, Arc<Stored>)>,
-}
-
-impl<'a> Walk<'a> {
-    /// References with equal keys stand for one import.
-    fn key(&self, reference: &'a Reference) -> (&'a str, &'a str) {
-        (&reference.name, if self.kind == SchemaType::Xml { &reference.subject } else { "" })
-    }
-
-    /// Repeats each of a document's references that a later import of the same name hides.
-    fn repeat_hidden(&mut self, references: &'a [Reference]) {
-        for reference in references {
-            if let Some(&own) = self.positions.get(&self.key(reference))
-                && self.found.len() <= IMPORTS_MAX
-                && let Some((_, nearest)) = self.found.iter().rfind(|it| it.0 == reference.name)
-                && !Arc::ptr_eq(nearest, &self.found[own].1)
-            {
-                self.found.push(self.found[own].clone());
-            }
-        }
-    }
-
-    /// Visits references that are `depth` links from the root, and returns the length of their longest chain.
-    fn visit(&mut self, references: &'a [Reference], depth: usize) -> Result<usize, Error> {
-        let mut longest = 0;
-        for reference in references {
-            let height = match self.heights.get(&self.key(reference)) {
-                Some(height) => *height,
-                None if depth < REFERENCE_DEPTH_MAX => self.add(reference, depth)?,
-                None => 1,
-            };
-            if depth + height > REFERENCE_DEPTH_MAX {
-                let limit = REFERENCE_DEPTH_MAX;
-                return Err(invalid(format!(
-                    "its references are nested deeper than {limit} levels"
-                )));
-            }
-            longest = longest.max(height);
-        }
-        if self.kind == SchemaType::Xml {
-            self.repeat_hidden(references);
-        }
-        Ok(longest)
-    }
-
-    fn add(&mut self, reference: &'a Reference, depth: usize) -> Result<usize, Error> {
-        if self.heights.len() >= IMPORTS_MAX {
-            return Err(invalid(format!("it refers to more than {IMPORTS_MAX} schemas")));
-        }
-        let key = self.key(reference);
-        let Reference { name, subject, version } = self
-            .direct
-            .get(key.0)
-            .copied()
-            .filter(|direct| self.key(direct) == key)
-            .unwrap_or(reference);
-        let table = self.table;
-        let (_, version) = table.version(subject, Selector::Number(*version), Visibility::All)?;
-        let stored = table.schema(version.id)?;
-        if stored.schema_type != self.kind {
-            let (found, kind) = (stored.schema_type, self.kind);
-            return Err(invalid(format!("reference '{name}' has type {found}, not {kind}")));
-        }
-        self.heights.insert(key, 0);
-        let height = 1 + self.visit(&stored.references, depth + 1)?;
-        self.heights.insert(key, height);
-        self.positions.insert(key, self.found.len());
-        self.found.push((name.clone(), Arc::clone(stored)));
-        Ok(height)
-    }
+fn links(references: &[Reference]) -> Vec<Link<'_>> {
+    references
+        .iter()
+        .map(|to| Link { name: &to.name, subject: &to.subject, version: to.version })
+        .collect()
 }

@@ -23,6 +23,8 @@ pub struct Table {
     schemas: HashMap<i32, Arc<Stored>>,
     subjects: BTreeMap<String, BTreeMap<i32, Version>>,
     configs: HashMap<String, Config>,
+    /// A subject, and an alias of it.
+    aliases: BTreeSet<(String, String)>,
     modes: HashMap<String, Mode>,
     last_id: i32,
     by_digest: BTreeSet<(Uuid, i32)>,
@@ -39,12 +41,24 @@ impl Table {
         match record {
             Record::Schema(id, stored) => self.set_schema(id, stored),
             Record::Version(subject, number, version) => self.set_version(subject, number, version),
-            Record::Config(subject, config) => {
-                set(&mut self.configs, &mut self.bytes, subject, config);
-            }
+            Record::Config(subject, config) => self.set_config(subject, config),
             Record::Mode(subject, mode) => set(&mut self.modes, &mut self.bytes, subject, mode),
             Record::LastId(id) => self.last_id = self.last_id.max(id),
         }
+    }
+
+    fn set_config(&mut self, subject: String, config: Option<Config>) {
+        if let Some(old) = self.configs.get(&subject) {
+            self.bytes -= old.bytes();
+            if let Some(target) = &old.alias {
+                self.aliases.remove(&(target.clone(), subject.clone()));
+            }
+        }
+        if let Some(new) = &config {
+            self.bytes += new.bytes();
+            self.aliases.extend(new.alias.clone().map(|target| (target, subject.clone())));
+        }
+        set(&mut self.configs, &mut self.bytes, subject, config);
     }
 
     fn set_schema(&mut self, id: i32, stored: Option<Arc<Stored>>) {
@@ -95,7 +109,7 @@ impl Table {
         self.schemas.get(&id).ok_or_else(missing)
     }
 
-    /// The ids of a schema. There are several only if they were imported.
+    /// The ids of a schema. There are several if they were imported or differ in metadata.
     pub(super) fn ids_by_digest(&self, digest: Uuid) -> impl Iterator<Item = i32> {
         self.by_digest.range((digest, i32::MIN)..=(digest, i32::MAX)).map(|(_, id)| *id)
     }
@@ -162,13 +176,24 @@ impl Table {
         self.referrers.range(bound(i32::MIN)..=bound(i32::MAX)).map(|(.., id)| *id)
     }
 
-    pub(super) fn own_config(&self, subject: &str) -> Option<Config> {
-        self.configs.get(subject).copied()
+    pub(super) fn own_config(&self, subject: &str) -> Option<&Config> {
+        self.configs.get(subject)
+    }
+
+    /// The subject that `subject` is an alias of.
+    pub(super) fn target(&self, subject: &str) -> Option<&str> {
+        self.own_config(subject)?.alias.as_deref()
+    }
+
+    pub(super) fn aliases<'a>(&'a self, subject: &'a str) -> impl Iterator<Item = &'a str> {
+        let from = self.aliases.range((subject.to_owned(), String::new())..);
+        from.take_while(move |(target, _)| target == subject).map(|(_, alias)| alias.as_str())
     }
 
     /// The settings in effect for a subject.
     pub(super) fn config(&self, subject: &str) -> Config {
-        let [own, global] = [subject, GLOBAL].map(|name| self.own_config(name).unwrap_or_default());
+        let [own, global] =
+            [subject, GLOBAL].map(|name| self.own_config(name).cloned().unwrap_or_default());
         own.or(global).or(Config { level: Some(Level::default()), ..Config::default() })
     }
 

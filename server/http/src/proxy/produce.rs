@@ -99,7 +99,14 @@ async fn find_schema(
     let context = &producer.context;
     let encoder = match named {
         None => return Ok(None),
-        Some(Named::Id(id)) => Encoder::by_id(context, id).await?,
+        Some(Named::Id(id)) => {
+            let (encoder, subject) = (Encoder::by_id(context, id).await?, producer.subject(is_key));
+            if !context.coordinators.schemas.is_version_of(id, &subject).await? {
+                let text = format!("schema id {id} is not registered under subject '{subject}'");
+                return Err(Code::InvalidSchema.error(text));
+            }
+            encoder
+        }
         Some(Named::Text(text)) => {
             let (subject, candidate) =
                 (producer.subject(is_key), Candidate { kind, text, ..Candidate::default() });

@@ -120,7 +120,7 @@ impl Encoding {
         for (at, record) in records.iter().enumerate() {
             let invalid = |side: &str, reason: String| {
                 let is_binary = self.format == Format::Binary;
-                let code = if is_binary { Code::Unprocessable } else { Code::Conversion };
+                let code = if is_binary { Code::Malformed } else { Code::Conversion };
                 code.error(format!("record {at}: {side}: {reason}"))
             };
             let key = self.stage(record.key, self.key.as_ref(), &mut staged);

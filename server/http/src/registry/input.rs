@@ -1,4 +1,6 @@
 //! Parses path segments, query parameters and JSON bodies. Unknown parameters and fields are ignored.
+//!
+//! Not here: the body of `PUT /config` (`settings.rs`).
 
 use std::borrow::Cow;
 
@@ -12,13 +14,12 @@ use serde_json::value::RawValue;
 use uuid::Uuid;
 
 use jangbu_coordinator::schemas::{
-    Candidate, Code, Config, Error, Form, Listing, Mode, Reference, Selector, Visibility,
+    CONTRACT_BYTES_MAX, Candidate, Code, Error, Form, Listing, Mode, Reference, Selector,
+    Visibility,
 };
 
 /// The length of a subject, and of a reference's name.
-const NAME_BYTES_MAX: usize = 1024;
-/// The size of a schema's `metadata`, and of its `ruleSet`.
-const OPAQUE_BYTES_MAX: usize = 256 << 10;
+pub(super) const NAME_BYTES_MAX: usize = 1024;
 
 pub(super) fn decode(text: &str) -> Result<Cow<'_, str>, Error> {
     let decoded = percent_decode_str(text).decode_utf8();
@@ -75,9 +76,28 @@ impl<'a> Parameters<'a> {
     }
 
     pub(super) fn form(self) -> Form {
-        let is_serialized =
-            self.get("format").is_some_and(|f| f.eq_ignore_ascii_case("serialized"));
-        Form { is_serialized, is_bare: false }
+        let is_format = |name| self.get("format").is_some_and(|f| f.eq_ignore_ascii_case(name));
+        Form {
+            is_serialized: is_format("serialized"),
+            is_bare: false,
+            is_resolved: is_format("resolved"),
+            has_max_id: self.is_set("fetchMaxId"),
+        }
+    }
+
+    /// Each `key` with the `value` of the same position.
+    pub(super) fn properties(self) -> Result<Vec<(String, String)>, Error> {
+        let all = |prefix: &str| {
+            let values = self.0.split('&').filter_map(|pair| pair.strip_prefix(prefix));
+            values
+                .map(|value| Ok(decode(&value.replace('+', " "))?.into_owned()))
+                .collect::<Result<Vec<_>, Error>>()
+        };
+        let (keys, values) = (all("key=")?, all("value=")?);
+        if keys.len() != values.len() {
+            return Err(Code::BadRequest.error("each key parameter needs one value parameter"));
+        }
+        Ok(keys.into_iter().zip(values).collect())
     }
 
     pub(super) fn deleted(self) -> Visibility {
@@ -110,7 +130,7 @@ impl<'a> Parameters<'a> {
 }
 
 /// Parses a JSON object. A field of the wrong type gives `code`.
-fn object<T: DeserializeOwned>(body: &[u8], code: Code) -> Result<T, Error> {
+pub(super) fn object<T: DeserializeOwned>(body: &[u8], code: Code) -> Result<T, Error> {
     let body = body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(body).trim_ascii();
     if body.is_empty() || body.starts_with(b"[") {
         return Err(code.error("The request body must be a JSON object"));
@@ -140,6 +160,7 @@ pub(super) fn candidate(body: &[u8]) -> Result<Candidate, Error> {
     }
     let body: Body = object(body, Code::InvalidSchema)?;
     let text = body.schema.filter(|text| !text.trim().is_empty());
+    let text = text.or((body.metadata.is_some() || body.rule_set.is_some()).then(String::new));
     let text = text.ok_or_else(|| invalid("the field \"schema\" is missing or empty"))?;
     if text.len() > SCHEMA_BYTES_MAX {
         let bytes = text.len();
@@ -172,50 +193,23 @@ fn reference(reference: Reference) -> Result<Reference, Error> {
     Ok(Reference { subject, ..reference })
 }
 
-/// A field that is stored and returned without being interpreted, in compact JSON.
+/// Metadata or rules in compact JSON.
 fn opaque(name: &str, raw: Option<&RawValue>) -> Result<Option<String>, Error> {
     let Some(raw) = raw else { return Ok(None) };
-    if raw.get().len() > OPAQUE_BYTES_MAX {
-        return Err(invalid(&format!("its {name} exceeds {OPAQUE_BYTES_MAX} bytes")));
+    if raw.get().len() > CONTRACT_BYTES_MAX {
+        return Err(invalid(&format!("its {name} exceeds {CONTRACT_BYTES_MAX} bytes")));
     }
     let value: Value =
         serde_json::from_str(raw.get()).map_err(|error| invalid(&format!("{name}: {error}")))?;
-    Ok(value.as_object().is_some_and(|fields| !fields.is_empty()).then(|| value.to_string()))
+    if !value.is_object() {
+        return Err(invalid(&format!("its {name} must be a JSON object")));
+    }
+    Ok(Some(value.to_string()))
 }
 
 /// A variant by its name, in any case.
-fn named<T: DeserializeOwned>(name: &str) -> Option<T> {
+pub(super) fn named<T: DeserializeOwned>(name: &str) -> Option<T> {
     serde_json::from_value(Value::String(name.trim().to_ascii_uppercase())).ok()
-}
-
-pub(super) fn config(body: &[u8]) -> Result<Config, Error> {
-    #[derive(Deserialize)]
-    #[serde(rename_all = "camelCase")]
-    struct Body {
-        compatibility: Option<String>,
-        compatibility_level: Option<String>,
-        compatibility_policy: Option<String>,
-        normalize: Option<bool>,
-    }
-    let body: Body = object(body, Code::InvalidLevel)?;
-    let no_level = || {
-        Code::InvalidLevel.error(
-            "Invalid compatibility level. Valid values are NONE, BACKWARD, FORWARD, FULL, \
-             BACKWARD_TRANSITIVE, FORWARD_TRANSITIVE and FULL_TRANSITIVE",
-        )
-    };
-    let no_policy = || {
-        Code::InvalidLevel
-            .error("Invalid compatibility policy. Valid values are STRICT and LENIENT")
-    };
-    let level = body.compatibility.or(body.compatibility_level);
-    let policy = body.compatibility_policy;
-    let config = Config {
-        level: level.map(|name| named(&name).ok_or_else(no_level)).transpose()?,
-        policy: policy.map(|name| named(&name).ok_or_else(no_policy)).transpose()?,
-        normalize: body.normalize,
-    };
-    if config == Config::default() { Err(no_level()) } else { Ok(config) }
 }
 
 pub(super) fn mode(body: &[u8]) -> Result<Mode, Error> {

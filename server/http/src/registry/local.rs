@@ -33,6 +33,7 @@ async fn respond(node: &Status, method: &str, url: &str, body: Bytes) -> Result<
         Route::Call(request) => {
             coordinators.schemas.call_as(&broker.access(&caller), *request).await
         }
+        Route::ClusterId => Ok(super::cluster_id(broker).into()),
         Route::Constant(text) => Ok(text.into()),
     }
 }

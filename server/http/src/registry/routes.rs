@@ -3,12 +3,14 @@
 use axum::http::{Method, Uri};
 
 use super::input::{self, Parameters, selector, subject};
+use super::settings;
 use jangbu_coordinator::schemas::{Change, Code, Error, Form, Query, Request};
 
 /// What a path leads to.
 #[derive(Debug)]
 pub(super) enum Route {
     Constant(&'static str),
+    ClusterId,
     Call(Box<Request>),
 }
 
@@ -18,10 +20,7 @@ pub(super) fn route(method: &Method, uri: &Uri, body: &[u8]) -> Result<Route, Er
     let path: Vec<&str> = segments.iter().map(AsRef::as_ref).collect();
     let parameters = Parameters(uri.query().unwrap_or_default());
     let find = |method: &Method| match *method {
-        Method::GET | Method::HEAD => match constant(&path) {
-            Some(text) => Ok(Some(Route::Constant(text))),
-            None => Ok(get(&path, parameters)?.map(Request::Query).map(call)),
-        },
+        Method::GET | Method::HEAD => read(&path, parameters),
         Method::POST if path.is_empty() => Ok(Some(Route::Constant("{}"))),
         Method::POST => Ok(post(&path, parameters, body)?.map(call)),
         Method::PUT => Ok(put(&path, parameters, body)?.map(Request::Change).map(call)),
@@ -42,13 +41,23 @@ fn call(request: Request) -> Route {
     Route::Call(Box::new(request))
 }
 
-fn constant(path: &[&str]) -> Option<&'static str> {
-    match path {
-        [] => Some("{}"),
-        ["schemas", "types"] => Some(r#"["AVRO","JSON","PROTOBUF","XML"]"#),
-        ["contexts"] => Some(r#"["."]"#),
-        _ => None,
-    }
+fn read(path: &[&str], parameters: Parameters<'_>) -> Result<Option<Route>, Error> {
+    const VERSION: &str =
+        concat!(r#"{"version":""#, env!("CARGO_PKG_VERSION"), r#"","commitId":"unknown"}"#);
+    Ok(Some(match *path {
+        [] => Route::Constant("{}"),
+        ["schemas", "types"] => Route::Constant(r#"["AVRO","JSON","PROTOBUF","XML"]"#),
+        ["contexts"] => Route::Constant(r#"["."]"#),
+        ["v1", "metadata", "version"] => Route::Constant(VERSION),
+        ["v1", "metadata", "id"] => Route::ClusterId,
+        ["subjects", name, "metadata"] => call(Request::Search {
+            subject: subject(name)?,
+            properties: parameters.properties()?,
+            visibility: parameters.deleted(),
+            form: parameters.form(),
+        }),
+        _ => return Ok(get(path, parameters)?.map(Request::Query).map(call)),
+    }))
 }
 
 /// The subject that follows `/config` or `/mode`; empty for the whole registry.
@@ -74,6 +83,7 @@ fn get(path: &[&str], parameters: Parameters<'_>) -> Result<Option<Query>, Error
             Query::VersionsOfId { id: input::id(id)?, listing: parameters.listing()? }
         }
         ["schemas", "guids", guid] => Query::SchemaByGuid { guid: input::guid(guid)?, form },
+        ["schemas", "guids", guid, "ids"] => Query::IdsOfGuid { guid: input::guid(guid)? },
         ["schemas"] => Query::Schemas {
             listing: parameters.listing()?,
             is_latest_only: parameters.is_set("latestOnly"),
@@ -119,9 +129,7 @@ fn post(path: &[&str], parameters: Parameters<'_>, body: &[u8]) -> Result<Option
 
 fn put(path: &[&str], parameters: Parameters<'_>, body: &[u8]) -> Result<Option<Change>, Error> {
     Ok(Some(match *path {
-        ["config"] | ["config", _] => {
-            Change::SetConfig { subject: scope(&path[1..])?, config: input::config(body)? }
-        }
+        ["config"] | ["config", _] => settings::change(scope(&path[1..])?, body)?.0,
         ["mode"] | ["mode", _] => Change::SetMode {
             subject: scope(&path[1..])?,
             mode: input::mode(body)?,

@@ -1,5 +1,7 @@
 //! The arguments of `jangbu serve` for the HTTP API and the web console.
 
+use std::net::SocketAddr;
+
 use clap::Args;
 use clap::builder::BoolishValueParser;
 
@@ -30,6 +32,9 @@ pub(crate) struct NodeHttpArgs {
     /// Also serve the HTTP port's routes under this path, for a reverse proxy that does not strip it
     #[arg(long, env = "JANGBU_HTTP_PATH_PREFIX", value_name = "PATH")]
     pub http_path_prefix: Option<String>,
+    /// Also serve the schema registry at the root of this address, with the TLS and authentication of the HTTP port
+    #[arg(long, env = "JANGBU_REGISTRY_LISTEN", value_name = "IP:PORT")]
+    pub registry_listen: Option<SocketAddr>,
     /// Further names under which browsers may reach the HTTP port: NAME, *.SUFFIX, the origin of a reverse proxy such as
     /// `https://NAME`, or * for any [default: IP addresses, localhost, the host name and the advertised names]
     #[arg(long, env = "JANGBU_HTTP_ALLOWED_HOSTS", value_name = "NAME,...")]

@@ -1,0 +1,211 @@
+//! A submitted schema with what it inherits, and which stored schemas equal it.
+//!
+//! Two schemas are equal if their texts, references and contracts are. An Avro schema without references also equals a
+//! version of its subject that resolves to it.
+//!
+//! Invariant: digests are stored, so the way to compute them must never change.
+
+use std::cell::OnceCell;
+use std::sync::Arc;
+
+use jangbu_schemas::limits::SCHEMA_BYTES_MAX;
+use jangbu_schemas::{InlineAvro, Schema, SchemaType};
+use serde_json::json;
+use sha2::{Digest, Sha256};
+use uuid::Uuid;
+
+use super::contract::{Contract, VERSION};
+use super::error::{Code, Error};
+use super::machine::Store;
+use super::model::{Config, Reference, Stored, Version};
+use super::records::json;
+use super::request::{Candidate, Visibility};
+use super::source::{Imports, Source, pin};
+
+/// A version of a subject with its schema.
+pub(super) struct Entry {
+    pub(super) number: i32,
+    pub(super) version: Version,
+    pub(super) stored: Arc<Stored>,
+}
+
+impl Entry {
+    /// The versions of `subject`, newest first.
+    pub(super) fn list(
+        store: &Store,
+        subject: &str,
+        visibility: Visibility,
+    ) -> Result<Vec<Self>, Error> {
+        store.read(|table| {
+            let entry = |(number, version): (i32, Version)| {
+                Ok(Self { number, version, stored: Arc::clone(table.schema(version.id)?) })
+            };
+            table.versions(subject, visibility).rev().map(entry).collect()
+        })
+    }
+
+    pub(super) fn contract(&self) -> Contract {
+        Contract::new(self.stored.contract())
+    }
+}
+
+/// A candidate that parses.
+pub(super) struct Submission {
+    pub(super) schema: Schema,
+    pub(super) references: Vec<Reference>,
+    /// The settings of its subject.
+    pub(super) config: Config,
+    /// The contract in the request.
+    pub(super) given: Contract,
+    /// The contract that a new version would have.
+    pub(super) inherited: Contract,
+    identity: Vec<u8>,
+    /// The digest for every contract without rules.
+    plain_digest: OnceCell<Uuid>,
+    inline_identity: OnceCell<Option<Vec<u8>>>,
+}
+
+impl Submission {
+    /// Parses `candidate`, whose references must name versions of this visibility.
+    pub(super) fn new(
+        store: &Store,
+        subject: &str,
+        candidate: &Candidate,
+        visibility: Visibility,
+    ) -> Result<Self, Error> {
+        let (latest, config) = store.read(|table| {
+            let newest = |visibility| table.versions(subject, visibility).next_back();
+            let latest = newest(Visibility::Live).or_else(|| newest(visibility));
+            let latest = latest.map(|(_, version)| table.schema(version.id).cloned());
+            Ok((latest.transpose()?, table.config(subject)))
+        })?;
+        let (kind, text, references) = match &latest {
+            _ if !candidate.text.is_empty() => {
+                (candidate.kind, &*candidate.text, &candidate.references)
+            }
+            Some(latest) => (latest.schema_type, &*latest.text, &latest.references),
+            None => {
+                let text = "Invalid schema: the first version needs the field \"schema\"";
+                return Err(Code::InvalidSchema.error(text));
+            }
+        };
+        let (references, imports) = store.read(|table| {
+            let references = pin(table, references, visibility)?;
+            let imports = Imports::collect(table, kind, &references)?;
+            Ok((references, imports))
+        })?;
+        let schema = imports.parse(kind, text)?;
+        if schema.text().len() > SCHEMA_BYTES_MAX {
+            let text = format!("Invalid schema: its text exceeds {SCHEMA_BYTES_MAX} bytes");
+            return Err(Code::InvalidSchema.error(text));
+        }
+        let given = Contract::new([candidate.metadata.as_deref(), candidate.rule_set.as_deref()]);
+        let latest = latest.map(|latest| Contract::new(latest.contract())).unwrap_or_default();
+        Ok(Self {
+            inherited: given.inherit(latest, &config).trimmed(),
+            given: given.trimmed(),
+            identity: schema.identity(),
+            plain_digest: OnceCell::new(),
+            inline_identity: OnceCell::new(),
+            schema,
+            references,
+            config,
+        })
+    }
+
+    /// The rules that only a schema that is new to its subject must follow.
+    pub(super) fn check_new(&self, versions: &[Entry]) -> Result<(), Error> {
+        let is_known = || versions.iter().any(|entry| self.has_schema_of(&entry.stored));
+        match self.schema.check_new() {
+            Err(error) if self.config.validate_new_schemas != Some(false) && !is_known() => {
+                Err(Code::InvalidSchema.error(format!(
+                    "Invalid schema: {error}; to accept it, set validateNewSchemas to false in the config"
+                )))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn hash(&self, contract: Option<&Contract>) -> Uuid {
+        let mut references: Vec<_> = self.references.iter().collect();
+        references.sort();
+        let mut contract = json!(contract.map(|it| (&it.rule_set, &it.metadata)));
+        contract.sort_all_objects();
+        hash(&json(&(self.schema.kind(), references, contract)), &self.identity)
+    }
+
+    pub(super) fn digest(&self, contract: &Contract) -> Uuid {
+        match contract.has_rules() {
+            true => self.hash(Some(contract)),
+            false => *self.plain_digest.get_or_init(|| self.hash(None)),
+        }
+    }
+
+    /// An unused GUID. Earlier releases gave a schema with metadata that of the bare schema.
+    pub(super) fn guid(&self, store: &Store, contract: &Contract) -> Result<Uuid, Error> {
+        let mut guid = self.hash(Some(contract).filter(|it| **it != Contract::default()));
+        while store.read(|table| Ok(table.ids_by_guid(guid).next().is_some()))? {
+            guid = hash(guid.as_bytes(), &[]);
+        }
+        Ok(guid)
+    }
+
+    /// Whether `stored` has its text and references, with whatever contract.
+    fn has_schema_of(&self, stored: &Stored) -> bool {
+        stored.digest == self.digest(&Contract::new(stored.contract()))
+    }
+
+    pub(super) fn equals(&self, stored: &Stored, contract: &Contract) -> bool {
+        Contract::new(stored.contract()).canonical() == contract.clone().canonical()
+            && self.has_schema_of(stored)
+    }
+
+    /// The first of `versions` that has this schema with the given contract, if `as_given`, or else the inherited one.
+    pub(super) fn find<'a>(
+        &self,
+        store: &Store,
+        versions: &'a [Entry],
+        as_given: bool,
+    ) -> Result<Option<&'a Entry>, Error> {
+        let number =
+            self.given.property(VERSION).and_then(|it| it.parse().ok()).filter(|it: &i32| *it > 0);
+        let has_number = |entry: &Entry| {
+            number.is_none_or(|it| {
+                it == entry.number || entry.contract().property(VERSION) == Some(it.to_string())
+            })
+        };
+        let comparable = |contract: Contract| contract.numbered(None).canonical();
+        let given = Some(&self.given).filter(|given| as_given && **given != self.inherited);
+        for wanted in given.into_iter().chain([&self.inherited]).cloned().map(comparable) {
+            let alike = || {
+                versions.iter().filter(|it| has_number(it) && comparable(it.contract()) == wanted)
+            };
+            if let Some(entry) = alike().find(|entry| self.has_schema_of(&entry.stored)) {
+                return Ok(Some(entry));
+            }
+            for entry in alike() {
+                if self.is_inline_form_of(store, entry)? {
+                    return Ok(Some(entry));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    fn is_inline_form_of(&self, store: &Store, entry: &Entry) -> Result<bool, Error> {
+        let is_inline = self.schema.kind() == SchemaType::Avro && self.references.is_empty();
+        if !is_inline || !entry.stored.is_resolvable() {
+            return Ok(false);
+        }
+        let own = self.inline_identity.get_or_init(|| {
+            InlineAvro::new(self.schema.text(), &[]).ok().map(InlineAvro::identity)
+        });
+        let source = store.read(|table| Source::of(table, entry.version.id))?;
+        Ok(source.inline().is_ok_and(|other| Some(other.identity()) == *own))
+    }
+}
+
+fn hash(head: &[u8], body: &[u8]) -> Uuid {
+    let hash = Sha256::new().chain_update(head).chain_update(body).finalize();
+    Uuid::from_bytes(std::array::from_fn(|at| hash[at]))
+}
