@@ -3,11 +3,13 @@
 //! The commands use only Confluent's REST API, so they also work with other registries.
 
 mod config;
+mod context;
 mod delete;
 pub(crate) mod import;
 pub(crate) mod infer;
 mod list;
 pub(crate) mod plan;
+pub(crate) mod refusals;
 mod register;
 pub(crate) mod snapshot;
 pub(crate) mod text;

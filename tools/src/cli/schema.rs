@@ -66,11 +66,13 @@ Examples:
     Export(ExportArgs),
     /// Copy an export or another registry, keeping its ids and versions.
     #[command(after_help = "\
-Nothing is changed if an id or version conflicts with an existing one. Versions that are already present are skipped, so
-the command can be run again. The registry is in IMPORT mode meanwhile, and refuses other registrations.
+Everything is checked first. If a schema or setting is invalid, or an id or version conflicts with an existing one, all
+of them are listed and nothing is changed. Versions that are already present are skipped, so the command can be run
+again. The registry is in IMPORT mode meanwhile, and refuses other registrations.
 
 Examples:
   jangbu schema import schemas.json
+  jangbu schema import schemas.json --context prod
   jangbu schema import --from https://KEY:SECRET@old-registry:8081 --dry-run")]
     Import(ImportArgs),
 }
@@ -192,10 +194,13 @@ pub(crate) struct ImportArgs {
     /// Copy from the registry at this URL instead of a file; it gets only the credentials in the URL
     #[arg(long, value_name = "URL", conflicts_with = "file")]
     pub from: Option<String>,
+    /// Copy only this schema context, without its prefix; `.` is the default context
+    #[arg(long, value_name = "NAME")]
+    pub context: Option<String>,
     /// Do not copy compatibility settings and subject modes
     #[arg(long)]
     pub schemas_only: bool,
-    /// Check for conflicts and count the changes without applying them
+    /// Check everything and count the changes without applying them
     #[arg(long)]
     pub dry_run: bool,
     #[command(flatten)]

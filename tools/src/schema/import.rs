@@ -11,30 +11,31 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context, bail, ensure};
 use jangbu_client::schema::{Mode, Registry, RegistryConfig};
+use jangbu_server::registry_checks::is_same_contract;
 use serde_json::json;
 
 use super::plan::{Plan, Step, covers, describe};
 use super::snapshot::Snapshot;
-use super::{connect, counted, found};
+use super::{BadInput, connect, context, counted, found};
 use crate::cli::schema::ImportArgs;
 use crate::progress::{Progress, Unit};
 use crate::{explain, output, stop};
 
-/// The conflicts that are printed without `--json`.
-const CONFLICTS_SHOWN_MAX: usize = 20;
-
 pub(super) async fn run(args: &ImportArgs, json: bool) -> anyhow::Result<()> {
-    let source = match &args.from {
+    let mut source = match &args.from {
         Some(urls) => {
             let registry = Registry::new(RegistryConfig::for_urls(urls))?;
             Snapshot::fetch(&registry).await.context("cannot read the registry of --from")?
         }
         None => Snapshot::read(args.file.as_deref())?,
     };
+    if let Some(name) = &args.context {
+        context::select(&mut source, name)?;
+    }
     let target = connect(&args.target).await?;
     let plan = Plan::new(&source, &target, !args.schemas_only).await?;
     if !plan.conflicts.is_empty() {
-        return refuse(&plan.conflicts, json);
+        return refuse(&plan, json);
     }
     if !args.dry_run {
         apply(&plan, &target, json).await?;
@@ -43,22 +44,22 @@ pub(super) async fn run(args: &ImportArgs, json: bool) -> anyhow::Result<()> {
     report(&source, &plan, args.dry_run, json)
 }
 
-fn refuse(conflicts: &[String], json: bool) -> anyhow::Result<()> {
+fn refuse(plan: &Plan<'_>, json: bool) -> anyhow::Result<()> {
+    let conflicts = &plan.conflicts;
     if json {
         // The exit code must report the conflicts even if standard output is closed.
         let _ = output::json_line(&json!({ "conflicts": conflicts }));
     } else {
-        for conflict in conflicts.iter().take(CONFLICTS_SHOWN_MAX) {
-            output::note(&format!("conflict: {conflict}"));
-        }
-        if conflicts.len() > CONFLICTS_SHOWN_MAX {
-            output::note("--json lists the remaining conflicts");
+        for conflict in conflicts {
+            output::note(&format!("conflict: {}", output::visible(conflict)));
         }
     }
-    bail!(
-        "nothing was imported because of {}; import into an empty registry, or permanently delete what conflicts",
+    let message = format!(
+        "nothing was imported because of {}; correct an export of the source, or permanently delete what conflicts in the target",
         counted(conflicts.len(), "conflict")
-    )
+    );
+    ensure!(!plan.has_invalid_schema, BadInput(message));
+    bail!(message)
 }
 
 pub(crate) async fn apply(plan: &Plan<'_>, target: &Registry, json: bool) -> anyhow::Result<()> {
@@ -123,7 +124,7 @@ async fn take(step: &Step<'_>, target: &Registry) -> anyhow::Result<()> {
                     bail!("the target stored it under another id or version");
                 };
                 let (has, wanted) = (&kept.definition, &stored.definition);
-                if (&has.metadata, &has.rule_set) != (&wanted.metadata, &wanted.rule_set)
+                if !is_same_contract([has, wanted].map(|it| [&it.metadata, &it.rule_set]))
                     || stored.guid.is_some() && kept.guid != stored.guid
                 {
                     let what = describe(stored);

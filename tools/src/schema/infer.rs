@@ -36,7 +36,7 @@ pub(crate) fn infer(file: Option<&Path>, text: &str) -> Inferred {
         _ if first_word.is_some_and(|word| PROTOBUF_KEYWORDS.contains(&word)) => {
             Inferred::Type(SchemaType::Protobuf)
         }
-        _ => match serde_json::from_str(text) {
+        _ => match serde_json::from_str(&jangbu_schemas::without_comments(text)) {
             Ok(value) => of_json(&value),
             Err(error) if start.starts_with(['{', '[', '"']) => {
                 Inferred::BadJson(error.to_string())

@@ -7,9 +7,10 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use jangbu_client::schema::{Definition, Mode, Registry, Settings, SubjectVersion, Tag};
 use jangbu_schemas::{Import, Schema};
+use jangbu_server::registry_checks::is_same_contract;
 
 use super::snapshot::{Entry, Scope, Snapshot, Subject};
-use super::{found, read_each};
+use super::{found, read_each, refusals};
 use crate::registry::kind;
 
 /// A subject and a version.
@@ -43,7 +44,10 @@ pub(crate) struct Plan<'a> {
     pub present: usize,
     /// Those of them that are soft-deleted only in the target.
     pub deleted_in_target: usize,
+    /// Everything that prevents the import.
     pub conflicts: Vec<String>,
+    /// Whether one of them is a schema that does not parse.
+    pub has_invalid_schema: bool,
 }
 
 impl<'a> Plan<'a> {
@@ -53,11 +57,14 @@ impl<'a> Plan<'a> {
         with_settings: bool,
     ) -> anyhow::Result<Self> {
         let existing = read_each(&source.subjects, "subjects compared", async |subject| {
+            if refusals::check_name(&subject.name).is_err() {
+                let name = subject.name.clone();
+                return Ok(Subject { name, scope: Scope::default(), versions: Vec::new() });
+            }
             Subject::fetch(target, &subject.name).await
         });
         let (existing, global) = (existing.await?, Scope::fetch(target, None).await?);
         let mut plan = Self { conflicts: id_conflicts(source, target).await?, ..Self::default() };
-        plan.conflicts.extend(missing_references(source, target).await?);
         plan.add_versions(source, &existing);
 
         let subjects = (source.subjects.iter().zip(&existing))
@@ -71,6 +78,14 @@ impl<'a> Plan<'a> {
                 plan.new_modes.extend(subject.zip(wanted.mode));
             }
         }
+        for (wanted, has) in source.subjects.iter().zip(&existing) {
+            if has.scope.alias().is_some() && !wanted.versions.is_empty() {
+                plan.conflicts.push(format!("{:?} is an alias in the target", has.name));
+            }
+        }
+        let refusals = refusals::find(source, &plan.steps, target).await?;
+        plan.has_invalid_schema = refusals.iter().any(|it| it.contains(refusals::INVALID));
+        plan.conflicts.extend(refusals);
         Ok(plan)
     }
 
@@ -123,7 +138,7 @@ pub(super) fn covers(has: &Settings, wanted: &Settings) -> bool {
         && wanted.other.iter().all(|(name, value)| has.other.get(name) == Some(value))
 }
 
-/// The versions in depth-first post-order. A cycle is broken anywhere; the registry then refuses the reference.
+/// The versions in depth-first post-order. A cycle is broken anywhere; `refusals.rs` then reports the reference.
 fn ordered(source: &Snapshot) -> Vec<&Entry> {
     let all: BTreeMap<_, _> = source.entries().map(|entry| (key(entry), entry)).collect();
     let (mut order, mut seen) = (Vec::new(), HashSet::new());
@@ -144,7 +159,10 @@ fn ordered(source: &Snapshot) -> Vec<&Entry> {
 /// The ids that stand for another schema in the target, or for two in the source.
 async fn id_conflicts(source: &Snapshot, target: &Registry) -> anyhow::Result<Vec<String>> {
     let (mut by_id, mut conflicts) = (BTreeMap::new(), Vec::new());
-    for Entry { stored, .. } in source.entries() {
+    // Each context has its own ids, and its subjects are refused anyway.
+    for Entry { stored, .. } in
+        source.entries().filter(|it| refusals::check_name(&it.stored.subject).is_ok())
+    {
         let first = *by_id.entry(stored.id).or_insert(stored);
         if first.definition != stored.definition {
             let (id, first, second) = (stored.id, describe(first), describe(stored));
@@ -175,7 +193,10 @@ async fn id_conflicts(source: &Snapshot, target: &Registry) -> anyhow::Result<Ve
 /// Registries store one schema in different spellings, so texts that differ are compared parsed.
 async fn is_same(target: &Registry, has: &Definition, wanted: &Definition) -> anyhow::Result<bool> {
     let [own, other] = [has, wanted].map(|it| it.references.iter().collect::<HashSet<_>>());
-    if has.schema_type != wanted.schema_type || own != other {
+    if has.schema_type != wanted.schema_type
+        || own != other
+        || !is_same_contract([has, wanted].map(|it| [&it.metadata, &it.rule_set]))
+    {
         return Ok(false);
     }
     if has.schema == wanted.schema {
@@ -189,22 +210,4 @@ async fn is_same(target: &Registry, has: &Definition, wanted: &Definition) -> an
         Schema::parse(kind(of.schema_type), &of.schema, &imports).ok().map(|it| it.identity())
     };
     Ok(identity(has).is_some_and(|has| Some(has) == identity(wanted)))
-}
-
-async fn missing_references(source: &Snapshot, target: &Registry) -> anyhow::Result<Vec<String>> {
-    let mut known: HashSet<_> = source.entries().map(key).collect();
-    let mut missing = Vec::new();
-    for entry in source.entries() {
-        for (subject, version) in references(entry) {
-            if known.insert((subject, version))
-                && found(target.version_or_deleted(subject, version).await)?.is_none()
-            {
-                missing.push(format!(
-                    "{} refers to {subject:?} version {version}, which is in neither the source nor the target",
-                    describe(&entry.stored)
-                ));
-            }
-        }
-    }
-    Ok(missing)
 }

@@ -4,16 +4,17 @@
 //! The API cannot list the settings of a subject that has no versions, so those are missing from it.
 
 use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::Path;
 
 use anyhow::{Context, bail};
-use jangbu_client::schema::{Mode, Registry, Settings, SubjectVersion};
+use jangbu_client::schema::{Error, Mode, Registry, Settings, SubjectVersion};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::{BadInput, connect, counted, found, read_each, text};
+use super::{BadInput, connect, context, counted, found, read_each, text};
 use crate::cli::schema::ExportArgs;
 use crate::output;
 
@@ -28,6 +29,9 @@ pub(crate) struct Snapshot {
     format: String,
     #[serde(flatten)]
     pub global: Scope,
+    /// The settings of schema contexts.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub contexts: BTreeMap<String, Settings>,
     pub subjects: Vec<Subject>,
 }
 
@@ -61,6 +65,11 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 }
 
 impl Scope {
+    /// The subject that this one is an alias of.
+    pub(super) fn alias(&self) -> Option<&str> {
+        self.config.other.get("alias")?.as_str().filter(|target| !target.is_empty())
+    }
+
     pub(crate) async fn fetch(registry: &Registry, subject: Option<&str>) -> anyhow::Result<Self> {
         let mut config = registry.settings(subject).await?;
         config.other.retain(|_, value| !value.is_null());
@@ -69,9 +78,13 @@ impl Scope {
 }
 
 impl Subject {
-    /// It has no versions if it does not exist.
+    /// It has no versions if it does not exist or is an alias.
     pub(crate) async fn fetch(registry: &Registry, name: &str) -> anyhow::Result<Self> {
         let fetch = async {
+            let scope = Scope::fetch(registry, Some(name)).await?;
+            if scope.alias().is_some() {
+                return Ok(Self { name: name.to_owned(), scope, versions: Vec::new() });
+            }
             let mut numbers = found(registry.versions(name, true).await)?.unwrap_or_default();
             numbers.sort_unstable();
             let live = match numbers.is_empty() {
@@ -85,7 +98,6 @@ impl Subject {
                     stored.map(|stored| Entry { stored, deleted: !live.contains(&number) }),
                 );
             }
-            let scope = Scope::fetch(registry, Some(name)).await?;
             anyhow::Ok(Self { name: name.to_owned(), scope, versions })
         };
         fetch.await.with_context(|| format!("cannot read subject {name:?}"))
@@ -100,6 +112,11 @@ impl Snapshot {
         let bytes = Cell::new(0);
         let subjects = read_each(&names, "subjects read", async |name| {
             let subject = Subject::fetch(registry, name).await?;
+            if subject.scope.alias().is_some() {
+                output::note(&format!(
+                    "warning: the alias of {name:?} hides its own versions, which are left out"
+                ));
+            }
             let texts = subject.versions.iter().map(|entry| entry.stored.definition.schema.len());
             bytes.set(bytes.get() + texts.sum::<usize>());
             if bytes.get() > SCHEMA_BYTES_MAX {
@@ -108,9 +125,19 @@ impl Snapshot {
             Ok(subject)
         });
         let subjects = subjects.await?;
+        let mut contexts = BTreeMap::new();
+        let named = names.iter().map(|name| context::of(name)).filter(|name| !name.is_empty());
+        for name in named.collect::<BTreeSet<_>>() {
+            match registry.settings(Some(&format!(":.{name}:"))).await {
+                // The registry has no contexts, only subjects that look as if it had.
+                Err(Error::Rejected { status: 422, .. }) => {}
+                settings => drop(contexts.insert(name.to_owned(), settings?)),
+            }
+        }
         Ok(Self {
             format: FORMAT.to_owned(),
             global: Scope::fetch(registry, None).await?,
+            contexts,
             subjects,
         })
     }

@@ -83,15 +83,47 @@ fn a_conflict_or_a_damaged_file_changes_nothing() {
 }
 
 #[test]
-fn a_failed_import_restores_the_modes_and_can_be_continued() {
+fn every_refusal_is_listed_before_anything_is_written() {
     let node = Node::start();
     node.ok("config a --mode readonly", "");
-    let with = |second| export(&[("a", 3, 10, r#""int""#), ("b", 1, 11, second)]);
-    node.fails("import", with(r#""Missing""#), 4, r#"cannot import "b" version 1 with id 11"#);
+    let (old, int) = (record("a$.A", &[("größe", "int")]), r#""int""#);
+    let versions = [
+        ("a", 3, 10, &*old),
+        ("b", 1, 11, r#""Missing""#),
+        ("c", 1, 12, int),
+        ("d\n", 1, 13, int),
+        (":.dev:a", 1, 10, int),
+    ];
+    let mut file: Value = export(&versions).parse().unwrap();
+    file["subjects"][2]["versions"][0]["references"] =
+        json!([{ "name": "C", "subject": "c", "version": 1 }]);
+    file["config"] = json!({ "defaultRuleSet": [] });
+    for line in ["import --dry-run", "import"] {
+        let error = node.fails(line, file.to_string(), 4, "5 conflicts").error;
+        for part in [r#""b" version 1"#, "refers back", "control", "--context", "defaultRuleSet"] {
+            assert!(error.contains(part), "{part}: {error}");
+        }
+    }
+    assert_eq!(node.ok("list --deleted", ""), "");
+    assert_eq!(node.json("import", export(&versions[..1]))[0]["imported"], 1);
     assert_eq!(node.setting("config a", "mode"), "READONLY subject");
     assert_eq!(node.setting("config b", "mode"), "READWRITE global");
-    let report = node.json("import", with(r#""long""#)).remove(0);
-    assert_eq!((&report["imported"], &report["already_present"]), (&json!(1), &json!(1)));
+}
+
+#[test]
+fn one_context_is_imported_with_its_references_and_settings() {
+    let node = Node::start();
+    let (inner, outer) = (record("Z", &[]), record("A", &[("z", "Z")]));
+    let versions = [(":.dev:a", 1, 2, &*outer), (":.dev:z", 1, 1, &inner), ("a", 1, 1, r#""int""#)];
+    let mut file: Value = export(&versions).parse().unwrap();
+    file["subjects"][0]["versions"][0]["references"] =
+        json!([{ "name": "Z", "subject": ":.dev:z", "version": 1 }]);
+    file["contexts"] = json!({ "dev": { "compatibility": "FULL" } });
+    node.fails("import --context prod", file.to_string(), 1, ".dev");
+    assert_eq!(node.json("import --context . --dry-run", file.to_string())[0]["imported"], 1);
+    assert_eq!(node.json("import --context dev", file.to_string())[0]["imported"], 2);
+    assert_eq!(node.json("get a", "")[0]["id"], 2);
+    assert_eq!(node.setting("config a", "compatibility"), "FULL global");
 }
 
 #[test]
