@@ -110,6 +110,8 @@ mod sasl_client;
 #[cfg(feature = "simulation")]
 #[path = "node/scale.rs"]
 mod scale;
+#[path = "node/schema_contracts.rs"]
+mod schema_contracts;
 #[path = "node/schema_enforcement.rs"]
 mod schema_enforcement;
 #[path = "node/schema_registry.rs"]

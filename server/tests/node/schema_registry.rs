@@ -19,8 +19,8 @@ impl Api {
         Self(node.http_addr())
     }
 
-    /// Sends `METHOD /path`. The result is the response, or its error code and message.
-    pub(crate) async fn call(self, line: &str, body: &Value) -> Result<Value, (u64, String)> {
+    /// Sends `METHOD /path`, and returns the whole HTTP response.
+    pub(crate) async fn exchange(self, line: &str, body: &Value) -> String {
         let (method, path) = line.split_once(' ').unwrap();
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let request = format!(
@@ -32,6 +32,12 @@ impl Api {
         stream.write_all(request.as_bytes()).await.unwrap();
         let mut response = String::new();
         stream.read_to_string(&mut response).await.unwrap();
+        response
+    }
+
+    /// The body of the response, or its error code and message.
+    pub(crate) async fn call(self, line: &str, body: &Value) -> Result<Value, (u64, String)> {
+        let response = self.exchange(line, body).await;
         let (head, body) = response.split_once("\r\n\r\n").unwrap();
         assert!(head.contains("content-type: application/vnd.schemaregistry.v1+json"), "{head}");
         let (status, body): (_, Value) = (&head[9..12], serde_json::from_str(body).unwrap());
@@ -73,13 +79,13 @@ pub(crate) fn ints(names: &str) -> Value {
     record("R", names.chars().map(field).collect())
 }
 
-fn with(mut body: Value, field: &str, value: Value) -> Value {
+pub(crate) fn with(mut body: Value, field: &str, value: Value) -> Value {
     body[field] = value;
     body
 }
 
 /// A record with a field of type `inner`, which is version 1 of the subject of that name.
-fn around(name: &str, inner: &str) -> Value {
+pub(crate) fn around(name: &str, inner: &str) -> Value {
     let references = json!([{"name": inner, "subject": inner, "version": 1}]);
     with(record(name, json!([{"name": "inner", "type": inner}])), "references", references)
 }
@@ -93,7 +99,7 @@ async fn a_schema_has_one_id_in_every_spelling_and_subject_also_after_a_restart(
     assert_eq!(api.ok("GET /config").await, json!({"compatibilityLevel": "BACKWARD"}));
     assert_eq!(api.register("a%2Fb", ints("a")).await, 1);
     let spaced = r#"{ "name": "R", "type": "record", "fields": [ {"type": "int", "name": "a"} ] }"#;
-    let spaced = json!({"schema": spaced, "unknown": 1, "metadata": {"properties": {"a": "b"}}});
+    let spaced = json!({"schema": spaced, "unknown": 1, "metadata": {}});
     assert_eq!(api.register("a%2Fb", spaced.clone()).await, 1);
     assert_eq!(api.register("c", spaced.clone()).await, 1);
     assert_eq!(api.register("c", ints("A")).await, 2, "a default makes another schema");
@@ -117,6 +123,10 @@ async fn a_schema_has_one_id_in_every_spelling_and_subject_also_after_a_restart(
     let latest = api.ok("GET /subjects/c/versions/latest").await;
     assert_eq!((&latest["id"], &latest["schema"]), (&json!(2), &ints("A")["schema"]));
     let by_guid = format!("GET /schemas/guids/{}", latest["guid"].as_str().unwrap());
+    assert_eq!(api.ok(&format!("{by_guid}/ids")).await, json!([{"context": ".", "id": 2}]));
+    assert_eq!(api.ok("GET /schemas/ids/1?fetchMaxId=true").await["maxId"], 2);
+    assert_eq!(api.ok("GET /v1/metadata/version").await["version"], env!("CARGO_PKG_VERSION"));
+    assert!(api.ok("GET /v1/metadata/id").await["scope"]["clusters"]["kafka-cluster"].is_string());
     assert_eq!(api.ok(&by_guid).await, api.ok("GET /schemas/ids/2").await);
     assert_eq!(api.ok("GET /schemas?subjectPrefix=c&latestOnly=True").await, json!([latest]));
     assert_eq!(api.send("POST /subjects/c", spaced).await["version"], 1);
@@ -141,6 +151,13 @@ async fn bad_requests_get_confluents_error_codes() {
         ("GET /mode/s", &none, 40409),
         ("GET /associations/resources/-/t", &none, 404),
         ("GET /subjects/a%00/versions", &none, 42208),
+        ("POST /subjects/:.dev:s/versions", &ints("a"), 42208),
+        ("PUT /config/:.dev:", &json!({"compatibility": "NONE"}), 42208),
+        ("PUT /mode/:.dev", &json!({"mode": "IMPORT"}), 42208),
+        ("POST /subjects/none/versions", &json!({"metadata": {}}), 42201),
+        ("POST /compatibility/subjects/s/versions", &json!({"schema": "{"}), 42201),
+        ("GET /subjects/s/metadata?key=a", &none, 400),
+        ("GET /subjects/s/metadata?key=a&value=b", &none, 40403),
         ("DELETE /subjects", &none, 405),
         ("POST /subjects/none", &ints("a"), 40401),
         ("POST /subjects/s", &ints("b"), 40403),

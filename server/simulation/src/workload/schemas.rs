@@ -47,15 +47,16 @@ async fn register_all(
         run.pause(1000..4000).await;
     }
     for id in ids {
-        let schema = read(&mut actor, address, id).await;
-        schemas.borrow().read(id, schema["name"].as_str())?;
+        let properties = read(&mut actor, address, id).await;
+        schemas.borrow().read(id, properties["name"].as_str())?;
     }
     Ok(())
 }
 
 async fn register(actor: &mut Actor, address: SocketAddr, name: &str) -> i64 {
     let path = format!("/registry/subjects/{name}/versions");
-    let body = json!({"schema": json!({"type": "fixed", "name": name, "size": 1}).to_string()});
+    // Only the metadata tells the schemas apart, so the oracle also notices if that is lost.
+    let body = json!({"schema": "\"int\"", "metadata": {"properties": {"name": name}}});
     loop {
         let began = Instant::now();
         let response = actor.client.http(address, &path, Some(&body)).await;
@@ -66,14 +67,13 @@ async fn register(actor: &mut Actor, address: SocketAddr, name: &str) -> i64 {
     }
 }
 
-/// The schema with this id, or null.
+/// The metadata properties of the schema with this id, or null.
 async fn read(actor: &mut Actor, address: SocketAddr, id: i64) -> Json {
     loop {
         let response =
             actor.client.http(address, &format!("/registry/schemas/ids/{id}"), None).await;
         if let Some(response) = response.filter(|response| matches!(response.status, 200 | 404)) {
-            return serde_json::from_str(response.json()["schema"].as_str().unwrap_or_default())
-                .unwrap_or_default();
+            return response.json()["metadata"]["properties"].clone();
         }
     }
 }

@@ -121,7 +121,7 @@ async fn a_bad_request_gets_rest_proxys_code_and_writes_nothing() {
         ("xml", "t", r#"{"records": [{}]}"#, 415),
         ("json", "t", r#"{"records": []}"#, 422),
         ("json", "t", r#"{"records": [{"headers": []}]}"#, 422),
-        ("binary", "new", r#"{"records": [{"value": "YQ=="}, {"value": "?"}]}"#, 422),
+        ("binary", "new", r#"{"records": [{"value": "YQ=="}, {"value": "?"}]}"#, 400),
         ("json", "__consumer_offsets", r#"{"records": [{}]}"#, 40301),
         ("json", "a%20b", r#"{"records": [{}]}"#, 40401),
         ("json", "t", r#"{"records": [{}, {"partition": 1}]}"#, 40402),
@@ -131,6 +131,7 @@ async fn a_bad_request_gets_rest_proxys_code_and_writes_nothing() {
         ("avro", "t", r#"{"records": [{"value": "a"}], "value_schema": "\"int\""}"#, 42203),
         ("avro", "t", r#"{"records": [{"value": 1}], "value_schema": "{"}"#, 42205),
         ("avro", "t", r#"{"records": [{"value": 1}], "value_schema_id": 9}"#, 42205),
+        ("avro", "new", r#"{"records": [{"value": 1}], "value_schema_id": 1}"#, 42205),
         ("protobuf", "t", r#"{"records": [{"value": 1}], "value_schema_id": 1}"#, 42205),
     ] {
         let path = format!("/topics/{path}");

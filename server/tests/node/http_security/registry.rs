@@ -1,6 +1,6 @@
 //! The schema registry's subjects follow the ACLs of their topics, on the leader and on nodes that forward.
 
-use jangbu_server::Node;
+use jangbu_server::{HttpConfig, Node};
 use serde_json::{Value, json};
 use tempfile::tempdir;
 
@@ -9,7 +9,7 @@ use super::{
     settings,
 };
 use crate::forming::{Plan, stop_all};
-use crate::harness::{Client, start_cluster_with, start_with};
+use crate::harness::{Client, config, start_cluster_with, start_with};
 use crate::keys::{compacted, write};
 use crate::replication::{create, described, until};
 use crate::schema_registry::{ints, record};
@@ -63,6 +63,9 @@ async fn each_request_needs_its_operation() {
         ("GET /schemas/ids/1/versions", &null, readers),
         ("GET /schemas/ids/2", &null, ""),
         (format!("GET /schemas/guids/{guid}").as_str(), &null, readers),
+        (format!("GET /schemas/guids/{guid}/ids").as_str(), &null, readers),
+        ("GET /subjects/a-value/metadata", &null, readers),
+        ("PUT /config/a-value", &json!({"alias": "b-value"}), ""),
         ("GET /subjects/a-value/versions", &null, readers),
         ("GET /subjects/:.:a-value/versions/1", &null, readers),
         ("GET /subjects/a-value/versions/1/referencedby", &null, readers),
@@ -202,4 +205,39 @@ async fn every_node_authorizes_what_it_forwards_or_has_cached() {
         assert_eq!(read(node, "alice", "/schemas/ids/1").await["error_code"], DENIED);
     }
     stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn aliases_and_resolved_schemas_need_access_to_their_targets() {
+    let dir = tempdir().unwrap();
+    let node = start_with(dir.path(), settings()).await;
+    let mut admin = add_users(&node, &["root", "alice"]).await;
+    register(&node, "b-value", &ints("b")).await;
+    register(&node, "a-value", &referring("b-value")).await;
+    call(&node, "root", "PUT /config/a-key", &json!({"alias": "b-value"})).await;
+    for (topic, expected) in [("a", Some(DENIED)), ("b", None)] {
+        allow(&mut admin, "alice", READ, topic).await;
+        for path in ["/subjects/a-key/versions/1", "/schemas/ids/2/schema?format=resolved"] {
+            assert_eq!(read(&node, "alice", path).await["error_code"].as_u64(), expected, "{path}");
+        }
+    }
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_registry_port_serves_only_the_registry_and_authenticates() {
+    let (dir, mut http) = (tempdir().unwrap(), HttpConfig::default());
+    http.registry_listen = Some(([127, 0, 0, 1], 0).into());
+    let node = Node::start_with_http(config(dir.path()), settings(), http).await.unwrap();
+    add_users(&node, &["root", "none"]).await;
+    let (port, body) = (node.registry_addr().unwrap(), ints("a").to_string());
+    for (user, status) in [(String::new(), 401), (login("none"), 403), (login("root"), 200)] {
+        assert_eq!(send(port, "POST /subjects/a%2Fb/versions", &user, &body).await.status, status);
+    }
+    for (line, status) in [("GET /", 200), ("GET /subjects?limit=x", 400), ("GET /metrics", 404)] {
+        assert_eq!(send(port, line, &login("root"), "").await.status, status, "{line}");
+    }
+    assert_eq!(read(&node, "root", "/subjects").await, json!(["a/b"]));
+    assert_eq!(get(&node, "/api/v1/topics", &login("root")).await.status, 200);
+    node.shutdown().await;
 }
