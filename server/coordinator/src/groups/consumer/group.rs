@@ -376,7 +376,10 @@ impl Group {
 
     /// All names that somebody subscribes to.
     pub(super) fn names(&self) -> BTreeSet<&str> {
-        self.members.values().flat_map(|member| self.names_of(&member.says)).collect()
+        // Most members subscribe alike, and comparing their names is much cheaper than sorting them all.
+        let mut subscriptions: Vec<_> = self.members.values().map(|member| &member.says).collect();
+        subscriptions.dedup_by(|one, other| one.topics == other.topics && one.regex == other.regex);
+        subscriptions.into_iter().flat_map(|says| self.names_of(says)).collect()
     }
 
     /// Whether somebody subscribes to a topic.
