@@ -1,6 +1,7 @@
 //! The client of a connection: its address, listener and principal, and its software (KIP-511, KIP-714).
 
 use std::net::SocketAddr;
+use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, OnceLock};
 
 use jangbu_base::resources::metrics::bounded_label;
@@ -17,18 +18,32 @@ pub(crate) struct Origin {
     pub(crate) listener: Arc<Listener>,
     /// On a SASL listener, the one of the login, even if the client has a certificate.
     pub(crate) principal: Principal,
+    /// Consecutive fetches that its quota has refused.
+    pub(crate) refused_fetches: AtomicU32,
     software: OnceLock<(String, String)>,
 }
 
 impl Origin {
     pub(crate) fn new(address: SocketAddr, listener: Arc<Listener>, principal: Principal) -> Self {
-        Self { address, listener, principal, software: OnceLock::new() }
+        Self {
+            address,
+            listener,
+            principal,
+            refused_fetches: AtomicU32::new(0),
+            software: OnceLock::new(),
+        }
     }
 
     /// The same client after its SASL login.
     pub(crate) fn authenticated(&self, principal: Principal) -> Self {
         let (listener, software) = (Arc::clone(&self.listener), self.software.clone());
-        Self { address: self.address, listener, principal, software }
+        Self {
+            address: self.address,
+            listener,
+            principal,
+            refused_fetches: AtomicU32::new(0),
+            software,
+        }
     }
 
     /// Records the software of the first ApiVersions request that names one (KIP-511).

@@ -79,7 +79,7 @@ impl Kind {
     /// The debt, in seconds, up to which work is admitted. Within it, clients take turns.
     fn overdraft_s(self) -> f64 {
         match self {
-            Self::Fetch => 3.0,
+            Self::Fetch => 2.0,
             Self::Connection => 1.0,
             Self::Produce | Self::Request | Self::Mutation => 0.0,
         }
@@ -128,18 +128,18 @@ impl Quotas {
     /// The account of a client's fetches or mutations, if it has that quota.
     pub fn of_client(&self, table: &Table, kind: Kind, client: Client<'_>) -> Option<Account<'_>> {
         let (limit, scope) = table.find(kind, client.user, client.id)?;
-        Some(Account { quotas: self, kind, scope: scope.shortened(), limit })
+        Some(Account { quotas: self, kind, scope: scope.shortened(), limit, refusals: 0 })
     }
 
     /// The account of the new connections from a canonical address, if it has a quota.
     pub fn of_address(&self, table: &Table, address: IpAddr) -> Option<Account<'_>> {
         let (limit, scope) = (table.find_address(address)?, Scope::Address(address));
-        Some(Account { quotas: self, kind: Kind::Connection, scope, limit })
+        Some(Account { quotas: self, kind: Kind::Connection, scope, limit, refusals: 0 })
     }
 
     /// The account of all new connections, at `limit` per second.
     pub fn of_node(&self, limit: f64) -> Account<'_> {
-        Account { quotas: self, kind: Kind::Connection, scope: Scope::Node, limit }
+        Account { quotas: self, kind: Kind::Connection, scope: Scope::Node, limit, refusals: 0 }
     }
 
     /// Records produced bytes or thread time, and returns the throttle time.

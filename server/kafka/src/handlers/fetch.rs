@@ -18,6 +18,7 @@ mod window;
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use kafka_protocol::messages::fetch_response::NodeEndpoint;
@@ -49,6 +50,8 @@ const REPAIR_WAIT: Duration = Duration::from_millis(500);
 pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Refused> {
     let mut request: FetchRequest = call.decode()?;
     let quota = broker.quota(Kind::Fetch, call.quota_client());
+    let refusals = call.origin.refused_fetches.load(Ordering::Relaxed);
+    let quota = quota.map(|quota| quota.after_refusals(refusals));
     let allowance = quota.as_ref().map(Account::allowance).transpose();
     if let Ok(Some(bytes)) = allowance {
         request.max_bytes = at_most(request.max_bytes, bytes.max(1.0));
@@ -80,6 +83,8 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
     if charged.is_err() {
         read = Read::default().with_notices(&sources);
     }
+    let refusals = charged.map_or(refusals.saturating_add(1), |_| 0);
+    call.origin.refused_fetches.store(refusals, Ordering::Relaxed);
     let (Ok(pause) | Err(pause)) = charged;
     ahead::read_ahead(&read, &sources, request.session_epoch >= 0);
     let outcomes =

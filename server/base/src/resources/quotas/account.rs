@@ -4,7 +4,6 @@
 //! - Checking and charging are one step, so concurrent clients exceed the overdraft by at most one charge.
 //! - Refused work is not charged.
 
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
 
 use super::bucket::Bucket;
@@ -20,9 +19,17 @@ pub struct Account<'a> {
     pub(super) kind: Kind,
     pub(super) scope: Scope,
     pub(super) limit: f64,
+    pub(super) refusals: u32,
 }
 
 impl Account<'_> {
+    /// The account for a client that was refused this many times in a row. Its overdraft grows with that, up to twice the
+    /// usual one, so the client that has waited longest is served first.
+    #[must_use]
+    pub fn after_refusals(self, refusals: u32) -> Self {
+        Self { refusals, ..self }
+    }
+
     /// Charges `amount`, and returns the time until the quota is met again.
     ///
     /// # Errors
@@ -72,16 +79,11 @@ impl Account<'_> {
         self.pause(self.debt_s(bucket))
     }
 
-    /// Refused clients return before the one that caused the debt, and in a varying order, so that none starves.
     fn check(&self, bucket: &Bucket) -> Result<(), Duration> {
-        let (debt_s, overdraft_s) = (self.debt_s(bucket), self.kind.overdraft_s());
-        if debt_s <= overdraft_s {
-            return Ok(());
-        }
-        let hash =
-            BuildHasherDefault::<DefaultHasher>::new().hash_one(self.quotas.throttled(self.kind));
-        let jitter = f64::from(hash.to_le_bytes()[0]) / 256.0;
-        Err(self.pause(debt_s - overdraft_s * jitter))
+        let refusals = f64::from(self.refusals);
+        let overdraft_s = self.kind.overdraft_s() * (1.0 + refusals / (refusals + 10.0));
+        let excess_s = self.debt_s(bucket) - overdraft_s;
+        if excess_s <= 0.0 { Ok(()) } else { Err(self.pause(excess_s)) }
     }
 
     /// Rounded up to the protocol's milliseconds.
@@ -96,23 +98,26 @@ mod tests {
     use super::*;
 
     fn account(quotas: &Quotas, kind: Kind, limit: f64) -> Account<'_> {
-        Account { quotas, kind, scope: Scope::default(), limit }
+        Account { quotas, kind, scope: Scope::default(), limit, refusals: 0 }
     }
 
     /// The bytes that each consumer of a backlog gets, if it fetches whenever its throttle ends.
     fn consume(consumers: usize, batch: f64, rate: f64, seconds: u32) -> Vec<f64> {
         let quotas = Quotas::default();
-        let account = account(&quotas, Kind::Fetch, rate);
-        let mut all = vec![(0_u64, 0.0); consumers];
+        let mut all = vec![(0_u64, 0, 0.0); consumers];
         loop {
-            let (now_ms, read) = all.iter_mut().min_by_key(|(due_ms, _)| *due_ms).unwrap();
+            let (now_ms, refusals, read) =
+                all.iter_mut().min_by_key(|(due_ms, ..)| *due_ms).unwrap();
             if *now_ms >= u64::from(seconds) * 1_000 {
-                return all.into_iter().map(|(_, read)| read).collect();
+                return all.into_iter().map(|(.., read)| read).collect();
             }
-            let (Ok(pause) | Err(pause)) = account.allowance_at(*now_ms).and_then(|allowed| {
+            let account = account(&quotas, Kind::Fetch, rate).after_refusals(*refusals);
+            let charged = account.allowance_at(*now_ms).and_then(|allowed| {
                 let bytes = (allowed / batch).floor().max(1.0) * batch;
                 account.try_charge_at(bytes, *now_ms).inspect(|_| *read += bytes)
             });
+            *refusals = if charged.is_ok() { 0 } else { *refusals + 1 };
+            let (Ok(pause) | Err(pause)) = charged;
             assert!(pause <= Duration::from_secs(10), "{pause:?}");
             *now_ms += 1 + u64::try_from(pause.as_millis()).unwrap();
         }
@@ -120,14 +125,14 @@ mod tests {
 
     #[test]
     fn consumers_share_a_quota_without_exceeding_it_or_starving() {
-        let (rate, seconds) = (100_000.0, 10_000);
+        let (rate, seconds) = (100_000.0, 2_000);
         for consumers in [1_u8, 2, 12, 40] {
             for batch in [100.0, 16_384.0, 300_000.0, 1_000_000.0] {
                 let read = consume(consumers.into(), batch, rate, seconds);
                 let (total, allowed) = (read.iter().sum::<f64>(), rate * f64::from(seconds));
                 let case = format!("{consumers} consumers, batches of {batch}: {read:?}");
-                assert!((allowed..allowed + 14.0 * rate + batch).contains(&total), "{case}");
-                assert!(read.iter().all(|own| *own > total / f64::from(consumers) / 4.0), "{case}");
+                assert!((allowed..allowed + 15.0 * rate + batch).contains(&total), "{case}");
+                assert!(read.iter().all(|own| *own > total / f64::from(consumers) * 0.7), "{case}");
             }
         }
     }

@@ -34,6 +34,8 @@ use jangbu_replication::partition::Partition;
 
 /// Partitions that are opened at a time: a lookup by time may need a Raft round.
 const TOGETHER_MAX: usize = 32;
+/// HTTP readers keep no count of their refusals. With this one, they and Kafka consumers of the same quota both get turns.
+const ASSUMED_REFUSALS: u32 = 16;
 
 /// How far a read has come in one partition.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
@@ -243,7 +245,8 @@ impl Reader {
     }
 
     fn quota(&self) -> Option<Account<'_>> {
-        self.context.broker.quota(Kind::Fetch, self.context.client())
+        let quota = self.context.broker.quota(Kind::Fetch, self.context.client())?;
+        Some(quota.after_refusals(ASSUMED_REFUSALS))
     }
 
     /// The most that the caller's quota lets it fetch at once.
