@@ -29,7 +29,7 @@ mod listener;
 #[cfg(test)]
 pub(crate) mod loopback;
 mod pings;
-mod resolver;
+pub mod resolver;
 mod room;
 mod routes;
 mod status;

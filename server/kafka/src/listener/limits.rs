@@ -12,9 +12,12 @@ use parking_lot::Mutex;
 
 use jangbu_base::config::kafka::connections::{OVERRIDES, PER_ADDRESS, overrides, parse_address};
 use jangbu_broker::Broker;
+use jangbu_replication::peer::resolver::Resolver;
 
 /// How often host names are resolved again.
 const RESOLVE_EVERY: Duration = Duration::from_secs(60);
+/// How long one name may delay the others.
+const LOOKUP_TIME: Duration = Duration::from_secs(10);
 
 /// The limit that a new connection exceeds.
 #[derive(Debug, thiserror::Error)]
@@ -34,6 +37,7 @@ pub(super) struct Addresses {
     open: Mutex<BTreeMap<IpAddr, usize>>,
     /// The host names in the overrides.
     resolved: Mutex<BTreeMap<String, Vec<IpAddr>>>,
+    resolver: Resolver,
 }
 
 impl Addresses {
@@ -93,9 +97,9 @@ impl Addresses {
 
     /// A name that fails to resolve keeps its last addresses.
     async fn look_up(&self, host: &str) {
-        match tokio::net::lookup_host((host, 0)).await {
+        match self.resolver.resolve(host, LOOKUP_TIME).await {
             Ok(found) => {
-                let addresses = found.map(|socket| socket.ip().to_canonical()).collect();
+                let addresses = found.iter().map(|socket| socket.ip().to_canonical()).collect();
                 self.resolved.lock().insert(host.to_owned(), addresses);
             }
             Err(error) => jangbu_log::warn!(host, %error, "cannot resolve a host of {OVERRIDES}"),
