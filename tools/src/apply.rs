@@ -14,6 +14,7 @@ pub(crate) mod export;
 mod file;
 mod plan;
 mod quotas;
+mod replication;
 mod retention;
 mod review;
 mod schemas;
@@ -82,7 +83,7 @@ async fn connect(args: &ApplyArgs, file: &mut ClusterFile) -> anyhow::Result<Tar
         true => Some(registry::client(&args.registry, &args.brokers).await?),
         false => None,
     };
-    Target::new(client, registry).await
+    Target::new(client, registry, &args.brokers).await
 }
 
 /// Waits until the cluster shows the changes. Kafka acknowledges one before its brokers have it.

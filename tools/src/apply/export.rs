@@ -22,7 +22,7 @@ use super::file::access::{DEFAULT_ENTITY, RESOURCES};
 use super::file::is_internal;
 use super::file::schemas::is_setting;
 use super::target::Target;
-use super::{acls, source, topics};
+use super::{acls, replication, source};
 use crate::cli::apply::{ExportArgs, Kind, Syntax};
 use crate::registry::{self, NotServed};
 use crate::schema::snapshot::{self, Snapshot};
@@ -42,7 +42,7 @@ struct Export {
 }
 
 pub(crate) async fn run(args: &ExportArgs, json: bool) -> anyhow::Result<()> {
-    let target = Target::new(topic::connect(&args.brokers).await?, None).await?;
+    let target = Target::new(topic::connect(&args.brokers).await?, None, &args.brokers).await?;
     let mut export = Export::default();
     for kind in [Kind::Configs, Kind::Topics, Kind::Users, Kind::Acls, Kind::Quotas, Kind::Schemas]
     {
@@ -204,7 +204,7 @@ impl Export {
                 json!({
                     "name": topic.name,
                     "partitions": topic.partitions.len(),
-                    "replication_factor": topics::replication_factor(topic),
+                    "replication_factor": replication::factor(topic),
                     "configs": configs,
                 })
             });

@@ -10,6 +10,7 @@ mod tests;
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
 
+use aws_lc_rs::digest;
 use jangbu_server::config::{parse_bytes, parse_duration_ms};
 use jangbu_server::configs::broker_config;
 
@@ -32,6 +33,8 @@ const INTERNAL_TOPICS: [&str; 6] = [
 
 #[derive(Default)]
 pub(super) struct ClusterFile {
+    /// Covers its text and that of its schemas.
+    pub digest: Vec<u8>,
     pub broker_configs: Option<Configs>,
     pub topics: Option<Vec<Topic>>,
     pub groups: Option<Vec<Group>>,
@@ -78,7 +81,8 @@ impl ClusterFile {
         let dir = path.parent().unwrap_or(path);
         let mut reader =
             Reader { mistakes: Vec::from_iter(root.allow(&SECTIONS).err()), root: &root, skip };
-        let file = Self {
+        let mut file = Self {
+            digest: Vec::new(),
             broker_configs: reader.table("broker_configs", Kind::Configs, configs),
             // Kafka treats names that differ only in `.` and `_` as one.
             topics: reader
@@ -99,6 +103,12 @@ impl ClusterFile {
         reader
             .mistakes
             .extend(schemas::contradictions(file.schemas.as_deref().unwrap_or_default()));
+        let mut digest = digest::Context::new(&digest::SHA256);
+        digest.update(text.as_bytes());
+        for version in file.schemas.iter().flatten().filter_map(|(_, it)| it.as_ref()) {
+            digest.update(version.definition.schema.as_bytes());
+        }
+        file.digest = digest.finish().as_ref().to_vec();
         if reader.mistakes.is_empty() { Ok(file) } else { Err(reader.mistakes) }
     }
 

@@ -55,7 +55,7 @@ impl<'a> Plan<'a> {
             if let Some(schemas) = &self.schemas {
                 schemas.execute().await?;
             }
-            self.topics.execute(client).await?;
+            self.topics.execute(self.target).await?;
             self.quotas.execute(client).await?;
             self.users.execute(client).await?;
             self.acls.execute(client).await

@@ -2,7 +2,10 @@
 //!
 //! Every node of a cluster may do so at once. There is no lock: each change is idempotent, and a node that loses a race
 //! compares again.
+//!
+//! Invariant: a file that a node has applied once never keeps it from starting, whatever has become of the cluster.
 
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
@@ -25,6 +28,8 @@ use super::target::Target;
 
 /// Rounds of changes or failures before the node gives up. Waiting for a quorum or for brokers does not count.
 const ROUNDS_MAX: usize = 20;
+/// The file in the data directory with the digest of the cluster file that was applied last.
+const MARKER: &str = "jangbu-applied";
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// A file that has passed the checks that need no cluster.
@@ -57,29 +62,43 @@ impl Startup {
     ) -> anyhow::Result<Option<Node>> {
         let mut stop = pin!(stop);
         settings.holds_readiness = true;
+        let marker = settings.node.data.join(MARKER);
+        let is_repeat = fs::read(&marker).is_ok_and(|digest| digest == self.file.digest);
         let Some(node) = Node::start_with_settings(settings, &mut stop).await? else {
             return Ok(None);
         };
         let goes_on = tokio::select! {
-            applied = Box::pin(self.converge(&node, stop)) => applied,
+            applied = Box::pin(self.converge(&node, is_repeat, stop)) => match applied {
+                Err(error) if is_repeat => {
+                    tracing::warn!(reason = format!("{error:#}"), "the cluster file no longer applies");
+                    Ok(true)
+                }
+                applied => applied,
+            },
             () = node.failed() => Err(anyhow!("the node failed; see the log for the cause")),
         };
         if matches!(goes_on, Ok(true)) {
+            if !is_repeat && let Err(error) = fs::write(&marker, &self.file.digest) {
+                tracing::warn!(%error, ?marker, "cannot record that the cluster file is applied");
+            }
+            node.local().release_readiness();
             return Ok(Some(node));
         }
         let _ = tokio::time::timeout(stop_timeout, node.shutdown()).await;
         goes_on.map(|_| None)
     }
 
-    /// Returns false after `stop`.
-    async fn converge(&self, node: &Node, stop: impl Future<Output = ()>) -> anyhow::Result<bool> {
+    /// Returns false after `stop`. A repeated file waits for nothing.
+    async fn converge(
+        &self,
+        node: &Node,
+        is_repeat: bool,
+        stop: impl Future<Output = ()>,
+    ) -> anyhow::Result<bool> {
         let (mut stop, mut refused, mut rounds) = (pin!(stop), Vec::new(), 0);
         loop {
             let (reason, counts, pause) = match self.round(node, &mut stop).await {
-                Ok(Round::Matches) => {
-                    node.local().release_readiness();
-                    return Ok(true);
-                }
+                Ok(Round::Matches) => return Ok(true),
                 Ok(Round::Stopped) => return Ok(false),
                 Ok(Round::Changed) => (anyhow!("the cluster keeps changing"), true, false),
                 Ok(Round::Waits(what)) => (anyhow!(what), false, true),
@@ -95,7 +114,7 @@ impl Startup {
                 Err(error) => (error, true, true),
             };
             rounds += usize::from(counts);
-            if rounds >= ROUNDS_MAX {
+            if rounds >= ROUNDS_MAX || (is_repeat && !counts) {
                 return Err(reason)
                     .with_context(|| format!("cannot apply {}", self.path.display()));
             }
@@ -152,6 +171,7 @@ impl Startup {
             registry: (self.file.schemas.is_some() || self.file.registry.is_some())
                 .then_some(registry),
             broker: BrokerId(node.id()),
+            flags: None,
         })
     }
 }

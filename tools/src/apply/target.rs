@@ -4,6 +4,7 @@ use anyhow::Context;
 use jangbu_client::schema::Registry;
 use jangbu_client::{BrokerId, Client};
 
+use crate::cli::Brokers;
 use crate::progress::{Progress, Unit};
 
 /// Items between two updates of the progress bar.
@@ -15,13 +16,19 @@ pub(super) struct Target {
     pub registry: Option<Registry>,
     /// The broker whose static configs stand for those of all.
     pub broker: BrokerId,
+    /// How the client was connected; `None` inside a node.
+    pub flags: Option<Brokers>,
 }
 
 impl Target {
-    pub(super) async fn new(client: Client, registry: Option<Registry>) -> anyhow::Result<Self> {
+    pub(super) async fn new(
+        client: Client,
+        registry: Option<Registry>,
+        flags: &Brokers,
+    ) -> anyhow::Result<Self> {
         let brokers = client.describe_cluster().await?.brokers;
         let broker = brokers.iter().find(|broker| broker.alive).context("no broker is alive")?.id;
-        Ok(Self { client, registry, broker })
+        Ok(Self { client, registry, broker, flags: Some(flags.clone()) })
     }
 }
 

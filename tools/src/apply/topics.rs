@@ -7,13 +7,16 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use jangbu_client::{Client, ConfigResource, Error, ErrorCode, Execution, NewTopic};
+use jangbu_server::configs::{Scope, ignored_warning};
 
 use super::configs::{Current, Edit, edit, new_default, synonym};
 use super::file::{ClusterFile, Configs, Topic, is_internal};
+use super::replication;
 use super::retention::{self, Defaults, GUARDED, OFFSETS};
 use super::review::{Action, Field, Review};
 use super::target::{Target, for_all, in_steps};
 use crate::cli::apply::Kind;
+use crate::config::ignored::is_jangbu;
 
 type Listed<'a> = HashMap<&'a str, &'a Topic>;
 type Existing = BTreeMap<String, (Arc<jangbu_client::Topic>, Current)>;
@@ -21,6 +24,7 @@ type Existing = BTreeMap<String, (Arc<jangbu_client::Topic>, Current)>;
 /// The requests, in the order in which they are sent.
 #[derive(Default)]
 pub(super) struct Plan {
+    replication: replication::Plan,
     overrides: Vec<Edit>,
     defaults: Vec<Edit>,
     /// Removes the temporary overrides.
@@ -69,6 +73,7 @@ impl Plan {
                 continue;
             };
             let mut fields = Vec::from_iter(plan.resize(topic, has, review));
+            fields.extend(plan.replication.add(topic, has, target, review));
             fields.extend(plan.configure(topic, configs, &defaults, review));
             review.change(Action::Update, "topic", &has.name, fields);
         }
@@ -78,6 +83,8 @@ impl Plan {
         plan.configure_groups(file, client, &defaults, review).await?;
         plan.validate_configs(file, &listed, client, review).await?;
         plan.validate_topics(&listed, client, review).await?;
+        plan.replication.validate(client, review).await?;
+        warn_of_ignored(file, target, review).await;
         Ok(plan)
     }
 
@@ -114,17 +121,7 @@ impl Plan {
         has: &jangbu_client::Topic,
         review: &mut Review,
     ) -> Option<Field> {
-        let (name, factor) = (&has.name, replication_factor(has));
-        if let Some(wanted) =
-            topic.replication_factor.filter(|it| usize::try_from(it.value) != Ok(factor))
-        {
-            let command =
-                format!("jangbu topic alter {name} --replication-factor {}", wanted.value);
-            let message = format!(
-                "topic {name} has replication factor {factor}; move its replicas with `{command}`"
-            );
-            review.conflict(wanted.line, message);
-        }
+        let name = &has.name;
         let count = i32::try_from(has.partitions.len()).unwrap_or(i32::MAX);
         let wanted = topic.partitions.filter(|wanted| wanted.value != count)?;
         if wanted.value < count {
@@ -268,8 +265,10 @@ impl Plan {
         Ok(())
     }
 
-    pub(super) async fn execute(&self, client: &Client) -> anyhow::Result<()> {
-        let apply = Execution::Apply;
+    pub(super) async fn execute(&self, target: &Target) -> anyhow::Result<()> {
+        let (client, apply) = (&target.client, Execution::Apply);
+        // First, because a higher min.insync.replicas may need the new replicas.
+        self.replication.execute(target).await?;
         for edits in [&self.overrides, &self.defaults, &self.releases, &self.groups] {
             for_all(edits, "configs changed", async |some| {
                 client.alter_configs_of(some, apply).await
@@ -288,9 +287,21 @@ impl Plan {
     }
 }
 
-/// That of the smallest partition, since a reassignment adds replicas before it removes any.
-pub(super) fn replication_factor(topic: &jangbu_client::Topic) -> usize {
-    topic.partitions.iter().map(|partition| partition.replicas.len()).min().unwrap_or(1)
+/// Warns of the configs in the file that jangbu stores without effect.
+async fn warn_of_ignored(file: &ClusterFile, target: &Target, review: &mut Review) {
+    let topics = file.topics.iter().flatten().map(|topic| (Scope::Topic, &topic.configs));
+    let mut first_lines = BTreeMap::new();
+    for (scope, configs) in file.broker_configs.iter().map(|it| (Scope::Broker, it)).chain(topics) {
+        for (name, config) in configs {
+            if let Some(warning) = ignored_warning(scope, name, &config.value) {
+                first_lines.entry(warning).or_insert(config.line);
+            }
+        }
+    }
+    let broker = ConfigResource::Broker(target.broker);
+    if !first_lines.is_empty() && is_jangbu(&target.client, &broker).await != Some(false) {
+        first_lines.into_iter().for_each(|(warning, line)| review.warn(line, warning));
+    }
 }
 
 /// Another node may be applying the same file. The comparison afterwards finds a topic that differs.

@@ -14,7 +14,7 @@ use serde_json::json;
 use super::full::Full;
 use super::view::View;
 use super::{LOOK, MOVES_AT_A_TIME, carry_out, plan};
-use crate::cli::AlterArgs;
+use crate::cli::{AlterArgs, Brokers};
 use crate::topic::{connect, warning};
 
 /// The internal topics, each with the broker config whose replication factor the controller maintains for it.
@@ -29,7 +29,20 @@ const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) async fn alter(args: &AlterArgs, json: bool) -> anyhow::Result<()> {
     let client = connect(&args.brokers).await?;
     let (name, factor) = (args.name.as_str(), usize::from(args.replication_factor));
-    let view = View::of(&client).await?;
+    let moved = change(&client, &args.brokers, name, factor).await?;
+    let text = format!("{name} has replication factor {factor}; reassigned {moved} partitions");
+    let result = json!({ "topic": name, "replication_factor": factor, "moved": moved });
+    warning::report(&client, name, factor, json, &text, result).await
+}
+
+/// Returns the number of partitions that were reassigned.
+pub(crate) async fn change(
+    client: &Client,
+    flags: &Brokers,
+    name: &str,
+    factor: usize,
+) -> anyhow::Result<usize> {
+    let view = View::of(client).await?;
     let topic = client.topic(name).await?;
     let moving = view.moving.iter().filter(|moving| moving.topic == name).count();
     if moving > 0 {
@@ -39,12 +52,12 @@ pub(crate) async fn alter(args: &AlterArgs, json: bool) -> anyhow::Result<()> {
         );
     }
     if topic.partitions.iter().any(|partition| partition.replicas.len() > factor) {
-        check_lowering(&client, &view, name, factor).await?;
+        check_lowering(client, &view, name, factor).await?;
     }
-    let targets = Full::of(&args.brokers).await?.spare(&view.cluster.brokers);
+    let targets = Full::of(flags).await?.spare(&view.cluster.brokers);
     let moves = plan::factor::change(&targets, &view.placed, name, &topic.partitions, factor)?;
-    carry_out(&client, &moves).await?;
-    let reached = confirm(&client, name, factor).await?;
+    carry_out(client, &moves).await?;
+    let reached = confirm(client, name, factor).await?;
     // Moves nothing, but stops the controller from restoring the factor from before a recovery.
     let keep = |partition: &Partition| Move {
         topic: name.to_owned(),
@@ -54,10 +67,7 @@ pub(crate) async fn alter(args: &AlterArgs, json: bool) -> anyhow::Result<()> {
     for some in reached.chunks(MOVES_AT_A_TIME) {
         client.move_partitions(&some.iter().map(keep).collect::<Vec<_>>()).await?;
     }
-    let text =
-        format!("{name} has replication factor {factor}; reassigned {} partitions", moves.len());
-    let result = json!({ "topic": name, "replication_factor": factor, "moved": moves.len() });
-    warning::report(&client, name, factor, json, &text, result).await
+    Ok(moves.len())
 }
 
 /// Rejects a factor that contradicts the topic's or the brokers' configs.

@@ -225,6 +225,10 @@ fn a_node_applies_at_every_start_keeps_later_growth_and_exits_on_a_mistake() {
     site.start("--apply cluster.yaml");
     assert_eq!(site.state(), grown);
     assert!(site.run_as("billing", "topic list").status.success());
+    site.ok("schema delete orders-value --yes");
+    site.ok("schema config --mode readonly");
+    site.stop();
+    site.start("--apply cluster.yaml");
     until("the node is ready", || {
         let mut http = TcpStream::connect(site.banner["http"].as_str().unwrap()).unwrap();
         http.write_all(b"GET /readyz HTTP/1.0\r\n\r\n").unwrap();
@@ -238,6 +242,7 @@ fn a_node_applies_at_every_start_keeps_later_growth_and_exits_on_a_mistake() {
 fn three_nodes_apply_one_file_at_once() {
     let site = Site::new();
     let text = EVERYTHING.replace("partitions: 3", "replication_factor: 3");
+    let text = text.replace("name: state", "name: state\n    replication_factor: 1");
     site.write("cluster.yaml", &text);
     let path = site.dir.path().join("cluster.yaml");
     let path = path.to_str().unwrap();
@@ -250,6 +255,14 @@ fn three_nodes_apply_one_file_at_once() {
         String::from_utf8_lossy(&cluster.run(&["schema", "config"]).stdout)
             .contains("READWRITE")
             .then_some(())
+    });
+    site.write("cluster.yaml", "topics: [{name: state, replication_factor: 3}]");
+    until("the factor is raised", || {
+        (cluster.run(&["apply", path]).stdout == b"no changes\n").then_some(())
+    });
+    site.write("cluster.yaml", "topics: [{name: state, replication_factor: 1}]");
+    until("lowering it is refused", || {
+        (cluster.run(&["apply", path]).status.code() == Some(4)).then_some(())
     });
 }
 
