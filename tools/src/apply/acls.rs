@@ -67,8 +67,11 @@ impl Plan {
         Ok(plan)
     }
 
-    pub(super) async fn execute(&self, client: &Client) -> anyhow::Result<()> {
-        client.create_acls(&self.create).await?;
+    pub(super) async fn create(&self, client: &Client) -> anyhow::Result<()> {
+        Ok(client.create_acls(&self.create).await?)
+    }
+
+    pub(super) async fn delete(&self, client: &Client) -> anyhow::Result<()> {
         in_steps(&self.delete, "ACLs deleted", async |some| client.delete_acls(some).await).await?;
         Ok(())
     }

@@ -20,11 +20,12 @@ use super::configs::{Current, is_same, is_throttle};
 use super::document::{render::render, syntax_of};
 use super::file::access::{DEFAULT_ENTITY, RESOURCES};
 use super::file::is_internal;
-use super::file::schemas::is_setting;
+use super::file::schemas::check_setting;
 use super::target::Target;
 use super::{acls, replication, source};
 use crate::cli::apply::{ExportArgs, Kind, Syntax};
 use crate::registry::{self, NotServed};
+use crate::schema::refusals::check_name;
 use crate::schema::snapshot::{self, Snapshot};
 use crate::schema::{counted, text};
 use crate::{output, topic};
@@ -216,6 +217,10 @@ impl Export {
         let global = self.settings("the registry", &snapshot.global, json!({}));
         self.sections.insert("registry".to_owned(), without_nulls(global));
         for snapshot::Subject { name, scope, versions } in &snapshot.subjects {
+            if let Err(reason) = check_name(name) {
+                self.omit(&format!("subject {name}"), format!("every version, since {reason}"));
+                continue;
+            }
             let first = json!({ "subject": name, "mode": scope.mode });
             let mut first = Some(self.settings(&format!("subject {name}"), scope, first));
             for snapshot::Entry { stored, deleted } in versions {
@@ -238,8 +243,12 @@ impl Export {
     }
 
     fn settings(&mut self, owner: &str, scope: &snapshot::Scope, mut entry: Value) -> Value {
-        let (known, unknown): (Map<_, _>, Map<_, _>) =
-            scope.config.other.clone().into_iter().partition(|(name, it)| is_setting(name, it));
+        let (known, unknown): (Map<_, _>, Map<_, _>) = scope
+            .config
+            .other
+            .clone()
+            .into_iter()
+            .partition(|(name, it)| check_setting(entry["subject"].as_str(), name, it).is_ok());
         for name in unknown.keys() {
             self.omit(owner, format!("{name}, which jangbu does not accept"));
         }

@@ -57,8 +57,11 @@ impl<'a> Plan<'a> {
             }
             self.topics.execute(self.target).await?;
             self.quotas.execute(client).await?;
-            self.users.execute(client).await?;
-            self.acls.execute(client).await
+            // A new administrator must exist before the old one goes.
+            self.users.set(client).await?;
+            self.acls.create(client).await?;
+            self.users.delete(client).await?;
+            self.acls.delete(client).await
         };
         tokio::select! {
             done = rest => done.map(|()| true),

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context;
 use jangbu_client::schema::{Definition, Mode, Registry, Settings};
+use jangbu_server::registry_checks::is_same_contract;
 use serde_json::{Value, json};
 
 use self::model::Model;
@@ -80,8 +81,11 @@ impl<'a> Plan<'a> {
         let has = model.scope_mut(subject);
         let (old, new) = (json!(has.config), json!(scope.config));
         let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-        let differing =
-            new.as_object().into_iter().flatten().filter(|(key, it)| !includes(&old[*key], it));
+        let differing = new
+            .as_object()
+            .into_iter()
+            .flatten()
+            .filter(|(key, it)| !is_same(key, [&old[*key], *it]));
         let mut fields: Vec<_> = differing
             .map(|(key, it)| Field::new(key, old.get(key).map(text), Some(text(it))))
             .collect();
@@ -173,16 +177,14 @@ impl<'a> Plan<'a> {
     }
 }
 
-/// Whether a setting has the wanted value. Registries add the default fields of rules and metadata.
-fn includes(has: &Value, wanted: &Value) -> bool {
-    match (has, wanted) {
-        (Value::Object(_), Value::Object(wanted)) => {
-            wanted.iter().all(|(key, it)| includes(&has[key], it))
-        }
-        (Value::Array(has), Value::Array(wanted)) => {
-            has.len() == wanted.len() && has.iter().zip(wanted).all(|(a, b)| includes(a, b))
-        }
-        _ => has == wanted,
+/// Whether two values of a setting differ at most in spelling.
+fn is_same(name: &str, values: [&Value; 2]) -> bool {
+    let [a, b] = values.map(|value| Some(value.clone()));
+    match name {
+        "defaultMetadata" | "overrideMetadata" => is_same_contract([[&a, &None], [&b, &None]]),
+        "defaultRuleSet" | "overrideRuleSet" => is_same_contract([[&None, &a], [&None, &b]]),
+        "compatibilityPolicy" => values[0].to_string().eq_ignore_ascii_case(&values[1].to_string()),
+        _ => a == b,
     }
 }
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use jangbu_client::{Client, ScramCredential, ScramMechanism};
+use jangbu_client::{Client, ScramCredential, ScramMechanism, UserDescription};
 
 use super::file::access::{MECHANISMS, User};
 use super::review::{Action, Field, Review};
@@ -18,6 +18,7 @@ pub(super) struct Plan<'a> {
     /// A user, a credential and its password.
     set: Vec<(&'a str, ScramCredential, &'a str)>,
     delete: Vec<(String, ScramMechanism)>,
+    prune: Vec<UserDescription>,
 }
 
 impl<'a> Plan<'a> {
@@ -46,7 +47,7 @@ impl<'a> Plan<'a> {
         }
         for (name, user) in existing {
             if !user.is_super && client.login_name() != Some(&name) && review.prunes(Kind::Users) {
-                plan.delete.extend(user.credentials.iter().map(|it| (name.clone(), it.mechanism)));
+                plan.prune.push(user);
                 review.change(Action::Delete, "user", name, Vec::new());
             }
         }
@@ -110,8 +111,7 @@ impl<'a> Plan<'a> {
         );
     }
 
-    /// Deletions are last, because a user ends with its last credential.
-    pub(super) async fn execute(&self, client: &Client) -> anyhow::Result<()> {
+    pub(super) async fn set(&self, client: &Client) -> anyhow::Result<()> {
         in_steps(&self.set, "credentials set", async |some| {
             for (user, credential, password) in some {
                 client.set_scram_credential(user, *credential, password).await?;
@@ -119,6 +119,13 @@ impl<'a> Plan<'a> {
             Ok(Vec::<()>::new())
         })
         .await?;
+        Ok(())
+    }
+
+    pub(super) async fn delete(&self, client: &Client) -> anyhow::Result<()> {
+        for user in &self.prune {
+            client.delete_user(user).await?;
+        }
         for (user, mechanism) in &self.delete {
             client.delete_scram_credential(user, *mechanism).await?;
         }

@@ -28,7 +28,7 @@ pub(super) const INVALID: &str = "Invalid schema";
 type Known<'a> = HashMap<(&'a str, i32), &'a Definition>;
 
 /// Why a subject cannot have this name.
-pub(super) fn check_name(subject: &str) -> Result<(), String> {
+pub(crate) fn check_name(subject: &str) -> Result<(), String> {
     if context::split(subject).is_some() || subject.starts_with(":*:") {
         return Err("it names a schema context; import one context with --context".to_owned());
     }

@@ -128,6 +128,19 @@ fn a_file_applies_once_and_its_export_rebuilds_the_cluster() {
 }
 
 #[test]
+fn a_version_that_inherited_its_metadata_is_not_registered_again() {
+    let text = r#"schemas:
+- {subject: a, type: avro, schema: '"int"', metadata: {properties: {owner: x}}}
+- {subject: a, type: avro, schema: '"long"'}
+- {subject: a, type: avro, schema: '"double"', metadata: {properties: {owner: y}}}
+- {subject: b, type: avro, schema: '"int"', config: {defaultMetadata: {properties: {tier: 1}}}}
+"#;
+    let site = Site::started("");
+    assert!(site.apply(text, "").ends_with("4 created, 1 updated, 0 deleted\n"));
+    assert_eq!(site.apply(text, ""), "no changes\n");
+}
+
+#[test]
 fn the_brokers_refusals_have_lines_and_nothing_is_applied() {
     let site = Site::started("--apply cluster.yaml");
     let before = site.state();

@@ -6,13 +6,14 @@ use std::str::FromStr;
 
 use jangbu_client::schema::{Definition, Mode, Settings};
 use jangbu_schemas::limits::SCHEMA_BYTES_MAX;
-use serde_json::Value;
+use jangbu_server::registry_checks::check_config;
+use serde_json::{Value, json};
 
 use crate::apply::document::{Checked, Mistake, Node, mistake};
 use crate::schema::infer::{Inferred, infer};
+use crate::schema::refusals::check_name;
 use crate::schema::text;
 
-const SUBJECT_BYTES_MAX: usize = 1024;
 const SCOPE_KEYS: [&str; 4] = ["subject", "compatibility", "config", "mode"];
 const VERSION_KEYS: [&str; 10] = [
     "schema",
@@ -77,12 +78,7 @@ pub(super) fn entry(node: &Node, dir: &Path) -> Checked<(Scope, Option<Version>)
 
 fn subject(node: &Node) -> Checked<String> {
     let name = node.name()?;
-    let is_reserved = matches!(name.as_str(), "." | "..") || name.starts_with(":.");
-    if is_reserved || name.len() > SUBJECT_BYTES_MAX || name.contains(char::is_control) {
-        return Err(
-            node.wrong("the subject is reserved, too long, or has a context or control characters")
-        );
-    }
+    check_name(&name).map_err(|reason| node.wrong(format!("invalid subject: {reason}")))?;
     Ok(name)
 }
 
@@ -96,17 +92,16 @@ fn object(node: &Node) -> Checked<Value> {
     value.filter(Value::is_object).ok_or_else(|| node.wrong("expected a table or a JSON object"))
 }
 
-/// Whether this is a registry setting with a value of its type. The API cannot validate one without storing it.
-pub(in crate::apply) fn is_setting(name: &str, value: &Value) -> bool {
-    match name {
-        "normalize" | "validateNewSchemas" => value.is_boolean(),
-        "alias" | "compatibilityGroup" => value.is_string(),
-        "compatibilityPolicy" => value == "STRICT" || value == "LENIENT",
-        "defaultMetadata" | "overrideMetadata" | "defaultRuleSet" | "overrideRuleSet" => {
-            value.is_object()
-        }
-        _ => false,
+/// Whether the registry stores this setting. Its API cannot validate one without doing so.
+pub(in crate::apply) fn check_setting(
+    subject: Option<&str>,
+    name: &str,
+    value: &Value,
+) -> Result<(), String> {
+    if matches!(name, "compatibility" | "compatibilityLevel") || value.is_null() || value == "" {
+        return Err(format!("{name} is empty, or belongs outside `config`"));
     }
+    check_config(subject, json!({ name: value }).to_string().as_bytes()).map(drop)
 }
 
 fn scope(node: &Node, subject: Option<String>) -> Checked<Scope> {
@@ -115,10 +110,9 @@ fn scope(node: &Node, subject: Option<String>) -> Checked<Scope> {
     if let Some(table) = node.get("config")
         && let Value::Object(other) = object(table)?
     {
-        if let Some((name, _)) = other.iter().find(|(name, value)| !is_setting(name, value)) {
-            let message =
-                format!("`{name:.60}` is not a registry setting, or its value is invalid");
-            return Err(mistake(table.line_of(name), message));
+        for (name, value) in &other {
+            check_setting(subject.as_deref(), name, value)
+                .map_err(|reason| mistake(table.line_of(name), reason))?;
         }
         config.other = other;
     }

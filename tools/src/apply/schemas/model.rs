@@ -6,16 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use jangbu_client::schema::{Compatibility, Definition, Error, Mode, Registry, SubjectVersion};
-use jangbu_schemas::{Import, Policy, Schema};
-use serde_json::Value;
+use jangbu_schemas::{Policy, Schema};
+use jangbu_server::registry_checks::{check_version, is_same_contract};
+use serde_json::{Value, json};
 
 use crate::apply::file::schemas::{LATEST, Version};
 use crate::registry::kind;
 use crate::schema::snapshot::{self, Scope};
-use crate::schema::{found, read_each};
-
-/// The length of a chain of references.
-const DEPTH_MAX: usize = 64;
+use crate::schema::{found, read_each, refusals};
 
 /// Why the registry would refuse a schema.
 type Verdict<T> = Result<T, String>;
@@ -187,6 +185,9 @@ impl Model {
         if let Some(existing) = found(registry.lookup(name, definition).await)? {
             return Ok(Ok(Some(existing.version)));
         }
+        if let Some(number) = self.find(name, definition) {
+            return Ok(Ok(Some(number)));
+        }
         let subject = &self.subjects[name];
         let is_current = !(subject.is_touched || self.global.is_touched);
         // A subject without versions has nothing to conflict with, so the registry only validates.
@@ -206,6 +207,22 @@ impl Model {
         Ok(self.judge(name, definition))
     }
 
+    /// The version that an entry stands for. What the entry omits may have been inherited from any earlier version.
+    fn find(&self, name: &str, wanted: &Definition) -> Option<i32> {
+        let identity = self.parse(wanted).ok()?.identity();
+        let is_same = |old: &Definition| {
+            let metadata = if wanted.metadata.is_some() { wanted } else { old };
+            let rules = if wanted.rule_set.is_some() { wanted } else { old };
+            (old.schema_type, &old.references) == (wanted.schema_type, &wanted.references)
+                && is_same_contract([
+                    [&old.metadata, &old.rule_set],
+                    [&metadata.metadata, &rules.rule_set],
+                ])
+                && self.parse(old).is_ok_and(|old| old.identity() == identity)
+        };
+        self.subjects[name].live().find(|(_, it)| is_same(&it.definition)).map(|(number, _)| number)
+    }
+
     /// As [`Self::ask`], without the registry.
     fn judge(&self, name: &str, definition: &Definition) -> Verdict<Option<i32>> {
         let (subject, new) = (&self.subjects[name], self.parse(definition)?);
@@ -215,14 +232,14 @@ impl Model {
         let group = |of: &Definition| {
             of.metadata.as_ref()?["properties"].get(setting("compatibilityGroup")?).cloned()
         };
-        let is_same = |old: &Definition| {
-            old.schema_type == definition.schema_type
-                && (&old.references, &old.metadata, &old.rule_set)
-                    == (&definition.references, &definition.metadata, &definition.rule_set)
-                && self.parse(old).is_ok_and(|old| old.identity() == new.identity())
-        };
-        if let Some((number, _)) = subject.live().find(|(_, it)| is_same(&it.definition)) {
+        if let Some(number) = self.find(name, definition) {
             return Ok(Some(number));
+        }
+        check_version(json!(definition).to_string().as_bytes())?;
+        if [own, global].iter().find_map(|it| it.other.get("validateNewSchemas"))
+            != Some(&json!(false))
+        {
+            new.check_new().map_err(|error| format!("invalid schema: {error}"))?;
         }
         let level = own.compatibility.or(global.compatibility).unwrap_or(Compatibility::Backward);
         let (backward, forward, reach) = rules(level);
@@ -249,38 +266,11 @@ impl Model {
     }
 
     fn parse(&self, definition: &Definition) -> Verdict<Schema> {
-        let mut imports = Vec::new();
-        self.collect_imports(definition, 0, &mut HashSet::new(), &mut imports)?;
+        let imports = refusals::imports(definition, |to| {
+            Some(&self.subjects.get(to.subject)?.versions.get(&to.version)?.definition)
+        })?;
         let parsed = Schema::parse(kind(definition.schema_type), &definition.schema, &imports);
         parsed.map_err(|error| format!("invalid schema: {error}"))
-    }
-
-    fn collect_imports<'a>(
-        &'a self,
-        of: &'a Definition,
-        depth: usize,
-        seen: &mut HashSet<(&'a str, Option<&'a str>)>,
-        imports: &mut Vec<Import<'a>>,
-    ) -> Verdict<()> {
-        let (is_xml, mut own) =
-            (kind(of.schema_type) == jangbu_schemas::SchemaType::Xml, Vec::new());
-        for to in &of.references {
-            let stored = self.subjects.get(&to.subject).and_then(|it| it.versions.get(&to.version));
-            let Some(Stored { definition, .. }) = stored.filter(|_| depth < DEPTH_MAX) else {
-                return Err(format!("reference {} is missing or nested too deeply", to.name));
-            };
-            own.extend(is_xml.then_some(Import { name: &to.name, text: &definition.schema }));
-            if seen.insert((&to.name, is_xml.then_some(&to.subject))) {
-                self.collect_imports(definition, depth + 1, seen, imports)?;
-                imports.push(Import { name: &to.name, text: &definition.schema });
-            }
-        }
-        // In XML a name means the nearest earlier import.
-        own.retain(|own| {
-            imports.iter().rfind(|it| it.name == own.name).is_some_and(|it| it.text != own.text)
-        });
-        imports.extend(own);
-        Ok(())
     }
 
     /// The live versions of these subjects, each before those that it refers to.
