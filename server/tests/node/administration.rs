@@ -69,7 +69,7 @@ async fn what_a_request_names_twice_is_refused_and_the_rest_is_done() {
     let request = ListOffsetsRequest::default().with_topics(vec![asked("a"), asked("b")]);
     let topics = client.ask(&request, 7).await.topics;
     let codes = topics.iter().flat_map(|topic| topic.partitions.iter().map(|p| p.error_code));
-    assert_eq!(codes.collect::<Vec<_>>(), [INVALID_REQUEST, INVALID_REQUEST, 0]);
+    assert_eq!(codes.collect::<Vec<_>>(), [INVALID_REQUEST, 0]);
 
     let request = DeleteTopicsRequest::default()
         .with_topic_names(names.map(topic_name).into())
