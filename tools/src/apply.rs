@@ -38,6 +38,8 @@ use self::target::Target;
 use crate::cli::apply::{ApplyArgs, ApplyOptions};
 use crate::{output, registry, stop, topic};
 
+/// One request creates up to 100 topics, each with a synced write.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long brokers may take to show a change that they have acknowledged.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
 const SETTLE_PAUSE: Duration = Duration::from_millis(250);
@@ -73,7 +75,8 @@ pub(crate) async fn run(args: &ApplyArgs, json: bool) -> anyhow::Result<()> {
 }
 
 async fn connect(args: &ApplyArgs, file: &mut ClusterFile) -> anyhow::Result<Target> {
-    let client = topic::connect(&args.brokers).await?;
+    let client =
+        topic::connect_with(&args.brokers, |it| it.with_request_timeout(REQUEST_TIMEOUT)).await?;
     if args.options.cap_replication {
         let brokers = client.describe_cluster().await?.brokers;
         let count = brokers.iter().filter(|broker| !broker.draining).count().max(1);
