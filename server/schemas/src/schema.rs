@@ -111,7 +111,7 @@ impl Schema {
     /// Applies the rules without which brokers before metadata version 8 cannot parse a schema.
     ///
     /// # Errors
-    /// For any invalid Avro name or default.
+    /// The first construct that they refuse.
     pub fn check_strict(&self) -> Result<(), InvalidSchema> {
         dispatch!(self, parsed => parsed.check_strict())
     }

@@ -32,6 +32,7 @@ pub(super) struct Linked {
     pub(super) files: Vec<Vec<u8>>,
     /// The result of [`options::set_aside`].
     pub(super) set_aside: Vec<u8>,
+    pub(super) has_loose_options: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -98,7 +99,12 @@ impl<'a> Linker<'a> {
     pub(super) fn finish(mut self, source: &Source) -> Result<Linked, String> {
         let set_aside = self.add(ROOT, source)?;
         let file = self.pool.get_file_by_name(ROOT).ok_or("the file was not linked")?;
-        Ok(Linked { file, files: self.files, set_aside })
+        Ok(Linked {
+            file,
+            files: self.files,
+            set_aside,
+            has_loose_options: self.totals.has_loose_options,
+        })
     }
 
     /// Returns the options that were set aside.
@@ -159,6 +165,7 @@ impl<'a> Linker<'a> {
                 .map_err(|error| error.to_string())?;
             let removed = options::set_aside(&mut file, keep);
             if removed != set_aside {
+                self.totals.has_loose_options = true;
                 self.repair_pool()?;
                 (result, set_aside) =
                     (self.add_to_pool(&file.encode_to_vec(), name, header), removed);

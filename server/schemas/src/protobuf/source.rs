@@ -56,7 +56,8 @@ impl Source {
                 .map_err(neither)?;
             return Self::from_descriptor(bytes, totals);
         }
-        let clean = scan::clean(text)?;
+        let (clean, has_lists) = scan::clean(text)?;
+        totals.has_loose_options |= has_lists;
         if clean.trim_start().starts_with("edition") {
             return Err(shape::EDITIONS.to_owned());
         }

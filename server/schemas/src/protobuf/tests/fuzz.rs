@@ -119,12 +119,12 @@ fn agrees_with_the_library(schema: &Protobuf, body: &[u8]) {
     }
 }
 
-/// A schema that is accepted has one identity in all of its forms.
+/// A schema that is accepted has one identity in all of its forms, except that only its text has undefined options.
 fn is_refused_or_stable(text: &str) -> bool {
     Protobuf::compile(text, &[]).map_or(true, |schema| {
-        let forms =
-            [schema.text().to_owned(), schema.canonical.clone(), schema.serialized().unwrap()];
-        forms.iter().all(|form| parse(form).identity() == schema.identity())
+        let linked = [schema.canonical.clone(), schema.serialized().unwrap()];
+        parse(schema.text()).identity() == schema.identity()
+            && linked.iter().all(|form| parse(form).identity() == schema.canonical.as_bytes())
             && schema.incompatibilities(&schema, Policy::Strict).is_empty()
     })
 }
