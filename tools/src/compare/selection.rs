@@ -4,16 +4,20 @@
 //! name. So one name is requested for each pattern of the selection and of the ACLs.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use anyhow::ensure;
+use anyhow::{bail, ensure};
 use jangbu_client::{
-    AclFilter, AclPattern, AclResourceType, Client, Error, ErrorCode, SecurityFailure, Topic,
+    AclFilter, AclPattern, AclResourceType, Client, Error, ErrorCode, GroupListing,
+    SecurityFailure, Topic,
 };
 
 use super::report::Kind;
 use super::{Comparison, SIDES};
 use crate::explain::NotFound;
 use crate::schema::read_each;
+
+const ELECTION_SECONDS_MAX: u32 = 30;
 
 /// Names, and prefixes that end in `*`. Without `include`, everything is included.
 #[derive(Clone, Copy)]
@@ -96,21 +100,12 @@ impl<'a> Comparison<'a> {
     /// The selected groups of either cluster.
     pub(super) async fn select_groups(&mut self) -> anyhow::Result<Vec<String>> {
         let selection = self.group_selection();
-        let listed = self.both(async |client| Ok(client.list_groups().await?)).await?;
+        let listed = self.both(async |client| all_groups(client).await).await?;
         let mut names: BTreeSet<_> = listed.iter().flatten().map(|it| it.id.clone()).collect();
         self.check_listing(AclResourceType::Group, selection, &names).await?;
         for group in listed.iter().flatten().filter(|it| it.protocol_type == "share") {
             if names.remove(&group.id) && selection.has(&group.id) {
                 self.report.unchecked(format!("group {}", group.id), "it is a share group");
-            }
-        }
-        // No broker lists the groups of a partition without a leader.
-        for (side, topics) in
-            SIDES.iter().zip(self.both(async |it| Ok(it.list_topics().await?)).await?)
-        {
-            let offsets = topics.iter().filter(|topic| topic.name == "__consumer_offsets");
-            if offsets.flat_map(|topic| &topic.partitions).any(|it| it.leader.is_none()) {
-                self.report.unchecked("group *", format!("a coordinator is offline on the {side}"));
             }
         }
         Ok(names.into_iter().filter(|name| selection.has(name)).collect())
@@ -148,6 +143,19 @@ impl<'a> Comparison<'a> {
         }
         Ok(())
     }
+}
+
+/// Waits until every coordinator has a leader, because no broker lists the groups of one that has none.
+async fn all_groups(client: &Client) -> anyhow::Result<Vec<GroupListing>> {
+    for _ in 0..ELECTION_SECONDS_MAX {
+        let topics = client.list_topics().await?;
+        let offsets = topics.iter().filter(|topic| topic.name == "__consumer_offsets");
+        if offsets.flat_map(|topic| &topic.partitions).all(|it| it.leader.is_some()) {
+            return Ok(client.list_groups().await?);
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    bail!("cannot list all groups: a partition of __consumer_offsets has no leader")
 }
 
 /// What the principal may not describe.

@@ -9,7 +9,7 @@ from pathlib import Path
 from confluent_kafka import Producer
 
 from .site import SECONDS, Site, wait_until
-from .workload import MONTH_AGO_MS, Workload, read, table
+from .workload import MONTH_AGO_MS, Workload, log_start, read, table
 
 
 def migrate(site: Site) -> None:
@@ -23,7 +23,7 @@ def migrate(site: Site) -> None:
     workload.trim(200)
     workload.register("late-value", scale=3)
     # Once jangbu has expired the old clicks, it would have expired old orders too.
-    wait_until(lambda: any(first[3] > MONTH_AGO_MS for first in read(site.new, "clicks")[:1]), "retention has run")
+    wait_until(lambda: log_start(site.new, "clicks") > 0, "retention has run")
     positions = workload.commit()
     site.follow("Cut over")
     check_copy(site, workload, positions)
@@ -64,7 +64,7 @@ def main() -> None:
             migrate(Site(stack, home, *sys.argv[1:]))
         except BaseException:
             for log in sorted(home.glob("*.log")):
-                print(f"--- {log.name}\n{log.read_text()[-3000:]}", file=sys.stderr)
+                print(f"--- {log.name}\n{log.read_text()[-2000:]}", file=sys.stderr)
             raise
 
 

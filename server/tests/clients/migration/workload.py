@@ -41,6 +41,11 @@ def read(cluster: dict, topic: str, partition: int = 0, group: str | None = None
     return records
 
 
+def log_start(cluster: dict, topic: str) -> int:
+    with Consumer({**cluster, "group.id": "check"}) as consumer:
+        return consumer.get_watermark_offsets(TopicPartition(topic, 0), SECONDS)[0]
+
+
 def table(records: list[tuple]) -> dict:
     latest = {record[0]: record for record in records}
     return {key: record for key, record in latest.items() if record[1] is not None}
@@ -82,7 +87,7 @@ class Workload:
                     "orders", value, key, index % 3, timestamp=timestamp, headers={"a": key, "b": None}
                 )
                 self.producer.produce("accounts", value if index % 7 else None, key, timestamp=timestamp)
-                self.producer.produce(("audit", "trimmed", "clicks")[index % 3], value, timestamp=timestamp)
+                self.producer.produce(("audit", "trimmed", "clicks")[index % 3], value * 10, timestamp=timestamp)
             if number == 0:
                 self.producer.produce("audit", self.random.randbytes(2_000_000))
             assert self.producer.flush(SECONDS) == 0
