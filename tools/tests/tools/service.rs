@@ -64,7 +64,7 @@ fn a_node_reports_its_start_and_stop_and_outlives_reloads() {
         let mut service = Service::start("rack = 'a'", is_abstract);
         assert_eq!(service.next_state().unwrap(), "READY=1\nSTATUS=serving clients");
         for (config, logged) in [
-            ("num_partitions = 2", r#"["num_partitions", "rack"]"#),
+            ("num_partitions = 2", r#"{"num_partitions", "rack"}"#),
             ("rak = 1", "restart would fail"),
         ] {
             fs::write(service.dir.path().join("jangbu.toml"), config).unwrap();
