@@ -14,7 +14,7 @@ def fields(text: str, struct: str) -> Iterator[tuple[str, str, str]]:
     if not body or re.search(r"#\[serde\([^\]]*\b(rename|flatten)\b", body[1]):
         raise MismatchError(f"cannot read the keys of struct {struct}")
     for above, name, kind in re.findall(r"(.*?)^    (?:pub\S* )?(\w+): ([^\n]*),\n", body[1], re.M | re.S):
-        if "#[serde(skip)]" not in above:
+        if "#[serde(skip)]" not in above and "#[doc(hidden)]" not in above:
             yield name, kind, " ".join(re.findall(r"/// (.*)", above))
 
 
