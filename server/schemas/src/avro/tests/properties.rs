@@ -85,6 +85,9 @@ fn fuzz_a_compatible_reader_resolves_the_data_of_the_writer() {
         let ours = parse(&writer);
         assert_eq!(ours.incompatibilities(&ours, Policy::Strict), []);
         let Ok(evolved) = Avro::parse(&reader.to_string(), &[]) else { return };
+        if evolved.check_strict().is_err() {
+            return;
+        }
         if !evolved.incompatibilities(&ours, Policy::Strict).is_empty() {
             return incompatible.set(incompatible.get() + 1);
         }
