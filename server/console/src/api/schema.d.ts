@@ -274,6 +274,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/v1/permissions": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List the caller's permissions on a resource.
+         * @description Needs no ACL. Create and Delete on the cluster count for every topic.
+         */
+        get: operations["get_permissions"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/v1/reassignments": {
         parameters: {
             query?: never;
@@ -326,7 +346,7 @@ export interface paths {
         put?: never;
         /**
          * Log in
-         * @description Sets a session cookie that this node accepts for 12 hours, also under `/registry`. 409 if the node checks no credentials.
+         * @description Sets a session cookie that every node accepts for 12 hours, also under `/registry`. 409 if the node checks no credentials.
          */
         post: operations["log_in"];
         /** Log out */
@@ -1107,6 +1127,11 @@ export interface components {
                  */
                 end_offset: number | null;
                 in_sync: number[];
+                /**
+                 * Format: int64
+                 * @description Where the first open transaction begins, or else the high watermark.
+                 */
+                last_stable_offset: number | null;
                 /** Format: int32 */
                 leader: number | null;
                 offline: number[];
@@ -1177,6 +1202,11 @@ export interface components {
                  */
                 size_bytes: number | null;
                 under_replicated_partitions: number;
+                /**
+                 * Format: int64
+                 * @description The offsets that open transactions hide from `read_committed` readers, in the available partitions.
+                 */
+                unstable_records: number;
             }[];
             /** @description The `cursor` of the next page; null on the last one. */
             next_cursor: string | null;
@@ -1245,6 +1275,11 @@ export interface components {
              */
             end_offset: number | null;
             in_sync: number[];
+            /**
+             * Format: int64
+             * @description Where the first open transaction begins, or else the high watermark.
+             */
+            last_stable_offset: number | null;
             /** Format: int32 */
             leader: number | null;
             offline: number[];
@@ -1268,6 +1303,8 @@ export interface components {
         Payload: {
             /** @description All stored bytes, with `raw=true`. */
             base64?: string;
+            /** @description With `truncate` or `raw`: the JSON text of `payload` in a Kafka Connect envelope, cut like `data`. */
+            connect_payload?: string;
             /** @description JSON for `json`, `avro`, `protobuf` and `json_schema`; Base64 for `binary`; otherwise, or if truncated, a string. */
             data: unknown;
             /** @description Why a payload that names a schema is not decoded. */
@@ -1285,6 +1322,10 @@ export interface components {
          * @enum {string}
          */
         PayloadFormat: "json" | "text" | "xml" | "avro" | "protobuf" | "json_schema" | "xml_schema" | "binary";
+        /** @description What the caller may do with a resource. */
+        Permissions: {
+            operations: components["schemas"]["AclOperation"][];
+        };
         /** @description The result of each record, in the order of the request. */
         Produced: {
             results: components["schemas"]["ProducedRecord"][];
@@ -1484,6 +1525,11 @@ export interface components {
              */
             size_bytes: number | null;
             under_replicated_partitions: number;
+            /**
+             * Format: int64
+             * @description The offsets that open transactions hide from `read_committed` readers, in the available partitions.
+             */
+            unstable_records: number;
         };
         /** @description A transactional id with its current or last transaction. */
         Transaction: {
@@ -1598,6 +1644,7 @@ export type PartitionSummary = components['schemas']['PartitionSummary'];
 export type Password = components['schemas']['Password'];
 export type Payload = components['schemas']['Payload'];
 export type PayloadFormat = components['schemas']['PayloadFormat'];
+export type Permissions = components['schemas']['Permissions'];
 export type Produced = components['schemas']['Produced'];
 export type ProducedRecord = components['schemas']['ProducedRecord'];
 export type Reassignment = components['schemas']['Reassignment'];
@@ -2088,6 +2135,33 @@ export interface operations {
                 };
                 content: {
                     "application/json": Record<string, never>;
+                };
+            };
+            "4XX": components["responses"]["ClientError"];
+            "5XX": components["responses"]["ServerError"];
+        };
+    };
+    get_permissions: {
+        parameters: {
+            query: {
+                /** @description `cluster`, `topic`, `group` or `transactional_id`. */
+                resource_type: components["schemas"]["AclResourceType"];
+                /** @description The cluster needs none. A topic without a name stands for at least one topic name. */
+                resource_name?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The allowed operations */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Permissions"];
                 };
             };
             "4XX": components["responses"]["ClientError"];
