@@ -154,3 +154,18 @@ async fn only_a_new_schema_needs_valid_defaults() {
     assert_eq!(api.code("POST /subjects/new/versions", bad_default()).await, 42201);
     node.shutdown().await;
 }
+
+/// These GUIDs are also the stored digests, by which the schemas of earlier releases are found.
+#[tokio::test(flavor = "multi_thread")]
+async fn guids_are_those_of_earlier_releases() {
+    let dir = tempdir().unwrap();
+    let node = start(dir.path()).await;
+    let ruled = with(with(ints("a"), "metadata", major("1")), "ruleSet", rules("x"));
+    for (body, guid) in [
+        (ints("a"), "ab1b49f4-658c-2b87-4a7f-4c511a716e3b"),
+        (ruled, "3c70efaf-3b48-7392-72cf-8af294cb4864"),
+    ] {
+        assert_eq!(Api::of(&node).send("POST /subjects/s/versions", body).await["guid"], guid);
+    }
+    node.shutdown().await;
+}
