@@ -54,7 +54,7 @@ impl Comparison<'_> {
             listed.into_iter().flatten().filter(|it| selection.has(it)).collect();
         let resources: Vec<_> = names.iter().cloned().map(ConfigResource::Group).collect();
         for (name, configs) in names.iter().zip(self.read_configs(&resources).await?) {
-            self.compare_configs(&format!("group {name}"), configs);
+            self.compare_configs(&format!("group {name}"), configs.map(overridden));
         }
         Ok(())
     }
@@ -120,6 +120,13 @@ impl Comparison<'_> {
             has_size_limit: limit("retention.bytes").is_some(),
         }
     }
+}
+
+/// Keeps the configs that either side sets on the group itself. The others are broker configs, as for any other group.
+fn overridden([mut source, target]: Configs) -> Configs {
+    let is_own = |entry: &ConfigEntry| entry.source == ConfigSource::Own;
+    source.retain(|a| is_own(a) || target.iter().any(|b| b.name == a.name && is_own(b)));
+    [source, target]
 }
 
 fn value<'a>(configs: &'a [ConfigEntry], name: &str) -> Option<&'a str> {
