@@ -97,11 +97,18 @@ async fn get_session(
     };
     let sessions = &status.services().sessions;
     if let Some(id) = cookie::read(broker, &headers) {
+        // An unknown session may still be pending on another node. Its cookie stays, unless it would hide another principal.
+        let is_in_the_way =
+            !status.security().http_requires_auth || connection.certificate().is_some();
         match sessions.resume(broker, id).await {
             Ok((principal, _)) if !headers.contains_key(header::AUTHORIZATION) => {
                 return Ok((cookies, describe(status, Some(principal))));
             }
-            Err(error) if !error.is_retriable() => cookies = cookie::write(broker, &headers, None),
+            Err(error)
+                if !error.is_retriable() && (is_in_the_way || sessions.knows(broker, id)) =>
+            {
+                cookies = cookie::write(broker, &headers, None);
+            }
             // A node that cannot tell offers a login, but keeps the cookie for the other nodes.
             _ => {}
         }

@@ -105,6 +105,11 @@ impl Sessions {
         known.max_by_key(|session| session.closed).cloned()
     }
 
+    /// Whether this node has the session or its tombstone.
+    pub(super) fn knows(&self, broker: &Broker, id: &str) -> bool {
+        self.find(broker, &Sha256::digest(id)).is_some()
+    }
+
     /// Makes logins and logouts take effect on this node.
     pub(super) fn hold(&self, sessions: &[Session]) {
         sessions.iter().for_each(|session| self.pending.lock().merge(session.clone()));

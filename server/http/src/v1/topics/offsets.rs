@@ -172,9 +172,9 @@ impl Operation for ReadBounds {
         }
         let usage = |(at, replica): (usize, Option<Arc<Partition>>)| {
             let replica = replica?;
-            // Read first, so that it cannot have passed the high watermark.
-            let stable = replica.last_stable().0;
             let bounds = replica.bounds();
+            // Read last, so that an append in between does not look like an open transaction.
+            let stable = replica.last_stable().0.min(bounds.high_watermark.0);
             let bounds = Bounds { start: bounds.log_start.0, end: bounds.high_watermark.0, stable };
             Some((bounds, sizes.get(at).copied().flatten().map(|size| size.log_bytes)))
         };
