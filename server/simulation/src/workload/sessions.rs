@@ -2,6 +2,8 @@
 //!
 //! The oracle: no node ever denies a stored session, whatever other logins and logouts go on; and once the cluster has
 //! healed, a logout reaches every node.
+//!
+//! Salts and session ids come from AWS-LC, which is not seeded, so these seeds fail `--twice` on the bytes of their segments.
 
 use std::rc::Rc;
 
