@@ -1,9 +1,8 @@
 //! Encodes JSON or XML text with a registered schema, in Confluent's wire format.
 
 use std::sync::Arc;
-use std::{panic, thread};
 
-use jangbu_schemas::memory::{Budget, SMALL_BYTES};
+use jangbu_schemas::memory::Budget;
 use jangbu_schemas::{EncodeOptions, Schema, SchemaType, frame, parse_value};
 use serde::Deserialize;
 use serde_json::Value;
@@ -81,22 +80,7 @@ impl Encoder {
         out: &mut Vec<u8>,
     ) -> Result<(), String> {
         let mut meter = self.budget.meter();
-        let weight = self.schema.weight(text.as_bytes());
-        meter.spend(weight)?;
-        // Compiled XML schemas are cached per thread.
-        if weight <= SMALL_BYTES || self.kind() == SchemaType::Xml {
-            return self.convert(text, notation, out);
-        }
-        // The allocator keeps freed memory per thread, so every thread of a pool would hold that of a large record.
-        thread::scope(|scope| {
-            let builder = thread::Builder::new().name("encoder".to_owned());
-            let running = builder.spawn_scoped(scope, || self.convert(text, notation, out));
-            let running = running.map_err(|error| format!("cannot start a thread: {error}"))?;
-            running.join().unwrap_or_else(|cause| panic::resume_unwind(cause))
-        })
-    }
-
-    fn convert(&self, text: &str, notation: Notation<'_>, out: &mut Vec<u8>) -> Result<(), String> {
+        meter.spend(self.schema.weight(text.as_bytes()))?;
         frame::put_prefix(self.id, out);
         let malformed = |error| format!("invalid JSON: {error}");
         let value = match self.kind() {
