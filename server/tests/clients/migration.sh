@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Runs the commands of docs/guides/migration.md from a secured Kafka (migration/), with what they need installed.
+# Runs the commands of docs/guides/migration.md from a secured Kafka (migration_guide/), with what they need installed.
 set -euo pipefail
 # shellcheck source=server/tests/clients/env.sh
 source "$(dirname "$0")/env.sh"
 jangbu="$(realpath "${1:?usage: migration.sh JANGBU}")"
 need openssl openssl
 venv crash "$HERE/crash-requirements.txt"
-jars migration
-exec env -C "$HERE" "$CLIENTS_DIR/venv-crash/bin/python" -m migration "$jangbu" "$CLIENTS_DIR/migration/jars"
+jars migration_guide
+exec env -C "$HERE" "$CLIENTS_DIR/venv-crash/bin/python" -m migration_guide "$jangbu" "$CLIENTS_DIR/migration_guide/jars"

@@ -1,4 +1,4 @@
-"""Usage: python -m migration JANGBU MIRROR_MAKER_JARS. Only the guide's two example addresses are replaced."""
+"""Usage: python -m migration_guide JANGBU MIRROR_MAKER_JARS. Only the guide's two example addresses are replaced."""
 
 import sys
 import tempfile
