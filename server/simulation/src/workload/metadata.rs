@@ -39,7 +39,8 @@ pub(super) async fn start(run: &Rc<Run>) -> Checked {
             (0..).map(|number| Resource::Topic(format!("churn{number}"))),
         ));
     }
-    if run.chance(30) {
+    // Not a random draw, which would change the histories of the older seeds in `seeds.txt`.
+    if run.context.seed >= 2000 && run.context.seed % 2 == 1 {
         let addresses = (1..=u16::MAX).map(|number| format!("2001:db8::{number:x}"));
         run.spawn(churn(Rc::clone(run), addresses.map(Resource::Quota)));
     }
