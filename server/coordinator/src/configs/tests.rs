@@ -56,7 +56,7 @@ const VALUES: [&str; 11] =
     ["true", "false", "-1", "0", "1", "7", "0.25", "2097152", "0:1", "192.0.2.1:5", "text"];
 
 fn read(path: &str) -> String {
-    std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)).unwrap()
+    std::fs::read_to_string(Path::new("..").join(path)).unwrap()
 }
 
 /// The typed settings after `configs` were set in `scope`.

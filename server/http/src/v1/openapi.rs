@@ -85,7 +85,7 @@ mod tests {
 
     #[test]
     fn the_committed_document_is_current() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/openapi.json");
+        let path = "../../docs/openapi.json";
         if std::env::var_os("JANGBU_WRITE_OPENAPI").is_some_and(|value| value == "1") {
             std::fs::write(path, DOCUMENT.as_str()).unwrap();
         }
