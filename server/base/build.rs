@@ -10,12 +10,13 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "proto/partition.proto",
         "proto/peer.proto",
         "proto/recovery.proto",
+        "proto/remote.proto",
     ];
     let descriptors = protox::compile(files, ["proto"])?;
     prost_build::Config::new()
         .btree_map(["."])
         .bytes([".jangbu.peer", ".jangbu.get"])
-        .skip_debug([".jangbu.metadata.Credential"])
+        .skip_debug([".jangbu.metadata.Credential", ".jangbu.remote.Point"])
         .compile_fds(descriptors)?;
     Ok(())
 }

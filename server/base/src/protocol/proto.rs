@@ -29,6 +29,17 @@ pub mod recovery {
     include!(concat!(env!("OUT_DIR"), "/jangbu.recovery.rs"));
 }
 
+pub mod remote {
+    include!(concat!(env!("OUT_DIR"), "/jangbu.remote.rs"));
+}
+
+/// Omits the metadata, which holds credentials.
+impl std::fmt::Debug for remote::Point {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Point").field("manifest", &self.manifest).finish_non_exhaustive()
+    }
+}
+
 /// Replaces the derived implementation, which would print the keys.
 impl std::fmt::Debug for metadata::Credential {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
