@@ -5,6 +5,7 @@
 //! transactions (`admin/transactions.rs`, `admin/producers.rs`), ACLs (`admin/acls.rs`) and users (`admin/users.rs`).
 
 pub(crate) mod acls;
+pub(crate) mod backup;
 pub(crate) mod batch;
 pub(crate) mod configs;
 pub(crate) mod groups;

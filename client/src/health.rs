@@ -2,6 +2,7 @@
 //!
 //! Not here: finding a broker that responds (`health/fetch.rs`), and brokers without DescribeHealth (`health/fallback.rs`).
 
+mod backup;
 mod brokers;
 mod certificates;
 mod damage;
@@ -18,6 +19,7 @@ mod text;
 mod view;
 mod wire;
 
+pub use self::backup::BackupStatus;
 pub use self::damage::DamagedRange;
 pub use self::space::{BrokerDisk, BrokerSpace};
 use self::view::View;
@@ -35,6 +37,7 @@ const CLOCK_SKEW: &str = "clock_skew";
 const VERSIONS: &str = "versions";
 const SCRUB: &str = "scrub";
 const CERTIFICATES: &str = "certificates";
+const BACKUP: &str = "backup";
 
 /// The state of a cluster at one moment.
 ///
@@ -174,6 +177,7 @@ impl ClusterHealth {
             HealthCheck { name: VERSIONS, findings: brokers::versions(view) },
             HealthCheck { name: SCRUB, findings: brokers::scrub(view) },
             HealthCheck { name: CERTIFICATES, findings: certificates::check(view) },
+            HealthCheck { name: BACKUP, findings: backup::check(view) },
         ]
     }
 
@@ -217,6 +221,7 @@ impl HealthCheck {
         VERSIONS,
         SCRUB,
         CERTIFICATES,
+        BACKUP,
     ];
 
     /// The status of its most serious finding.

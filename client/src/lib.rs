@@ -91,6 +91,7 @@ mod sizes;
 mod transaction;
 
 pub use admin::acls::model::{Acl, AclFilter, AclResource};
+pub use admin::backup::{BackupProgress, BackupVerification, RestorePoint, RestoredTopic};
 pub use admin::batch::Execution;
 pub use admin::configs::{ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
 pub use admin::groups::{GroupDescription, GroupListing, GroupMember};
@@ -110,7 +111,8 @@ pub use consumer::{
 };
 pub use error::{About, Error, ErrorCode, Result, SecurityFailure};
 pub use health::{
-    BrokerDisk, BrokerSpace, ClusterHealth, DamagedRange, HealthCheck, HealthFinding, HealthStatus,
+    BackupStatus, BrokerDisk, BrokerSpace, ClusterHealth, DamagedRange, HealthCheck, HealthFinding,
+    HealthStatus,
 };
 #[doc(inline)]
 pub use jangbu_wire::acl::{AclOperation, AclPattern, AclPermission, AclResourceType};

@@ -30,6 +30,8 @@ pub struct Committed {
 /// The generation of a commit from outside the group, which is taken only while nobody is in it.
 const OUTSIDE: i32 = -1;
 const UNKNOWN_EPOCH: i32 = -1;
+/// The timestamp with which ListOffsets asks for the local log start.
+const EARLIEST_LOCAL: i64 = -4;
 
 impl Client {
     /// What a group has committed; nothing for one that there is not.
@@ -152,7 +154,8 @@ impl Client {
         at: Position,
     ) -> Result<BTreeMap<TopicPartition, i64>> {
         let about = || About::all("list offsets for", of.iter());
-        let ask = async |at| {
+        let ask = async |at: Position| {
+            let at = at.timestamp();
             self.retry(about, async || self.offsets_once(of, at, Isolation::Uncommitted).await)
                 .await
         };
@@ -177,13 +180,26 @@ impl Client {
         of: &[TopicPartition],
     ) -> Result<BTreeMap<TopicPartition, i64>> {
         let about = || About::all("list offsets for", of.iter());
-        self.retry(about, || self.offsets_once(of, Position::Latest, Isolation::Committed)).await
+        let latest = Position::Latest.timestamp();
+        self.retry(about, || self.offsets_once(of, latest, Isolation::Committed)).await
+    }
+
+    /// The first offsets on the leaders' disks. In a tiered topic, earlier records are only in the object store (KIP-405).
+    ///
+    /// # Errors
+    /// As [`Client::offsets`].
+    pub async fn local_start_offsets(
+        &self,
+        of: &[TopicPartition],
+    ) -> Result<BTreeMap<TopicPartition, i64>> {
+        let about = || About::all("list offsets for", of.iter());
+        self.retry(about, || self.offsets_once(of, EARLIEST_LOCAL, Isolation::Uncommitted)).await
     }
 
     async fn offsets_once(
         &self,
         of: &[TopicPartition],
-        at: Position,
+        at: i64,
         isolation: Isolation,
     ) -> Result<BTreeMap<TopicPartition, i64>> {
         self.cluster().refresh(Scope::All).await?;
@@ -223,13 +239,13 @@ fn commit_of(group: &str, topic: &str, partition: i32) -> About {
     About::from(what).place(topic, partition).group(group)
 }
 
-fn list_request(wanted: &[&TopicPartition], at: Position) -> ListOffsetsRequest {
+fn list_request(wanted: &[&TopicPartition], timestamp: i64) -> ListOffsetsRequest {
     let mut topics: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
     for wanted in wanted {
         let partition = ListOffsetsPartition::default()
             .with_partition_index(wanted.partition)
             .with_current_leader_epoch(UNKNOWN_EPOCH)
-            .with_timestamp(at.timestamp());
+            .with_timestamp(timestamp);
         topics.entry(&wanted.topic).or_default().push(partition);
     }
     let topic = |(name, partitions): (&str, Vec<ListOffsetsPartition>)| {

@@ -346,3 +346,37 @@ fn a_certificate_is_more_urgent_the_sooner_it_expires() {
     vitals(&mut snapshot, 1).certificate_seconds_left = Some(30 * 86_400);
     assert!(health(&snapshot).checks().iter().all(|check| check.findings.is_empty()));
 }
+
+#[test]
+fn the_backup_is_judged_by_the_newest_point_that_any_broker_knows() {
+    use jangbu_wire::protobuf::health::Backup;
+    let reporting = |reports: [&Backup; 3]| {
+        let mut snapshot = cluster(3, 3);
+        for (broker, report) in reports.into_iter().enumerate() {
+            vitals(&mut snapshot, broker).backup = Some(report.clone());
+        }
+        snapshot
+    };
+    let off = Backup::default();
+    let fresh = Backup { store: "s3://b".into(), newest_point_ms: Some(2), ..off.clone() };
+    let old =
+        Backup { newest_point_ms: Some(1), age_ms: 600_000, is_overdue: true, ..fresh.clone() };
+    let retrying = Backup { last_error: Some("refused".into()), ..fresh.clone() };
+    let damaged = Backup { damaged_objects: 1, damage_example: "a.pack".into(), ..old.clone() };
+
+    assert!(matches!(health(&cluster(3, 3)).backup(), Err(crate::Error::Unsupported { .. })));
+    assert_eq!(health(&reporting([&off; 3])).backup().unwrap(), None);
+    for reports in [[&off; 3], [&old, &fresh, &old], [&retrying; 3]] {
+        assert_eq!(problems(&reporting(reports)), NONE);
+    }
+    for (reports, reason) in [
+        ([&old; 3], "the newest restore point is 10 min old"),
+        ([&fresh, &damaged, &fresh], "1 object is damaged or missing: a.pack"),
+        ([&fresh, &fresh, &off], "no object store is set: broker 2"),
+    ] {
+        let snapshot = reporting(reports);
+        assert_eq!(problems(&snapshot), [BACKUP]);
+        assert_eq!(finding(&snapshot, BACKUP).reason, reason);
+        assert_eq!(obstacles(&snapshot, 0), NONE);
+    }
+}

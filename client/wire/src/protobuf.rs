@@ -5,6 +5,9 @@
 
 #[allow(missing_docs, clippy::all, reason = "generated code")]
 #[rustfmt::skip]
+pub mod admin;
+#[allow(missing_docs, clippy::all, reason = "generated code")]
+#[rustfmt::skip]
 pub mod get;
 #[allow(missing_docs, clippy::all, reason = "generated code")]
 #[rustfmt::skip]

@@ -137,6 +137,35 @@ pub struct Vitals {
     /// Why changed TLS files are not in use.
     #[prost(string, optional, tag = "16")]
     pub reload_error: ::core::option::Option<::prost::alloc::string::String>,
+    /// Not set by releases without backups.
+    #[prost(message, optional, tag = "17")]
+    pub backup: ::core::option::Option<Backup>,
+}
+/// The backup as one node knows it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Backup {
+    /// The object store's URL. If it is empty, the node has none and no other field is set.
+    #[prost(string, tag = "1")]
+    pub store: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub interval_ms: u64,
+    #[prost(uint64, tag = "3")]
+    pub retention_ms: u64,
+    #[prost(int64, optional, tag = "4")]
+    pub newest_point_ms: ::core::option::Option<i64>,
+    /// The age of that point. Without one, how long the node has waited for it.
+    #[prost(uint64, tag = "5")]
+    pub age_ms: u64,
+    #[prost(bool, tag = "6")]
+    pub is_overdue: bool,
+    /// Why the last attempt to write a point failed.
+    #[prost(string, optional, tag = "7")]
+    pub last_error: ::core::option::Option<::prost::alloc::string::String>,
+    /// Missing and damaged objects that the last verification or recent reads found, and a description of the first.
+    #[prost(uint64, tag = "8")]
+    pub damaged_objects: u64,
+    #[prost(string, tag = "9")]
+    pub damage_example: ::prost::alloc::string::String,
 }
 /// What a node cannot read, and what it has repaired.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

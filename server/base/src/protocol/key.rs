@@ -10,6 +10,8 @@ const GET_KEYS: i16 = 10_000;
 const DESCRIBE_HEALTH: i16 = 10_001;
 /// The number of [`Key::DiscardLost`].
 const DISCARD_LOST: i16 = 10_002;
+/// The number of [`Key::ManageBackup`].
+const MANAGE_BACKUP: i16 = 10_003;
 
 /// An API.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -22,6 +24,8 @@ pub enum Key {
     DescribeHealth,
     /// Gives up records without an intact copy; every version is flexible.
     DiscardLost,
+    /// Writes, lists and verifies restore points, and restores topics; every version is flexible.
+    ManageBackup,
 }
 
 impl Key {
@@ -31,6 +35,7 @@ impl Key {
             GET_KEYS => Some(Self::GetKeys),
             DESCRIBE_HEALTH => Some(Self::DescribeHealth),
             DISCARD_LOST => Some(Self::DiscardLost),
+            MANAGE_BACKUP => Some(Self::ManageBackup),
             number => ApiKey::try_from(number).ok().map(Self::Kafka),
         }
     }
@@ -42,6 +47,7 @@ impl Key {
             Self::GetKeys => GET_KEYS,
             Self::DescribeHealth => DESCRIBE_HEALTH,
             Self::DiscardLost => DISCARD_LOST,
+            Self::ManageBackup => MANAGE_BACKUP,
         }
     }
 
@@ -49,7 +55,7 @@ impl Key {
     pub fn request_header_version(self, version: i16) -> i16 {
         match self {
             Self::Kafka(key) => key.request_header_version(version),
-            Self::GetKeys | Self::DescribeHealth | Self::DiscardLost => 2,
+            Self::GetKeys | Self::DescribeHealth | Self::DiscardLost | Self::ManageBackup => 2,
         }
     }
 
@@ -57,7 +63,7 @@ impl Key {
     pub fn response_header_version(self, version: i16) -> i16 {
         match self {
             Self::Kafka(key) => key.response_header_version(version),
-            Self::GetKeys | Self::DescribeHealth | Self::DiscardLost => 1,
+            Self::GetKeys | Self::DescribeHealth | Self::DiscardLost | Self::ManageBackup => 1,
         }
     }
 }
@@ -75,6 +81,7 @@ impl fmt::Debug for Key {
             Self::GetKeys => f.write_str("GetKeys"),
             Self::DescribeHealth => f.write_str("DescribeHealth"),
             Self::DiscardLost => f.write_str("DiscardLost"),
+            Self::ManageBackup => f.write_str("ManageBackup"),
         }
     }
 }

@@ -47,7 +47,7 @@ impl std::fmt::Debug for metadata::Credential {
     }
 }
 
-pub use jangbu_wire::protobuf::{get, health};
+pub use jangbu_wire::protobuf::{admin, get, health};
 
 #[cfg(test)]
 mod tests {
@@ -56,6 +56,7 @@ mod tests {
     #[test]
     fn the_messages_of_the_wire_crate_are_up_to_date() {
         for (name, committed) in [
+            ("admin", include_str!("../../../../client/wire/src/protobuf/admin.rs")),
             ("get", include_str!("../../../../client/wire/src/protobuf/get.rs")),
             ("health", include_str!("../../../../client/wire/src/protobuf/health.rs")),
         ] {
