@@ -10,6 +10,7 @@ pub(crate) mod aborted;
 mod block_savings;
 pub(crate) mod cursor;
 pub(crate) mod donate;
+mod export;
 mod faults;
 mod give_up;
 pub(crate) mod handle;

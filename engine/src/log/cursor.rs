@@ -73,7 +73,7 @@ impl<'a> Rows<'a> {
         options.set_readahead_size(readahead_bytes);
         options.set_auto_readahead_size(true);
         options.set_background_purge_on_iterator_cleanup(true);
-        if !self.walk.uses_caches {
+        if !(self.walk.uses_caches && self.walk.fills_cache) {
             // Without its indexes in the cache, every iterator over the bucket would read them all again. A seek past the
             // last key loads them and no data block.
             let mut indexes = ReadOptions::default();

@@ -52,6 +52,8 @@ pub(crate) struct Walk<'a> {
     pub(crate) bytes: usize,
     /// Whether the tail cache serves entries that are written, and data blocks enter the block cache. Index blocks always do.
     pub(crate) uses_caches: bool,
+    /// False keeps data blocks out of the block cache although the read uses the caches.
+    pub(crate) fills_cache: bool,
     /// Whether a run of lost rows is offered as one head (`locate.rs`). It then fails the read only if it is taken.
     pub(crate) offers_gaps: bool,
 }
@@ -78,7 +80,15 @@ impl<'a> Walk<'a> {
         generation: u64,
         bytes: usize,
     ) -> Self {
-        Self { core, partition, generation, bytes, uses_caches: true, offers_gaps: false }
+        Self {
+            core,
+            partition,
+            generation,
+            bytes,
+            uses_caches: true,
+            fills_cache: true,
+            offers_gaps: false,
+        }
     }
 
     pub(crate) fn over_gaps(self) -> Self {

@@ -11,6 +11,7 @@
 
 mod cleaning;
 mod damage;
+mod export;
 mod guards;
 mod keys;
 mod loads;
@@ -40,6 +41,7 @@ use tokio::sync::{Notify, Semaphore};
 use crate::consensus::{self, Group, Leadership, Log, Network, Proposal, ReplicaId};
 pub(crate) use crate::producers::OpenTransaction;
 use crate::producers::{Refused, Seen};
+pub use export::{CleanerHold, Compacted, Holds};
 pub use guards::Guard;
 use jangbu_base::resources::metrics::Metrics;
 pub use keys::Wanted;
@@ -232,6 +234,7 @@ pub struct Partition<L: Log = PartitionLog> {
     round: AtomicU64,
     /// How often an append has failed with [`Error::NoQuorum`] after asking the other replicas.
     quorum_failures: AtomicU64,
+    pub holds: Holds,
     disk: DiskReads,
     metrics: Arc<Metrics>,
     /// The newest term in which a batch was out of order, and since when.
@@ -272,6 +275,7 @@ impl<L: Log> Partition<L> {
             order,
             round: AtomicU64::new(0),
             quorum_failures: AtomicU64::new(0),
+            holds: Holds::default(),
             disk,
             metrics,
             begun,
@@ -542,7 +546,12 @@ impl<L: Log> Partition<L> {
         self.check_leader(-1)?;
         // Another replica may lead since, and have taken records up to the offset: it is not outside the log then.
         self.linearize().await?;
-        self.set_log_start(offset.unwrap_or_else(|| self.bounds().high_watermark)).await
+        let high_watermark = self.bounds().high_watermark;
+        let offset = offset.unwrap_or(high_watermark);
+        if offset <= high_watermark {
+            self.holds.wait_for_pin(offset).await;
+        }
+        self.set_log_start(offset).await
     }
 
     /// Moves the log start to `offset`, through the group so that every replica does the same, and

@@ -49,6 +49,8 @@ struct View {
     epoch: u64,
     log_start: Offset,
     settled: Offset,
+    /// Whether what is read enters the block cache.
+    fills_cache: bool,
 }
 
 impl View {
@@ -58,6 +60,7 @@ impl View {
             epoch: state.table_epoch,
             log_start: state.log_start,
             settled: state.table.settled,
+            fills_cache: true,
         }
     }
 }
@@ -170,7 +173,10 @@ impl PartitionLog {
         let fault =
             self.partition.live()?.faults.compacted.iter().find(|fault| from < fault.end).cloned();
         let end = fault.as_ref().map_or(view.settled, |fault| fault.start.min(view.settled));
-        let mut batches = Batches::new(&db, view.area, from, bytes);
+        let mut batches = match view.fills_cache {
+            true => Batches::new(&db, view.area, from, bytes),
+            false => Batches::uncached(&db, view.area, from),
+        };
         let mut taken = Vec::new();
         while let Some((head, payload)) = batches.current()? {
             if head.next_offset() > end {
@@ -272,7 +278,7 @@ impl PartitionLog {
     }
 
     /// Batches of the settled part from the one that ends at or behind `from`, below `until`: about `bytes_max` bytes, but
-    /// at least one if there is one. Their `index` means nothing. Reads the disk.
+    /// at least one if there is one. Their `index` means nothing. Reads the disk, without filling the block cache.
     ///
     /// # Errors
     /// As [`PartitionLog::read`].
@@ -284,7 +290,7 @@ impl PartitionLog {
     ) -> Result<Vec<Entry>> {
         self.check_open()?;
         loop {
-            let view = self.view()?;
+            let view = View { fills_cache: false, ..self.view()? };
             let from = from.max(view.log_start);
             let mut budget = Budget::new(bytes_max);
             let (taken, _) = self.walk_settled(&view, from, bytes_max, |head| {

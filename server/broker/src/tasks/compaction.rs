@@ -304,6 +304,7 @@ async fn dirt(broker: &Broker, one: &Candidate, tracked: &mut Tracked) -> Result
         tracked.uncleaned.roll_now(high_watermark);
     }
     let end = tracked.uncleaned.start(&partition, one.roll, high_watermark, now_ms).await?;
+    let end = if is_pressed(broker) { end } else { partition.holds.limit_cleaning(end) };
     // Bounded by the last stable offset, and by how far committed transactions are indexed.
     let (until, cleanliness) = partition.dirt(end, settings.min_compaction_lag_ms, now_ms).await?;
     let cleanliness = choice::without_held_tombstone(cleanliness, tracked.pass, high_watermark);
@@ -339,8 +340,10 @@ async fn clean(broker: &Broker, dirt: &Dirt, tracking: &mut Tracking) -> Result<
             bytes_max,
         };
         let work = Work::begin(&broker.engine);
-        // Another replica is being sent what is settled: it goes on in a later round.
-        let Some(step) = dirt.partition.clean_step(rules).await? else { return Ok(()) };
+        // What is settled is being sent to another replica or uploaded: it goes on in a later round.
+        let Some(step) = dirt.partition.clean_step(rules, is_pressed(broker)).await? else {
+            return Ok(());
+        };
         drop(grant);
         broker.compaction.stepped(&step);
         jangbu_log::debug!(partition = dirt.name, ?step, took = ?work.took(), "compaction step completed");
@@ -352,6 +355,11 @@ async fn clean(broker: &Broker, dirt: &Dirt, tracking: &mut Tracking) -> Result<
         }
         step_bytes = next_bytes(work.rest(bytes, step.waited, || rate(broker)).await);
     }
+}
+
+/// Whether space is too short for the cleaner to wait for the backup.
+fn is_pressed(broker: &Broker) -> bool {
+    broker.disk.is_pressed() || broker.disk.is_refusing()
 }
 
 /// What the step after one reads that was alone, or not.

@@ -107,6 +107,7 @@ async fn run_passes(broker: &Arc<Broker>) {
 
 /// Moves the log start of every partition that holds more than it may.
 async fn expire(broker: &Broker) {
+    let pressed = broker.disk.is_pressed();
     let mut tasks = JoinSet::new();
     for partition in broker.replicas.all() {
         let topic =
@@ -119,15 +120,16 @@ async fn expire(broker: &Broker) {
         if tasks.len() >= PARALLEL_MAX {
             tasks.join_next().await;
         }
-        tasks.spawn(async move { expire_partition(&partition, limits, slack_ms).await });
+        tasks.spawn(async move { expire_partition(&partition, limits, slack_ms, pressed).await });
     }
     tasks.join_all().await;
 }
 
-async fn expire_partition(partition: &Partition, limits: Limits, slack_ms: i64) {
+async fn expire_partition(partition: &Partition, limits: Limits, slack_ms: i64, pressed: bool) {
+    let allowed = |start| if pressed { start } else { partition.holds.limit_retention(start) };
     let moved: Result<Option<Offset>, _> = async {
         match partition.expired(limits, slack_ms).await? {
-            Some(start) => partition.set_log_start(start).await.map(Some),
+            Some(start) => partition.set_log_start(allowed(start)).await.map(Some),
             None => Ok(None),
         }
     }

@@ -81,14 +81,21 @@ impl Partition {
         .await
     }
 
-    /// One step of cleaning; `None` while another replica is sent what is settled.
+    /// One step of cleaning; `None` while another replica is sent what is settled, or while that is uploaded and space is not
+    /// short (`pressed`).
     ///
     /// # Errors
     /// [`Error::Log`], [`Error::Stopped`].
     pub async fn clean_step(
         self: &Arc<Self>,
         rules: CleanRules,
+        pressed: bool,
     ) -> Result<Option<CleanStep>, Error> {
+        let mut steps = self.holds.cleaner_steps.lock().await;
+        if self.holds.is_cleaner_held() && !pressed {
+            return Ok(None);
+        }
+        *steps += 1;
         let rules = CleanRules { until: rules.until.min(self.indexed()), ..rules };
         let partition = Arc::clone(self);
         self.on_disk(move |_| partition.clean(&rules)).await
