@@ -7,7 +7,7 @@ mod node;
 pub use config::http::HttpConfig;
 pub use config::kafka as configs;
 pub use config::security::SecurityConfig;
-pub use config::{Config, Settings, StorageConfig};
+pub use config::{Config, ObjectStoreConfig, Settings, StorageConfig};
 pub use jangbu_base::config;
 pub use jangbu_base::protocol::bytes_in_json;
 pub use jangbu_controller::topic_names;

@@ -16,6 +16,7 @@ mod salvage;
 mod security;
 #[cfg(feature = "simulation")]
 pub mod simulation;
+mod store;
 #[cfg(test)]
 mod tests;
 
@@ -162,15 +163,18 @@ impl Node {
         settings: Settings,
         stop: impl Future<Output = ()> + Send,
     ) -> Result<Option<Self>, Error> {
-        let Settings { node: config, security, http, storage, holds_readiness, .. } = settings;
+        let Settings {
+            node: config, security, http, storage, object_store, holds_readiness, ..
+        } = settings;
         config.validate()?;
         storage.validate()?;
         http.validate().map_err(Error::Start)?;
+        let remote = store::Configured::open(object_store)?;
         jangbu_broker::topics::factor::log_config_warning(&config);
         let (opened, ports) = Opened::open(config, security, http).await?;
         opened.status.hold(holds_readiness.then_some("the cluster file to be applied"));
         let started = tokio::select! {
-            started = Self::serve(&opened, ports, storage) => started.map(Some),
+            started = Self::serve(&opened, ports, storage, remote) => started.map(Some),
             () = stop => Ok(None),
             () = opened.failed.cancelled() => {
                 let disk = || Error::Start("disk failure; see the log for details".to_owned());
@@ -183,10 +187,18 @@ impl Node {
         started
     }
 
-    async fn serve(opened: &Opened, ports: Ports, storage: StorageConfig) -> Result<Self, Error> {
+    async fn serve(
+        opened: &Opened,
+        ports: Ports,
+        storage: StorageConfig,
+        remote: store::Configured,
+    ) -> Result<Self, Error> {
         let kafka = listen_while_starting(opened, ports.kafka);
         Self::spawn_repairs(opened, &ports.disk);
+        remote.check(opened).await?;
         let controller = fence::guard(opened, opened.take_part()).await?;
+        let cluster_id = controller.image().cluster_id.clone();
+        let store = remote.attach(opened, &cluster_id).await?;
         let metrics = Arc::new(Metrics::new(APIS.iter().map(|api| api.key)));
         let replicas = Replicas::new(
             controller.broker(),
@@ -210,6 +222,8 @@ impl Node {
             watermarks: Default::default(),
             config: opened.config.clone(),
             storage,
+            object_store: remote.config,
+            store,
             security: Arc::clone(opened.status.security()),
             views: opened.views.clone(),
             engine: opened.engine.clone(),

@@ -4,7 +4,9 @@
 use tracing::level_filters::LevelFilter;
 
 /// openraft logs an error for a heartbeat response that outlives its instance, which is normal when a group is quiesced.
-pub(crate) const DEFAULT: &str = "info,openraft=error,openraft::core::heartbeat=off";
+/// object_store logs every retry.
+pub(crate) const DEFAULT: &str =
+    "info,openraft=error,openraft::core::heartbeat=off,object_store=warn";
 
 const SERVER: &str = "jangbu_server::";
 const ENGINE: &str = "jangbu_engine::";

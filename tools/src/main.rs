@@ -30,6 +30,7 @@ mod schema;
 mod secret;
 mod serve;
 mod stop;
+mod store_args;
 mod timestamp;
 mod top;
 mod topic;

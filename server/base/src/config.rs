@@ -11,6 +11,7 @@ pub mod http;
 pub mod kafka;
 #[doc(hidden)]
 pub mod memory;
+mod object_store;
 pub mod security;
 mod settings;
 mod storage;
@@ -23,6 +24,7 @@ use serde::Deserialize;
 
 #[doc(hidden)]
 pub use cluster::{Role, parse_nodes, voter_count, write_nodes};
+pub use object_store::ObjectStoreConfig;
 pub use settings::Settings;
 pub use storage::StorageConfig;
 pub use units::{parse_bytes, parse_duration_ms};

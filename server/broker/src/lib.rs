@@ -53,7 +53,7 @@ use crate::fetch_sessions::FetchSessions;
 use crate::replicas::Replicas;
 use crate::state::scrub::Scrub;
 use crate::state::{BehindHere, Report, Stalled};
-use jangbu_base::config::{Config, StorageConfig};
+use jangbu_base::config::{Config, ObjectStoreConfig, StorageConfig};
 use jangbu_base::resources::admission::Admission;
 use jangbu_base::resources::answers::AnswerRoom;
 use jangbu_base::resources::disk::Disk;
@@ -81,6 +81,9 @@ pub struct Broker {
     pub node: i32,
     pub config: Config,
     pub storage: StorageConfig,
+    pub object_store: ObjectStoreConfig,
+    /// This cluster's part of the object store, if one is configured.
+    pub store: Option<jangbu_remote::Store>,
     pub security: Arc<Security>,
     /// One for each Kafka listener.
     pub views: Vec<ListenerView>,

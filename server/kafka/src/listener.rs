@@ -110,7 +110,9 @@ impl Acceptor {
     /// The descriptors that are left for clients.
     fn descriptors(&self) -> usize {
         let others = self.has_peers.then(|| self.broker.peers.count());
-        let left = Descriptors::of_process().clients(self.broker.engine.descriptors(), others);
+        let shares = Descriptors::of_process();
+        let remote = self.broker.store.as_ref().map_or(0, |_| shares.object_store());
+        let left = shares.clients(self.broker.engine.descriptors() + remote, others);
         // The process's own share covers one listener.
         left.saturating_sub(self.broker.views.len() - 1)
     }

@@ -6,3 +6,15 @@
     rustdoc::private_intra_doc_links,
     reason = "internal to the server"
 )]
+
+mod error;
+pub mod footer;
+pub mod names;
+pub mod scan;
+pub mod section;
+pub mod store;
+pub mod testing;
+
+pub use error::{Error, Result};
+pub use jangbu_base::protocol::proto::remote as proto;
+pub use store::{Listed, Payload, Stats, Store};

@@ -113,6 +113,8 @@ pub(crate) struct ServeArgs {
     )]
     pub log_filter: String,
     #[command(flatten)]
+    pub store: crate::store_args::NodeStoreArgs,
+    #[command(flatten)]
     pub console: NodeHttpArgs,
     #[command(flatten)]
     pub security: NodeSecurityArgs,

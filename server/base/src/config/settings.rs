@@ -1,6 +1,7 @@
 //! All settings of a node in one value, which can gain sections without breaking programs that embed the server.
 
 use super::http::{self, HttpConfig};
+use super::object_store::{self, ObjectStoreConfig};
 use super::security::{SecurityConfig, file};
 use super::storage::{self, StorageConfig};
 use super::{Config, Error};
@@ -17,6 +18,8 @@ pub struct Settings {
     pub http: HttpConfig,
     /// Erasure of deleted records.
     pub storage: StorageConfig,
+    /// Backup and tiered storage.
+    pub object_store: ObjectStoreConfig,
     /// Whether `/readyz` fails until `Local::release_readiness`. For the `jangbu` binary.
     #[doc(hidden)]
     pub holds_readiness: bool,
@@ -28,10 +31,14 @@ impl Settings {
     /// # Errors
     /// [`Error::UnknownKey`], [`Error::Syntax`].
     pub fn from_toml(text: &str) -> Result<Self, Error> {
-        let (node, security) = file::from_toml_except(text, &[http::KEYS, storage::KEYS].concat())?;
+        let (node, security) = file::from_toml_except(
+            text,
+            &[http::KEYS, storage::KEYS, object_store::KEYS].concat(),
+        )?;
         let http = file::read_keys(text, |key| http::KEYS.contains(&key))?;
         let storage = file::read_keys(text, |key| storage::KEYS.contains(&key))?;
-        Ok(Self { node, security, http, storage, holds_readiness: false })
+        let object_store = file::read_keys(text, |key| object_store::KEYS.contains(&key))?;
+        Ok(Self { node, security, http, storage, object_store, holds_readiness: false })
     }
 }
 

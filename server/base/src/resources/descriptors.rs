@@ -32,6 +32,11 @@ impl Descriptors {
         (self.limit / 16).clamp(2, 512)
     }
 
+    /// Concurrent requests to the object store, if there is one.
+    pub fn object_store(self) -> usize {
+        (self.limit / 16).clamp(4, 64)
+    }
+
     /// Connections from `others` other nodes. The same number is reserved for connections to them.
     pub fn peers(self, others: usize) -> usize {
         let least = (self.limit / 12).clamp(8, 256);

@@ -1,0 +1,35 @@
+//! Why an object cannot be read or written. `object` is its URL; no text holds a secret.
+
+pub type Result<T, E = Error> = std::result::Result<T, E>;
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// Try again later. A write may have taken effect, or may still do so.
+    #[error("the object store is unavailable at {object}: {reason}")]
+    Unavailable { object: String, reason: String },
+    /// The operator must correct the bucket, the keys or their permissions.
+    #[error("the object store refused a request for {object}: {reason}")]
+    Refused { object: String, reason: String },
+    #[error("object {object} is missing")]
+    Missing { object: String },
+    #[error("object {object} is damaged: {reason}")]
+    Damaged { object: String, reason: String },
+    /// Another writer has created it with other contents.
+    #[error("object {object} already exists")]
+    Exists { object: String },
+    /// The settings cannot be used.
+    #[error("{0}")]
+    Config(String),
+}
+
+impl Error {
+    /// Whether the store works, but has lost the object's contents.
+    pub fn is_damage(&self) -> bool {
+        matches!(self, Self::Missing { .. } | Self::Damaged { .. })
+    }
+
+    /// Whether requests for other objects are likely to fail too.
+    pub fn is_outage(&self) -> bool {
+        matches!(self, Self::Unavailable { .. } | Self::Refused { .. })
+    }
+}
