@@ -15,6 +15,7 @@ mod partitions;
 pub(crate) mod producers;
 pub(crate) mod quotas;
 pub(crate) mod transactions;
+mod upgrade;
 pub(crate) mod users;
 
 use kafka_protocol::messages::alter_partition_reassignments_request::{

@@ -6,7 +6,7 @@
 
 use kafka_protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, AlterClientQuotasRequest,
-    AlterPartitionReassignmentsRequest, AlterUserScramCredentialsRequest,
+    AlterPartitionReassignmentsRequest, AlterUserScramCredentialsRequest, ApiVersionsRequest,
     ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, CreateAclsRequest,
     CreatePartitionsRequest, CreateTopicsRequest, DeleteAclsRequest, DeleteGroupsRequest,
     DeleteRecordsRequest, DeleteTopicsRequest, DescribeAclsRequest, DescribeClientQuotasRequest,
@@ -18,7 +18,8 @@ use kafka_protocol::messages::{
     ListGroupsRequest, ListOffsetsRequest, ListPartitionReassignmentsRequest,
     ListTransactionsRequest, MetadataRequest, OffsetCommitRequest, OffsetDeleteRequest,
     OffsetFetchRequest, ProduceRequest, SaslAuthenticateRequest, SaslHandshakeRequest,
-    SyncGroupRequest, TxnOffsetCommitRequest, UnregisterBrokerRequest, WriteTxnMarkersRequest,
+    SyncGroupRequest, TxnOffsetCommitRequest, UnregisterBrokerRequest, UpdateFeaturesRequest,
+    WriteTxnMarkersRequest,
 };
 
 use crate::claims::layouts::{self, Response, admin_security, groups, members, transactions};
@@ -35,6 +36,7 @@ macro_rules! apis {
 }
 
 apis! {
+    ApiVersionsRequest, "ApiVersions", 3, layouts::API_VERSIONS;
     MetadataRequest, "Metadata", 12, layouts::METADATA;
     SaslHandshakeRequest, "SaslHandshake", 1, layouts::sasl::SASL_HANDSHAKE;
     SaslAuthenticateRequest, "SaslAuthenticate", 2, layouts::sasl::SASL_AUTHENTICATE;
@@ -55,6 +57,7 @@ apis! {
     IncrementalAlterConfigsRequest, "IncrementalAlterConfigs", 1, layouts::INCREMENTAL_ALTER_CONFIGS;
     ElectLeadersRequest, "ElectLeaders", 2, layouts::ELECT_LEADERS;
     UnregisterBrokerRequest, "UnregisterBroker", 0, layouts::UNREGISTER_BROKER;
+    UpdateFeaturesRequest, "UpdateFeatures", 2, layouts::UPDATE_FEATURES;
     FindCoordinatorRequest, "FindCoordinator", 3, groups::FIND_COORDINATOR;
     ListGroupsRequest, "ListGroups", 5, groups::LIST_GROUPS;
     DescribeGroupsRequest, "DescribeGroups", 6, groups::DESCRIBE_GROUPS;

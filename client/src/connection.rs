@@ -104,6 +104,12 @@ pub(crate) struct Pending<R> {
     request: std::marker::PhantomData<fn() -> R>,
 }
 
+pub(crate) fn versions_request() -> ApiVersionsRequest {
+    ApiVersionsRequest::default()
+        .with_client_software_name(StrBytes::from_static_str("jangbu"))
+        .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")))
+}
+
 impl Connection {
     /// Connects to `address`, asks which versions the broker supports, and logs in.
     ///
@@ -232,9 +238,7 @@ impl Connection {
 
     /// Asks with the newest version; a broker that does not know it answers in version 0 (KIP-511).
     async fn negotiate(&mut self, writer: &mut Writer) -> Result<()> {
-        let request = ApiVersionsRequest::default()
-            .with_client_software_name(StrBytes::from_static_str("jangbu"))
-            .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
+        let request = versions_request();
         let answer = writer.send(request.clone(), 3).await?.bytes().await?;
         let mut answer = decode_api_versions(answer, 3)?;
         if answer.error_code == UNSUPPORTED_VERSION {

@@ -171,7 +171,7 @@ impl Node {
         http.validate().map_err(Error::Start)?;
         let remote = store::Configured::open(object_store)?;
         jangbu_broker::topics::factor::log_config_warning(&config);
-        let (opened, ports) = Opened::open(config, security, http).await?;
+        let (opened, ports) = Opened::open(config, security, http, &storage).await?;
         opened.status.hold(holds_readiness.then_some("the cluster file to be applied"));
         let started = tokio::select! {
             started = Self::serve(&opened, ports, storage, remote) => started.map(Some),

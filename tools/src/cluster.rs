@@ -36,6 +36,7 @@ pub(crate) async fn run(command: &ClusterCommand, json: bool) -> anyhow::Result<
         ClusterCommand::Drain(DrainArgs { broker, .. }) => drain(broker, json).await,
         ClusterCommand::Remove(args) => remove(args, json).await,
         ClusterCommand::Rebalance(brokers) => rebalance(brokers, json).await,
+        ClusterCommand::Finalize(brokers) => finalize(brokers, json).await,
         ClusterCommand::DiscardLost(args) => discard::run(args, json).await,
         ClusterCommand::Export(args) => crate::apply::export::run(args, json).await,
         ClusterCommand::Import(args) => crate::clusters::import::run(args, json),
@@ -152,6 +153,18 @@ async fn rebalance(brokers: &Brokers, json: bool) -> anyhow::Result<()> {
     let text =
         format!("moved {moved} partitions; replicas are balanced and preferred leaders elected");
     done(json, "moved", moved, &text)
+}
+
+async fn finalize(brokers: &Brokers, json: bool) -> anyhow::Result<()> {
+    let (previous, version) = connect(brokers).await?.finalize_upgrade().await?;
+    if json {
+        output::json_line(&json!({ "previous_version": previous, "metadata_version": version }))?;
+    } else if previous == version {
+        output::line(&format!("nothing to finalize: the metadata version is {version}"))?;
+    } else {
+        output::line(&format!("raised the metadata version from {previous} to {version}"))?;
+    }
+    Ok(())
 }
 
 fn done(json: bool, what: &str, count: usize, text: &str) -> anyhow::Result<()> {

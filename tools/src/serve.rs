@@ -149,6 +149,7 @@ fn configure(args: &ServeArgs) -> anyhow::Result<Settings> {
     configure_http(http, args);
     storage.erase_deadline_ms = args.erase_deadline.unwrap_or(storage.erase_deadline_ms);
     args.store.apply(&mut settings.object_store);
+    storage.hold_version = args.hold_version.unwrap_or(storage.hold_version);
     Ok(settings)
 }
 

@@ -427,6 +427,21 @@ pub(crate) static UNREGISTER_BROKER: Response = response(
     &[field("throttle_time_ms", INT32), field("error_code", INT16), field("error_message", TEXT)],
 );
 
+pub(crate) static UPDATE_FEATURES: Response = response(
+    0,
+    &[
+        field("throttle_time_ms", INT32),
+        field("error_code", INT16),
+        field("error_message", TEXT),
+        field("results", Array(&Struct(&FEATURE_RESULT))).until(1),
+    ],
+);
+
+static FEATURE_RESULT: Layout = Layout {
+    fields: &[field("feature", TEXT), field("error_code", INT16), field("error_message", TEXT)],
+    tagged: &[],
+};
+
 pub(crate) static DESCRIBE_QUORUM: Response =
     response(0, &[field("error_code", INT16), field("topics", Array(&Struct(&QUORUM_TOPIC)))]);
 

@@ -25,7 +25,7 @@ use kafka_protocol::messages::{
     ListTransactionsRequest, MetadataRequest, OffsetCommitRequest, OffsetDeleteRequest,
     OffsetFetchRequest, ProduceRequest, ResponseHeader, SaslAuthenticateRequest,
     SaslHandshakeRequest, SyncGroupRequest, TxnOffsetCommitRequest, UnregisterBrokerRequest,
-    WriteTxnMarkersRequest,
+    UpdateFeaturesRequest, WriteTxnMarkersRequest,
 };
 use kafka_protocol::protocol::{Decodable, HeaderVersion};
 use proptest::{collection::vec, prelude::any, proptest, sample::Index};
@@ -91,6 +91,7 @@ fn every() -> Vec<(Case, i16)> {
         case::<DescribeQuorumRequest>,
         case::<ElectLeadersRequest>,
         case::<UnregisterBrokerRequest>,
+        case::<UpdateFeaturesRequest>,
         case::<FindCoordinatorRequest>,
         case::<ListGroupsRequest>,
         case::<DescribeGroupsRequest>,
@@ -264,6 +265,7 @@ fn a_layout_begins_to_be_flexible_when_its_header_does() {
         flexible::<DescribeQuorumRequest>,
         flexible::<ElectLeadersRequest>,
         flexible::<UnregisterBrokerRequest>,
+        flexible::<UpdateFeaturesRequest>,
         flexible::<FindCoordinatorRequest>,
         flexible::<ListGroupsRequest>,
         flexible::<DescribeGroupsRequest>,

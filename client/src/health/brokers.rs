@@ -115,7 +115,8 @@ pub(super) fn versions(view: &View) -> Vec<HealthFinding> {
     let is_behind = view.is_current() && current < *supported;
     let reason =
         format!("the metadata version is {current}, but the running brokers support {supported}");
-    let remedy = "the controller raises it automatically once every broker is up";
+    let remedy = "the controller raises it automatically once every broker is up; \
+                  with --hold-version, run `jangbu cluster finalize`";
     Vec::from_iter(is_behind.then(|| HealthFinding::new(Notice, reason, remedy, &[])))
 }
 

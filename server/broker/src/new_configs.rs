@@ -32,13 +32,17 @@ const ADDED: [(&str, u32); 17] = [
 ];
 
 impl Broker {
-    /// A broker that is not known to support metadata version `needed`.
+    /// A broker that is not known to support metadata version `needed`, or that holds a lower one.
     pub fn lacking(&self, needed: u32) -> Option<i32> {
         let image = self.controller.image();
         // The metadata version rises only a moment after the last broker has connected.
         let is_older = |id: &i32| *id != self.id() && self.peers.version(*id) < needed;
         let mut brokers = image.brokers.keys().copied();
-        if image.metadata_version < needed { brokers.find(is_older) } else { None }
+        if image.metadata_version < needed {
+            brokers.find(is_older).or_else(|| self.peers.version_holder())
+        } else {
+            None
+        }
     }
 
     /// Checks that every broker knows the names in `configs`.
@@ -49,8 +53,9 @@ impl Broker {
         for (name, needed) in ADDED.into_iter().filter(|(name, _)| configs.contains_key(*name)) {
             if let Some(id) = self.lacking(needed) {
                 let text = format!(
-                    "{name} needs metadata version {needed}, but broker {id} is down or runs an \
-                     older release; upgrade every broker first"
+                    "{name} needs metadata version {needed}, but broker {id} is down, holds the version or runs an \
+                     older release; upgrade every broker first, \
+                     then run `jangbu cluster finalize`"
                 );
                 return Err(Refusal::new(ResponseError::InvalidConfig, text));
             }

@@ -111,7 +111,8 @@ pub enum Error {
     TooLarge,
     /// The cluster's metadata version is below the one that the change needs.
     #[error(
-        "the change needs metadata version {needed}, but a broker is down or runs an older release; upgrade every broker first"
+        "the change needs metadata version {needed}, but a broker is down, holds the version or runs an older release; upgrade every broker first, \
+        then run `jangbu cluster finalize`"
     )]
     MetadataVersion { needed: u32 },
     /// The limit on ACLs is reached.

@@ -2,7 +2,7 @@
 //!
 //! The controller decides from its live connections, not from the metadata: an older broker drops unknown fields from its
 //! snapshots, and a broker may have been rolled back since it registered. So a broker that is down delays the upgrade
-//! until it returns or is removed.
+//! until it returns or is removed. If any broker holds the version, it rises only on request.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -41,7 +41,9 @@ impl Controller {
 
     /// The same, given the version of a broker that is not connected.
     pub(super) async fn raise_version_with(&self, known: Option<(i32, u32)>) -> Result<(), Error> {
-        if self.image().metadata_version >= version::CURRENT {
+        if self.image().metadata_version >= version::CURRENT
+            || self.peers.version_holder().is_some()
+        {
             return Ok(());
         }
         let mut peers = BTreeMap::clone(&self.peers.states().borrow());
@@ -50,16 +52,35 @@ impl Controller {
                 (id, PeerState { alive: true, version, ..PeerState::default() })
             }),
         );
-        let (current, mut members) = {
-            let image = self.image();
-            (image.metadata_version, image.brokers.keys().copied().collect::<Vec<_>>())
-        };
+        match supported(&self.other_members(), &peers) {
+            Some(version) => self.set_version(version).await,
+            None => Ok(()),
+        }
+    }
 
+    /// A broker that is not connected or does not support `version`.
+    pub fn version_blocker(&self, version: u32) -> Option<i32> {
+        let peers = BTreeMap::clone(&self.peers.states().borrow());
+        let connected = peers.iter().filter(|(_, peer)| peer.alive).map(|(id, _)| *id);
+        let mut brokers = self.other_members().into_iter().chain(connected);
+        brokers.find(|id| !peers.get(id).is_some_and(|peer| peer.alive && peer.version >= version))
+    }
+
+    fn other_members(&self) -> Vec<i32> {
+        let mut members: Vec<i32> = self.image().brokers.keys().copied().collect();
         members.extend(self.voters());
         members.retain(|member| *member != self.broker);
-        let Some(version) = supported(&members, &peers).filter(|version| *version > current) else {
+        members
+    }
+
+    /// Raises the metadata version, even if it is held. The caller has checked that every broker supports it.
+    ///
+    /// # Errors
+    /// [`Error::Consensus`].
+    pub async fn set_version(&self, version: u32) -> Result<(), Error> {
+        if version <= self.image().metadata_version {
             return Ok(());
-        };
+        }
         self.submit(Command::SetMetadataVersion(proto::SetMetadataVersion { version })).await?;
         jangbu_log::info!(version, "raised the metadata version; older releases are refused");
         Ok(())

@@ -215,7 +215,8 @@ async fn change_client_metrics(
     if version < SUBSCRIPTIONS_VERSION {
         let text = format!(
             "client metrics subscriptions need metadata version {SUBSCRIPTIONS_VERSION}, but the \
-             cluster has version {version}; upgrade every broker first"
+             cluster has version {version}; upgrade every broker first, \
+             then run `jangbu cluster finalize`"
         );
         return Err(Refusal::new(ResponseError::UnsupportedVersion, text));
     }

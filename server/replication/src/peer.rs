@@ -94,6 +94,8 @@ pub struct Identity {
     pub incarnation: u64,
     /// Peers that do not support this version are refused.
     pub version_min: u32,
+    /// Whether it keeps the metadata version from rising by itself.
+    pub holds_version: bool,
 }
 
 /// What is known of another node.
@@ -107,6 +109,8 @@ pub struct PeerState {
     pub steps_back: bool,
     /// The version negotiated on the last connection; 0 before the first.
     pub version: u32,
+    /// [`Identity::holds_version`], as of that connection.
+    pub holds_version: bool,
 }
 
 /// Why a call got no answer.
@@ -249,6 +253,13 @@ impl Peers {
     /// Refuses and disconnects peers that do not support `version`.
     pub fn require_version(&self, version: u32) {
         self.book.require_version(version);
+    }
+
+    /// A node that holds the metadata version: this one, or a peer as of its last connection.
+    pub fn version_holder(&self) -> Option<i32> {
+        let own = self.book.core.with_identity(|own| own.holds_version.then_some(own.node));
+        let holder = |(node, state): (&i32, &PeerState)| state.holds_version.then_some(*node);
+        own.or_else(|| self.states().borrow().iter().find_map(holder))
     }
 
     /// The version negotiated with `node`; 0 if it was never connected.

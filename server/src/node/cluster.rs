@@ -73,6 +73,8 @@ pub(crate) struct Own {
     pub(crate) node: i32,
     /// `host:port` for clients.
     pub(crate) kafka: String,
+    /// Whether it keeps the metadata version from rising by itself.
+    pub(crate) holds_version: bool,
     /// `host:port` for other nodes; empty when it listens for none.
     pub(crate) peer: String,
     pub(crate) rack: String,
@@ -133,6 +135,7 @@ impl Cluster {
             directory: directory.id,
             incarnation,
             version_min: version::OLDEST,
+            holds_version: own.holds_version,
         };
         let peers = Peers::with_auth(identity, status.security().peers.clone());
         peers.set_generation(directory.generation()?);

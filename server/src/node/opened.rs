@@ -17,6 +17,7 @@ use super::{fence, reported, security};
 use crate::node::cluster::{Answers, Cluster, Directory, Own, Rebuilder, Standing, new_cluster_id};
 use crate::node::error::Error;
 use jangbu_base::config::Config;
+use jangbu_base::config::StorageConfig;
 use jangbu_base::config::http::HttpConfig;
 use jangbu_base::config::memory::Sizes;
 use jangbu_base::config::security::SecurityConfig;
@@ -72,6 +73,7 @@ impl Opened {
         config: Config,
         settings: SecurityConfig,
         mut http: HttpConfig,
+        storage: &StorageConfig,
     ) -> Result<(Self, Ports), Error> {
         let (security, configs) = security::load(&config, settings)?;
         let registry = match http.registry_listen {
@@ -96,8 +98,16 @@ impl Opened {
             engine.set_read_cache_limit(sizes.read_cache);
             let disk = Arc::new(parts::open_disk(&config, &options, engine.clone())?);
             let (closing, running) = (engine.clone(), (tasks.clone(), draining, failed));
-            let opened =
-                Self::with_engine(config, sizes, engine, (bound, http_addr), status, running).await;
+            let opened = Self::with_engine(
+                config,
+                storage,
+                sizes,
+                engine,
+                (bound, http_addr),
+                status,
+                running,
+            )
+            .await;
             if opened.is_err() {
                 close(closing).await;
             }
@@ -120,6 +130,7 @@ impl Opened {
 
     async fn with_engine(
         config: Config,
+        storage: &StorageConfig,
         sizes: Sizes,
         engine: Engine,
         (kafka, http_addr): (Vec<Bound>, SocketAddr),
@@ -142,6 +153,8 @@ impl Opened {
             kafka: host_port(&primary(&views)),
             peer: peer_address(&config, &role, node, listening),
             rack: config.rack.clone(),
+            // A new node has no release to go back to, and would keep a new cluster at the first version.
+            holds_version: storage.hold_version && !engine.partitions().is_empty(),
         };
         let (cluster, standing) = Cluster::open(&config, directory, own, Arc::clone(&status))?;
         let cluster = Arc::new(cluster);

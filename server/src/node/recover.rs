@@ -168,6 +168,7 @@ impl Recovery {
             directory: self.own.directory.as_slice().try_into().unwrap_or_default(),
             incarnation: 0,
             version_min: version::OLDEST,
+            holds_version: false,
         });
         let running = fence::running(&peers, self.plan.peers.clone(), PROBE_TIMEOUT).await;
         if peers.successor().borrow().as_ref().is_some_and(|id| *id != self.cluster_id) {

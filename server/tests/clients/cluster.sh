@@ -2,13 +2,13 @@
 # Runs cluster.py, or the named script of this directory, against a jangbu binary, with what it needs installed.
 # Needs root or sudo, and loop devices. Ends with 'N passed, N failed'.
 #
-#   cluster.sh JANGBU [transfer|disk_faults|link_faults|space|damage|lost_records|mixed|upgrade|bank|streams|flink] [OPTION OF THE SCRIPT...]
+#   cluster.sh JANGBU [transfer|disk_faults|link_faults|space|damage|lost_records|mixed|upgrade|rollback|bank|streams|flink] [OPTION OF THE SCRIPT...]
 set -u
 source "$(dirname "$0")/env.sh"
 JANGBU="$(realpath "${1:?usage: cluster.sh JANGBU [transfer|disk_faults|link_faults|space|damage|lost_records|mixed|upgrade|bank|streams|flink] [OPTION...]}")"
 shift
 CHECK=cluster
-case "${1:-}" in transfer | disk_faults | link_faults | space | damage | lost_records | mixed | upgrade | bank | streams | flink) CHECK=$1 && shift ;; esac
+case "${1:-}" in transfer | disk_faults | link_faults | space | damage | lost_records | mixed | upgrade | rollback | bank | streams | flink) CHECK=$1 && shift ;; esac
 SCRIPT=("$HERE/$CHECK.py")
 case $CHECK in streams | flink) SCRIPT=("$HERE/exactly_once.py" "$CHECK") ;; esac
 programs() {

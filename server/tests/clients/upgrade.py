@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """A rolling upgrade under load, as docs/guides/upgrade.md describes it, loses, duplicates and reorders nothing.
 
-Three nodes of an earlier release are replaced one by one, and one is rolled back before the last is upgraded. While
-versions are mixed, topics and configs are changed through each node and a consumer group commits. Needs root.
+Three nodes of an earlier release are replaced one by one with the version held, rolled back, and upgraded for good.
+After each step, topics and configs are changed through each node and a consumer group commits. Needs root.
 
 Example:
   cluster.sh target/release/jangbu upgrade --released "$(scripts/build-released 0.2.0)"
@@ -27,7 +27,7 @@ from cluster.rig import PATIENCE_SECONDS, Rig, Server, open_rig, until
 
 VERSION_METRIC = "jangbu_metadata_version"
 # Release 0.1.0 has the first version, and does not export the metric.
-FIRST_VERSION, NEW_VERSION = 1, 8
+FIRST_VERSION, NEW_VERSION = 1, 9
 # How long an old binary is watched for taking part. An accepted one is ready within a few seconds.
 REFUSAL_SECONDS = 20
 
@@ -169,24 +169,27 @@ class Upgrade:
 
     def run(self, rng: random.Random) -> None:
         first, second, last = rng.sample(self.rig.nodes, 3)
-        rolled_back, new = rng.choice([first, second]), self.rig.binary
+        old, new = self.released, self.rig.binary
+        # One node holds the version for all, whichever is the controller.
+        holder = rng.choice(self.rig.nodes)
+        options = holder.options()
+        holder.options = lambda: options + ["--hold-version"] * (holder.binary == new)
         self.administer()
         old_version = self.released_version()
-        for node, binary in [(first, new), (second, new), (rolled_back, self.released), (rolled_back, new)]:
+        for binary, node in itertools.product((new, old, new), (first, second, last)):
             self.install(node, binary)
             # This also makes old and new nodes lead each other.
             self.audit()
             if self.versioned and (problem := self.wrong_version(old_version)):
-                raise Failed(f"while versions are mixed, {problem}")
-            if self.versioned:
+                raise Failed(f"before the upgrade is finalized, {problem}")
+            if self.versioned and node is not last:
                 self.check_http(is_partial=old_version == FIRST_VERSION)
+                if "older release" not in (done := self.rig.command("cluster", "finalize")).stderr:
+                    raise Failed(f"finalizing is not refused while versions are mixed: {done}")
             if self.versioned and old_version == FIRST_VERSION:
                 self.check_new_config_refused()
-        self.install(last, new)
-        if old_version == NEW_VERSION:
-            self.install(last, self.released)
-            self.install(last, new)
-        elif self.versioned:
+        if self.versioned:
+            self.rig.run("cluster", "finalize")
             until(lambda: self.wrong_version(NEW_VERSION), "the metadata version rises")
             self.check_no_way_back(rng.choice(self.rig.nodes))
             self.administer()

@@ -40,6 +40,11 @@ Examples:
     /// Balance replica counts across brokers and elect preferred leaders.
     #[command(after_help = "Examples:\n  jangbu cluster rebalance")]
     Rebalance(Brokers),
+    /// Finish an upgrade that `serve --hold-version` has held. Earlier releases are refused from then on.
+    #[command(
+        after_help = "Examples:\n  jangbu cluster finalize\n  jangbu cluster finalize --json"
+    )]
+    Finalize(Brokers),
     /// Continue from the surviving brokers after a majority is lost for good. Runs offline, and can lose acknowledged records.
     Recover(super::RecoverArgs),
     /// Give up corrupt records that have no intact copy on any replica, so that consumers can pass them.

@@ -82,6 +82,11 @@ pub(crate) struct ServeArgs {
     /// Erase deleted, expired and compacted records from all files within this time, for example 12h or 30d [default: 7d]
     #[arg(long, env = "JANGBU_ERASE_DEADLINE", value_name = "DURATION", value_parser = jangbu_server::config::parse_duration_ms)]
     pub erase_deadline: Option<u64>,
+    /// After an upgrade, keep the metadata version and storage format until `jangbu cluster finalize`, to allow a rollback
+    #[arg(long, env = "JANGBU_HOLD_VERSION", value_name = "BOOL", hide_possible_values = true)]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(value_parser = clap::builder::BoolishValueParser::new())]
+    pub hold_version: Option<bool>,
     /// Re-replicate a broker's partitions to other brokers after it has been dead for this long, for example 30s, 10m
     /// or 2h; 0 disables this [default: 10m]
     #[arg(long, env = "JANGBU_HEAL_AFTER", value_name = "DURATION", value_parser = jangbu_server::config::parse_duration_ms)]

@@ -1,4 +1,4 @@
-//! Settings of how the node disposes of deleted records.
+//! Settings of how the node disposes of deleted records, and upgrades its data.
 //!
 //! Not here: the data directory and the disk reserve (`config.rs`).
 
@@ -6,11 +6,11 @@ use serde::Deserialize;
 
 use super::{Error, check, units};
 
-pub(super) const KEYS: &[&str] = &["erase_deadline_ms"];
+pub(super) const KEYS: &[&str] = &["erase_deadline_ms", "hold_version"];
 
 const DAY_MS: u64 = 86_400_000;
 
-/// How the node disposes of deleted records.
+/// How the node disposes of deleted records, and upgrades its data.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
@@ -19,11 +19,14 @@ pub struct StorageConfig {
     /// 1 s and 3,650 days. A shorter deadline rewrites retained data more often. Default 7 days.
     #[serde(deserialize_with = "units::duration_ms")]
     pub erase_deadline_ms: u64,
+    /// Keeps the cluster's metadata version and storage format after an upgrade, so that the previous release can still
+    /// run, until `jangbu cluster finalize`. Default false.
+    pub hold_version: bool,
 }
 
 impl Default for StorageConfig {
     fn default() -> Self {
-        Self { erase_deadline_ms: 7 * DAY_MS }
+        Self { erase_deadline_ms: 7 * DAY_MS, hold_version: false }
     }
 }
 

@@ -70,8 +70,9 @@ impl Error {
 
     pub(super) fn not_upgraded(what: &str, broker: i32) -> Self {
         Code::NotPermitted.error(format!(
-            "{what} needs metadata version {CONTRACTS}, but broker {broker} is down or runs an \
-             older release; upgrade every broker first"
+            "{what} needs metadata version {CONTRACTS}, but broker {broker} is down, holds the version or runs an \
+             older release; upgrade every broker first, \
+             then run `jangbu cluster finalize`"
         ))
     }
 

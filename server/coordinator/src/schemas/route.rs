@@ -85,8 +85,9 @@ impl Registry {
             }
             if let Some(id) = broker.lacking(version::SCHEMAS) {
                 return Err(Code::NoLeader.error(format!(
-                    "the schema registry needs metadata version {}, but broker {id} is down or \
-                     runs an older release; upgrade every broker first",
+                    "the schema registry needs metadata version {}, but broker {id} is down, holds the version or \
+                     runs an older release; upgrade every broker first, \
+                     then run `jangbu cluster finalize`",
                     version::SCHEMAS
                 )));
             }

@@ -74,7 +74,8 @@ async fn discard(broker: &Broker, request: &DiscardRequest) -> Result<(), Failur
 fn find(broker: &Broker, request: &DiscardRequest) -> Result<PartitionId, Failure> {
     let image = broker.controller.image();
     if image.metadata_version < version::REPAIR {
-        let message = "release 0.2.0 cannot read discarded ranges; upgrade every broker first";
+        let message = "release 0.2.0 cannot read discarded ranges; upgrade every broker first, \
+        then run `jangbu cluster finalize`";
         return Err((ResponseError::UnsupportedVersion, message.to_owned()));
     }
     let placed = image

@@ -66,14 +66,20 @@ impl Core {
     }
 
     /// A node has answered.
-    pub(super) fn found(&self, peer: &Peer, incarnation: u64, version: u32) {
+    pub(super) fn found(&self, peer: &Peer, incarnation: u64, version: u32, holds_version: bool) {
         let known = self.states.borrow().get(&peer.node).copied();
         let same = known.filter(|state| state.incarnation == incarnation);
         if same.is_none() {
             *peer.status.lock() = None;
         }
         let steps_back = same.is_some_and(|state| state.steps_back);
-        if self.change(peer, |_| PeerState { alive: true, incarnation, steps_back, version }) {
+        if self.change(peer, |_| PeerState {
+            alive: true,
+            incarnation,
+            steps_back,
+            version,
+            holds_version,
+        }) {
             jangbu_log::info!(node = peer.node, incarnation, version, "peer connected");
         }
     }

@@ -274,7 +274,7 @@ impl Keeper {
     /// The node is there: the other lanes need not wait any longer.
     fn found(&self, other: &Other) {
         *self.peer.heard.lock() = Instant::now();
-        self.core.found(&self.peer, other.incarnation, other.version);
+        self.core.found(&self.peer, other.incarnation, other.version, other.holds_version);
         for lane in [Lane::Append, Lane::Control, Lane::Relay] {
             self.peer.link(lane).retry.notify_waiters();
         }

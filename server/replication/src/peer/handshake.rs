@@ -40,6 +40,8 @@ pub(super) struct Other {
     pub(super) incarnation: u64,
     /// The negotiated version.
     pub(super) version: u32,
+    /// Only a welcome says so.
+    pub(super) holds_version: bool,
 }
 
 /// What two nodes may say to each other.
@@ -102,6 +104,7 @@ pub(super) fn welcome(identity: &Identity, refused: String) -> Welcome {
         node: encode(identity.node),
         directory: Bytes::copy_from_slice(&identity.directory),
         incarnation: identity.incarnation,
+        holds_version: identity.holds_version,
         ..Welcome::default()
     }
 }
@@ -167,7 +170,7 @@ pub(super) fn judge_welcome(
         negotiate(node, version::OLDEST..=version::decode(welcome.version_max), identity)?;
     let other = other(node, &welcome.cluster_id, &welcome.directory, welcome.incarnation, version)?;
     check(&other, identity, known)?;
-    Ok(other)
+    Ok(Other { holds_version: welcome.holds_version, ..other })
 }
 
 /// The highest version in both the range of `node` and this node's.
@@ -213,7 +216,14 @@ fn other(
     if node < NO_NODE || (node == NO_NODE && !cluster_id.is_empty()) {
         return Err(format!("{node} is not a valid node ID for a cluster member"));
     }
-    Ok(Other { node, cluster_id: cluster_id.to_owned(), directory, incarnation, version })
+    Ok(Other {
+        node,
+        cluster_id: cluster_id.to_owned(),
+        directory,
+        incarnation,
+        version,
+        holds_version: false,
+    })
 }
 
 fn check(other: &Other, identity: &Identity, known: Option<[u8; 16]>) -> Result<(), String> {

@@ -73,7 +73,14 @@ struct Node {
 
 fn identity(node: i32) -> Identity {
     let directory = [u8::try_from(node).unwrap(); 16];
-    Identity { node, cluster_id: "beans".to_owned(), directory, incarnation: 100, version_min: 1 }
+    Identity {
+        node,
+        cluster_id: "beans".to_owned(),
+        directory,
+        incarnation: 100,
+        version_min: 1,
+        holds_version: false,
+    }
 }
 
 /// Quick to notice that a connection is lost, slow to give a node up.

@@ -286,7 +286,13 @@ mod tests {
             node: Some(2),
             ..Default::default()
         };
-        let own = Own { node: 2, kafka: "b:9".into(), peer: "b:2".into(), rack: String::new() };
+        let own = Own {
+            node: 2,
+            kafka: "b:9".into(),
+            peer: "b:2".into(),
+            rack: String::new(),
+            holds_version: false,
+        };
         let directory = Directory::open(engine.clone()).unwrap();
         let security = jangbu_base::security::Security::load(Default::default(), &[]).unwrap();
         let status =

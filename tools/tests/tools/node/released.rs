@@ -106,6 +106,34 @@ fn a_store_of_format_5_opens_whole_with_its_users_and_acls() {
 }
 
 #[test]
+fn a_held_upgrade_keeps_its_version_and_format_until_it_is_finalized() {
+    for (format, version) in [(4, 1), (5, 7)] {
+        let (dir, _) = unpack(format);
+        let data = dir.path().join("data");
+        let node = Node::start_with(&data, "127.0.0.1:0", &["--hold-version"]);
+        node.ok(&["produce", "hourly"], &format!("{}\n", "large ".repeat(20_000)));
+        let newer_config = ["config", "set", "broker", "1", "max.connections.per.ip=100"];
+        let refusal = String::from_utf8(node.run(&newer_config, "").stderr).unwrap();
+        assert!(refusal.contains("jangbu cluster finalize"), "{refusal}");
+        assert_eq!(node.metric("jangbu_metadata_version"), version);
+        let stated = std::fs::read_to_string(data.join("jangbu-format")).unwrap();
+        assert_eq!(stated, format!("jangbu storage format {format}\n"));
+
+        let raised = node.ok(&["cluster", "finalize"], "");
+        assert!(raised.contains(&format!("from {version} to")), "{raised}");
+        node.ok(&newer_config, "");
+        assert!(node.ok(&["cluster", "finalize"], "").starts_with("nothing to finalize"));
+    }
+}
+
+#[test]
+fn a_new_cluster_has_no_version_to_hold() {
+    let dir = TempDir::new().unwrap();
+    let node = Node::start_with(dir.path(), "127.0.0.1:0", &["--hold-version"]);
+    assert!(node.ok(&["cluster", "finalize"], "").starts_with("nothing to finalize"));
+}
+
+#[test]
 fn a_repaired_store_serves_the_same_without_its_manifest_or_a_metadata_column_family() {
     for lost in ["MANIFEST", "meta", "default"] {
         let (dir, expected) = unpack(5);

@@ -39,6 +39,7 @@ const REPLICA: ReplicaId = ReplicaId(1 << 32);
 /// Starts the replica on its log.
 async fn start(log: &PartitionLog) -> Group<Counter> {
     let network = Network::new(Peers::new(Identity {
+        holds_version: false,
         version_min: 1,
         node: 1,
         cluster_id: String::new(),

@@ -129,6 +129,7 @@ impl Node {
         let dir = tempfile::tempdir().unwrap();
         let engine = open(&dir);
         let identity = Identity {
+            holds_version: false,
             version_min: 1,
             node: id,
             cluster_id: "tests".to_owned(),

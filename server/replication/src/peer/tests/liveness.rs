@@ -34,7 +34,8 @@ async fn a_node_that_was_started_again_is_alive_with_another_incarnation() {
     one.knows(&[&two]);
     let mut states = one.peers.states();
     let version = jangbu_base::protocol::version::CURRENT;
-    let alive = |incarnation| PeerState { alive: true, incarnation, steps_back: false, version };
+    let alive =
+        |incarnation| PeerState { alive: true, incarnation, version, ..PeerState::default() };
     states.wait_for(|states| states[&2] == alive(100)).await.unwrap();
     two.stop().await;
     states.wait_for(|states| !states[&2].alive).await.unwrap();

@@ -93,6 +93,7 @@ impl Node {
             directory: i128::from(id).to_be_bytes(),
             incarnation: 1,
             version_min: version::OLDEST,
+            holds_version: false,
         };
         let settings = Settings {
             ping_interval: PATIENCE / 10,

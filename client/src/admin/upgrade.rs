@@ -1,0 +1,47 @@
+//! Finalizing an upgrade, through the feature `jangbu.version` (KIP-584).
+
+use kafka_protocol::messages::UpdateFeaturesRequest;
+use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
+use kafka_protocol::protocol::StrBytes;
+
+use crate::connection::versions_request;
+use crate::{Client, Error, Result};
+
+const FEATURE: &str = "jangbu.version";
+
+impl Client {
+    /// Raises the metadata version to the newest that a broker supports, and returns the previous and the new one.
+    /// Earlier releases are refused from then on.
+    ///
+    /// # Errors
+    /// [`Error::Broker`] if a broker is down or runs an older release, or if the cluster is not jangbu.
+    pub async fn finalize_upgrade(&self) -> Result<(i16, i16)> {
+        let about = || "finalize the upgrade".to_owned();
+        self.retry(about, async || {
+            // A broker of the older release would report that there is nothing to do.
+            let (mut newest, mut target, mut previous) = (self.cluster().controller().await?, 1, 1);
+            for broker in self.describe_cluster().await?.brokers.iter().filter(|it| it.alive) {
+                let connection = self.cluster().connection(broker.id).await?;
+                let features = connection.call(&versions_request()).await?;
+                let mut finalized = features.finalized_features.iter();
+                if let Some(found) = finalized.find(|it| it.name.as_str() == FEATURE) {
+                    previous = found.max_version_level.max(previous);
+                }
+                let mut supported = features.supported_features.iter();
+                if let Some(found) = supported.find(|it| it.name.as_str() == FEATURE)
+                    && found.max_version > target
+                {
+                    (newest, target) = (connection, found.max_version);
+                }
+            }
+            let update = FeatureUpdateKey::default()
+                .with_feature(StrBytes::from_static_str(FEATURE))
+                .with_max_version_level(target);
+            let request = UpdateFeaturesRequest::default().with_feature_updates(vec![update]);
+            let response = newest.call(&request).await?;
+            Error::check(response.error_code, response.error_message.as_deref(), about)?;
+            Ok((previous, target))
+        })
+        .await
+    }
+}
