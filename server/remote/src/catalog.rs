@@ -1,0 +1,340 @@
+//! The catalog: the chain of every partition, stored as a numbered series of manifests.
+//!
+//! Invariants:
+//! - Creating the next manifest commits a version and fences every other writer.
+//! - A version is a full manifest and at most [`DELTAS_MAX`] deltas.
+//! - An object enters only a version above its birth, and only while the floor is not above that.
+//!   The collector (`gc.rs`) relies on both.
+
+mod delta;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures_util::stream::{self, BoxStream};
+use futures_util::{StreamExt, TryStreamExt};
+use uuid::Uuid;
+
+pub use self::delta::{apply, diff};
+use crate::index::{self, Index};
+use crate::proto::{Chain, ChainChange, Extent, Manifest, PartitionKey};
+use crate::{Error, Result, Store, names, points, record};
+
+pub const DELTAS_MAX: u64 = 63;
+/// What reading one more manifest costs, in extents. A catalog this small is always written in full.
+const REQUEST_WEIGHT: usize = 32;
+const PARALLEL_READS: usize = 16;
+
+/// A partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Key {
+    pub topic_id: Uuid,
+    pub partition: i32,
+}
+
+impl Key {
+    pub fn parse(key: &PartitionKey) -> Option<Self> {
+        Some(Self { topic_id: Uuid::from_slice(&key.topic_id).ok()?, partition: key.partition })
+    }
+}
+
+impl From<Key> for PartitionKey {
+    fn from(key: Key) -> Self {
+        Self { topic_id: key.topic_id.as_bytes().to_vec(), partition: key.partition }
+    }
+}
+
+/// What a commit changes. Other partitions keep their chains.
+#[derive(Clone, Debug, Default)]
+pub struct Update {
+    pub chains: Vec<(Key, Chain)>,
+    pub removed: Vec<Key>,
+    /// Raises the floor, at most to the sequence number before the commit, unless a chain is refused.
+    pub floor: Option<u64>,
+    /// Writes a manifest that depends on no earlier one.
+    pub full: bool,
+}
+
+/// A chain that a commit left out.
+#[derive(Clone, Debug)]
+pub struct Refused {
+    pub key: Key,
+    pub reason: String,
+}
+
+/// One version of the catalog. Clones share their chains.
+#[derive(Clone, Debug)]
+pub struct Catalog {
+    store: Store,
+    /// The newest manifest, without its changes.
+    head: Manifest,
+    chains: BTreeMap<Key, Arc<Chain>>,
+    /// The weight of the deltas since the full manifest.
+    deltas: usize,
+    damage: Option<Error>,
+}
+
+impl Catalog {
+    pub(crate) fn empty(store: &Store) -> Self {
+        let (head, chains) = Default::default();
+        Self { store: store.clone(), head, chains, deltas: 0, damage: None }
+    }
+
+    /// Loads the newest version, to continue it. If that is damaged or missing, the chains are
+    /// those of the newest readable point, or none, and [`Self::damage`] names the object.
+    pub async fn load(store: &Store) -> Result<Self> {
+        let points = points::list(store).await?;
+        let listed = sequences(store).await?;
+        let Some(newest) = listed.last().copied().max(points.last().map(|p| p.manifest)) else {
+            return Self::without_manifests(store).await;
+        };
+        let (mut unreadable, damage) = match Self::replay(store, newest).await {
+            Ok(catalog) => return Ok(catalog),
+            Err((sequence, error)) if error.is_damage() => (sequence, error),
+            Err((_, error)) => return Err(error),
+        };
+        // Only the objects of a point are certain to have survived the collector.
+        let mut catalog = Self::empty(store);
+        for point in points.into_iter().rev() {
+            if point.manifest >= unreadable || listed.binary_search(&point.manifest).is_err() {
+                continue;
+            }
+            match Self::replay(store, point.manifest).await {
+                Ok(readable) => {
+                    catalog = readable;
+                    break;
+                }
+                Err((sequence, error)) if error.is_damage() => unreadable = sequence,
+                Err((_, error)) => return Err(error),
+            }
+        }
+        catalog.head = Manifest {
+            sequence: newest,
+            floor: catalog.floor(),
+            abandoned_start: catalog.sequence() + 1,
+            abandoned_end: newest.saturating_add(1),
+            ..Manifest::default()
+        };
+        Ok(Self { damage: Some(damage), ..catalog })
+    }
+
+    /// An empty catalog that all existing objects can enter.
+    async fn without_manifests(store: &Store) -> Result<Self> {
+        let listed = store.list(names::DATA).await?;
+        let ids = listed.iter().filter_map(|object| names::parse_data(&object.name));
+        let mut catalog = Self::empty(store);
+        catalog.head.sequence = ids.map(|(_, id)| id.birth).max().unwrap_or(0);
+        // The births may be those of a concurrent writer, whose versions must not be continued.
+        match sequences(store).await?.last() {
+            Some(&newest) => Self::load_at(store, newest).await,
+            None => Ok(catalog),
+        }
+    }
+
+    /// Loads exactly this version.
+    pub async fn load_at(store: &Store, sequence: u64) -> Result<Self> {
+        Self::replay(store, sequence).await.map_err(|(_, error)| error)
+    }
+
+    /// Fails with the sequence number of the manifest that it could not use.
+    async fn replay(store: &Store, sequence: u64) -> std::result::Result<Self, (u64, Error)> {
+        let last = read_manifest(store, sequence).await.map_err(|error| (sequence, error))?;
+        let mut catalog = Self::empty(store);
+        let mut earlier = read_manifests(store, last.base..sequence);
+        while let Some((at, manifest)) = earlier.next().await {
+            manifest.and_then(|manifest| catalog.advance(manifest)).map_err(|error| (at, error))?;
+        }
+        catalog.advance(last).map_err(|error| (sequence, error))?;
+        Ok(catalog)
+    }
+
+    /// Applies a full manifest or the next delta. After an error only a full manifest applies.
+    pub(crate) fn advance(&mut self, mut manifest: Manifest) -> Result<()> {
+        let name = names::manifest(manifest.sequence);
+        let misfit = || self.store.damaged(&name, "it does not continue the manifest before it");
+        let previous = std::mem::take(&mut self.head);
+        if manifest.base == manifest.sequence {
+            (self.chains, self.deltas) = Default::default();
+        } else if manifest.parent == previous.id {
+            self.deltas += delta_weight(&manifest.changes);
+        } else {
+            return Err(misfit());
+        }
+        for change in std::mem::take(&mut manifest.changes) {
+            let key = change.key.as_ref().and_then(Key::parse).ok_or_else(misfit)?;
+            let old = self.chains.remove(&key);
+            if change.chain.is_some() {
+                self.chains.insert(key, Arc::new(apply(old.as_deref(), change).ok_or_else(misfit)?));
+            }
+        }
+        self.head = manifest;
+        Ok(())
+    }
+
+    pub fn store(&self) -> &Store {
+        &self.store
+    }
+
+    /// The number of this version, which is the birth of new objects. 0 before the first commit.
+    pub fn sequence(&self) -> u64 {
+        self.head.sequence
+    }
+
+    pub fn floor(&self) -> u64 {
+        self.head.floor
+    }
+
+    pub(crate) fn head(&self) -> &Manifest {
+        &self.head
+    }
+
+    /// Why [`Self::load`] fell back to an older version; `None` after the next commit.
+    pub fn damage(&self) -> Option<&Error> {
+        self.damage.as_ref()
+    }
+
+    pub fn chain(&self, key: Key) -> Option<&Chain> {
+        self.chains.get(&key).map(Arc::as_ref)
+    }
+
+    pub fn chains(&self) -> &BTreeMap<Key, Arc<Chain>> {
+        &self.chains
+    }
+
+    /// Commits the next version. Returns the chains that it left out, because they have a gap or
+    /// refer to an object that may have been collected.
+    ///
+    /// # Errors
+    /// After an error or a cancellation `self` is unchanged, and the manifest may or may not exist.
+    /// [`Error::Exists`] means that `self` is outdated and must be loaded again.
+    pub async fn commit(&mut self, update: Update) -> Result<Vec<Refused>> {
+        let sequence = self.sequence().saturating_add(1);
+        let (mut chains, mut changes, mut refused) = (self.chains.clone(), Vec::new(), Vec::new());
+        for (key, verdict) in self.admit_all(update.chains).await? {
+            match verdict {
+                Ok(chain) => {
+                    changes.push(diff(key, chains.get(&key).map(Arc::as_ref), &chain));
+                    chains.insert(key, Arc::new(chain));
+                }
+                Err(reason) => refused.push(Refused { key, reason }),
+            }
+        }
+        for key in update.removed {
+            if chains.remove(&key).is_some() {
+                changes.push(ChainChange { key: Some(key.into()), ..ChainChange::default() });
+            }
+        }
+        let floor = update.floor.filter(|_| refused.is_empty()).unwrap_or(0);
+        let mut head = Manifest {
+            sequence,
+            id: names::new_id(0).nonce | 1,
+            parent: self.head.id,
+            floor: floor.min(self.sequence()).max(self.floor()),
+            ..self.head.clone()
+        };
+        let mut deltas = self.deltas + delta_weight(&changes);
+        let outgrown = deltas >= chains.values().map(|chain| weight(chain)).sum::<usize>();
+        if update.full || outgrown || head.parent == 0 || sequence - head.base > DELTAS_MAX {
+            (head.base, head.parent, deltas) = (sequence, 0, 0);
+            changes = chains.iter().map(|(key, chain)| diff(*key, None, chain)).collect();
+        }
+        let name = names::manifest(sequence);
+        record::write(&self.store, &name, Manifest { changes, ..head.clone() }).await?;
+        // The name is also free once the collector has deleted a successor's manifest.
+        if is_superseded(&self.store, sequence).await? {
+            return Err(Error::Exists { object: self.store.url_of(&name) });
+        }
+        (self.head, self.chains, self.deltas, self.damage) = (head, chains, deltas, None);
+        Ok(refused)
+    }
+
+    async fn admit_all(&self, mut chains: Vec<(Key, Chain)>) -> Result<Vec<(Key, Verdict)>> {
+        chains.retain(|(key, chain)| self.chain(*key) != Some(chain));
+        let index = &Index::new(self.store.clone());
+        let checks = stream::iter(chains).map(|(key, chain)| async move {
+            match self.admit(index, key, chain).await {
+                Err(error) if error.is_damage() => Ok((key, Err(error.to_string()))),
+                verdict => verdict.map(|verdict| (key, verdict)),
+            }
+        });
+        let mut verdicts: Vec<_> = checks.buffer_unordered(64).boxed().try_collect().await?;
+        verdicts.sort_by_key(|(key, _)| *key);
+        Ok(verdicts)
+    }
+
+    async fn admit(&self, index: &Index, key: Key, mut chain: Chain) -> Result<Verdict> {
+        if !index::is_contiguous(&chain) {
+            return Ok(Err(format!("its extents do not cover {}..{}", chain.start, chain.end)));
+        }
+        let old = self.chain(key).map(|old| [&old.extents[..], &old.retired].concat());
+        let old = old.unwrap_or_default();
+        if let Some(extent) = self.first_inadmissible(index, &old, chain.extents.clone()).await? {
+            let (object, floor) = (self.store.url_of(&names::of(&extent)), self.floor());
+            return Ok(Err(format!("{object} was not born in {floor}..={}", self.sequence())));
+        }
+        chain.extents.shrink_to_fit();
+        Ok(Ok(chain))
+    }
+
+    async fn first_inadmissible(
+        &self,
+        index: &Index,
+        old: &[Extent],
+        mut new: Vec<Extent>,
+    ) -> Result<Option<Extent>> {
+        while let Some(extent) = new.pop() {
+            if old.iter().any(|other| index::covers(other, &extent)) {
+                continue;
+            }
+            if !(self.floor()..=self.sequence()).contains(&index::id(&extent).birth) {
+                if !index.reaches(old, &extent).await? {
+                    return Ok(Some(extent));
+                }
+            } else if index::is_page(&extent) {
+                new.extend(index.children(&extent).await?);
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// An admitted chain, or why it is refused.
+type Verdict = std::result::Result<Chain, String>;
+
+fn weight(chain: &Chain) -> usize {
+    1 + chain.extents.len() + chain.retired.len()
+}
+
+fn delta_weight(changes: &[ChainChange]) -> usize {
+    REQUEST_WEIGHT + changes.iter().map(|c| c.chain.as_ref().map_or(1, weight)).sum::<usize>()
+}
+
+/// The sequence numbers of the stored manifests, ascending.
+pub async fn sequences(store: &Store) -> Result<Vec<u64>> {
+    let listed = store.list(names::MANIFESTS).await?;
+    Ok(listed.iter().filter_map(|object| names::parse_manifest(&object.name)).collect())
+}
+
+pub(crate) async fn is_superseded(store: &Store, sequence: u64) -> Result<bool> {
+    let later = store.list_after(names::MANIFESTS, &names::manifest(sequence)).await?;
+    Ok(later.iter().any(|object| names::parse_manifest(&object.name) > Some(sequence)))
+}
+
+pub(crate) async fn read_manifest(store: &Store, sequence: u64) -> Result<Manifest> {
+    let name = names::manifest(sequence);
+    let manifest: Manifest = record::read(store, &name).await?;
+    let bases = sequence.saturating_sub(DELTAS_MAX)..=sequence;
+    if manifest.sequence != sequence || !bases.contains(&manifest.base) {
+        return Err(store.damaged(&name, "it holds another manifest"));
+    }
+    Ok(manifest)
+}
+
+/// Reads in parallel and yields in order.
+pub(crate) fn read_manifests(
+    store: &Store,
+    sequences: std::ops::Range<u64>,
+) -> BoxStream<'_, (u64, Result<Manifest>)> {
+    let read = move |sequence| async move { (sequence, read_manifest(store, sequence).await) };
+    stream::iter(sequences).map(read).buffered(PARALLEL_READS).boxed()
+}

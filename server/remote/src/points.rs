@@ -1,0 +1,62 @@
+//! Restore points: a manifest whose chains all end at one cut, and the metadata of that moment.
+//!
+//! Points are ordered by their manifests, because the clocks of successive leaders may differ.
+
+use crate::proto::Point;
+use crate::{Error, Result, Store, catalog, names, record};
+
+/// What the name of a point says.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct PointId {
+    pub manifest: u64,
+    pub time_ms: i64,
+}
+
+impl PointId {
+    pub fn of(point: &Point) -> Self {
+        Self { manifest: point.manifest, time_ms: point.time_ms }
+    }
+
+    pub fn name(self) -> String {
+        names::point(self.time_ms, self.manifest)
+    }
+}
+
+/// Stores a point whose manifest is committed.
+///
+/// # Errors
+/// [`Error::Exists`] if the writer was replaced so long ago that the point may have expired.
+pub async fn write(store: &Store, point: &Point) -> Result<PointId> {
+    let id = PointId::of(point);
+    record::write(store, &id.name(), point.clone()).await?;
+    if catalog::is_superseded(store, id.manifest).await?
+        && let [oldest, next, ..] = list(store).await?[..]
+        && oldest == id
+    {
+        store.delete(&id.name()).await?;
+        return Err(Error::Exists { object: store.url_of(&next.name()) });
+    }
+    Ok(id)
+}
+
+/// All points, oldest first.
+pub async fn list(store: &Store) -> Result<Vec<PointId>> {
+    let listed = store.list(names::POINTS).await?;
+    let parsed = listed.iter().filter_map(|object| names::parse_point(&object.name));
+    let mut points: Vec<_> = parsed.map(|(time_ms, manifest)| PointId { manifest, time_ms }).collect();
+    points.sort_unstable();
+    Ok(points)
+}
+
+/// The newest of the listed points that was taken at or before `to_ms`, if that is given.
+pub fn find(points: &[PointId], to_ms: Option<i64>) -> Option<PointId> {
+    points.iter().copied().rfind(|point| to_ms.is_none_or(|to_ms| point.time_ms <= to_ms))
+}
+
+pub async fn load(store: &Store, id: PointId) -> Result<Point> {
+    let point = record::read(store, &id.name()).await?;
+    if PointId::of(&point) != id {
+        return Err(store.damaged(&id.name(), "it holds another point"));
+    }
+    Ok(point)
+}
