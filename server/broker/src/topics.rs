@@ -111,6 +111,10 @@ pub fn check_name(broker: &Broker, name: &str) -> Result<(), Refusal> {
         let text = format!("Topic '{name}' already exists.");
         return Err(Refusal::new(ResponseError::TopicAlreadyExists, text));
     }
+    if image.restores.reserves(name) {
+        let text = format!("Topic '{name}' is being restored from a backup.");
+        return Err(Refusal::new(ResponseError::TopicAlreadyExists, text));
+    }
     if let Some(other) = image.colliding_topic(name) {
         let text = format!("Topic '{name}' collides with existing topic: {}", other.name);
         return Err(Refusal::new(ResponseError::InvalidTopicException, text));

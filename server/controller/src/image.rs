@@ -105,7 +105,7 @@ pub struct Topic {
 }
 
 impl Topic {
-    fn resolve(&mut self, broker: &BrokerConfigs) {
+    pub(super) fn resolve(&mut self, broker: &BrokerConfigs) {
         // Values were checked when they were set; should a newer version know fewer, defaults hold.
         self.settings =
             TopicSettings::new(&self.configs, broker).unwrap_or_else(|_| TopicSettings::defaults());
@@ -157,6 +157,8 @@ pub struct Data {
     pub(super) acl_bytes: usize,
     /// The SCRAM users.
     pub users: Arc<Users>,
+    /// The topics that are being restored from a backup.
+    pub restores: super::restores::Restores,
     /// The console sessions.
     pub sessions: super::SessionTable,
     /// Changes with topics, placements, configs, ACLs and users; not with leaders and liveness.

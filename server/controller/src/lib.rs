@@ -29,6 +29,7 @@ mod renewal;
 mod replace;
 mod reports;
 pub mod restoration;
+pub mod restores;
 mod sessions;
 mod submit;
 mod subscriptions;

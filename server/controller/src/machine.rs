@@ -85,6 +85,7 @@ fn changes_layout(command: &Command) -> bool {
             | Command::ReportDamaged(_)
             | Command::AllocateProducerIds(_)
             | Command::AlterQuotas(_)
+            | Command::RestoreTopic(_)
             | Command::MergeSessions(_)
             | Command::SetSubscription(_)
             | Command::SetMetadataVersion(_)
@@ -103,6 +104,7 @@ fn apply(data: &mut Data, command: Command) -> proto::Outcome {
             Ok(())
         }
         Command::CreateTopic(c) => create_topic(data, c),
+        Command::RestoreTopic(c) => super::restores::apply(data, c),
         Command::DeleteTopic(c) => delete_topic(data, &c),
         Command::CreatePartitions(c) => create_partitions(data, c),
         Command::SetTopicConfigs(c) => set_topic_configs(data, c),
@@ -158,6 +160,7 @@ fn create_topic(data: &mut Data, command: proto::CreateTopic) -> Result<(), outc
     match data.topic(&command.name) {
         Some(same) if same.id == id => return Ok(()),
         Some(_) => return Err(outcome::Error::TopicExists),
+        None if data.restores.reserves(&command.name) => return Err(outcome::Error::TopicExists),
         None => {}
     }
     let partitions = allocate_groups(data, command.partitions)?;
@@ -242,7 +245,7 @@ fn set_group_configs(
 }
 
 /// Group ids are given out once and never again, so that no log can be mistaken for another.
-fn allocate_groups(
+pub(super) fn allocate_groups(
     data: &mut Data,
     partitions: Vec<proto::Replicas>,
 ) -> Result<Vec<TopicPartition>, outcome::Error> {

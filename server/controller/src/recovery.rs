@@ -94,6 +94,7 @@ pub fn plan(surveys: &[Survey]) -> Result<Plan, String> {
     image.update(|data| {
         remove_lost_brokers(data, surveys, &mut plan);
         skip_ids(data, &plan);
+        data.restores.pending.clear();
         let logs = Logs::of(surveys);
         plan.orphans = logs.groups().filter(|group| data.placement(*group).is_none()).count();
         plan.partitions = placement::place_all(data, &logs, plan.term);

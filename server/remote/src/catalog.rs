@@ -164,7 +164,8 @@ impl Catalog {
             let key = change.key.as_ref().and_then(Key::parse).ok_or_else(misfit)?;
             let old = self.chains.remove(&key);
             if change.chain.is_some() {
-                self.chains.insert(key, Arc::new(apply(old.as_deref(), change).ok_or_else(misfit)?));
+                self.chains
+                    .insert(key, Arc::new(apply(old.as_deref(), change).ok_or_else(misfit)?));
             }
         }
         self.head = manifest;

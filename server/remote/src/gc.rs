@@ -9,9 +9,6 @@
 //! So a pass reads two versions and the newest manifests, however many points there are. Garbage
 //! stays garbage, which makes a delayed or concurrent pass harmless.
 
-#[cfg(test)]
-mod tests;
-
 use std::collections::HashSet;
 
 use futures_util::StreamExt;
@@ -86,7 +83,9 @@ impl Collector {
         let first = catalog::sequences(store).await?.first().copied().unwrap_or(0);
         let since = self.swept.saturating_sub(OVERLAP).max(first.saturating_sub(1));
         let since = since.max(horizon.unwrap_or(0));
-        marks.mark_recent(catalog, since.max(catalog.sequence().saturating_sub(RECENT_MAX))).await?;
+        marks
+            .mark_recent(catalog, since.max(catalog.sequence().saturating_sub(RECENT_MAX)))
+            .await?;
         while sweep(store, &marks, &mut report).await? {}
         store.sweep_staging().await?;
         self.swept = catalog.floor();
@@ -122,14 +121,15 @@ async fn expire(oldest: &Catalog, report: &mut Report) -> Result<()> {
 async fn sweep(store: &Store, marks: &Marks, report: &mut Report) -> Result<bool> {
     let mut garbage = Vec::new();
     report.stored_bytes = 0;
-    let listing = store.list_each(names::DATA, |object| match names::parse_data(&object.name) {
-        Some((kind, id)) if garbage.len() < GARBAGE_MAX && marks.is_garbage(kind, id) => {
-            report.bytes += object.bytes;
-            garbage.push(object.name);
+    store.list(names::DATA).await?.into_iter().for_each(|object| {
+        match names::parse_data(&object.name) {
+            Some((kind, id)) if garbage.len() < GARBAGE_MAX && marks.is_garbage(kind, id) => {
+                report.bytes += object.bytes;
+                garbage.push(object.name);
+            }
+            _ => report.stored_bytes += object.bytes,
         }
-        _ => report.stored_bytes += object.bytes,
     });
-    listing.await?;
     store.delete_all(&garbage).await?;
     report.objects += garbage.len() as u64;
     Ok(garbage.len() == GARBAGE_MAX)

@@ -79,7 +79,11 @@ impl Index {
 
     /// The leaves that overlap `range`, in order. Pages are read as the stream advances; an
     /// unreadable one yields an error, after which the stream continues.
-    pub fn walk(&self, extents: &[Extent], range: Range<i64>) -> BoxStream<'static, Result<Extent>> {
+    pub fn walk(
+        &self,
+        extents: &[Extent],
+        range: Range<i64>,
+    ) -> BoxStream<'static, Result<Extent>> {
         let state = (self.clone(), extents.iter().rev().copied().collect::<Vec<_>>(), range);
         stream::unfold(state, |(index, mut stack, range)| async move {
             let leaf = index.next_leaf(&mut stack, |extent| overlaps(extent, &range)).await;
@@ -215,7 +219,9 @@ impl Index {
         let name = names::of(&copy);
         match to.store.size(&name).await {
             Ok(_) => {}
-            Err(Error::Missing { .. }) => to.store.copy(&self.store, &names::of(&leaf), &name).await?,
+            Err(Error::Missing { .. }) => {
+                to.store.copy(&self.store, &names::of(&leaf), &name).await?
+            }
             Err(error) => return Err(error),
         }
         (to.progress)(leaf.stored_bytes);
@@ -225,7 +231,10 @@ impl Index {
 
 impl CopyTarget<'_> {
     fn id_of(&self, original: &Extent) -> ObjectId {
-        ObjectId { birth: self.birth, nonce: id(original).nonce.wrapping_add(self.salt) }
+        // A chain may refer to several ranges of one page, and each becomes a page of its own.
+        let part = if is_page(original) { original.start.unsigned_abs() } else { 0 };
+        let nonce = id(original).nonce.wrapping_add(self.salt).wrapping_add(part);
+        ObjectId { birth: self.birth, nonce }
     }
 }
 
@@ -237,7 +246,9 @@ pub async fn load_page(store: &Store, page: &Extent) -> Result<Vec<Extent>> {
         return Err(store.damaged(&name, "it is not the page that the catalog lists"));
     }
     match Page::decode(body) {
-        Ok(Page { extents }) if extents.iter().all(|child| height(child) < page.level) => Ok(extents),
+        Ok(Page { extents }) if extents.iter().all(|child| height(child) < page.level) => {
+            Ok(extents)
+        }
         _ => Err(store.damaged(&name, "the page is malformed")),
     }
 }

@@ -7,13 +7,19 @@
     reason = "internal to the server"
 )]
 
+pub mod catalog;
 mod error;
 pub mod footer;
+pub mod gc;
+pub mod index;
 pub mod names;
+pub mod points;
+mod record;
 pub mod scan;
 pub mod section;
 pub mod store;
 pub mod testing;
+pub mod verify;
 
 pub use error::{Error, Result};
 pub use jangbu_base::protocol::proto::remote as proto;

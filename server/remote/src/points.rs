@@ -43,7 +43,8 @@ pub async fn write(store: &Store, point: &Point) -> Result<PointId> {
 pub async fn list(store: &Store) -> Result<Vec<PointId>> {
     let listed = store.list(names::POINTS).await?;
     let parsed = listed.iter().filter_map(|object| names::parse_point(&object.name));
-    let mut points: Vec<_> = parsed.map(|(time_ms, manifest)| PointId { manifest, time_ms }).collect();
+    let mut points: Vec<_> =
+        parsed.map(|(time_ms, manifest)| PointId { manifest, time_ms }).collect();
     points.sort_unstable();
     Ok(points)
 }

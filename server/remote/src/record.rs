@@ -10,7 +10,11 @@ use crate::{Error, Result, Store, footer};
 /// The largest message, uncompressed.
 const BYTES_MAX: u64 = 2 << 30;
 
-pub(crate) async fn write(store: &Store, name: &str, message: impl Message + 'static) -> Result<()> {
+pub(crate) async fn write(
+    store: &Store,
+    name: &str,
+    message: impl Message + 'static,
+) -> Result<()> {
     let encode = move || {
         if message.encoded_len() as u64 > BYTES_MAX {
             return Err(std::io::Error::other("it would exceed 2 GiB"));

@@ -103,7 +103,11 @@ impl Pass<'_> {
         read.map(Some)
     }
 
-    async fn load(&mut self, previous: &Catalog, read: Result<Manifest>) -> Result<Option<Catalog>> {
+    async fn load(
+        &mut self,
+        previous: &Catalog,
+        read: Result<Manifest>,
+    ) -> Result<Option<Catalog>> {
         let Some(manifest) = self.note(read)? else { return Ok(None) };
         let (store, needed) = (previous.store(), manifest.base..manifest.sequence);
         let mut next = previous.clone();
@@ -128,7 +132,8 @@ impl Pass<'_> {
             let has_room = checks.len() < PARALLEL_READS;
             if has_room && let Some((old, extent)) = stack.pop() {
                 let is_new = self.objects.insert(index::id(&extent).nonce);
-                let check = Check { index: self.index, extent, is_new, reads_data: self.reads_data };
+                let check =
+                    Check { index: self.index, extent, is_new, reads_data: self.reads_data };
                 checks.push(async move { (old, check.run(old).await) });
             } else if has_room && let Some((key, chain)) = chains.next() {
                 let old = verified.chain(*key).map_or(&[][..], |old| &old.extents);

@@ -98,11 +98,13 @@ impl Tracker {
             self.unsettled.extend(controller.image().hosted(broker).map(|placed| placed.group));
         }
         let ids = || self.unsettled.iter().copied();
-        let wanted: BTreeMap<_, _> = {
+        let (wanted, seeding): (BTreeMap<_, _>, BTreeSet<_>) = {
             let image = controller.image();
-            ids().filter_map(|id| Some((id, wanted(&image, broker, id)?))).collect()
+            let wanted = ids().filter_map(|id| Some((id, wanted(&image, broker, id)?)));
+            (wanted.collect(), ids().filter(|id| image.restores.has_group(*id)).collect())
         };
-        let stored = ids().filter_map(|id| Some((id, stored.epoch(id)?)));
+        let stored =
+            ids().filter(|id| !seeding.contains(id)).filter_map(|id| Some((id, stored.epoch(id)?)));
         let leftovers =
             leftovers(stored, |id| wanted.get(&id).map(|wanted| wanted.replica.epoch()));
         Delta { wanted, leftovers, deferred: Vec::new() }

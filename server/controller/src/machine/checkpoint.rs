@@ -62,6 +62,8 @@ pub(super) fn encode(data: &Data) -> Vec<u8> {
         subscriptions: subscriptions::encode(&data.subscriptions),
         acls: acls::encode(&data.acls),
         users: users::encode(&data.users),
+        restores: data.restores.pending.clone(),
+        failed_restores: data.restores.failed.clone(),
         sessions: data.sessions.to_vec(),
         outcomes: data.outcomes.to_proto(),
     }
@@ -99,6 +101,7 @@ pub(super) fn decode(bytes: &[u8], holder: &Holder) -> Result<Data, String> {
     data.subscriptions = Arc::new(subscriptions::decode(stored.subscriptions));
     acls::restore(&mut data, &stored.acls).ok_or("invalid ACL")?;
     data.users = Arc::new(users::decode(stored.users).ok_or("a user has no credential")?);
+    (data.restores.pending, data.restores.failed) = (stored.restores, stored.failed_restores);
     data.sessions = SessionTable::restore(stored.sessions);
     for topic in stored.topics {
         insert_topic(&mut data, topic)?;

@@ -1,0 +1,175 @@
+//! Topics that are being restored from a backup: reserved first, and created once they are seeded.
+//!
+//! Invariants:
+//! - A pending restore holds its name and its groups, but is no topic: nothing runs or serves it.
+//! - It becomes a topic when every live broker of it, and a majority of each partition, has seeded.
+//!   The other replicas are renewed, so they do not vote before they have caught up.
+//!
+//! Not here: seeding (`server/backup/src/topic_restore.rs`).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use jangbu_engine::PartitionId;
+use uuid::Uuid;
+
+use super::{Command, Controller, Data, Error, Topic, TopicPartition, machine, outcome, proto};
+use jangbu_base::config::kafka::{ExtraSettings, TopicSettings};
+pub use jangbu_base::protocol::proto::metadata::{
+    TopicRestore, restore_topic::Step, topic_restore::Progress,
+};
+use jangbu_base::protocol::version;
+
+pub const PENDING_MAX: usize = 16;
+const FAILED_MAX: usize = 32;
+
+#[derive(Debug, Default)]
+pub struct Restores {
+    /// By name.
+    pub pending: BTreeMap<String, TopicRestore>,
+    pub(super) failed: Vec<proto::RestoreTopic>,
+}
+
+impl Restores {
+    pub fn get(&self, id: Uuid) -> Option<&TopicRestore> {
+        self.pending.values().find(|restore| id_of(restore) == id)
+    }
+
+    /// Why a recent restore failed.
+    pub fn failure(&self, id: Uuid) -> Option<&str> {
+        match &self.failed.iter().find(|failed| failed.id == id.as_bytes())?.step {
+            Some(Step::Failure(reason)) => Some(reason),
+            _ => None,
+        }
+    }
+
+    /// Whether a restore holds this name, or one that collides with it.
+    pub fn reserves(&self, name: &str) -> bool {
+        self.pending.keys().any(|held| held.replace('.', "_") == name.replace('.', "_"))
+    }
+
+    pub fn has_group(&self, group: PartitionId) -> bool {
+        self.pending.values().any(|restore| {
+            let number = group.0.checked_sub(restore.first_group);
+            number.is_some_and(|number| (number as usize) < replicas(restore).len())
+        })
+    }
+}
+
+/// The id of the new topic.
+pub fn id_of(restore: &TopicRestore) -> Uuid {
+    restore.topic.as_ref().and_then(|topic| Uuid::from_slice(&topic.id).ok()).unwrap_or_default()
+}
+
+fn replicas(restore: &TopicRestore) -> &[proto::Replicas] {
+    restore.topic.as_ref().map_or(&[], |topic| &topic.partitions)
+}
+
+/// The brokers that get a replica.
+pub fn brokers(restore: &TopicRestore) -> BTreeSet<i32> {
+    replicas(restore).iter().flat_map(|replicas| replicas.brokers.iter().copied()).collect()
+}
+
+impl Data {
+    /// The topic that a restore will create.
+    pub fn restored_topic(&self, restore: &TopicRestore) -> Topic {
+        let new = restore.topic.clone().unwrap_or_default();
+        let placed = new.partitions.into_iter().zip(restore.first_group..=u32::MAX);
+        let mut topic = Topic {
+            name: new.name,
+            id: id_of(restore),
+            partitions: placed
+                .map(|(on, id)| TopicPartition::new(PartitionId(id), on.brokers))
+                .collect(),
+            configs: new.configs,
+            settings: TopicSettings::defaults(),
+            extra: ExtraSettings::defaults(),
+            traffic: Arc::default(),
+        };
+        topic.resolve(self.own_configs());
+        topic
+    }
+
+    /// Whether the broker's current data directory holds all of its replicas.
+    pub fn has_seeded(&self, restore: &TopicRestore, broker: i32) -> bool {
+        let progress = restore.progress.get(&broker);
+        progress.is_some_and(|told| told.seeded && told.generation == self.generation(broker))
+    }
+
+    /// Whether the next report of progress creates the topic.
+    pub fn is_restored(&self, restore: &TopicRestore) -> bool {
+        let is_dead = |id: &i32| self.brokers.get(id).is_some_and(|broker| broker.dead);
+        replicas(restore).iter().all(|on| {
+            let missing = || on.brokers.iter().filter(|id| !self.has_seeded(restore, **id));
+            missing().all(is_dead) && 2 * missing().count() < on.brokers.len()
+        }) && brokers(restore).iter().all(|id| self.brokers.contains_key(id))
+    }
+}
+
+impl Controller {
+    /// Takes the restore of the new topic `id` one step further.
+    ///
+    /// # Errors
+    /// [`Error::TopicExists`], [`Error::Exhausted`], [`Error::UnknownTopic`] once it has ended,
+    /// [`Error::MetadataVersion`], [`Error::Consensus`].
+    pub async fn restore_topic(&self, id: Uuid, step: Step) -> Result<(), Error> {
+        self.wait_for_version(version::OBJECT_STORE).await?;
+        let command = proto::RestoreTopic { id: id.as_bytes().to_vec(), step: Some(step) };
+        self.submit(Command::RestoreTopic(command)).await.map(drop)
+    }
+}
+
+pub(super) fn apply(data: &mut Data, command: proto::RestoreTopic) -> Result<(), outcome::Error> {
+    let id = Uuid::from_slice(&command.id).map_err(|_| outcome::Error::Stale)?;
+    let step = command.step.clone().filter(|_| data.metadata_version >= version::OBJECT_STORE);
+    let pending = data.restores.pending.values_mut().find(|restore| id_of(restore) == id);
+    match (step.ok_or(outcome::Error::Stale)?, pending) {
+        (Step::Begin(restore), None) if id_of(&restore) == id => return begin(data, restore),
+        (_, None) => return Err(outcome::Error::UnknownTopic),
+        (Step::Begin(_), Some(_)) => {}
+        (Step::Birth(birth), Some(restore)) => restore.birth = restore.birth.or(Some(birth)),
+        (Step::Progress(told), Some(restore)) => {
+            let rank = |of: &Progress| (of.generation, of.seeded, of.done);
+            if restore.progress.get(&told.broker).is_none_or(|known| rank(known) <= rank(&told)) {
+                restore.progress.insert(told.broker, told);
+            }
+            finish(data, id);
+        }
+        (Step::Failure(_), Some(_)) => {
+            // The brokers then find logs that no topic places, and delete them.
+            data.replica_changes.invalidate();
+            let Restores { pending, failed } = &mut data.restores;
+            pending.retain(|_, restore| id_of(restore) != id);
+            failed.push(command);
+            failed.drain(..failed.len().saturating_sub(FAILED_MAX));
+        }
+    }
+    Ok(())
+}
+
+fn begin(data: &mut Data, mut restore: TopicRestore) -> Result<(), outcome::Error> {
+    let new = restore.topic.clone().ok_or(outcome::Error::Stale)?;
+    let existing = data.colliding_topic(&new.name).or(data.topic_by_id(id_of(&restore)));
+    if existing.is_some() || data.restores.reserves(&new.name) {
+        return Err(outcome::Error::TopicExists);
+    }
+    if data.restores.pending.len() >= PENDING_MAX {
+        return Err(outcome::Error::Exhausted);
+    }
+    let partitions = machine::allocate_groups(data, new.partitions)?;
+    restore.first_group = partitions.first().ok_or(outcome::Error::Stale)?.group.0;
+    restore.term = restore.term.max(data.last_term.0);
+    data.restores.pending.insert(new.name, restore);
+    Ok(())
+}
+
+fn finish(data: &mut Data, id: Uuid) {
+    let Some(restore) = data.restores.get(id).filter(|r| data.is_restored(r)) else { return };
+    let mut topic = data.restored_topic(restore);
+    for broker in brokers(restore).into_iter().filter(|id| !data.has_seeded(restore, *id)) {
+        topic.partitions.iter_mut().for_each(|placed| placed.renew(broker));
+    }
+    data.restores.pending.remove(&topic.name);
+    data.layout += 1;
+    data.insert(topic);
+}
