@@ -85,6 +85,17 @@ impl PartitionLog {
         Ok(LogSize { live_bytes, stored_bytes: live_bytes + waiting.saturating_sub(saved) })
     }
 
+    /// The bytes of the batches from `offset` on that are not compacted. May read the disk.
+    ///
+    /// # Errors
+    /// As [`PartitionLog::size`].
+    pub fn bytes_from(&self, offset: Offset) -> Result<u64> {
+        let floor = self.partition.live()?.floor();
+        let Extent { start, end, .. } = self.extent()?;
+        let position = if offset > floor { self.position(offset)?.1 } else { start };
+        Ok(end.saturating_sub(position))
+    }
+
     /// The positions between which the log lies.
     pub(crate) fn extent(&self) -> Result<Extent> {
         loop {

@@ -4,6 +4,11 @@
 //!
 //! Invariant: an audit event shows a value only if its config is known not to be sensitive.
 
+use std::collections::BTreeMap;
+
+use kafka_protocol::ResponseError;
+
+use crate::Broker;
 use crate::access::Access;
 use crate::topics::Refusal;
 use jangbu_base::config::kafka as configs;
@@ -34,6 +39,32 @@ pub fn authorize(
         _ => return Ok(()),
     };
     access.check(operation, resource).map_err(Refusal::denied)
+}
+
+/// Checks what a change of a topic's configs does to its tiering.
+///
+/// # Errors
+/// INVALID_CONFIG.
+pub fn check_tiering(
+    broker: &Broker,
+    topic: &str,
+    before: &BTreeMap<String, String>,
+    after: &BTreeMap<String, String>,
+) -> Result<(), Refusal> {
+    let turns_on = configs::check_tiering(before, after, broker.controller.image().own_configs());
+    let text = match turns_on {
+        Err(invalid) => invalid.to_string(),
+        Ok(true) if broker.store.is_none() => {
+            "Tiered Storage functionality is disabled in the broker: remote.storage.enable needs \
+             every node to be started with --object-store"
+                .to_owned()
+        }
+        Ok(true) if crate::topics::is_internal(topic) => {
+            format!("remote.storage.enable cannot be set on the internal topic {topic}")
+        }
+        Ok(_) => return Ok(()),
+    };
+    Err(Refusal::new(ResponseError::InvalidConfig, text))
 }
 
 /// One config in an audit event.

@@ -11,7 +11,7 @@ pub fn partition_code(error: &partition::Error) -> ResponseError {
         | partition::Error::NoQuorum
         | partition::Error::Interrupted
         | partition::Error::Stopped => ResponseError::NotLeaderOrFollower,
-        partition::Error::Broken => ResponseError::KafkaStorageError,
+        partition::Error::Broken | partition::Error::Remote(_) => ResponseError::KafkaStorageError,
         partition::Error::FencedEpoch { .. } => ResponseError::FencedLeaderEpoch,
         partition::Error::UnknownEpoch { .. } => ResponseError::UnknownLeaderEpoch,
         partition::Error::Refused(refused) => refused_code(refused),

@@ -11,7 +11,7 @@ use crate::topics::Refusal;
 use jangbu_base::protocol::version;
 
 /// The topic and broker configs that version 1 lacks, each with the version that added it.
-const ADDED: [(&str, u32); 17] = [
+const ADDED: [(&str, u32); 21] = [
     ("confluent.key.schema.validation", version::SCHEMAS),
     ("confluent.key.subject.name.strategy", version::SCHEMAS),
     ("confluent.value.schema.validation", version::SCHEMAS),
@@ -25,11 +25,19 @@ const ADDED: [(&str, u32); 17] = [
     ("jangbu.storage.payload.files", version::STORAGE),
     ("jangbu.validate.compressed", version::OPERATIONS),
     ("jangbu.value.payload.validation", version::SCHEMAS),
+    ("log.remote.copy.lag.bytes", version::OBJECT_STORE),
+    ("log.remote.copy.lag.ms", version::OBJECT_STORE),
     ("max.connection.creation.rate", version::CLIENT_LIMITS),
     ("max.connections", version::CLIENT_LIMITS),
     ("max.connections.per.ip", version::CLIENT_LIMITS),
     ("max.connections.per.ip.overrides", version::CLIENT_LIMITS),
+    ("remote.copy.lag.bytes", version::OBJECT_STORE),
+    ("remote.copy.lag.ms", version::OBJECT_STORE),
 ];
+
+/// Older releases know these, but take only `false`.
+const TIERING_FLAGS: [&str; 3] =
+    ["remote.log.copy.disable", "remote.log.delete.on.disable", "remote.storage.enable"];
 
 impl Broker {
     /// A broker that is not known to support metadata version `needed`, or that holds a lower one.
@@ -50,7 +58,10 @@ impl Broker {
     /// # Errors
     /// INVALID_CONFIG.
     pub fn check_known_to_all(&self, configs: &BTreeMap<String, String>) -> Result<(), Refusal> {
-        for (name, needed) in ADDED.into_iter().filter(|(name, _)| configs.contains_key(*name)) {
+        let added = ADDED.into_iter().filter(|(name, _)| configs.contains_key(*name));
+        let is_on = |name: &&str| configs.get(*name).is_some_and(|value| value == "true");
+        let flags = TIERING_FLAGS.into_iter().filter(is_on).map(|it| (it, version::OBJECT_STORE));
+        for (name, needed) in added.chain(flags) {
             if let Some(id) = self.lacking(needed) {
                 let text = format!(
                     "{name} needs metadata version {needed}, but broker {id} is down, holds the version or runs an \

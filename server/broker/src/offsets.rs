@@ -38,17 +38,18 @@ pub async fn look_up(
     let visible =
         |found: Found| if found.offset < isolation.end(partition).0 { found } else { NOTHING };
     let position = |offset, epoch| Found { offset, timestamp: -1, epoch };
+    let at = |offset: Offset| position(offset.0, partition.epoch_at(offset));
     match timestamp {
         LATEST => {
             partition.linearize().await?;
             Ok(position(isolation.end(partition).0, partition.epoch()))
         }
-        EARLIEST | EARLIEST_LOCAL => {
-            let start = partition.bounds().log_start;
-            Ok(position(start.0, partition.epoch_at(start)))
+        EARLIEST => Ok(at(partition.bounds().log_start)),
+        EARLIEST_LOCAL => Ok(at(partition.local_start())),
+        LATEST_TIERED => {
+            Ok(partition.tiered_end().map_or(NOTHING, |(end, epoch)| position(end.0 - 1, epoch)))
         }
-        // Nothing is ever moved to tiered storage.
-        LATEST_TIERED | EARLIEST_PENDING_UPLOAD => Ok(NOTHING),
+        EARLIEST_PENDING_UPLOAD => Ok(partition.tiered_end().map_or(NOTHING, |(end, _)| at(end))),
         MAX_TIMESTAMP => Ok(match partition.find_max_timestamp().await? {
             Some(entry) => {
                 let first = first_at(&entry.payload, entry.max_timestamp, Offset(0));

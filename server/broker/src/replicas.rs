@@ -31,7 +31,9 @@ use jangbu_base::resources::journal::Cursor;
 use jangbu_base::resources::metrics::Metrics;
 use jangbu_controller::{Controller, TopicPartition, replica_id};
 use jangbu_replication::consensus::{self, Network, ReplicaId, repaired};
-use jangbu_replication::partition::{DiskReads, Partition, Quick, Readers, Shared, Terms};
+use jangbu_replication::partition::{
+    DiskReads, Partition, Quick, Readers, RemoteReads, Shared, Terms,
+};
 
 /// Partitions started or stopped at the same time.
 const PARALLEL_MAX: usize = 64;
@@ -66,6 +68,7 @@ impl Replicas {
         controller: Arc<Controller>,
         metrics: Arc<Metrics>,
         network: Network,
+        remote: Arc<RemoteReads>,
     ) -> io::Result<Self> {
         let cores = jangbu_base::platform::cores();
         let disk = DiskReads {
@@ -73,6 +76,7 @@ impl Replicas {
             readers: Arc::new(Readers::new(4 * cores)?),
             loads: Arc::default(),
             quick: Arc::new(Quick::new(cores)),
+            remote,
         };
         Ok(Self {
             broker,
@@ -106,6 +110,11 @@ impl Replicas {
     /// The way to the other replicas of the partitions.
     pub fn network(&self) -> &Network {
         &self.shared.network
+    }
+
+    /// Their reads of the remote tier.
+    pub fn remote(&self) -> &Arc<RemoteReads> {
+        &self.shared.disk.remote
     }
 
     /// The partitions that run here.

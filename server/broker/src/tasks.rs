@@ -10,3 +10,4 @@ pub mod idle;
 pub mod repair;
 pub mod scrub;
 pub mod shared_files;
+pub mod tiering;

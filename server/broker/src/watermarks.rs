@@ -74,24 +74,32 @@ impl Broker {
     pub fn serve_high_watermarks(&self, groups: &[u32]) -> HighWatermarks {
         let bounds = |group: &u32| {
             let led = self.replicas.get(PartitionId(*group)).filter(|replica| replica.leads());
-            let bounds = led.map(|replica| replica.bounds());
-            bounds.map_or((NOT_LEADER, NOT_LEADER), |at| (at.high_watermark.0, at.log_start.0))
+            led.map_or((NOT_LEADER, NOT_LEADER, NOT_LEADER), |replica| {
+                // In this order, so that retention in between does not look like a remote tier.
+                let (local_start, bounds) = (replica.local_start(), replica.bounds());
+                (bounds.high_watermark.0, bounds.log_start.0, local_start.0)
+            })
         };
-        let (offsets, log_starts) = groups.iter().take(PARTITIONS_MAX).map(bounds).unzip();
-        HighWatermarks { offsets, log_starts }
+        let (offsets, log_starts, local_starts) =
+            groups.iter().take(PARTITIONS_MAX).map(bounds).collect();
+        HighWatermarks { offsets, log_starts, local_starts }
     }
 
-    /// Asks another node for the log start offsets of those of `groups` that it leads.
+    /// Asks another node for the log start and local start offsets of those of `groups` that it leads.
     pub(crate) async fn reported_log_starts(
         &self,
         leader: i32,
         groups: &[u32],
-    ) -> Vec<(PartitionId, Offset)> {
+    ) -> Vec<(PartitionId, Offset, Offset)> {
         let mut found = Vec::new();
         for some in groups.chunks(PARTITIONS_MAX) {
-            let starts = self.ask_peer(leader, some).await.unwrap_or_default().log_starts;
-            let led = some.iter().zip(starts).filter(|(_, start)| *start >= 0);
-            found.extend(led.map(|(group, start)| (PartitionId(*group), Offset(start))));
+            let reported = self.ask_peer(leader, some).await.unwrap_or_default();
+            for (at, (group, start)) in some.iter().zip(reported.log_starts).enumerate() {
+                let local_start = reported.local_starts.get(at).copied().unwrap_or(start);
+                if start >= 0 {
+                    found.push((PartitionId(*group), Offset(start), Offset(local_start)));
+                }
+            }
         }
         found
     }

@@ -91,6 +91,7 @@ async fn change_topic(
     let configs = wish.changed(scope, &seen)?;
     broker.check_known_to_all(&configs)?;
     jangbu_broker::topics::check_protected(&topic, &configs)?;
+    jangbu_broker::configs::check_tiering(broker, &topic.name, &seen, &configs)?;
     if validate_only {
         return Ok(Ok(()));
     }

@@ -181,6 +181,9 @@ pub trait StateMachine: std::fmt::Debug + Send + Sync + 'static {
     /// Replaces the state by that of a checkpoint taken where the log's next offset was `next_offset`.
     fn restore(&mut self, checkpoint: &[u8], next_offset: Offset) -> Result<(), String>;
 
+    /// Called with a stored snapshot before the log is reset to it. [`StateMachine::restore`] follows.
+    fn before_reset(&mut self, _snapshot: &[u8]) {}
+
     /// Takes a snapshot into an idempotent machine that has applied the entries up to it from its own log.
     fn merge(&mut self, snapshot: &[u8], next_offset: Offset) -> Result<(), String> {
         self.restore(snapshot, next_offset)

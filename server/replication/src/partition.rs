@@ -22,6 +22,7 @@ mod readers;
 mod reading;
 mod tables;
 mod terms;
+mod tier;
 mod transactions;
 mod waiters;
 
@@ -51,6 +52,7 @@ pub use quick::Quick;
 pub use readers::Readers;
 use tables::Judgement;
 pub use terms::Terms;
+pub use tier::{RemoteReads, Unavailable};
 pub use waiters::Waiting;
 
 /// How long a batch may be in flight before it is looked whether it still is.
@@ -90,6 +92,9 @@ pub enum Error {
     /// The log could not do it.
     #[error(transparent)]
     Log(#[from] EngineError),
+    /// The records are in the remote tier and not at hand; the caller retries.
+    #[error(transparent)]
+    Remote(#[from] Unavailable),
     /// The partition is being stopped or deleted.
     #[error("the partition is stopping")]
     Stopped,
@@ -115,6 +120,7 @@ impl From<consensus::Error> for Error {
 /// Both ends of what clients may read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Bounds {
+    /// The first offset of either tier.
     pub log_start: Offset,
     /// The offset after the last record that may be read.
     pub high_watermark: Offset,
@@ -207,6 +213,7 @@ pub struct DiskReads {
     pub loads: Arc<Loads>,
     /// Which are done on the spot.
     pub quick: Arc<Quick>,
+    pub remote: Arc<RemoteReads>,
 }
 
 /// What the partitions of a node share.
@@ -527,8 +534,9 @@ impl<L: Log> Partition<L> {
 
     /// What clients may read.
     pub fn bounds(&self) -> Bounds {
-        let log_start = self.log.state().log_start_offset;
-        let high_watermark = self.progress.high_watermark().max(log_start);
+        let local_start = self.local_start();
+        let log_start = self.progress.tier.remote_start().unwrap_or(local_start).min(local_start);
+        let high_watermark = self.progress.high_watermark().max(local_start);
         Bounds { log_start, high_watermark }
     }
 
@@ -618,12 +626,12 @@ impl<L: Log> Partition<L> {
 
     /// Where the largest epoch that is not above `epoch` ends, if there is one.
     pub fn epoch_end(&self, epoch: i32) -> Option<EpochEnd> {
-        epoch_end(&self.log.epochs(), epoch, self.bounds().high_watermark)
+        epoch_end(&self.epochs(), epoch, self.bounds().high_watermark)
     }
 
     /// The leader epoch that the record at `offset` has or would have.
     pub fn epoch_at(&self, offset: Offset) -> i32 {
-        let epochs = self.log.epochs();
+        let epochs = self.epochs();
         let after = epochs.partition_point(|e| e.start_offset <= offset);
         after.checked_sub(1).map_or(-1, |i| epoch_of(epochs[i].term))
     }

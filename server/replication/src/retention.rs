@@ -36,6 +36,28 @@ pub fn limits(settings: &TopicSettings, now_ms: i64) -> Option<Limits> {
     (expired_before_ms.is_some() || kept_bytes.is_some()).then_some(limits)
 }
 
+/// The settings with the retention that applies to the disk.
+pub fn local(settings: &TopicSettings, extra: &ExtraSettings) -> TopicSettings {
+    if !extra.tiering.copies() {
+        return *settings;
+    }
+    TopicSettings {
+        deletes_old_records: true,
+        retention_ms: extra.tiering.local_retention_ms,
+        retention_bytes: extra.tiering.local_retention_bytes,
+        ..*settings
+    }
+}
+
+/// What a partition may keep on disk of the records that are tiered; `None` if none of them leave it.
+pub fn local_limits(
+    settings: &TopicSettings,
+    extra: &ExtraSettings,
+    now_ms: i64,
+) -> Option<Limits> {
+    limits(&local(settings, extra), now_ms).filter(|_| extra.tiering.copies())
+}
+
 /// How long a batch may stay after it has expired. Moving a log start costs a read and a Raft entry, which a node with
 /// thousands of partitions cannot spend on each of them at every pass. Half of `segment.ms` is left for the check interval.
 pub fn slack_ms(settings: &TopicSettings, extra: &ExtraSettings) -> i64 {

@@ -21,6 +21,7 @@ mod settings;
 mod table;
 #[cfg(test)]
 mod tests;
+mod tiering;
 mod topic;
 mod value;
 
@@ -49,6 +50,8 @@ pub use jangbu_engine::records::codec::Compression;
 pub use settings::{Durability, TimestampType, TopicSettings};
 #[doc(hidden)]
 pub use settings::{Enforcement, ExtraSettings, SubjectStrategy};
+#[doc(hidden)]
+pub use tiering::{Tiering, check_tiering};
 pub use topic::{
     Accept, Policy, Standing, topic_config, topic_configs, topic_policies, validate_broker_config,
     validate_topic_config, validate_topic_configs,

@@ -18,6 +18,8 @@ const DEFAULT_MIN: usize = 256 * MIB;
 const KEY_CACHE_MAX: usize = 2 << 30;
 /// The most that the read cache takes without being told to.
 const READ_CACHE_MAX: usize = 4 << 30;
+/// Enough to keep a network link busy with reads of the remote tier.
+const REMOTE_CACHE_MAX: usize = 512 * MIB;
 /// The most that transactional ids take without `--memory`: about 1.3 million ids.
 const TRANSACTIONS_MAX: usize = 512 * MIB;
 
@@ -50,6 +52,8 @@ pub struct Sizes {
     pub(crate) key_cache: usize,
     /// Batches that several consumers read, beside `memory`: it grows only while ranges are read repeatedly.
     pub read_cache: usize,
+    /// What is read from the remote tier, beside `memory`.
+    pub remote_cache: usize,
     /// A bucket on disk: its tables are as large as a memtable, and a read looks at all of them.
     pub bucket: u64,
 }
@@ -94,6 +98,7 @@ impl Sizes {
             block_cache: (blocks / 2).max(MIB),
             key_cache: (memory / 8).max(MIB),
             read_cache: (memory / 8).max(2 * MIB),
+            remote_cache: (memory / 4).min(REMOTE_CACHE_MAX),
             bucket: (64 * memtable as u64).min(4 << 30),
         }
     }

@@ -117,7 +117,7 @@ fn wanted(image: &Data, broker: i32, id: PartitionId) -> Option<Wanted> {
     Some(Wanted {
         replica: partition.replica_of(broker)?,
         partition: partition.clone(),
-        class: retention::class(&topic.settings),
+        class: retention::class(&retention::local(&topic.settings, &topic.extra)),
         durability: topic.settings.durability,
         at_rest_level: topic.extra.at_rest_level,
         keyed: topic.settings.keyed(),

@@ -78,7 +78,7 @@ async fn run_passes(broker: &Arc<Broker>) {
             Duration::from_millis(now_ms().abs_diff(expiry.ended_ms)) >= erase_deadline / 8;
         if is_overdue || expiry.is_next_due(period, pressed, has_grown) {
             let begun = Instant::now();
-            expire(broker).await;
+            expire(broker, false).await;
             if let Err(error) = broker.controller.trim_log().await {
                 jangbu_log::debug!(%error, "metadata log purge failed; retrying at the next pass");
             }
@@ -105,15 +105,19 @@ async fn run_passes(broker: &Arc<Broker>) {
     }
 }
 
-/// Moves the log start of every partition that holds more than it may.
-async fn expire(broker: &Broker) {
+/// Moves the log start of every partition that holds more than it may, among those that have `remote` records or those that
+/// have none.
+pub(super) async fn expire(broker: &Broker, remote: bool) {
     let pressed = broker.disk.is_pressed();
     let mut tasks = JoinSet::new();
     for partition in broker.replicas.all() {
+        if partition.has_remote_records() != remote {
+            continue;
+        }
         let topic =
             broker.controller.image().partition(partition.id()).map(|(topic, _)| Arc::clone(topic));
         let Some(topic) = topic else { continue };
-        partition.set_class(retention::class(&topic.settings));
+        partition.set_class(retention::class(&retention::local(&topic.settings, &topic.extra)));
         let limits = retention::limits(&topic.settings, now_ms());
         let Some(limits) = limits.filter(|_| partition.leads()) else { continue };
         let slack_ms = retention::slack_ms(&topic.settings, &topic.extra);

@@ -144,7 +144,7 @@ fn place(
     PartitionPlan {
         topic: topic.name.clone(),
         number,
-        class: retention::class(&topic.settings),
+        class: retention::class(&retention::local(&topic.settings, &topic.extra)),
         before: before.clone(),
         after: moved(before, (voters, goal), factor, epoch.saturating_add(EPOCH_GAP)),
         source,

@@ -18,11 +18,9 @@ use jangbu_base::config::kafka::{
 type Configs = BTreeMap<String, String>;
 
 /// Released versions accept these topic configs and their broker defaults without effect. The list must not grow.
-const IGNORED: [&str; 8] = [
+const IGNORED: [&str; 6] = [
     "file.delete.delay.ms",
     "index.interval.bytes",
-    "local.retention.bytes",
-    "local.retention.ms",
     "preallocate",
     "segment.index.bytes",
     "segment.jitter.ms",

@@ -40,7 +40,7 @@ use jangbu_broker::{Broker, now_ms};
 use read::{Read, read_all};
 use source::{Notice, Source};
 
-/// A fetch that has nothing to return because of a repair waits this long even if its `max_wait_ms` is shorter.
+/// A fetch that has nothing to return because of a repair or a remote read waits this long even if its `max_wait_ms` is shorter.
 const REPAIR_WAIT: Duration = Duration::from_millis(500);
 
 /// Decodes, reads, waits if need be, and answers.

@@ -130,7 +130,11 @@ async fn answer_partition(
     let found = match (checked, smallest_version(asked.timestamp)) {
         (Err(error), _) => Err(partition_code(&error)),
         (Ok(()), Some(smallest)) if version >= smallest => {
-            look_up(&partition, asked.timestamp, isolation).await.map_err(|e| partition_code(&e))
+            let is_all_pending = asked.timestamp == EARLIEST_PENDING_UPLOAD
+                && topic.is_ok_and(|topic| topic.extra.tiering.enabled)
+                && partition.tiered_end().is_none();
+            let timestamp = if is_all_pending { EARLIEST } else { asked.timestamp };
+            look_up(&partition, timestamp, isolation).await.map_err(|e| partition_code(&e))
         }
         (Ok(()), _) => Err(ResponseError::UnsupportedVersion),
     };

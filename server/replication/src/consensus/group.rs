@@ -350,6 +350,11 @@ impl<M: StateMachine> Group<M> {
     pub fn save_checkpoint(&self) {
         self.replica.save_checkpoint();
     }
+
+    /// Queues a checkpoint before any later write to the log. False if it cannot now.
+    pub(crate) fn force_checkpoint(&self) -> bool {
+        self.replica.applier.force_checkpoint()
+    }
 }
 
 impl<M: StateMachine> Drop for Group<M> {

@@ -10,8 +10,10 @@ mod proven;
 
 use std::io;
 
+use jangbu_base::protocol::proto::partition;
 use jangbu_engine::inspect::Rebuilt;
 use jangbu_engine::{Engine, Index, Offset, PartitionLog, Term};
+use prost::Message;
 
 use super::boundary::Boundary;
 use super::codec::{self, Checkpoint};
@@ -84,7 +86,11 @@ fn mend_checkpoint(log: &PartitionLog, rebuilt: &Rebuilt, voters: &[ReplicaId]) 
             return log.reset(applied, end, Box::new(|_| {})).map_err(to_io);
         }
     }
-    let mut checkpoint = Checkpoint::default();
+    // The local log cannot tell which records are in the remote tier.
+    let tier = partition::Checkpoint::decode(stored.machine).unwrap_or_default().tier;
+    let tier = tier.filter(|tier| tier.start < tier.local_start);
+    let machine = partition::Checkpoint { tier, ..Default::default() }.encode_to_vec().into();
+    let mut checkpoint = Checkpoint { machine, ..Checkpoint::default() };
     if let Some((last, next_offset)) = rebuilt.complete_after {
         let first = Some(LogId::new_term_index(0, 0));
         checkpoint.membership = StoredMembership::new(first, force::membership(voters, voters)?);

@@ -314,6 +314,12 @@ impl<M: StateMachine> Applier<M> {
         if due { self.save_checkpoint() } else { Ok(()) }
     }
 
+    /// Stores a checkpoint even if nothing was applied since the last. False if it cannot now.
+    pub(super) fn force_checkpoint(&self) -> bool {
+        self.shared.lock().entries_since_checkpoint += 1;
+        self.save_checkpoint().is_ok() && !self.shared.lock().installing
+    }
+
     /// Applies the next entry, which is committed.
     pub(super) fn apply_committed(&self, entry: Entry) -> Applied {
         let (id, mut state) = (entry.log_id, self.shared.lock());
@@ -460,6 +466,7 @@ impl<M: StateMachine> RaftStateMachine<Types> for Applier<M> {
             && !log::holds(&self.log, last)
         {
             let next_offset = Offset(checkpoint.next_offset);
+            self.shared.lock().machine.before_reset(&checkpoint.machine);
             durably(|done| self.log.reset(last, next_offset, done)).await?;
         }
         let mut state = self.shared.lock();

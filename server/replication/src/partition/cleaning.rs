@@ -9,19 +9,6 @@ use jangbu_engine::{ActiveSegment, CleanRules, CleanStep, Cleanliness, Offset};
 use super::{Error, Partition};
 
 impl Partition {
-    /// Moves a follower's log start to its leader's, as far as the log is applied here.
-    ///
-    /// # Errors
-    /// [`Error::Log`], [`Error::Stopped`].
-    pub async fn follow_log_start(&self, start: Offset) -> Result<(), Error> {
-        let bounds = self.bounds();
-        let start = start.min(bounds.high_watermark);
-        if start <= bounds.log_start {
-            return Ok(());
-        }
-        self.on_disk(move |log| log.set_log_start(start)).await
-    }
-
     /// Enters a little more of what was there before the key index was turned on; true once it is whole.
     ///
     /// # Errors

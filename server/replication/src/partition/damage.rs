@@ -24,7 +24,7 @@ impl Partition {
         self.group.repairs().is_elsewhere(self.id)
     }
 
-    /// Repeats `read` while it meets damage that is being repaired, for at most [`PATIENCE`].
+    /// Repeats `read` while it meets damage that is being repaired, for at most [`PATIENCE`]. Waits for the remote tier too.
     ///
     /// # Errors
     /// The last one of `read`; [`Error::NotLeader`] if the leader changes meanwhile.
@@ -34,7 +34,7 @@ impl Partition {
     {
         let mut began = None;
         loop {
-            let error = match read().await {
+            let error = match self.across_loads(&read).await {
                 Err(error) if self.is_repairing(&error, None) => error,
                 result => return result,
             };

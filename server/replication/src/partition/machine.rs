@@ -1,5 +1,5 @@
 //! A partition's state machine: committed batches move the high watermark, the last stable offset (LSO) and the producers'
-//! state; commands move the log start.
+//! state; commands move the log start and set the remote tier.
 //!
 //! Invariants:
 //! - An aborted transaction is in the log's aborted index before the LSO passes its first offset.
@@ -20,6 +20,7 @@ use prost::Message;
 use super::Terms;
 use super::guards::Guard;
 use super::tables::{Judgement, Tables};
+use super::tier::Tier;
 use super::waiters::Waiters;
 use crate::consensus::{Committed, Log, StateMachine};
 use crate::mutation::{self, Mutation};
@@ -43,6 +44,7 @@ pub(super) struct Progress {
     /// How often the state was taken from a snapshot: the log may have begun anew each time.
     restored: AtomicU64,
     pub(super) waiters: Waiters,
+    pub(super) tier: Tier,
 }
 
 impl Progress {
@@ -202,8 +204,11 @@ impl<L: Log> PartitionMachine<L> {
     fn command(&mut self, payload: &[u8], next_offset: Offset) {
         match proto::Command::decode(payload).map(|command| command.command) {
             Ok(Some(proto::command::Command::SetLogStart(asked))) => {
-                self.move_start(Offset(asked.offset).min(next_offset));
+                let start = Offset(asked.offset).min(next_offset);
+                self.move_start(start);
+                self.progress.tier.delete_before(start);
             }
+            Ok(Some(proto::command::Command::SetTier(tier))) => self.progress.tier.apply(tier),
             Ok(None) => jangbu_log::warn!("skipping a command from a newer version"),
             Err(error) => jangbu_log::error!(%error, "cannot decode a committed command"),
         }
@@ -314,6 +319,7 @@ impl<L: Log> StateMachine for PartitionMachine<L> {
     /// Transactional batches and markers are synced before they commit, so a power cut loses none. Their effects cannot be undone.
     fn roll_back(&mut self, next_offset: Offset) -> bool {
         let is_final = self.log.state().log_start_offset > next_offset
+            || self.progress.tier.get().local_start > next_offset.0
             || self.progress.transactional_end() > next_offset
             || self.progress.tables.lock().committed.has_unsequenced_since(next_offset);
         if is_final {
@@ -337,9 +343,18 @@ impl<L: Log> StateMachine for PartitionMachine<L> {
             transactional_end: self.progress.transactional_end().0,
             newest_term: self.newest_term.0,
             newest_end: self.restored_end.max(position).0,
+            tier: self.progress.tier.checkpoint(),
         };
         drop(tables);
         checkpoint.encode_to_vec().into()
+    }
+
+    /// The reset moves the local start, which must not show as the log start.
+    fn before_reset(&mut self, snapshot: &[u8]) {
+        if let Ok(proto::Checkpoint { tier: Some(tier), .. }) = proto::Checkpoint::decode(snapshot)
+        {
+            self.progress.tier.merge(tier);
+        }
     }
 
     fn restore(&mut self, checkpoint: &[u8], next_offset: Offset) -> Result<(), String> {
@@ -350,6 +365,7 @@ impl<L: Log> StateMachine for PartitionMachine<L> {
         } else {
             OpenTransactions::default()
         };
+        self.progress.tier.merge(stored.tier.unwrap_or_default());
         self.owe_start(Offset(stored.log_start), next_offset);
         self.first_open = open.first();
         (self.newest_term, self.restored_end) =
@@ -365,6 +381,7 @@ impl<L: Log> StateMachine for PartitionMachine<L> {
     fn merge(&mut self, snapshot: &[u8], next_offset: Offset) -> Result<(), String> {
         let stored = proto::Checkpoint::decode(snapshot).map_err(|e| e.to_string())?;
         let start = Offset(stored.log_start).max(self.owed_start.unwrap_or_default());
+        self.progress.tier.merge(stored.tier.unwrap_or_default());
         self.owe_start(start, next_offset);
         Ok(())
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use jangbu_engine::{Cached, Entry, KeyIndex, LogSize, Offset, PartitionLog, RetentionClass};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{Bounds, Error, Partition};
+use super::{Error, Partition};
 use crate::retention::Limits;
 use jangbu_base::config::kafka::Durability;
 use jangbu_base::platform::spawn_blocking;
@@ -34,14 +34,18 @@ impl Partition {
         self.on_disk(move |log| log.set_keyed(keyed)).await
     }
 
-    /// Where the log would begin by these limits, if that is behind where it begins. Expired batches are left until the
+    /// Where the local log would begin by these limits, if that is behind where it begins. Expired batches are left until the
     /// first of them is overdue by `slack_ms`. May read the disk.
     ///
     /// # Errors
     /// [`Error::Log`].
-    pub async fn expired(&self, limits: Limits, slack_ms: i64) -> Result<Option<Offset>, Error> {
-        let Bounds { log_start, high_watermark: until } = self.bounds();
-        if log_start == until {
+    pub async fn locally_expired(
+        &self,
+        limits: Limits,
+        slack_ms: i64,
+    ) -> Result<Option<Offset>, Error> {
+        let (local_start, until) = (self.local_start(), self.bounds().high_watermark);
+        if local_start == until {
             return Ok(None);
         }
         self.on_disk(move |log| {
@@ -85,13 +89,24 @@ impl Partition {
     /// [`PartitionLog::read_records`].
     ///
     /// # Errors
-    /// [`Error::Log`].
+    /// [`Error::Log`]; [`Error::Remote`] instead of waiting for the object store.
     pub async fn read(&self, from: Offset, bytes_max: usize) -> Result<Vec<Entry>, Error> {
         self.read_below(from, self.bounds().high_watermark, bytes_max).await
     }
 
     /// The same below `until`, which is at most the high watermark.
     pub async fn read_below(
+        &self,
+        from: Offset,
+        until: Offset,
+        bytes_max: usize,
+    ) -> Result<Vec<Entry>, Error> {
+        let local =
+            |from| async move { Ok((self.read_local(from, until, bytes_max).await?, Vec::new())) };
+        Ok(self.read_either(from, until, bytes_max, local).await?.0)
+    }
+
+    pub(super) async fn read_local(
         &self,
         from: Offset,
         until: Offset,
@@ -129,8 +144,8 @@ impl Partition {
     /// False when the prefetch budget is used up.
     pub fn read_ahead(&self, from: Offset, enough: usize, bytes_max: usize) -> bool {
         let Some(from) = self.log.first_uncached(from, enough) else { return true };
-        let Bounds { log_start, high_watermark: until } = self.bounds();
-        if from >= until || from < log_start || self.log.is_cached(from) {
+        let (local_start, until) = (self.local_start(), self.bounds().high_watermark);
+        if from >= until || from < local_start || self.log.is_cached(from) {
             return true;
         }
         let Ok(load) = self.disk.loads.begin((self.id, from), bytes_max) else { return true };
@@ -157,8 +172,9 @@ impl Partition {
         from: Offset,
     ) -> Result<Option<Entry>, Error> {
         let until = self.bounds().high_watermark;
-        self.across_repairs(|| self.on_disk(move |log| log.find_timestamp(timestamp, from, until)))
-            .await
+        let find = || self.on_disk(move |log| log.find_timestamp(timestamp, from, until));
+        let local = self.across_repairs(find).await?;
+        Ok(self.find_remote_timestamp(timestamp, from).await?.or(local))
     }
 
     /// The committed batch with the largest timestamp.
@@ -167,7 +183,10 @@ impl Partition {
     /// [`Error::Log`].
     pub async fn find_max_timestamp(&self) -> Result<Option<Entry>, Error> {
         let until = self.bounds().high_watermark;
-        self.across_repairs(|| self.on_disk(move |log| log.find_max_timestamp(until))).await
+        let find = || self.on_disk(move |log| log.find_max_timestamp(until));
+        let local = self.across_repairs(find).await?;
+        let floor = local.as_ref().map_or(i64::MIN, |batch| batch.max_timestamp);
+        Ok(self.find_remote_max_timestamp(floor).await?.or(local))
     }
 
     pub(super) async fn on_disk<T: Send + 'static>(

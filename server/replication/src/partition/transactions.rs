@@ -188,7 +188,16 @@ impl Partition {
         from: Offset,
         bytes_max: usize,
     ) -> Result<(Vec<Entry>, Vec<Aborted>), Error> {
-        let read = move |until| self.read_below(from, until, bytes_max);
+        let local = |from| self.read_committed_local(from, bytes_max);
+        self.read_either(from, self.last_stable(), bytes_max, local).await
+    }
+
+    async fn read_committed_local(
+        &self,
+        from: Offset,
+        bytes_max: usize,
+    ) -> Result<(Vec<Entry>, Vec<Aborted>), Error> {
+        let read = move |until| self.read_local(from, until, bytes_max);
         let list = move |end| async move {
             match self.log.aborted_cached(from, end) {
                 Some(aborted) => Ok(aborted),

@@ -9,6 +9,7 @@ use jangbu_engine::records::codec::Compression;
 
 use super::broker::{BrokerConfigs, broker_config};
 use super::describe::Source;
+use super::tiering::Tiering;
 use super::topic::topic_config;
 use super::value::{ConfigDef, Invalid, boolean, elements};
 
@@ -93,7 +94,8 @@ impl TopicSettings {
         let needs_sync = of("flush.messages")? < i64::MAX || of("flush.ms")? < RELAXED_SYNC_MS;
         Ok(Self {
             deletes_old_records: has("delete"),
-            compact: has("compact"),
+            // Only a changed broker default can combine the two.
+            compact: has("compact") && boolean(text("remote.storage.enable")?) != Some(true),
             min_compaction_lag_ms: of("min.compaction.lag.ms")?,
             max_compaction_lag_ms: of("max.compaction.lag.ms")?,
             min_cleanable_dirty_ratio: {
@@ -152,6 +154,8 @@ pub struct ExtraSettings {
     pub key_schema: Enforcement,
     /// What record values must satisfy.
     pub value_schema: Enforcement,
+    /// Tiered storage.
+    pub tiering: Tiering,
 }
 
 /// How the keys or the values of a topic are checked against the schema registry.
@@ -215,6 +219,7 @@ impl ExtraSettings {
                 "jangbu.value.payload.validation",
                 "confluent.value.subject.name.strategy",
             ])?,
+            tiering: Tiering::new(topic, broker)?,
             segment_ms: number("segment.ms", text("segment.ms")?)?,
             segment_bytes: number("segment.bytes", text("segment.bytes")?)?,
             validate_compressed: boolean(text("jangbu.validate.compressed")?).unwrap_or(true),
@@ -228,7 +233,7 @@ impl ExtraSettings {
 
 /// The checked value of a topic config, trimmed. What the broker says for all topics speaks against no other config of this one: where
 /// a topic cannot have it, it has the default.
-fn text<'a>(
+pub(super) fn text<'a>(
     name: &str,
     topic: &'a BTreeMap<String, String>,
     broker: &'a BrokerConfigs,
@@ -247,7 +252,7 @@ fn text<'a>(
     }
 }
 
-fn number<T: FromStr>(name: &str, text: &str) -> Result<T, Invalid> {
+pub(super) fn number<T: FromStr>(name: &str, text: &str) -> Result<T, Invalid> {
     text.parse().map_err(|_| Invalid::Value {
         name: name.to_owned(),
         value: text.to_owned(),

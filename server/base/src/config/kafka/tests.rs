@@ -10,8 +10,8 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::broker::GROUP_DYNAMIC as DYNAMIC;
 use super::{
-    Accept, Ask, BrokerConfigs, BrokerValues, Compression, ConfigDef, Durability, ExtraSettings,
-    Invalid, Kind, Row, Source, TimestampType, TopicSettings, Valid, broker_config, broker_configs,
+    Ask, BrokerConfigs, BrokerValues, Compression, ConfigDef, Durability, ExtraSettings, Invalid,
+    Kind, Row, Source, TimestampType, TopicSettings, Valid, broker_config, broker_configs,
     describe_broker, describe_every_broker, describe_topic, is_dynamic, topic_config,
     topic_configs, topic_policies, validate_topic_config, validate_topic_configs,
 };
@@ -31,10 +31,12 @@ const BROKER_DIFFERS: [&str; 8] = [
     "sasl.oauthbearer.jwt.validator.class",
 ];
 
-/// Kafka knows the first two, and describes them only where they are set; the others are jangbu's.
-const BROKER_MORE: [&str; 9] = [
+/// Kafka knows the first two, and describes them only where they are set; the next two are Kafka 4.4's, the others jangbu's.
+const BROKER_MORE: [&str; 11] = [
     "follower.replication.throttled.rate",
     "leader.replication.throttled.rate",
+    "log.remote.copy.lag.bytes",
+    "log.remote.copy.lag.ms",
     "jangbu.draining",
     "jangbu.heal.after.ms",
     "jangbu.schema.registry.url",
@@ -82,7 +84,9 @@ fn refusal(name: &str, value: &str) -> String {
 #[test]
 fn topic_configs_are_kafkas_with_its_kinds_defaults_and_synonyms() {
     let kafka: Vec<_> = fixture(KAFKA_TOPIC).collect();
-    let is_added = |name: &str| name.starts_with("jangbu.") || name.starts_with("confluent.");
+    let is_added = |name: &str| {
+        ["jangbu.", "confluent.", "remote.copy.lag."].iter().any(|it| name.starts_with(it))
+    };
     let own = topic_configs().iter().filter(|def| !is_added(def.name));
     let ours: Vec<_> = own
         .map(|def| {
@@ -220,23 +224,6 @@ fn values_outside_a_bound_are_refused_and_the_bound_is_taken() {
 }
 
 #[test]
-fn what_jangbu_cannot_honour_is_refused_naming_what_it_can() {
-    let cases = [
-        ("remote.log.copy.disable", "true", "false"),
-        ("remote.log.delete.on.disable", "true", "false"),
-        ("remote.storage.enable", "true", "false"),
-    ];
-    for (name, value, allowed) in cases {
-        let message = refusal(name, value);
-        assert!(message.contains("Not supported by this version"), "{message}");
-        assert!(message.ends_with(&format!("allowed: {allowed}")), "{message}");
-    }
-    let restricted = topic_policies().iter().filter(|policy| policy.accept != Accept::Any);
-    let tried: BTreeSet<_> = cases.iter().map(|case| case.0).collect();
-    assert_eq!(restricted.map(|policy| policy.name).collect::<BTreeSet<_>>(), tried);
-}
-
-#[test]
 fn values_kafka_takes_are_taken() {
     let cases = [
         ("cleanup.policy", ""),
@@ -329,7 +316,7 @@ fn what_a_running_broker_takes_kafka_takes_too_but_for_groups() {
     let (groups, others): (Vec<&ConfigDef>, Vec<&ConfigDef>) =
         dynamic.partition(|def| DYNAMIC.contains(&def.name));
     assert!(others.iter().all(|def| !def.read_only));
-    assert_eq!((groups.len(), others.len()), (DYNAMIC.len(), 42));
+    assert_eq!((groups.len(), others.len()), (DYNAMIC.len(), 44));
 }
 
 #[test]
@@ -337,7 +324,7 @@ fn a_broker_reports_what_it_was_started_with_and_hides_secrets() {
     let ask = Ask { synonyms: true, ..Ask::default() };
     let broker = broker(&[("node.id", "1"), ("broker.id", "1"), ("ssl.key.password", "secret")]);
     let rows = describe_broker(&broker, &ask);
-    assert_eq!(rows.len(), 349);
+    assert_eq!(rows.len(), 351);
     let changeable = rows.iter().filter(|row| !row.read_only).map(|row| row.name);
     let mut taken: BTreeSet<_> =
         topic_configs().iter().filter_map(|def| def.broker_synonym).collect();
@@ -370,7 +357,7 @@ fn keys_synonyms_and_documentation_come_only_when_asked_for() {
     let rows = describe_topic(&map(&[]), &BrokerConfigs::default(), &ask);
     assert_eq!(rows[0].documentation, topic_config("retention.ms").map(|def| def.doc));
     let all = Ask { keys: Some(&[]), ..Ask::default() };
-    assert_eq!(describe_topic(&map(&[]), &BrokerConfigs::default(), &all).len(), 44);
+    assert_eq!(describe_topic(&map(&[]), &BrokerConfigs::default(), &all).len(), 46);
 }
 
 #[test]

@@ -46,6 +46,8 @@ static CONFIGS: &[ConfigDef] = rows! {
     "min.compaction.lag.ms" Long "0" (min 0) rw "Minimum time a record stays uncompacted, in ms." => "log.cleaner.min.compaction.lag.ms";
     "min.insync.replicas" Int "1" (min 1) rw "Minimum number of in-sync replicas required for a write with acks=all to succeed." => "min.insync.replicas";
     "preallocate" Boolean "false" () rw "Whether segment files are preallocated." => "log.preallocate";
+    "remote.copy.lag.bytes" Long "-1" (min -1) rw "Bytes that must follow a segment before it joins the remote tier, unless the time lag is over; -1 means the local retention size." => "log.remote.copy.lag.bytes";
+    "remote.copy.lag.ms" Long "0" (min -1) rw "Age at which a segment joins the remote tier, unless the size lag is over, in ms; -1 means the local retention time." => "log.remote.copy.lag.ms";
     "remote.log.copy.disable" Boolean "false" () rw "Whether copying to remote storage is disabled.";
     "remote.log.delete.on.disable" Boolean "false" () rw "Whether remote data is deleted when remote storage is disabled.";
     "remote.storage.enable" Boolean "false" () rw "Whether old segments move to remote storage.";
@@ -122,8 +124,8 @@ static POLICIES: &[Policy] = policies! {
     "jangbu.validate.compressed" Acts Accept::Any, "compressed batches are decompressed and their records validated";
     "jangbu.value.payload.validation" Acts Accept::Any, "values that do not match their schema are rejected";
     "leader.replication.throttled.replicas" Acts Accept::Any, "selects which replicas being added are throttled; an empty list selects all";
-    "local.retention.bytes" Stored Accept::Any, "applies only to remote storage, which is not supported";
-    "local.retention.ms" Stored Accept::Any, "applies only to remote storage, which is not supported";
+    "local.retention.bytes" Acts Accept::Any, "tiered records leave the disk as long as at least this many bytes remain";
+    "local.retention.ms" Acts Accept::Any, "tiered records leave the disk at this age";
     "max.compaction.lag.ms" Acts Accept::Any, "records are compacted at this age regardless of the dirty ratio";
     "max.message.bytes" Acts Accept::Any, "larger batches are rejected; socket.request.max.bytes also applies";
     "message.timestamp.after.max.ms" Acts Accept::Any, "later timestamps are rejected";
@@ -133,15 +135,17 @@ static POLICIES: &[Policy] = policies! {
     "min.compaction.lag.ms" Acts Accept::Any, "newer records are not compacted";
     "min.insync.replicas" Acts Accept::Any, "a majority is always required; a larger value, capped at the replica count, must be in sync when the request arrives";
     "preallocate" NoMeaning Accept::Any, "there are no segment files";
-    "remote.log.copy.disable" Stored Accept::Only(&["false"]), "remote storage is not implemented";
-    "remote.log.delete.on.disable" Stored Accept::Only(&["false"]), "remote storage is not implemented";
-    "remote.storage.enable" Stored Accept::Only(&["false"]), "remote storage is not implemented";
+    "remote.copy.lag.bytes" Acts Accept::Any, "delays tiering, but not backups";
+    "remote.copy.lag.ms" Acts Accept::Any, "delays tiering, but not backups";
+    "remote.log.copy.disable" Acts Accept::Any, "the remote tier stays readable and stops growing";
+    "remote.log.delete.on.disable" Acts Accept::Any, "allows turning tiering off, which deletes the records that are only remote";
+    "remote.storage.enable" Acts Accept::Any, "old records move to the object store";
     "retention.bytes" Acts Accept::Any, "the oldest records of a partition are deleted as long as at least this many bytes remain";
     "retention.ms" Acts Accept::Any, "records are deleted once they and all earlier records are older than this";
-    "segment.bytes" Acts Accept::Any, "limits the size of the active segment, which is not compacted";
+    "segment.bytes" Acts Accept::Any, "limits the size of the active segment, which is not compacted or tiered";
     "segment.index.bytes" NoMeaning Accept::Any, "there are no segments: all partitions share the storage engine's buckets";
     "segment.jitter.ms" NoMeaning Accept::Any, "there are no segments: all partitions share the storage engine's buckets";
-    "segment.ms" Acts Accept::Any, "limits the age of the active segment, which is not compacted";
+    "segment.ms" Acts Accept::Any, "limits the age of the active segment, which is not compacted or tiered";
     "unclean.leader.election.enable" NoMeaning Accept::Any, "a replica that lacks acknowledged records is never elected";
 };
 

@@ -31,9 +31,9 @@ pub(super) async fn run(broker: &Broker) {
 }
 
 async fn follow(broker: &Broker, leader: i32, groups: &[u32]) {
-    for (id, start) in broker.reported_log_starts(leader, groups).await {
+    for (id, start, local_start) in broker.reported_log_starts(leader, groups).await {
         let Some(partition) = broker.replicas.get(id) else { continue };
-        if let Err(error) = partition.follow_log_start(start).await {
+        if let Err(error) = partition.follow_starts(start, local_start).await {
             jangbu_log::debug!(partition = %id, %error, "failed to advance the log start offset; will retry");
         }
     }

@@ -107,7 +107,7 @@ impl Operation for ReadExtents {
         require(&context.access, Describe, Resource::Cluster)?;
         let extent = |group: u32| {
             let replica = context.broker.replicas.get(PartitionId(group))?;
-            Some((replica.bounds().log_start.0, replica.end().0))
+            Some((replica.local_start().0, replica.end().0))
         };
         Ok((self.groups.into_iter().map(extent).collect(), Bytes::new()))
     }

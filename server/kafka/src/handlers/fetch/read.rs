@@ -58,7 +58,7 @@ pub(super) struct Read {
     pub(super) room: Reserved,
     /// A partition has something to tell that does not wait.
     pub(super) failed: bool,
-    /// A partition has returned nothing because its records are being repaired.
+    /// A partition has returned nothing because its records are being repaired or loaded.
     pub(super) is_repairing: bool,
     /// It is not what there was when the request came.
     pub(super) waited: bool,

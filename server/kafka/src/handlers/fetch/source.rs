@@ -47,7 +47,7 @@ pub(super) enum Notice {
     /// The client should read from this broker.
     Preferred(i32),
     Diverging(EpochEnd),
-    /// The client gets no records and no error.
+    /// The records are being repaired or loaded from the remote tier. The client gets none, and no error.
     Repairing,
 }
 
@@ -163,6 +163,7 @@ impl<'a> Source<'a> {
         };
         self.status = match read {
             Ok((batches, aborted)) => return Records::new(batches, aborted),
+            Err(Error::Remote(_)) => Status::of(partition, Some(Notice::Repairing)),
             Err(error) if !partition.is_repairing(&error, Some(from)) => failed(partition, &error),
             // A follower that cannot repair the records sends the client back to the leader.
             Err(_) if *role == Role::Follower && partition.is_better_elsewhere() => {

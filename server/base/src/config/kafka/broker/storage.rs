@@ -46,6 +46,8 @@ pub(super) static ROWS: &[ConfigDef] = rows! {
     "log.message.timestamp.before.max.ms" Long "9223372036854775807" (min 0) rw "Maximum time a record timestamp may be behind the broker's clock, in ms.";
     "log.message.timestamp.type" String "CreateTime" (one "CreateTime" "LogAppendTime") rw "Whether record timestamps are set by the producer (CreateTime) or the broker (LogAppendTime).";
     "log.preallocate" Boolean "false" () rw "Whether segment files are preallocated.";
+    "log.remote.copy.lag.bytes" Long "-1" (min -1) rw "Bytes that must follow a segment before it joins the remote tier, unless the time lag is over; -1 means the local retention size.";
+    "log.remote.copy.lag.ms" Long "0" (min -1) rw "Age at which a segment joins the remote tier, unless the size lag is over, in ms; -1 means the local retention time.";
     "log.retention.bytes" Long "-1" () rw "Bytes retained per partition; -1 means no limit.";
     "log.retention.check.interval.ms" Long "300000" (min 1) ro "Interval between retention checks, in ms.";
     "log.retention.hours" Int "168" () ro "Retention time in hours; used if log.retention.minutes and log.retention.ms are not set.";

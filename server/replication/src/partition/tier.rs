@@ -1,0 +1,119 @@
+//! Tiered storage (KIP-405): the records of a partition that only the object store holds.
+//!
+//! ```text
+//! log start          local start        tiered end        high watermark
+//!     |---- remote only ----|---- both ----|---- local only ----|
+//! ```
+//! The engine's log start is the local start. Repair, the scrub, snapshots and the key index know only that one.
+//!
+//! Invariants:
+//! - The local start passes only records whose segments the catalog has committed, as confirmed in the leader's own term.
+//! - A replica stores a checkpoint with the tier before it deletes tiered records, so a restart finds the same log start.
+
+mod cache;
+mod read;
+mod remote;
+mod retention;
+mod state;
+mod streams;
+mod view;
+
+use jangbu_base::protocol::proto::partition as proto;
+use jangbu_base::protocol::proto::remote::Extent;
+use jangbu_base::protocol::proto::remote::extent::Kind;
+use jangbu_engine::{Epoch, Index, Offset, Term};
+
+use super::{Error, Partition};
+use crate::consensus::Log;
+pub use cache::Unavailable;
+pub use remote::RemoteReads;
+pub(super) use state::Tier;
+
+impl<L: Log> Partition<L> {
+    /// The first offset on this replica's disk.
+    pub fn local_start(&self) -> Offset {
+        self.log.state().log_start_offset
+    }
+
+    /// Whether some records are only in the object store, or about to be.
+    pub fn has_remote_records(&self) -> bool {
+        self.progress.tier.remote_start().is_some()
+    }
+
+    /// The replicated pages and segments, which any replica may read. They may begin below the log start.
+    pub fn remote_extents(&self) -> Vec<Extent> {
+        self.progress.tier.get().extents.clone()
+    }
+
+    /// The stored size of the remote tier. A partly deleted page or segment counts in full.
+    pub fn remote_bytes(&self) -> u64 {
+        self.progress.tier.get().extents.iter().map(|extent| extent.stored_bytes).sum()
+    }
+
+    /// The offset after the last tiered record, and the leader epoch of that record.
+    pub fn tiered_end(&self) -> Option<(Offset, i32)> {
+        self.progress.tier.get().extents.last().map(|last| (Offset(last.end), last.last_epoch))
+    }
+
+    /// Tells a leader the extents of its committed chain, which must match its log.
+    pub fn offer_segments(&self, extents: &[Extent]) {
+        let sealed = &extents[..extents.partition_point(|extent| extent.kind() != Kind::Pack)];
+        let leadership = self.group.leadership();
+        if leadership.local {
+            *self.progress.tier.offered.lock() = Some((leadership.term, sealed.into()));
+        }
+    }
+
+    /// The leader epochs of both tiers, oldest first. The oldest may be unknown.
+    pub(super) fn epochs(&self) -> Vec<Epoch> {
+        let local = self.log.epochs();
+        if !self.has_remote_records() {
+            return local;
+        }
+        let tier = self.progress.tier.get();
+        let newest = tier.epochs.last().map(|last| Term(last.term));
+        let remote = tier.epochs.iter().map(|epoch| Epoch {
+            term: Term(epoch.term),
+            first_index: Index(0),
+            start_offset: Offset(epoch.offset),
+        });
+        remote.chain(local.into_iter().filter(|epoch| Some(epoch.term) > newest)).collect()
+    }
+
+    fn is_remote(&self, offset: Offset) -> bool {
+        self.progress.tier.remote_start().is_some_and(|start| start <= offset)
+            && offset < self.local_start()
+    }
+}
+
+impl Partition {
+    /// Deletes this replica's records below the replicated local start, as far as the log is applied here.
+    ///
+    /// # Errors
+    /// [`Error::Log`], [`Error::Stopped`].
+    pub async fn trim_local(&self) -> Result<(), Error> {
+        let start = Offset(self.progress.tier.get().local_start).min(self.last_stable());
+        if start <= self.local_start() || !self.group.force_checkpoint() {
+            return Ok(());
+        }
+        self.on_disk(move |log| log.set_log_start(start)).await
+    }
+
+    /// Moves a follower's starts to its leader's, as far as the log is applied here.
+    ///
+    /// # Errors
+    /// [`Error::Log`], [`Error::Stopped`].
+    pub async fn follow_starts(&self, start: Offset, local_start: Offset) -> Result<(), Error> {
+        let applied = start.min(self.bounds().high_watermark);
+        if applied > self.local_start() {
+            self.on_disk(move |log| log.set_log_start(applied)).await?;
+        }
+        let (start, local_start) = (start.0, local_start.0);
+        if start < local_start {
+            self.progress.tier.merge(proto::Tier { start, local_start, ..Default::default() });
+        } else {
+            self.progress.tier.delete_before(applied);
+        }
+        self.trim_local().await
+    }
+}

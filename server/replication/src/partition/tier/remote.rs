@@ -1,0 +1,141 @@
+//! A node's reads of the remote tier: its caches, what fills them, and the damage that they have met.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use jangbu_base::platform::spawn_blocking;
+use jangbu_base::protocol::proto::remote::Extent;
+use jangbu_engine::Entry;
+use jangbu_remote::section::SectionIndex;
+use jangbu_remote::{Store, index, names};
+use parking_lot::Mutex;
+use tokio::time::{Instant, timeout};
+
+use super::cache::{Cache, Load, Unavailable};
+
+/// As the default of `remote.list.offsets.request.timeout.ms`.
+const LOAD_TIMEOUT: Duration = Duration::from_secs(30);
+const BLOCK_IDLE: Duration = Duration::from_secs(10);
+const INDEX_IDLE: Duration = Duration::from_secs(900);
+const DAMAGED_MAX: usize = 64;
+/// How long damage is reported after the last read that met it.
+const DAMAGE_KEPT: Duration = Duration::from_secs(900);
+const WARNING_PAUSE: Duration = Duration::from_secs(60);
+
+#[derive(Debug)]
+pub struct RemoteReads {
+    store: Mutex<Option<Store>>,
+    pub(super) pages: Arc<Cache<Vec<Extent>>>,
+    pub(super) indexes: Arc<Cache<SectionIndex>>,
+    pub(super) blocks: Arc<Cache<Vec<Entry>>>,
+    /// By object name and position: when it was last met, and the error.
+    damaged: Mutex<BTreeMap<(String, u64), (Instant, String)>>,
+    warned: Mutex<Option<Instant>>,
+}
+
+impl RemoteReads {
+    /// Reads fail until [`RemoteReads::set_store`].
+    pub fn new(cache_bytes: usize) -> Arc<Self> {
+        Arc::new(Self {
+            store: Mutex::default(),
+            pages: Cache::new(cache_bytes / 16),
+            indexes: Cache::new(cache_bytes / 16),
+            blocks: Cache::new(cache_bytes / 8 * 7),
+            damaged: Mutex::default(),
+            warned: Mutex::default(),
+        })
+    }
+
+    pub fn set_store(&self, store: Option<Store>) {
+        *self.store.lock() = store;
+    }
+
+    /// The errors of recent reads that met a missing or damaged object. Each names the object.
+    pub fn damaged(&self) -> Vec<String> {
+        let damaged = self.damaged.lock();
+        let by_name: BTreeMap<_, _> = damaged.iter().map(|(key, met)| (&key.0, &met.1)).collect();
+        by_name.into_values().cloned().collect()
+    }
+
+    pub fn cached_bytes(&self) -> usize {
+        self.pages.bytes() + self.indexes.bytes() + self.blocks.bytes()
+    }
+
+    /// Releases what readers no longer use. To be called periodically.
+    pub fn age(&self) {
+        self.pages.age(INDEX_IDLE);
+        self.indexes.age(INDEX_IDLE);
+        self.blocks.age(BLOCK_IDLE);
+        self.damaged.lock().retain(|_, (met, _)| met.elapsed() < DAMAGE_KEPT);
+    }
+
+    pub(super) fn load_page(self: &Arc<Self>, page: Extent) -> Load<Vec<Extent>> {
+        self.load(page, u64::MAX, move |store| async move { index::load_page(&store, &page).await })
+    }
+
+    pub(super) fn load_index(self: &Arc<Self>, segment: Extent) -> Load<SectionIndex> {
+        self.load(segment, u64::MAX, move |store| async move {
+            SectionIndex::load(&store, &segment).await
+        })
+    }
+
+    pub(super) fn load_block(
+        self: &Arc<Self>,
+        segment: Extent,
+        index: Arc<SectionIndex>,
+        number: usize,
+    ) -> Load<Vec<Entry>> {
+        let range = index.blocks[number].range();
+        self.load(segment, range.start, move |store| async move {
+            let name = names::of(&segment);
+            let stored = store.get_range(&name, range).await?;
+            spawn_blocking(move || index.entries(number, stored)).await.map_err(|error| {
+                let (object, reason) = (store.url_of(&name), error.to_string());
+                jangbu_remote::Error::Unavailable { object, reason }
+            })?
+        })
+    }
+
+    fn load<V: Send + 'static, F: Future<Output = jangbu_remote::Result<V>> + Send + 'static>(
+        self: &Arc<Self>,
+        extent: Extent,
+        position: u64,
+        read: impl FnOnce(Store) -> F + Send + 'static,
+    ) -> Load<V> {
+        let (this, store) = (Arc::clone(self), self.store.lock().clone());
+        Box::pin(async move {
+            let store = store.ok_or_else(|| this.failed("this node has no --object-store"))?;
+            let place = (names::of(&extent), position);
+            match timeout(LOAD_TIMEOUT, Box::pin(read(store))).await {
+                Ok(Ok(value)) => {
+                    this.damaged.lock().remove(&place);
+                    Ok(value)
+                }
+                Ok(Err(error)) if error.is_damage() => Err(this.damage(place, &error.to_string())),
+                Ok(Err(error)) => Err(this.failed(&error.to_string())),
+                Err(_) => Err(this.failed("the object store does not respond")),
+            }
+        })
+    }
+
+    fn damage(&self, place: (String, u64), error: &str) -> Unavailable {
+        let mut damaged = self.damaged.lock();
+        if damaged.len() >= DAMAGED_MAX && !damaged.contains_key(&place) {
+            return self.failed(error);
+        }
+        if damaged.insert(place, (Instant::now(), error.to_owned())).is_none() {
+            jangbu_log::error!(%error, "tiered records are unreadable; run `jangbu backup verify`");
+        }
+        Unavailable::Failed(error.into())
+    }
+
+    pub(super) fn failed(&self, error: &str) -> Unavailable {
+        let mut warned = self.warned.lock();
+        if warned.is_none_or(|at| at.elapsed() >= WARNING_PAUSE) {
+            *warned = Some(Instant::now());
+            jangbu_log::warn!(%error, "cannot read the remote tier; its consumers wait");
+        }
+        Unavailable::Failed(error.into())
+    }
+}
