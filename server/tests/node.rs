@@ -120,6 +120,8 @@ mod schema_registry;
 mod schema_replication;
 #[path = "node/scrub.rs"]
 mod scrub;
+#[path = "node/tiering.rs"]
+mod tiering;
 #[path = "node/time.rs"]
 mod time;
 #[path = "node/tls.rs"]

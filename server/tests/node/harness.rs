@@ -258,7 +258,7 @@ impl Client {
             .with_replica_id((-1).into())
             .with_isolation_level(level)
             .with_topics(vec![topic]);
-        self.ask(&request, 7).await.topics.remove(0).partitions.remove(0)
+        self.ask(&request, 9).await.topics.remove(0).partitions.remove(0)
     }
 }
 

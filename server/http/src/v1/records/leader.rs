@@ -27,6 +27,8 @@ use jangbu_broker::tasks::compaction::pace;
 
 /// After this time a page is returned as far as it has come.
 const PAGE_TIME: Duration = Duration::from_secs(2);
+/// Partitions of a page whose remote records are loaded at the same time.
+const WARMED_MAX: usize = 16;
 /// After this time a scan reports its progress.
 const ROUND_TIME: Duration = Duration::from_millis(150);
 /// A scan returns once it has this much JSON.
@@ -158,7 +160,11 @@ async fn page(
     mut merge: Merge,
 ) -> Result<Merge, ApiError> {
     let (deadline, mut has_moved, mut is_late) = (Instant::now() + PAGE_TIME, false, false);
-    for opened in &mut *all {
+    for at in 0..all.len() {
+        if at % WARMED_MAX == 0 && !is_late {
+            reader.warm(&all[at..all.len().min(at + WARMED_MAX)]).await;
+        }
+        let opened = &mut all[at];
         let mut has_more = reader.left(opened).is_some();
         while has_more && !is_late {
             let before = opened.reached.next;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use jangbu_engine::KeyIndex;
+use jangbu_engine::{KeyIndex, Offset};
 use kafka_protocol::ResponseError;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -197,6 +197,24 @@ impl Reader {
         let Reached { next, start, end, .. } = opened.reached;
         let left = if self.direction == Direction::Forward { next..end } else { start..next };
         (!left.is_empty() && !opened.has_failed).then_some(left)
+    }
+
+    /// Loads the first remote records of these partitions together, so that their steps do not wait for the store in turn.
+    pub(super) async fn warm(&self, all: &[Opened]) {
+        let mut loads = Vec::new();
+        for opened in all {
+            let (Some(left), replica) = (self.left(opened), &*opened.replica) else { continue };
+            let at = Offset(if self.direction == Direction::Forward {
+                left.start
+            } else {
+                left.end - 1
+            });
+            if at < replica.local_start() {
+                loads.push(replica.across_repairs(move || replica.read(at, 1)));
+            }
+        }
+        // The steps meet any error again.
+        join_all(loads).await;
     }
 
     /// Reads one chunk of about `bytes_max` at most into `sink`. False if the partition has no more for it.

@@ -10,12 +10,10 @@ use jangbu_engine::Entry;
 use jangbu_remote::section::SectionIndex;
 use jangbu_remote::{Store, index, names};
 use parking_lot::Mutex;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use super::cache::{Cache, Load, Unavailable};
 
-/// As the default of `remote.list.offsets.request.timeout.ms`.
-const LOAD_TIMEOUT: Duration = Duration::from_secs(30);
 const BLOCK_IDLE: Duration = Duration::from_secs(10);
 const INDEX_IDLE: Duration = Duration::from_secs(900);
 const DAMAGED_MAX: usize = 64;
@@ -107,14 +105,13 @@ impl RemoteReads {
         Box::pin(async move {
             let store = store.ok_or_else(|| this.failed("this node has no --object-store"))?;
             let place = (names::of(&extent), position);
-            match timeout(LOAD_TIMEOUT, Box::pin(read(store))).await {
-                Ok(Ok(value)) => {
+            match read(store).await {
+                Ok(value) => {
                     this.damaged.lock().remove(&place);
                     Ok(value)
                 }
-                Ok(Err(error)) if error.is_damage() => Err(this.damage(place, &error.to_string())),
-                Ok(Err(error)) => Err(this.failed(&error.to_string())),
-                Err(_) => Err(this.failed("the object store does not respond")),
+                Err(error) if error.is_damage() => Err(this.damage(place, &error.to_string())),
+                Err(error) => Err(this.failed(&error.to_string())),
             }
         })
     }

@@ -28,7 +28,7 @@ impl Streams {
         let depth = match known.map(|at| self.0.remove(at)) {
             Some(last) if end.is_none() && !last.is_waiting => (last.depth * GROWTH).min(DEPTH_MAX),
             Some(last) => last.depth,
-            None => 2,
+            None => 1,
         };
         if self.0.len() == STREAMS_MAX {
             self.0.remove(0);
@@ -45,9 +45,9 @@ mod tests {
     #[test]
     fn only_a_sequential_reader_that_waits_reads_further_ahead() {
         let mut streams = Streams::default();
-        for (at, depth) in (0..).zip([2, 8, 32, 64, 64]) {
+        for (at, depth) in (0..).zip([1, 4, 16, 64, 64]) {
             assert_eq!([None, None, Some(at + 1)].map(|end| streams.note(at, end)), [depth; 3]);
-            assert_eq!(streams.note(100 + at, Some(101 + at)), 2);
+            assert_eq!(streams.note(100 + at, Some(101 + at)), 1);
         }
     }
 }

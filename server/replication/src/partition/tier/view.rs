@@ -56,8 +56,15 @@ impl View<'_> {
         let all =
             disk.remote.pages.get(slot, self.need, progress, || disk.remote.load_page(*page))?;
         disk.remote.pages.consume(slot.0);
-        let live = all.iter().filter(|child| child.end > self.tier.start && child.start < page.end);
-        Ok(live.map(|child| Extent { end: child.end.min(page.end), ..*child }).collect())
+        let start = page.start.max(self.tier.start);
+        let live = all.iter().filter(|child| child.end > start && child.start < page.end);
+        Ok(live
+            .map(|child| Extent {
+                start: child.start.max(start),
+                end: child.end.min(page.end),
+                ..*child
+            })
+            .collect())
     }
 
     pub(super) fn index(&self, segment: &Extent) -> Result<Arc<SectionIndex>, Unavailable> {
