@@ -46,7 +46,7 @@ use jangbu_base::security::Listener;
 use jangbu_broker::fetch_sessions::{FetchSessions, Limits};
 use jangbu_broker::replicas::Replicas;
 use jangbu_broker::tasks::{
-    compaction, compression, health, housekeeping, idle, scrub, shared_files,
+    compaction, compression, health, housekeeping, idle, scrub, shared_files, tiering,
 };
 use jangbu_broker::{Broker, leadership};
 use jangbu_controller::Controller;
@@ -55,6 +55,7 @@ use jangbu_http::v1;
 use jangbu_kafka::dispatch::APIS;
 use jangbu_kafka::listener;
 use jangbu_kafka::starting::Starting;
+use jangbu_replication::partition::RemoteReads;
 pub use listeners::BoundListener;
 pub use local::Local;
 use opened::{Opened, Ports};
@@ -171,7 +172,8 @@ impl Node {
         http.validate().map_err(Error::Start)?;
         let remote = store::Configured::open(object_store)?;
         jangbu_broker::topics::factor::log_config_warning(&config);
-        let (opened, ports) = Opened::open(config, security, http, &storage).await?;
+        let (mut opened, ports) = Opened::open(config, security, http, &storage).await?;
+        opened.has_store = remote.config.object_store.is_some();
         opened.status.hold(holds_readiness.then_some("the cluster file to be applied"));
         let started = tokio::select! {
             started = Self::serve(&opened, ports, storage, remote) => started.map(Some),
@@ -206,6 +208,7 @@ impl Node {
             Arc::clone(&controller),
             Arc::clone(&metrics),
             opened.cluster.network.clone(),
+            RemoteReads::new(store.clone(), opened.sizes.remote_cache),
         );
         let replicas = Arc::new(replicas.map_err(|error| Error::Start(error.to_string()))?);
         let cores = jangbu_base::platform::cores();
@@ -300,6 +303,7 @@ impl Node {
         );
         self.tasks.spawn(security::complete(Arc::clone(broker), opened.address(broker.id())));
         self.tasks.spawn(idle::run(Arc::clone(broker)));
+        self.tasks.spawn(tiering::run(Arc::clone(broker)));
         self.tasks.spawn(housekeeping::run(Arc::clone(broker)));
         self.tasks.spawn(compaction::background::run(Arc::clone(broker)));
         self.tasks.spawn(compression::run(Arc::clone(broker)));

@@ -54,6 +54,8 @@ pub(super) struct Opened {
     pub(super) http_addr: SocketAddr,
     /// Whether other nodes can connect.
     pub(super) has_peers: bool,
+    /// Whether an object store is configured.
+    pub(super) has_store: bool,
     pub(super) tasks: TaskTracker,
     pub(super) draining: CancellationToken,
     pub(super) failed: CancellationToken,
@@ -178,6 +180,7 @@ impl Opened {
             views,
             http_addr,
             has_peers,
+            has_store: false,
             tasks,
             draining,
             failed,
@@ -244,8 +247,11 @@ impl Opened {
         address: &Address,
     ) -> Result<Arc<Controller>, Error> {
         let settings = &self.status.security().config;
-        let started =
+        let mut started =
             reported::broker_values(&self.config, settings, &self.kafka, self.http_addr, address);
+        if self.has_store {
+            started.set("remote.log.storage.system.enable", "true").expect("a boolean config");
+        }
         let holder = Holder { broker: standing.node, started };
         let rebuilder = Rebuilder { cluster: Arc::clone(&self.cluster), holder };
         let controller = Arc::new(rebuilder.start().await?);

@@ -155,7 +155,10 @@ impl PartitionLog {
     }
 
     /// The last entry below the log start offset or the compacted offset, unless it is purged.
-    pub(super) fn last_dead(&self) -> Result<Option<Index>> {
+    ///
+    /// # Errors
+    /// As [`PartitionLog::size`].
+    pub fn last_dead(&self) -> Result<Option<Index>> {
         let floor = self.partition.live()?.floor();
         let (_, index) = self.index_of(floor)?;
         let first = self.partition.live()?.first;

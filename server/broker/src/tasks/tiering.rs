@@ -84,7 +84,7 @@ async fn lead(broker: &Broker, topic: &Topic, partition: &Partition) -> Result<(
     if !partition.leads() {
         return Ok(());
     }
-    if topic.extra.tiering.copies() {
+    if topic.extra.tiering.enabled {
         return partition.advance_tier(&topic.settings, &topic.extra, now_ms()).await;
     }
     if drops_tier(topic) {

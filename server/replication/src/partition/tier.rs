@@ -99,6 +99,17 @@ impl Partition {
         self.on_disk(move |log| log.set_log_start(start)).await
     }
 
+    /// Purges the tiered entries below the local start, so that a replica which is added next does not copy them. Otherwise
+    /// they stay until their space is needed.
+    pub async fn purge_tiered(&self) {
+        if self.has_remote_records()
+            && let Ok(Some(upto)) = self.on_disk(|log| log.last_dead()).await
+            && let Err(error) = self.forget(upto, false).await
+        {
+            jangbu_log::debug!(partition = %self.id, %error, "failed to purge tiered entries");
+        }
+    }
+
     /// Moves a follower's starts to its leader's, as far as the log is applied here.
     ///
     /// # Errors

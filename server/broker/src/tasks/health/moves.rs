@@ -233,6 +233,7 @@ async fn go_on(
     let members = partition.members();
     for replica in &target {
         if !members.voters.contains(replica) && !members.learners.contains(replica) {
+            partition.purge_tiered().await;
             in_time(partition.add_learner(*replica)).await?;
         }
     }

@@ -265,7 +265,7 @@ impl World {
                 readers: Arc::new(Readers::new(1).expect("no thread is started for it")),
                 loads: Arc::default(),
                 quick: Arc::new(Quick::new(1)),
-                remote: crate::partition::RemoteReads::new(0),
+                remote: crate::partition::RemoteReads::new(None, 0),
             },
             metrics: Arc::new(Metrics::new([])),
             network,

@@ -23,7 +23,7 @@ const WARNING_PAUSE: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 pub struct RemoteReads {
-    store: Mutex<Option<Store>>,
+    store: Option<Store>,
     pub(super) pages: Arc<Cache<Vec<Extent>>>,
     pub(super) indexes: Arc<Cache<SectionIndex>>,
     pub(super) blocks: Arc<Cache<Vec<Entry>>>,
@@ -33,20 +33,15 @@ pub struct RemoteReads {
 }
 
 impl RemoteReads {
-    /// Reads fail until [`RemoteReads::set_store`].
-    pub fn new(cache_bytes: usize) -> Arc<Self> {
+    pub fn new(store: Option<Store>, cache_bytes: usize) -> Arc<Self> {
         Arc::new(Self {
-            store: Mutex::default(),
+            store,
             pages: Cache::new(cache_bytes / 16),
             indexes: Cache::new(cache_bytes / 16),
             blocks: Cache::new(cache_bytes / 8 * 7),
             damaged: Mutex::default(),
             warned: Mutex::default(),
         })
-    }
-
-    pub fn set_store(&self, store: Option<Store>) {
-        *self.store.lock() = store;
     }
 
     /// The errors of recent reads that met a missing or damaged object. Each names the object.
@@ -101,7 +96,7 @@ impl RemoteReads {
         position: u64,
         read: impl FnOnce(Store) -> F + Send + 'static,
     ) -> Load<V> {
-        let (this, store) = (Arc::clone(self), self.store.lock().clone());
+        let (this, store) = (Arc::clone(self), self.store.clone());
         Box::pin(async move {
             let store = store.ok_or_else(|| this.failed("this node has no --object-store"))?;
             let place = (names::of(&extent), position);

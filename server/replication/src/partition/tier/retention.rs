@@ -115,7 +115,7 @@ impl Partition {
             .await
     }
 
-    /// The prefix of `offered` that begins below `needed` or whose copy lag is over.
+    /// The prefix of `offered` that begins below `needed` or may join the tier now.
     async fn past_copy_lag<'a>(
         &self,
         mut offered: &'a [Extent],
@@ -129,7 +129,9 @@ impl Partition {
         let mut newer_bytes = self.on_disk(move |log| log.bytes_from(Offset(end))).await?;
         while let Some((last, rest)) = offered.split_last()
             && last.start >= needed
-            && !tiering.is_lag_over(now_ms.saturating_sub(last.retention_timestamp), newer_bytes)
+            && (tiering.copy_disabled
+                || !tiering
+                    .is_lag_over(now_ms.saturating_sub(last.retention_timestamp), newer_bytes))
         {
             (offered, newer_bytes) = (rest, newer_bytes.saturating_add(last.bytes));
         }

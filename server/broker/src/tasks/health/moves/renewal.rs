@@ -83,6 +83,9 @@ async fn step(
         in_time(partition.remove_learner(*learner)).await?;
     }
     for successor in successors {
+        if !members.learners.contains(successor) {
+            partition.purge_tiered().await;
+        }
         in_time(partition.add_learner(*successor)).await?;
     }
     let level = caught_up(partition, successors).await;
