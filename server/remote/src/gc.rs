@@ -9,6 +9,9 @@
 //! So a pass reads two versions and the newest manifests, however many points there are. Garbage
 //! stays garbage, which makes a delayed or concurrent pass harmless.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::HashSet;
 
 use futures_util::StreamExt;

@@ -1,0 +1,311 @@
+//! A model of backup rounds over a store with faults: whatever writers and collectors do, every
+//! listed point is whole, and in the end nothing else is left.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use uuid::Uuid;
+
+use super::*;
+use crate::catalog::{Key, Update};
+use crate::index::{ALL, CopyTarget};
+use crate::proto::Point;
+use crate::section::{ObjectWriter, SectionWriter};
+use crate::testing::{Fault, Memory, batch};
+use crate::verify::{self, Progress};
+
+struct Random(AtomicU64);
+
+impl Random {
+    fn new(seed: u64) -> Self {
+        Self(AtomicU64::new(seed << 32))
+    }
+
+    fn below(&self, end: u8) -> u8 {
+        let mut hasher = DefaultHasher::new();
+        self.0.fetch_add(1, Ordering::Relaxed).hash(&mut hasher);
+        hasher.finish().to_le_bytes()[0] % end
+    }
+}
+
+fn key(partition: i32) -> Key {
+    Key { topic_id: Uuid::from_u128(1), partition }
+}
+
+/// Appends one record, in an object of its own. Its timestamp is its offset.
+async fn append(store: &Store, chain: &mut Chain, kind: Kind, birth: u64) -> Result<()> {
+    let mut section = SectionWriter::new(key(0).into(), chain.end, 0);
+    section.push(batch(chain.end, 1, 1, chain.end, 100)).unwrap();
+    let mut writer = ObjectWriter::new(kind, birth);
+    chain.end += 1;
+    chain.extents.push(writer.add(section.finish(chain.end, &[])));
+    let object = writer.finish();
+    store.create(&object.name, object.payload).await
+}
+
+async fn segments(store: &Store, count: usize, birth: u64) -> Chain {
+    let mut chain = Chain::default();
+    for _ in 0..count {
+        append(store, &mut chain, Kind::Segment, birth).await.unwrap();
+    }
+    Index::new(store.clone()).fold(&mut chain.extents, birth).await.unwrap();
+    chain
+}
+
+/// A cluster whose clock advances by a millisecond per round.
+struct World {
+    memory: Memory,
+    /// Without faults.
+    store: Store,
+    random: Random,
+    catalog: Catalog,
+    collector: Collector,
+    now_ms: i64,
+    /// What every attempted point must hold.
+    model: BTreeMap<PointId, Catalog>,
+}
+
+impl World {
+    /// Large enough for deltas and pages.
+    async fn new(seed: u64) -> Self {
+        let memory = Memory::new();
+        let store = memory.view().store();
+        let mut catalog = Catalog::load(&memory.store()).await.unwrap();
+        let mut chains: Vec<_> = (3..200).map(|idle| (key(idle), Chain::default())).collect();
+        chains.push((key(0), segments(&store, 60, 0).await));
+        catalog.commit(Update { chains, ..Update::default() }).await.unwrap();
+        let (collector, model) = Default::default();
+        Self { memory, store, random: Random::new(seed), catalog, collector, now_ms: 0, model }
+    }
+
+    async fn change(&self, mut chain: Chain) -> Result<Chain> {
+        let (store, birth) = (self.catalog.store(), self.catalog.sequence());
+        let index = Index::new(store.clone());
+        let amount = i64::from(self.random.below(8));
+        match self.random.below(10) {
+            0 => {
+                let start = chain.start + amount;
+                index::trim(&mut chain, start);
+            }
+            1 => chain.extents = index.truncate(&chain.extents, chain.end - amount).await?,
+            2..=5 => {
+                let end = chain.end;
+                chain.extents = index::sealed(&chain.extents).to_vec();
+                chain.end = chain.extents.last().map_or(chain.start, |last| last.end);
+                while chain.end <= end + 1 {
+                    append(store, &mut chain, Kind::Segment, birth).await?;
+                }
+            }
+            _ => append(store, &mut chain, Kind::Pack, birth).await?,
+        }
+        chain.end = chain.extents.last().map_or(chain.start, |last| last.end);
+        index.fold(&mut chain.extents, birth).await?;
+        Ok(chain)
+    }
+
+    async fn round(&mut self) -> Result<()> {
+        let mut update = Update::default();
+        for key in (0..3).map(key) {
+            let chain = self.catalog.chain(key).cloned().unwrap_or_default();
+            update.chains.push((key, self.change(chain).await?));
+        }
+        update.removed.extend((self.random.below(16) == 0).then(|| key(2)));
+        update.floor = (self.random.below(3) > 0).then_some(u64::MAX);
+        self.commit(update).await
+    }
+
+    async fn commit(&mut self, update: Update) -> Result<()> {
+        self.now_ms += 1;
+        let refused = self.catalog.commit(update).await?;
+        assert!(refused.is_empty(), "{refused:?}");
+        let manifest = self.catalog.sequence();
+        let point = Point { manifest, time_ms: self.now_ms, ..Point::default() };
+        self.model.insert(PointId::of(&point), self.catalog.clone());
+        points::write(self.catalog.store(), &point).await.map(drop)
+    }
+
+    async fn idle(&mut self, rounds: usize) {
+        for _ in 0..rounds {
+            self.commit(Update { floor: Some(u64::MAX), ..Update::default() }).await.unwrap();
+        }
+    }
+
+    fn policy(&self, retention_ms: u64) -> Policy {
+        Policy { now_ms: self.now_ms, retention_ms, pinned: None }
+    }
+
+    async fn collect(&mut self, retention_ms: u64) -> Result<Report> {
+        let policy = self.policy(retention_ms);
+        self.collector.collect(&self.catalog, policy).await
+    }
+
+    fn data(&self) -> BTreeSet<String> {
+        self.memory.names().into_iter().filter(|name| name.starts_with(names::DATA)).collect()
+    }
+
+    async fn reached(&self, catalog: &Catalog) -> BTreeSet<String> {
+        let (index, mut reached) = (Index::new(self.store.clone()), BTreeSet::new());
+        let mut stack: Vec<_> = catalog.chains().values().flat_map(|c| c.extents.clone()).collect();
+        while let Some(extent) = stack.pop() {
+            reached.insert(names::of(&extent));
+            if index::is_page(&extent) {
+                stack.extend(index.children(&extent).await.unwrap());
+            }
+        }
+        reached
+    }
+
+    async fn assert_points(&self) {
+        let data = self.data();
+        for id in points::list(&self.store).await.unwrap() {
+            let loaded = Catalog::load_at(&self.store, id.manifest).await.unwrap();
+            assert_eq!(loaded.chains(), self.model[&id].chains());
+            assert_eq!(self.reached(&loaded).await.difference(&data).next(), None, "{id:?}");
+        }
+    }
+
+    async fn bad_objects(&self) -> Vec<String> {
+        let points = points::list(&self.store).await.unwrap();
+        let report = verify::verify(&self.store, &points, &Progress::default()).await.unwrap();
+        report.problems.iter().map(Error::to_string).collect()
+    }
+
+    fn damage(&self, name: &str) {
+        let mut bytes = self.memory.read(name).unwrap().to_vec();
+        let at = bytes.len() * usize::from(self.random.below(128)) / 128;
+        bytes[at] ^= 1;
+        self.memory.write(name, bytes.into());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn points_stay_whole_under_faults_and_former_leaders_and_no_garbage_remains() {
+    for (seed, window) in [(1, 0), (2, 5), (3, 12), (4, 40)] {
+        let (mut world, faults) = (World::new(seed).await, Random::new(seed + 100));
+        world.memory.set_hook(move |_, _| match faults.below(128) {
+            0 | 1 => Fault::Fail,
+            2 => Fault::LoseReply,
+            3 => Fault::Late(Duration::from_millis(1500)),
+            _ => Fault::None,
+        });
+        let mut former = world.catalog.clone();
+        for step in 1..=150 {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            let result = match world.random.below(16) {
+                0 => {
+                    former = world.catalog.clone();
+                    Ok(())
+                }
+                1 if former.sequence() < world.catalog.sequence() => {
+                    former.commit(Update::default()).await.unwrap_err();
+                    Ok(())
+                }
+                2 => Collector::default().collect(&former, world.policy(window)).await.map(drop),
+                3..=6 => world.collect(window).await.map(drop),
+                _ => world.round().await,
+            };
+            if let Err(error) = result {
+                assert!(!error.is_damage(), "seed {seed}: {error}");
+                world.catalog = Catalog::load(world.catalog.store()).await.unwrap_or(world.catalog);
+            }
+            if step % 25 == 0 {
+                world.assert_points().await;
+            }
+        }
+        world.memory.set_hook(|_, _| Fault::None);
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        assert!(world.model.len() > 40, "seed {seed}: {} points", world.model.len());
+        assert_eq!(world.bad_objects().await, [""; 0]);
+        world.catalog = Catalog::load(&world.store).await.unwrap();
+        world.idle(2).await;
+        assert_eq!(world.collect(0).await.unwrap().retained.len(), 1);
+        assert_eq!(world.data(), world.reached(&world.catalog).await, "seed {seed}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_orphan_goes_within_the_window_and_cannot_enter_afterwards() {
+    let mut world = World::new(1).await;
+    world.idle(100).await;
+    world.collect(90).await.unwrap();
+    let (before, birth) = (world.data(), world.catalog.sequence());
+    let mut late = segments(&world.store, 31, birth).await;
+    assert_eq!(world.collect(90).await.unwrap().objects, 0, "it may still be committed");
+    world.idle(2).await;
+    let gets = world.catalog.store().stats().gets;
+    world.collect(90).await.unwrap();
+    assert!(world.catalog.store().stats().gets - gets < 35, "it read old manifests");
+    assert_eq!(world.data(), before);
+
+    let mut chains = vec![(key(1), late.clone())];
+    append(&world.store, &mut late, Kind::Segment, birth + 2).await.unwrap();
+    Index::new(world.store.clone()).fold(&mut late.extents, birth + 2).await.unwrap();
+    chains.push((key(2), late));
+    let refused = world.catalog.commit(Update { chains, ..Update::default() }).await.unwrap();
+    assert_eq!(Vec::from_iter(refused.iter().map(|r| r.key)), [key(1), key(2)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn any_bad_object_is_named_and_costs_neither_other_objects_nor_later_backups() {
+    let mut world = World::new(5).await;
+    world.idle(1).await;
+    for _ in 0..7 {
+        world.round().await.unwrap();
+    }
+    let (intact, needed) = (world.memory.fork(), world.reached(&world.catalog).await);
+    let is_chosen = |(at, name): &(usize, String)| {
+        name.starts_with(names::MANIFESTS)
+            || name.ends_with("page")
+            || at.is_multiple_of(16) && needed.contains(name)
+    };
+    for (at, name) in intact.names().into_iter().enumerate().filter(is_chosen) {
+        world.memory = intact.fork();
+        world.store = world.memory.store();
+        if at.is_multiple_of(2) {
+            world.damage(&name)
+        } else {
+            world.memory.remove(&name)
+        }
+        let bad = world.bad_objects().await;
+        assert!(bad.len() == 1 && bad[0].contains(&name), "{name}: {bad:?}");
+
+        (world.catalog, world.collector) =
+            (Catalog::load(&world.store).await.unwrap(), Collector::default());
+        assert!(world.catalog.damage().is_none_or(|error| error.to_string().contains(&name)));
+        world.commit(Update::default()).await.unwrap();
+        Catalog::load_at(&world.store, world.catalog.sequence()).await.unwrap();
+        world.collect(0).await.unwrap();
+        assert_eq!(needed.difference(&world.data()).find(|lost| **lost != name), None, "{name}");
+    }
+}
+
+#[test]
+fn the_horizon_is_the_point_in_force_at_the_start_of_the_window_or_a_pinned_one() {
+    let of = |times: &[i64], pinned| {
+        let points =
+            times.iter().zip(1..).map(|(&time_ms, manifest)| PointId { manifest, time_ms });
+        horizon(&Vec::from_iter(points), Policy { now_ms: 100, retention_ms: 50, pinned }, 9)
+    };
+    assert_eq!(of(&[10, 20, 40, 60], None), Some(3));
+    assert_eq!(of(&[10, 20, 40, 60], Some(2)), Some(2));
+    assert_eq!(of(&[60, 0, 70], None), None, "a clock that was behind");
+    assert_eq!(of(&[10, 900, 40, 60], None), Some(3), "a clock that was ahead");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_of_a_trimmed_tree_stands_alone_and_is_the_same_each_time() {
+    let root = Memory::new().store();
+    let (from, to) = (root.for_cluster("a"), root.for_cluster("b"));
+    let mut chain = segments(&from, 1024 + 33, 7).await;
+    assert_eq!(Vec::from_iter(chain.extents.iter().map(|extent| extent.level)), [2, 1, 0]);
+    index::trim(&mut chain, 980);
+    let target = CopyTarget { store: &to, birth: 0, salt: 1, progress: &|_| {} };
+    let source = Index::new(from);
+    let copy = source.copy(&chain.extents, target).await.unwrap();
+    assert_eq!(source.copy(&chain.extents, target).await.unwrap(), copy);
+    let leaves = Index::new(to.clone()).leaves(&copy, ALL).await.unwrap();
+    assert!(leaves.iter().map(|leaf| leaf.start).eq(980..1057));
+    assert_eq!(to.list(names::DATA).await.unwrap().len(), leaves.len() + 4);
+}
