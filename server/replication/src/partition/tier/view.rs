@@ -19,7 +19,7 @@ const DECODED_FACTOR: usize = 3;
 type Found<T> = Result<Option<T>, Unavailable>;
 
 pub(super) struct View<'a> {
-    partition: &'a Partition,
+    pub(super) partition: &'a Partition,
     pub(super) tier: Arc<proto::Tier>,
     pub(super) local_start: i64,
     pub(super) need: Need,
