@@ -4,6 +4,8 @@
 //!
 //! Not here: the backup's status, which is part of the cluster's health (`health/backup.rs`).
 
+use std::time::Duration;
+
 use jangbu_wire::protobuf;
 use jangbu_wire::protobuf::admin::backup_request::Action;
 use jangbu_wire::protobuf::admin::{BackupRequest, BackupResponse, Outcome};
@@ -75,7 +77,7 @@ impl Client {
         Ok(outcome.times_ms.into_iter().map(|time_ms| RestorePoint { time_ms }).collect())
     }
 
-    /// Writes a restore point with everything acknowledged so far, and returns once it is complete. Progress counts bytes.
+    /// Writes a restore point with everything acknowledged so far, and returns once it is complete. Progress counts records.
     ///
     /// # Errors
     /// As [`Client::restore_points`].
@@ -103,7 +105,8 @@ impl Client {
     }
 
     /// Creates the topic `new_name` from `topic` in the newest point at or before `time_ms`, or else in the newest point that has
-    /// it. It also needs Read on `topic` and Create on `new_name`. Progress counts partitions.
+    /// it. It also needs Read on `topic` and Create on `new_name`. Time-based retention of the new topic begins after
+    /// `pause_retention`. Progress counts partitions.
     ///
     /// # Errors
     /// As [`Client::restore_points`], and [`Error::Broker`] with `TopicAlreadyExists`, or `ResourceNotFound` without such a point.
@@ -113,17 +116,28 @@ impl Client {
         topic: &str,
         new_name: &str,
         time_ms: Option<i64>,
+        pause_retention: Duration,
         progress: impl FnMut(BackupProgress),
     ) -> Result<RestoredTopic> {
         let request = BackupRequest {
             topic: topic.to_owned(),
             new_name: new_name.to_owned(),
             time_ms,
+            pause_retention_ms: u64::try_from(pause_retention.as_millis()).unwrap_or(u64::MAX),
             ..request(Action::RestoreTopic)
         };
         let outcome = self.run_job(request, &format!("restore topic {topic}"), progress).await?;
-        self.await_leaders(new_name, 1).await?;
         Ok(RestoredTopic { point: point(&outcome)?, partitions: outcome.partitions })
+    }
+
+    /// Abandons the unfinished restore that would create the topic `name`.
+    ///
+    /// # Errors
+    /// As [`Client::restore_topic`].
+    pub async fn cancel_topic_restore(&self, name: &str) -> Result<()> {
+        let (topic, new_name) = (name.to_owned(), name.to_owned());
+        let request = BackupRequest { topic, new_name, ..request(Action::CancelRestore) };
+        self.run_job(request, &format!("cancel the restore of {name}"), |_| {}).await.map(drop)
     }
 
     async fn run_job(

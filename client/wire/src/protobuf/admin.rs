@@ -17,6 +17,9 @@ pub struct BackupRequest {
     /// Selects the newest point at or before this time. Without it, the newest point that has the topic.
     #[prost(int64, optional, tag = "5")]
     pub time_ms: ::core::option::Option<i64>,
+    /// For how long the restored records are exempt from time-based retention.
+    #[prost(uint64, tag = "6")]
+    pub pause_retention_ms: u64,
 }
 /// Nested message and enum types in `BackupRequest`.
 pub mod backup_request {
@@ -27,6 +30,7 @@ pub mod backup_request {
         Now = 1,
         Verify = 2,
         RestoreTopic = 3,
+        CancelRestore = 4,
     }
     impl Action {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -39,6 +43,7 @@ pub mod backup_request {
                 Self::Now => "NOW",
                 Self::Verify => "VERIFY",
                 Self::RestoreTopic => "RESTORE_TOPIC",
+                Self::CancelRestore => "CANCEL_RESTORE",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -48,6 +53,7 @@ pub mod backup_request {
                 "NOW" => Some(Self::Now),
                 "VERIFY" => Some(Self::Verify),
                 "RESTORE_TOPIC" => Some(Self::RestoreTopic),
+                "CANCEL_RESTORE" => Some(Self::CancelRestore),
                 _ => None,
             }
         }
