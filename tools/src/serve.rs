@@ -148,8 +148,8 @@ fn configure(args: &ServeArgs) -> anyhow::Result<Settings> {
     security::configure(security, args)?;
     configure_http(http, args);
     storage.erase_deadline_ms = args.erase_deadline.unwrap_or(storage.erase_deadline_ms);
-    args.store.apply(&mut settings.object_store);
     storage.hold_version = args.hold_version.unwrap_or(storage.hold_version);
+    args.store.apply(&mut settings.object_store);
     Ok(settings)
 }
 
