@@ -278,7 +278,7 @@ impl PartitionLog {
     }
 
     /// Batches of the settled part from the one that ends at or behind `from`, below `until`: about `bytes_max` bytes, but
-    /// at least one if there is one. Their `index` means nothing. Reads the disk, without filling the block cache.
+    /// at least one if there is one. Their `index` means nothing. Reads the disk; a large read does not fill the block cache.
     ///
     /// # Errors
     /// As [`PartitionLog::read`].
@@ -290,7 +290,7 @@ impl PartitionLog {
     ) -> Result<Vec<Entry>> {
         self.check_open()?;
         loop {
-            let view = View { fills_cache: false, ..self.view()? };
+            let view = View { fills_cache: bytes_max < READ_AT_ONCE_MAX, ..self.view()? };
             let from = from.max(view.log_start);
             let mut budget = Budget::new(bytes_max);
             let (taken, _) = self.walk_settled(&view, from, bytes_max, |head| {
