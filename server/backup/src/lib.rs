@@ -6,3 +6,5 @@
     rustdoc::private_intra_doc_links,
     reason = "internal to the server"
 )]
+
+pub mod upload;

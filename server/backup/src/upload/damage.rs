@@ -1,0 +1,73 @@
+//! The objects that are known to be damaged or missing, and where a chain refers to them.
+
+use std::collections::BTreeSet;
+
+use jangbu_remote::index::Index;
+use jangbu_remote::proto::extent::Kind;
+use jangbu_remote::proto::{Extent, ObjectId};
+use jangbu_remote::{Error, names};
+use parking_lot::Mutex;
+
+/// A report that would exceed this replaces the earlier ones. The collector reports again what is still referred to.
+const OBJECTS_MAX: usize = 1 << 16;
+
+#[derive(Default)]
+struct Known {
+    objects: BTreeSet<(u64, u64)>,
+    version: u64,
+}
+
+#[derive(Default)]
+pub(super) struct Damage(Mutex<Known>);
+
+impl Damage {
+    pub(super) fn add(&self, objects: &[ObjectId]) {
+        let mut known = self.0.lock();
+        if known.objects.len() + objects.len() > OBJECTS_MAX {
+            known.objects.clear();
+        }
+        for object in objects.iter().rev().take(OBJECTS_MAX) {
+            let is_new = known.objects.insert((object.birth, object.nonce));
+            known.version += u64::from(is_new);
+        }
+    }
+
+    /// Adds the object that a read has found damaged, if it has.
+    pub(super) fn note(&self, error: &Error) {
+        if let Error::Missing { object } | Error::Damaged { object, .. } = error
+            && let Some((_, file)) = object.rsplit_once('/')
+            && let Some((_, id)) = names::parse_data(&format!("{}/{file}", names::DATA))
+        {
+            self.add(&[id]);
+        }
+    }
+
+    /// Grows with every new object, from 0.
+    pub(super) fn version(&self) -> u64 {
+        self.0.lock().version
+    }
+
+    /// The damaged pages and leaves that end after `from`, in order.
+    pub(super) async fn find(
+        &self,
+        index: &Index,
+        extents: &[Extent],
+        from: i64,
+    ) -> Result<Vec<Extent>, Error> {
+        let (mut stack, mut found) = (extents.to_vec(), Vec::new());
+        while let Some(extent) = stack.pop().filter(|extent| extent.end > from) {
+            let object = extent.object.unwrap_or_default();
+            let is_known = self.0.lock().objects.contains(&(object.birth, object.nonce));
+            if is_known {
+                found.push(extent);
+            } else if extent.kind() == Kind::Page {
+                match index.children(&extent).await {
+                    Err(error) if error.is_damage() => found.push(extent),
+                    children => stack.extend(children?),
+                }
+            }
+        }
+        found.reverse();
+        Ok(found)
+    }
+}

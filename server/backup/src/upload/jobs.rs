@@ -1,0 +1,130 @@
+//! Runs the jobs that upload a range again. They outlive rounds, and touch no chain.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use jangbu_remote::index::trim_extents;
+use jangbu_remote::section::SectionIndex;
+use jangbu_replication::partition;
+use tokio::sync::watch;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::objects::{Objects, Terms, Written};
+use super::plan::{Job, Rewritten, Task};
+use super::source::Source;
+use super::{Failure, Uploader, chain};
+
+type Ended = Result<Rewritten, Failure>;
+
+/// A job and its result. Dropping the last clone cancels it.
+#[derive(Clone)]
+pub(super) struct Running {
+    pub(super) task: Task,
+    pub(super) birth: u64,
+    /// The fingerprint of the last returned chain that had the result.
+    pub(super) returned: Option<u64>,
+    ended: watch::Receiver<Option<Ended>>,
+    _worker: Arc<AbortOnDropHandle<Option<()>>>,
+}
+
+impl Running {
+    /// `None` while it runs.
+    pub(super) fn result(&self) -> Option<Ended> {
+        let is_over = self.ended.has_changed().is_err();
+        let ended = self.ended.borrow().clone();
+        ended.or_else(|| is_over.then(|| Err(partition::Error::Stopped.into())))
+    }
+
+    pub(super) async fn wait(mut self) {
+        // Its worker closes the channel when it ends.
+        while self.ended.changed().await.is_ok() {}
+    }
+}
+
+impl Uploader {
+    /// Starts a job that writes segments.
+    pub(super) fn start(&self, source: Source, job: Job, terms: Terms) -> Option<Running> {
+        let objects = Arc::clone(&self.objects);
+        let (task, birth) = (job.task, terms.birth);
+        self.spawn(&[task], birth, async move {
+            let ended = run(&objects, source, job, &terms).await;
+            vec![ended.inspect_err(|failure| objects.note(failure))]
+        })
+        .pop()
+    }
+
+    /// Starts merges, which share their packs.
+    pub(super) fn start_merges(&self, merges: Vec<(Source, Job)>, birth: u64) -> Vec<Running> {
+        let objects = Arc::clone(&self.objects);
+        let (tasks, ranges): (Vec<_>, Vec<_>) =
+            merges.into_iter().map(|(source, job)| (job.task, (source, job.range))).unzip();
+        self.spawn(&tasks, birth, async move {
+            let written = objects.packs(&ranges, &Terms::job(birth, false)).await;
+            written.into_iter().map(whole).collect()
+        })
+    }
+
+    fn spawn(
+        &self,
+        tasks: &[Task],
+        birth: u64,
+        work: impl Future<Output = Vec<Ended>> + Send + 'static,
+    ) -> Vec<Running> {
+        let (senders, receivers): (Vec<_>, Vec<_>) =
+            tasks.iter().map(|_| watch::channel(None)).unzip();
+        let working = self.broker.draining.clone().run_until_cancelled_owned(async move {
+            for (ended, sender) in work.await.into_iter().zip(senders) {
+                sender.send_replace(Some(ended));
+            }
+        });
+        let worker = Arc::new(AbortOnDropHandle::new(tokio::spawn(working)));
+        let running = |(task, ended)| Running {
+            task,
+            birth,
+            returned: None,
+            ended,
+            _worker: Arc::clone(&worker),
+        };
+        tasks.iter().copied().zip(receivers).map(running).collect()
+    }
+}
+
+fn whole(Written { extents, failure }: Written) -> Ended {
+    failure.map_or_else(|| Ok(Rewritten { extents, ..Rewritten::default() }), Err)
+}
+
+async fn run(objects: &Arc<Objects>, mut source: Source, job: Job, terms: &Terms) -> Ended {
+    let (Job { task, mut range }, stored) = (job, source.stored.clone().unwrap_or_default());
+    let expected_bytes = chain::stored_bytes(chain::overlapping(&stored.extents, &range));
+    match task {
+        Task::Base => return base(objects, source, range, terms).await,
+        Task::Heal => source.stored = None,
+        Task::Erase { end } if !range.is_empty() => {
+            let _turn = objects.turn(terms).await;
+            let first = objects.index.find(&stored.extents, range.start, |_| true).await?;
+            let first = first.ok_or(Failure::Overtaken)?;
+            let index = SectionIndex::load(objects.store(), &first).await?;
+            let has_deleted = index.blocks.first().is_some_and(|block| block.start < end);
+            range.end = if has_deleted { first.end } else { range.start };
+        }
+        _ => {}
+    }
+    whole(objects.segments(&source, range, expected_bytes, terms).await)
+}
+
+/// Uploads the local log to the end of `range`, and all of its compacted part.
+async fn base(objects: &Arc<Objects>, source: Source, range: Range<i64>, terms: &Terms) -> Ended {
+    let partition = Arc::clone(&source.partition);
+    let hold = partition.hold_cleaner().await;
+    let compacted = partition.compacted();
+    let source = Source { stored: None, compacted_end: compacted.end.0, ..source };
+    let range = partition.local_start().0..range.end.max(compacted.end.0);
+    let mut extents =
+        whole(objects.segments(&source, range, compacted.bytes, terms).await)?.extents;
+    if !hold.is_intact().await {
+        return Err(Failure::Overtaken);
+    }
+    // Reads of the compacted part skip what has been deleted meanwhile.
+    trim_extents(&mut extents, partition.local_start().0);
+    Ok(Rewritten { extents, compacted })
+}

@@ -1,0 +1,204 @@
+//! Reads a range of one partition into a section: from the local log, or from the store where that has the better copy.
+//!
+//! Invariants:
+//! - A base is read from the local log alone, and afterwards only from the store. Two compactions of a log are never mixed.
+//! - A section lists every aborted transaction that is known to overlap it, so pack sections suffice to build a segment.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::TryStreamExt;
+use jangbu_broker::now_ms;
+use jangbu_engine::{Aborted, Entry, Index, Offset, PartitionLog, batch};
+use jangbu_remote::proto::{Chain, PartitionKey};
+use jangbu_remote::scan::scan;
+use jangbu_remote::section::{Section, SectionIndex, SectionWriter};
+use jangbu_replication::partition::Partition;
+use parking_lot::Mutex;
+
+use super::objects::Objects;
+use super::{Failure, chain};
+
+/// The uncompressed bytes of one read, after which the thread is free for others.
+const PIECE_BYTES: u64 = 1 << 20;
+/// The base offset and the leader epoch in a batch header.
+const OFFSET_FIELD: Range<usize> = 0..8;
+const EPOCH_FIELD: Range<usize> = 12..16;
+
+/// The end offset and the index of the newest batch that was read.
+pub(super) type Cursor = Mutex<Option<(Offset, Index)>>;
+
+#[derive(Clone)]
+pub(super) struct Source {
+    pub(super) partition: Arc<Partition>,
+    pub(super) key: PartitionKey,
+    pub(super) cursor: Arc<Cursor>,
+    /// What may be read from the store.
+    pub(super) stored: Option<Arc<Chain>>,
+    /// For a base, the end of the compacted part.
+    pub(super) compacted_end: i64,
+}
+
+/// A section that is being filled.
+struct Filling {
+    writer: SectionWriter,
+    aborted: Vec<Aborted>,
+    /// The offsets that are still to be read.
+    rest: Range<i64>,
+    bytes_max: u64,
+}
+
+enum Step {
+    Local(Filling),
+    Stored(Filling),
+    Done(Section),
+}
+
+impl Filling {
+    fn is_done(&self) -> bool {
+        self.rest.is_empty() || self.writer.stored_bytes() >= self.bytes_max
+    }
+
+    fn piece_bytes(&self) -> usize {
+        usize::try_from(self.bytes_max.min(PIECE_BYTES)).unwrap_or(usize::MAX)
+    }
+
+    fn push(&mut self, batch: Bytes) -> Result<(), Failure> {
+        let at = self.rest.start;
+        let invalid = |error| Failure::Local(format!("invalid batch at offset {at}: {error}"));
+        self.writer.push(batch).map_err(invalid)?;
+        self.rest.start = self.writer.end();
+        Ok(())
+    }
+
+    fn finish(mut self) -> Section {
+        let end = self.rest.start;
+        self.aborted.retain(|one| one.first.0 < end);
+        self.aborted.sort_by_key(|one| one.marker);
+        self.aborted.dedup_by_key(|one| one.marker);
+        self.writer.finish(end, &self.aborted)
+    }
+}
+
+impl Source {
+    /// A section of about `bytes_max` from the start of `range`, which ends where a batch ends.
+    pub(super) async fn section(
+        &self,
+        objects: &Objects,
+        range: Range<i64>,
+        bytes_max: u64,
+    ) -> Result<Section, Failure> {
+        let writer = SectionWriter::new(self.key.clone(), range.start, now_ms());
+        let mut step = Step::Local(Filling { writer, aborted: Vec::new(), rest: range, bytes_max });
+        loop {
+            step = match step {
+                Step::Local(filling) => {
+                    let source = self.clone();
+                    objects
+                        .work(&self.partition, move |log| source.read_local(log, filling))
+                        .await?
+                }
+                Step::Stored(filling) => {
+                    let read = Box::pin(self.read_stored(objects, filling)).await;
+                    Step::Local(read.inspect_err(|failure| objects.note(failure))?)
+                }
+                Step::Done(section) => return Ok(section),
+            };
+        }
+    }
+
+    fn read_local(&self, log: &PartitionLog, mut filling: Filling) -> Result<Step, Failure> {
+        let Range { start, end } = filling.rest;
+        let stored = self.stored.as_ref().filter(|chain| start < chain.end);
+        if filling.is_done() {
+            return Ok(Step::Done(filling.finish()));
+        } else if stored.is_some_and(|chain| start < chain.compacted_end) {
+            return Ok(Step::Stored(filling));
+        } else if start < self.compacted_end {
+            let until = Offset(self.compacted_end);
+            let batches = log.settled_batches(Offset(start), until, filling.piece_bytes())?;
+            if batches.is_empty() {
+                filling.rest.start = until.0;
+            }
+            batches.into_iter().try_for_each(|batch| filling.push(batch.payload))?;
+            return Ok(Step::Local(filling));
+        }
+        let after = self.cursor.lock().filter(|(at, _)| at.0 == start).map(|(_, index)| index);
+        let read = log.export(Offset(start)..Offset(end), after, filling.piece_bytes());
+        let is_intact = matches!(&read, Ok(Some((batches, _)))
+            if !batches.is_empty() && !batches.iter().any(|one| batch::is_placeholder(&one.payload)));
+        if stored.is_some() && !is_intact {
+            return Ok(Step::Stored(filling));
+        }
+        let (batches, aborted) = read?.ok_or(Failure::Overtaken)?;
+        let last = batches.last().ok_or(Failure::Overtaken)?;
+        let mut cursor = self.cursor.lock();
+        *cursor = (*cursor).max(Some((last.next_offset(), last.index)));
+        drop(cursor);
+        filling.aborted.extend(aborted);
+        batches.into_iter().try_for_each(|batch| filling.push(payload_from(batch, start)))?;
+        Ok(if filling.is_done() { Step::Done(filling.finish()) } else { Step::Local(filling) })
+    }
+
+    async fn read_stored(
+        &self,
+        objects: &Objects,
+        mut filling: Filling,
+    ) -> Result<Filling, Failure> {
+        let chain = self.stored.as_ref().ok_or(Failure::Overtaken)?;
+        let range = filling.rest.start..filling.rest.end.min(chain.end);
+        let leaves = objects.index.leaves(&chain.extents, range.clone()).await?;
+        let mut chunks = scan(objects.store(), leaves, range.clone(), filling.piece_bytes());
+        let mut has_transactions = false;
+        while !filling.is_done() {
+            let Some(chunk) = chunks.try_next().await? else {
+                filling.rest.start = range.end;
+                break;
+            };
+            has_transactions |= chunk.batches.iter().any(|batch| batch.header.is_transactional());
+            let push = move |_: &PartitionLog| {
+                chunk.batches.into_iter().try_for_each(|batch| filling.push(batch.stored))?;
+                Ok(filling)
+            };
+            filling = objects.work(&self.partition, push).await?;
+        }
+        if has_transactions {
+            let read = range.start..filling.rest.start;
+            filling.aborted.extend(self.stored_aborted(objects, chain, read).await?);
+        }
+        Ok(filling)
+    }
+
+    /// The aborted transactions in `range`. One that was open at its upload is listed only where its marker is.
+    async fn stored_aborted(
+        &self,
+        objects: &Objects,
+        chain: &Chain,
+        range: Range<i64>,
+    ) -> Result<Vec<Aborted>, Failure> {
+        let (mut found, mut end) = (Vec::new(), range.end);
+        if end > chain::final_end(chain) {
+            end = chain.end;
+            let later = move |log: &PartitionLog| Ok(log.aborted(Offset(end), Offset(end + 1))?);
+            found = objects.work(&self.partition, later).await?;
+        }
+        for leaf in objects.index.leaves(&chain.extents, range.start..end).await? {
+            let index = SectionIndex::load(objects.store(), &leaf).await?;
+            let overlaps = |one: &&Aborted| one.first.0 < range.end && one.marker.0 >= range.start;
+            found.extend(index.aborted.iter().filter(overlaps));
+        }
+        Ok(found)
+    }
+}
+
+/// The batch. A placeholder can stand for several lost batches; it loses the offsets before `start`, which are uploaded.
+fn payload_from(entry: Entry, start: i64) -> Bytes {
+    if entry.base_offset.0 >= start || !batch::is_placeholder(&entry.payload) {
+        return entry.payload;
+    }
+    let mut rest = batch::placeholder(i32::try_from(entry.next_offset().0 - start).unwrap_or(1));
+    rest[OFFSET_FIELD].copy_from_slice(&start.to_be_bytes());
+    rest[EPOCH_FIELD].copy_from_slice(&entry.payload[EPOCH_FIELD]);
+    Bytes::copy_from_slice(&rest)
+}
