@@ -6,7 +6,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jangbu_remote::points::PointId;
 use tokio::sync::{mpsc, watch};
+
+use crate::store::ObjectStore;
 
 /// A node, as an operator knows it.
 #[derive(Clone, Debug)]
@@ -45,6 +48,18 @@ pub(crate) enum Signal {
     SetupDone,
     LivenessDone,
     Hint(Hint),
+    Restore(Restore),
+    Restart,
+}
+
+/// A cluster to build from a backup.
+#[derive(Clone, Debug)]
+pub(crate) struct Restore {
+    /// Of the store, which the new cluster uses too.
+    pub url: String,
+    pub cluster_id: String,
+    pub point: PointId,
+    pub nodes: usize,
 }
 
 /// A violated property.
@@ -78,6 +93,8 @@ pub(crate) struct Context {
     pub nodes: Arc<[NodeInfo]>,
     /// The round trip time between nodes without faults.
     pub round_trip: Duration,
+    /// Empty unless the seed has a backup.
+    pub store: ObjectStore,
     pub phase: watch::Receiver<Phase>,
     pub signals: mpsc::Sender<Signal>,
 }
@@ -96,6 +113,16 @@ impl Context {
     /// Suggests a fault. The world follows some hints, and only during [`Phase::Faults`].
     pub(crate) fn hint(&self, hint: Hint) {
         self.signal(Signal::Hint(hint));
+    }
+
+    /// Destroys the cluster, and restores another on the first of its addresses.
+    pub(crate) fn restore(&self, restore: Restore) {
+        self.signal(Signal::Restore(restore));
+    }
+
+    /// Kills every process and starts it again.
+    pub(crate) fn restart(&self) {
+        self.signal(Signal::Restart);
     }
 
     fn signal(&self, signal: Signal) {

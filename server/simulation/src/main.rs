@@ -8,6 +8,7 @@ mod network;
 mod oracle;
 mod runner;
 mod scenario;
+mod store;
 mod system;
 mod timeline;
 mod workload;

@@ -1,4 +1,4 @@
-//! Which seeds damage stored data, and how. The world and the workload both derive this from the seed.
+//! Which seeds have an object store, and which damage stored data, and how. The world and the workload both derive this from the seed.
 
 use std::collections::BTreeSet;
 
@@ -11,6 +11,14 @@ const PATTERNS: u64 = 1 << 12;
 const SLICES: u64 = 16;
 /// The replicas that are damaged, one bit each, if no copy is left.
 pub(crate) const ALL_REPLICAS: u64 = 0b111;
+
+/// The backup window of the seeds that have an object store.
+pub(crate) const BACKUP_RETENTION_MS: u64 = 12_000;
+
+/// Whether the cluster has an object store. A third of these seeds also have a failing disk.
+pub(crate) fn has_backup(seed: u64) -> bool {
+    seed >= DAMAGE_FROM && matches!(seed % 16, 4 | 7 | 15)
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scenario {

@@ -6,6 +6,7 @@
 //! Every actor is subject to the liveness checks, and every partition that was written to is audited.
 
 mod actor;
+mod backup;
 mod consume;
 mod groups;
 mod http_produce;
@@ -33,7 +34,7 @@ use tokio::time::timeout;
 use self::run::Run;
 use crate::context::{Context, Failure, Summary};
 use crate::oracle::Checked;
-use crate::scenario::Scenario;
+use crate::scenario::{self, Scenario};
 
 /// The time for each stage without faults.
 const STAGE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -55,6 +56,9 @@ const WORKLOADS: &[(&str, u32, Start)] = &[
     ("reassignments", 35, |run| Box::pin(reassign::start(run))),
 ];
 
+/// The workloads that can run beside those of [`backup`].
+const BESIDE_BACKUP: [&str; 2] = ["new topics", "metadata changes"];
+
 /// Runs the clients of one seed, up to the first violation.
 pub(crate) async fn run(context: Context) -> Result<Summary, Failure> {
     let run = Rc::new(Run::new(context));
@@ -66,7 +70,10 @@ pub(crate) async fn run(context: Context) -> Result<Summary, Failure> {
 }
 
 async fn phases(run: &Rc<Run>) -> Checked {
-    let drawn: Vec<_> = WORKLOADS.iter().filter(|(_, percent, _)| run.chance(*percent)).collect();
+    let has_backup = scenario::has_backup(run.context.seed);
+    let mut drawn: Vec<_> =
+        WORKLOADS.iter().filter(|(_, percent, _)| run.chance(*percent)).collect();
+    drawn.retain(|(name, ..)| !has_backup || BESIDE_BACKUP.contains(name));
     let names: Vec<_> = drawn.iter().map(|(name, ..)| *name).collect();
     tracing::info!("workloads: {}", names.join(", "));
     stage(run, "liveness/setup", topics::configure_internal(run)).await?;
@@ -79,18 +86,28 @@ async fn phases(run: &Rc<Run>) -> Checked {
     if scenario != Scenario::Intact {
         stage(run, "liveness/setup", repair::start(run, scenario)).await??;
     }
+    let history = if has_backup {
+        Some(stage(run, "liveness/setup", backup::start(run)).await??)
+    } else {
+        None
+    };
     run.context.setup_done();
 
     liveness::check(run).await?;
     run.context.liveness_done();
 
     stage(run, "liveness/healed", run.join()).await?;
-    let audits = run.partitions().into_iter().map(|partition| consume::audit(run, partition));
+    let whole = run.partitions().into_iter().filter(backup::keeps_every_record);
+    let audits = whole.map(|partition| consume::audit(run, partition));
     stage(run, "liveness/audit", try_join_all(audits)).await??;
     if scenario != Scenario::Intact {
         stage(run, "liveness/repair", repair::check(run, scenario)).await??;
     }
-    racks::check(run).await
+    racks::check(run).await?;
+    match history {
+        Some(history) => backup::check(run, &history).await,
+        None => Ok(()),
+    }
 }
 
 async fn stage<T>(run: &Run, check: &'static str, work: impl Future<Output = T>) -> Checked<T> {

@@ -18,8 +18,9 @@ use self::machine::Machine;
 pub(crate) use self::machine::replicas;
 use self::nemesis::Nemesis;
 use self::runtime::Runtime;
-use crate::context::{Context, Failure, Phase, Signal, Summary};
+use crate::context::{Context, Failure, Phase, Restore, Signal, Summary};
 use crate::network::{self, CLIENTS, Network};
+use crate::store::ObjectStore;
 use crate::timeline::{self, Source};
 use crate::{system, workload};
 
@@ -51,8 +52,10 @@ impl World {
         let nemesis = Nemesis::new(seed);
         let plan = &nemesis.plan;
         tracing::info!("seed {seed}: {plan:?}");
+        let store = ObjectStore::default();
+        let settings = |id| plan.settings(id, plan.backup_interval_ms.map(|_| store.url_for(id)));
         let mut machines: Vec<_> =
-            plan.ids().into_iter().map(|id| Machine::new(id, plan.settings(id))).collect();
+            plan.ids().into_iter().map(|id| Machine::new(id, settings(id), None)).collect();
         nemesis.apply(&mut machines);
         let (phase, (sender, signals)) =
             (watch::Sender::new(Phase::Setup), mpsc::channel(SIGNALS_MAX));
@@ -60,6 +63,7 @@ impl World {
             seed,
             nodes: plan.ids().into_iter().map(|id| plan.node(id)).collect(),
             round_trip: Duration::from_millis(plan.round_trip_ms),
+            store,
             phase: phase.subscribe(),
             signals: sender,
         };
@@ -128,7 +132,21 @@ impl World {
             }
             Signal::Hint(hint) if self.is_in_faults() => self.nemesis.hint(*hint),
             Signal::Hint(_) => {}
+            Signal::Restore(restore) => self.replace_cluster(restore),
+            Signal::Restart => self.machines.iter_mut().for_each(Machine::kill),
         }
+    }
+
+    fn replace_cluster(&mut self, restore: &Restore) {
+        self.machines.drain(..).for_each(Machine::destroy);
+        let plan = &mut self.nemesis.plan;
+        (plan.nodes, plan.round_trip_ms) =
+            (i32::try_from(restore.nodes).expect("there are few nodes"), 0);
+        for id in plan.ids() {
+            let settings = plan.settings(id, Some(restore.url.clone()));
+            self.machines.push(Machine::new(id, settings, Some(restore.clone())));
+        }
+        self.nemesis.apply(&mut self.machines);
     }
 
     fn enter(&self, phase: Phase) {

@@ -48,6 +48,8 @@ apis! {
     FindCoordinatorRequest, 3, 2 s, |r| [r.error_code];
     ProduceRequest, 11, 5 s, |r| each!(r.responses, partition_responses);
     FetchRequest, 12, 5 s, |r| each!(r.responses, partitions).chain([r.error_code]);
+    ListOffsetsRequest, 8, 5 s, |r| each!(r.topics, partitions);
+    DeleteRecordsRequest, 2, 8 s, |r| each!(r.topics, partitions);
     InitProducerIdRequest, 4, 5 s, |r| [r.error_code];
     AddPartitionsToTxnRequest, 3, 5 s, |r| r.results_by_topic_v3_and_below.iter()
         .flat_map(|topic| &topic.results_by_partition)

@@ -1,8 +1,9 @@
-//! jangbu's own APIs: GetKeys, with the fields of `server/base/proto/get.proto` that are used here, and DescribeHealth.
+//! jangbu's own APIs: GetKeys, with the fields of `server/base/proto/get.proto` that are used here, DescribeHealth and ManageBackup.
 
 use std::time::Duration;
 
 use bytes::Bytes;
+use jangbu_base::protocol::proto::admin::{BackupRequest, BackupResponse, Outcome};
 use jangbu_client::{ClusterHealth, HealthCheck};
 use prost::Message;
 
@@ -59,6 +60,29 @@ impl Client {
             decode,
         )
         .await
+    }
+
+    /// Starts a backup job on any node, and polls it until it ends.
+    pub(crate) async fn manage_backup(
+        &mut self,
+        mut request: BackupRequest,
+    ) -> Result<Outcome, Error> {
+        let trail = self.trail.clone();
+        let decode = |body: Bytes| {
+            let mut response = BackupResponse::decode(body).expect("brokers send valid responses");
+            if let Some(message) = response.error_message.take() {
+                trail.error(message);
+            }
+            Error::check(i16::try_from(response.error_code).unwrap_or(-1)).map(|()| response)
+        };
+        loop {
+            let frame = frame("ManageBackup", 10_003, request.encode_to_vec());
+            let response = self.call_frame(&Route::Any, frame, &decode).await?;
+            if let Some(outcome) = response.outcome {
+                return Ok(outcome);
+            }
+            request.job = response.job;
+        }
     }
 
     /// Whether `jangbu cluster health` would report a healthy cluster.

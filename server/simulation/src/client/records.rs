@@ -7,8 +7,9 @@ use std::sync::LazyLock;
 use bytes::BytesMut;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{FetchRequest, ProduceRequest, ProduceResponse};
+use kafka_protocol::messages::{FetchRequest, ListOffsetsRequest, ProduceRequest, ProduceResponse};
 use kafka_protocol::records::{
     Compression, Record, RecordBatchDecoder, RecordBatchEncoder, RecordEncodeOptions, TimestampType,
 };
@@ -19,6 +20,8 @@ use super::{Client, Error, Partition, text};
 
 /// The number of distinct record keys.
 pub(crate) const KEYS: u32 = 3;
+/// The writers from this one up to [`LARGE_WRITERS`] update and delete ever new keys, beyond [`KEYS`].
+pub(crate) const TABLE_WRITERS: u32 = 1 << 19;
 /// The values of writers from this one on are large and incompressible.
 pub(crate) const LARGE_WRITERS: u32 = 1 << 20;
 /// A large value starts and ends with this and its id, by which it is found in files even if it spans two WAL blocks.
@@ -37,7 +40,21 @@ pub(crate) struct Value {
 
 impl Value {
     pub(crate) fn key(self) -> u32 {
-        (self.writer + self.number) % KEYS
+        if !self.is_row() {
+            return (self.writer + self.number) % KEYS;
+        }
+        // Some records return to a key that has long been compacted.
+        let number = if self.number.is_multiple_of(5) { self.number / 2 } else { self.number };
+        KEYS + number / 8 * 2 + number % 2
+    }
+
+    fn is_row(self) -> bool {
+        (TABLE_WRITERS..LARGE_WRITERS).contains(&self.writer)
+    }
+
+    /// A tombstone carries its value in a header.
+    pub(crate) fn is_tombstone(self) -> bool {
+        self.is_row() && self.number.is_multiple_of(3)
     }
 
     pub(crate) fn from_id([a, b, c, d, number @ ..]: [u8; 8]) -> Self {
@@ -106,8 +123,12 @@ impl Producer {
             sequence: sequence + delta,
             timestamp: i64::try_from(now.as_millis()).unwrap_or(i64::MAX),
             key: Some(value.key().to_string().into()),
-            value: Some(value.to_bytes().into()),
-            headers: Default::default(),
+            value: (!value.is_tombstone()).then(|| value.to_bytes().into()),
+            headers: value
+                .is_tombstone()
+                .then(|| (text("value"), Some(value.to_bytes().into())))
+                .into_iter()
+                .collect(),
         };
         let records: Vec<_> = values.iter().zip(0..).map(record).collect();
         let options = RecordEncodeOptions { version: 2, compression: Compression::None };
@@ -150,7 +171,31 @@ pub(crate) struct Fetched {
     pub aborted: bool,
 }
 
+/// A special timestamp of ListOffsets.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Bound {
+    End = -1,
+    Start = -2,
+    LocalStart = -4,
+}
+
 impl Client {
+    pub(crate) async fn bound(
+        &mut self,
+        partition: &Partition,
+        bound: Bound,
+    ) -> Result<i64, Error> {
+        let wanted = ListOffsetsPartition::default()
+            .with_partition_index(partition.index)
+            .with_timestamp(bound as i64);
+        let topic = ListOffsetsTopic::default()
+            .with_name(text(&partition.topic))
+            .with_partitions(vec![wanted]);
+        let request =
+            ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
+        Ok(self.call(&partition.leader(), &request).await?.topics[0].partitions[0].offset)
+    }
+
     /// The entries from `offset` on, including markers and aborted records.
     pub(crate) async fn fetch(
         &mut self,
@@ -194,7 +239,8 @@ fn entries(data: PartitionData) -> Vec<Fetched> {
             }
             Entry::Marker { producer, commit }
         } else {
-            Entry::Record(Value::parse(&record.value.unwrap_or_default()))
+            let value = record.value.or_else(|| record.headers.into_values().next().flatten());
+            Entry::Record(Value::parse(&value.unwrap_or_default()))
         };
         Fetched { offset: record.offset, entry, aborted: aborting.contains(&producer) }
     };

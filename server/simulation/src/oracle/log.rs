@@ -72,6 +72,14 @@ impl Log {
         }
     }
 
+    /// The known records, with their offsets.
+    pub(crate) fn records(&self) -> impl Iterator<Item = (i64, Value)> {
+        self.entries.iter().filter_map(|(offset, entry)| match entry {
+            Entry::Record(value) => Some((*offset, *value)),
+            Entry::Marker { .. } => None,
+        })
+    }
+
     /// The offset of the latest known record of a key.
     pub(crate) fn latest(&self, key: u32) -> Option<i64> {
         let has_key = |entry: &Entry| matches!(entry, Entry::Record(value) if value.key() == key);

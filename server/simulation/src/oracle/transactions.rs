@@ -26,6 +26,12 @@ impl Transactions {
         self.0.entry(writer).or_default().commit_requested = true;
     }
 
+    /// The transactions that are known to have committed.
+    pub(crate) fn committed(&self) -> impl Iterator<Item = u32> {
+        let committed = self.0.iter().filter(|(_, one)| matches!(one.outcome, Some((true, _))));
+        committed.map(|(writer, _)| *writer)
+    }
+
     /// Records the outcome that `witness` shows. Writers that are not transactions are ignored.
     pub(crate) fn ended(&mut self, writer: u32, committed: bool, witness: impl Display) -> Checked {
         let Some(transaction) = self.0.get_mut(&writer) else { return Ok(()) };

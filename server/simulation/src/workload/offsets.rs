@@ -2,8 +2,11 @@
 
 use std::cell::RefCell;
 
-use kafka_protocol::messages::OffsetFetchRequest;
+use kafka_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
+use kafka_protocol::messages::{OffsetCommitRequest, OffsetFetchRequest};
 
 use crate::client::{Client, Partition, Route, text};
 use crate::oracle::Checked;
@@ -28,6 +31,24 @@ impl Offset {
 
     /// Fetches and checks the offset, once no transaction has a pending one.
     pub(super) async fn fetch(&self, client: &mut Client) -> Checked<i64> {
+        let latest = self.history.borrow().latest();
+        let offset = self.read(client).await;
+        self.history.borrow_mut().read(latest, &offset).map(|()| offset)
+    }
+
+    /// A commit from outside the group.
+    pub(super) fn commit_request(&self, value: i64) -> OffsetCommitRequest {
+        let partition = OffsetCommitRequestPartition::default()
+            .with_partition_index(self.partition.index)
+            .with_committed_offset(value);
+        let topic = OffsetCommitRequestTopic::default()
+            .with_name(text(&self.partition.topic))
+            .with_partitions(vec![partition]);
+        OffsetCommitRequest::default().with_group_id(text(&self.group)).with_topics(vec![topic])
+    }
+
+    /// As [`Offset::fetch`], without the oracle.
+    pub(super) async fn read(&self, client: &mut Client) -> i64 {
         let topic = OffsetFetchRequestTopic::default()
             .with_name(text(&self.partition.topic))
             .with_partition_indexes(vec![self.partition.index]);
@@ -35,9 +56,7 @@ impl Offset {
             .with_group_id(text(&self.group))
             .with_topics(Some(vec![topic]))
             .with_require_stable(true);
-        let latest = self.history.borrow().latest();
         let response = client.retry(&self.coordinator(), &request).await;
-        let offset = response.topics[0].partitions[0].committed_offset;
-        self.history.borrow_mut().read(latest, &offset).map(|()| offset)
+        response.topics[0].partitions[0].committed_offset
     }
 }

@@ -28,7 +28,7 @@ pub(super) async fn start(run: &Rc<Run>) -> Checked {
     Ok(())
 }
 
-async fn reassign(run: Rc<Run>, partition: Partition) -> Checked {
+pub(super) async fn reassign(run: Rc<Run>, partition: Partition) -> Checked {
     let name = format!("reassignment of {partition}");
     run.until(|phase| *phase != Phase::Setup).await;
     run.assignments.borrow_mut().remove(&Group::Partition(partition.clone()));

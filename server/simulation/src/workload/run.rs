@@ -55,6 +55,13 @@ impl Run {
         }
     }
 
+    /// A run on a cluster that replaces this one, with its first `nodes` addresses and with empty oracles.
+    pub(super) fn successor(&self, nodes: usize) -> Self {
+        let context = Context { nodes: self.context.nodes[..nodes].into(), ..self.context.clone() };
+        let random = StdRng::seed_from_u64(self.draw(0..u64::MAX)).into();
+        Self { random, last_id: self.last_id.clone(), ..Self::new(context) }
+    }
+
     pub(super) fn draw<T: SampleUniform + PartialOrd>(&self, range: Range<T>) -> T {
         self.random.borrow_mut().random_range(range)
     }

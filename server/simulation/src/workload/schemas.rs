@@ -53,7 +53,7 @@ async fn register_all(
     Ok(())
 }
 
-async fn register(actor: &mut Actor, address: SocketAddr, name: &str) -> i64 {
+pub(super) async fn register(actor: &mut Actor, address: SocketAddr, name: &str) -> i64 {
     let path = format!("/registry/subjects/{name}/versions");
     // Only the metadata tells the schemas apart, so the oracle also notices if that is lost.
     let body = json!({"schema": "\"int\"", "metadata": {"properties": {"name": name}}});
@@ -68,7 +68,7 @@ async fn register(actor: &mut Actor, address: SocketAddr, name: &str) -> i64 {
 }
 
 /// The metadata properties of the schema with this id, or null.
-async fn read(actor: &mut Actor, address: SocketAddr, id: i64) -> Json {
+pub(super) async fn read(actor: &mut Actor, address: SocketAddr, id: i64) -> Json {
     loop {
         let response =
             actor.client.http(address, &format!("/registry/schemas/ids/{id}"), None).await;

@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 use super::disk::Disk;
 use super::host::SimulatedHost;
 use super::runtime::Runtime;
-use crate::context::Failure;
+use crate::context::{Failure, Restore};
 use crate::timeline::{self, Source};
 use crate::{network, system};
 
@@ -79,14 +79,25 @@ pub(super) struct Machine {
     pub metadata: Option<ReplicaState>,
     pub disk: Disk,
     settings: Settings,
+    /// Each process runs it before the node, until one has finished it.
+    restore: Rc<RefCell<Option<Restore>>>,
     condition: Condition,
     process: Option<Process>,
 }
 
 impl Machine {
-    pub(super) fn new(id: i32, settings: Settings) -> Self {
+    pub(super) fn new(id: i32, settings: Settings, restore: Option<Restore>) -> Self {
+        let restore = Rc::new(RefCell::new(restore));
         let disk = Disk::new(settings.node.data.clone());
-        Self { id, disk, metadata: None, settings, condition: Condition::default(), process: None }
+        Self {
+            id,
+            disk,
+            metadata: None,
+            settings,
+            restore,
+            condition: Condition::default(),
+            process: None,
+        }
     }
 
     /// Updates [`Machine::metadata`].
@@ -152,12 +163,21 @@ impl Machine {
         let host = Arc::new(SimulatedHost { id: self.id, is_full, ..SimulatedHost::default() });
         let (stop, stopped) = oneshot::channel();
         let _entered = Entered::new(&host, self.condition.skew_ms);
-        let runtime =
-            Runtime::start(Box::pin(serve(self.id, self.settings.clone(), is_stale, stopped)));
+        let (id, settings, pending) = (self.id, self.settings.clone(), Rc::clone(&self.restore));
+        let runtime = Runtime::start(Box::pin(async move {
+            run_restore(&pending, &settings).await?;
+            serve(id, settings, is_stale, stopped).await
+        }));
         self.process = Some(Process { runtime, host, stop: Some(stop), kill_at_ms, sync: None });
     }
 
-    fn kill(&mut self) {
+    /// Removes the machine with its disk.
+    pub(super) fn destroy(mut self) {
+        self.set_condition(Condition { power: Power::Crashed, ..Condition::default() });
+        std::fs::remove_dir_all(&self.settings.node.data).expect("the data directory is writable");
+    }
+
+    pub(super) fn kill(&mut self) {
         let Some(Process { runtime, host, .. }) = self.process.take() else { return };
         let _entered = Entered::new(&host, self.condition.skew_ms);
         timeline::set_source(Source::Killed);
@@ -188,6 +208,17 @@ impl Process {
             .finish_sync()
             .map_err(|error| Failure::new("node/engine", format!("node {id}: {error}")))
     }
+}
+
+async fn run_restore(
+    pending: &RefCell<Option<Restore>>,
+    settings: &Settings,
+) -> Result<(), Failure> {
+    let Some(restore) = pending.borrow().clone() else { return Ok(()) };
+    Err(Failure::new(
+        "restore/failed",
+        format!("no entry point for {restore:?} {:?}", settings.node.data),
+    ))
 }
 
 /// The `main` of a node's process.

@@ -9,7 +9,7 @@ use super::faults::{KINDS, Kind};
 use super::machine::Power;
 use crate::context::NodeInfo;
 use crate::network::address;
-use crate::scenario::Scenario;
+use crate::scenario::{self, BACKUP_RETENTION_MS, Scenario};
 
 /// Lower seeds have no [`Plan::last_faults`], so those in `seeds.txt` keep their scenarios.
 const COMPOUND_FROM: u64 = 1000;
@@ -42,6 +42,8 @@ pub(super) struct Plan {
     pub kinds: Vec<Kind>,
     /// Whether replicas go idle, leave the ISR and are replaced within a run. Otherwise these settings have their defaults.
     pub has_short_timeouts: bool,
+    /// `None` without an object store.
+    pub backup_interval_ms: Option<u64>,
 }
 
 /// One of `items`, which must not be empty.
@@ -88,8 +90,18 @@ impl Plan {
             faults_ms,
             kinds,
             has_short_timeouts,
+            backup_interval_ms: None,
         };
+        let plan = if scenario::has_backup(seed) { plan.with_backup(random) } else { plan };
         if plan.scenario == Scenario::Intact { plan } else { plan.with_damage(random) }
+    }
+
+    /// Makes faults overlap with many rounds of the backup.
+    fn with_backup(mut self, random: &mut StdRng) -> Self {
+        self.backup_interval_ms = Some(pick(random, &[2000, 3000, 4000]));
+        self.schedule = Schedule::Storm { interval_ms: pick(random, &[2000, 5000]) };
+        self.faults_ms = random.random_range(25_000..40_000);
+        self
     }
 
     /// Makes crashes and leader changes overlap with the repairs.
@@ -129,7 +141,7 @@ impl Plan {
         NodeInfo { id, kafka: address(id, 9092), http: address(id, 9600), rack }
     }
 
-    pub(super) fn settings(&self, id: i32) -> Settings {
+    pub(super) fn settings(&self, id: i32, store_url: Option<String>) -> Settings {
         let node = self.node(id);
         let members: Vec<_> =
             (1..=self.nodes).map(|id| format!("{id}@{}", address(id, 9093))).collect();
@@ -149,6 +161,12 @@ impl Plan {
             settings.node.replica_lag_max_ms = 5000;
             settings.node.heal_after_ms = 10_000;
             settings.node.retention_check_ms = 5000;
+        }
+        if let Some(interval_ms) = self.backup_interval_ms {
+            settings.object_store.object_store = store_url;
+            settings.object_store.backup_interval_ms = interval_ms;
+            settings.object_store.backup_retention_ms = BACKUP_RETENTION_MS;
+            settings.node.retention_check_ms = 1000;
         }
         settings.security.authorize = true;
         settings.security.super_users = vec!["User:ANONYMOUS".to_owned()];

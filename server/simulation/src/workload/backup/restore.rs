@@ -1,0 +1,279 @@
+//! Restores each point into a new cluster, reads that as a client, and compares it with the original's history.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use jangbu_remote::catalog::{Catalog, Key};
+use jangbu_remote::points::PointId;
+use jangbu_remote::testing::{Fault, Memory, Op};
+use jangbu_remote::verify::{Progress, verify};
+use kafka_protocol::messages::MetadataRequest;
+
+use super::objects::unreadable;
+use super::{
+    ACCOUNTS, COPY, EVENTS, History, Promise, TABLE, TRIMMED, back_up, bank, first, tiers,
+};
+use crate::client::records::{Entry, TABLE_WRITERS};
+use crate::client::{Partition, Route};
+use crate::context::{Failure, Restore};
+use crate::oracle::point::{self, Contents};
+use crate::oracle::{Checked, ensure};
+use crate::workload::actor::Actor;
+use crate::workload::run::Run;
+use crate::workload::transactions::Session;
+use crate::workload::{schemas, stage};
+use crate::{store, world};
+
+/// What a restored cluster holds.
+#[derive(Default)]
+struct Image {
+    logs: BTreeMap<Partition, Contents>,
+    /// Where the backup of each log ends.
+    cuts: BTreeMap<Partition, i64>,
+    copier_offset: i64,
+    events_offset: i64,
+}
+
+pub(super) async fn check_all(run: &Run, history: &History) -> Checked {
+    let store = &run.context.store;
+    let mut points: BTreeMap<_, _> =
+        store.points().into_iter().map(|point| (point, store.objects.fork())).collect();
+    points.append(&mut store.state().expired);
+    run.summary.borrow_mut().insert("store faults", store.state().faults);
+    for time_ms in history.promises.borrow().keys() {
+        let exists = points.keys().any(|point| point.time_ms == *time_ms);
+        ensure!(exists, "restore/lost", "backup now returned {time_ms}, which is no point's time");
+    }
+    for (point, objects) in points {
+        let successor = Rc::new(run.successor(if run.chance(10) { 3 } else { 1 }));
+        let checked = check(run, history, &successor, point, &objects);
+        let outcome = stage(&successor, "liveness/restore", checked).await.and_then(|ended| ended);
+        outcome.map_err(|Failure { check, detail }| {
+            Failure::new(check, format!("{}: {detail}", point.name()))
+        })?;
+        run.count("points");
+    }
+    Ok(())
+}
+
+async fn check(
+    run: &Run,
+    history: &History,
+    successor: &Rc<Run>,
+    point: PointId,
+    objects: &Memory,
+) -> Checked {
+    let source = store::open(objects);
+    let report = verify(&source, &[point], &Progress::default()).await.map_err(unreadable)?;
+    ensure!(report.problems.is_empty(), "restore/objects", "{:?}", report.problems);
+    let catalog = Catalog::load_at(&source, point.manifest).await.map_err(unreadable)?;
+    start(successor, point, objects).await;
+
+    let mut actor = Actor::new(successor, "liveness/restore", "reader".to_owned(), []);
+    let image = Image::read(&mut actor, &catalog).await?;
+    image.check_logs(run, history)?;
+    image.check_transactions(run)?;
+    image.check_references(&mut actor).await?;
+    image.check_restored_topics(history, point)?;
+    if let Some((_, promise)) = history.promises.borrow().range(..=point.time_ms).next_back() {
+        image.check_promise(promise)?;
+    }
+    if run.chance(25) && bank::accounts().iter().all(|account| image.logs.contains_key(account)) {
+        resume(successor, &image).await?;
+        while !back_up(successor, &History::default(), &mut actor.client).await {}
+        run.count("resumed clusters");
+    }
+    Ok(())
+}
+
+/// Restores the point and starts the nodes, with the same store. Then removes the original's objects.
+async fn start(run: &Run, point: PointId, objects: &Memory) {
+    let (cluster_id, originals) = (store::cluster_id(objects), objects.names());
+    let prefix = format!("{cluster_id}/");
+    objects.set_hook(move |op, path| {
+        let is_change = matches!(op, Op::Put | Op::Delete) && path.starts_with(&prefix);
+        assert!(!is_change, "a restored cluster leaves the original alone: {op:?} {path}");
+        Fault::None
+    });
+    let nodes = &run.context.nodes;
+    tracing::info!("restoring {} on {} nodes", point.name(), nodes.len());
+    run.context.restore(Restore { url: objects.register(), cluster_id, point, nodes: nodes.len() });
+    run.pause(1..100).await;
+    if run.chance(20) {
+        run.context.restart();
+        run.pause(1..10).await;
+    }
+    while nodes.iter().any(|node| world::replicas(node.id).is_empty()) {
+        run.pause(10..20).await;
+    }
+    for path in originals {
+        objects.remove(&path);
+    }
+}
+
+/// Each teller commits another transfer, which is then all that consumers get.
+async fn resume(run: &Rc<Run>, image: &Image) -> Checked {
+    let [_, plain, tiered] = bank::accounts();
+    let mut written = BTreeMap::<_, Vec<_>>::new();
+    for (id, is_v2) in bank::TELLERS {
+        let actor = Actor::new(run, "liveness/restore", id.to_owned(), []);
+        let mut session = Session::new(actor, id.to_owned(), is_v2);
+        session.restart().await;
+        let writer = session.begin();
+        let [debit, credit] = point::postings(writer, 1);
+        let records = [(plain.clone(), debit), (tiered.clone(), credit)];
+        let has_committed = session.write(&records).await? && session.end(writer, true).await?;
+        ensure!(has_committed, "liveness/restore", "cannot commit: {}", session.actor.client.trail);
+        for (account, value) in records {
+            written.entry(account).or_default().push(value);
+        }
+    }
+    let mut actor = Actor::new(run, "liveness/restore", "consumer".to_owned(), []);
+    for (account, written) in written {
+        let tail = tiers::read_from(&mut actor.client, &account, image.logs[&account].end).await?;
+        let read: Vec<_> = tail.committed().map(|(_, value)| value).collect();
+        ensure!(
+            read == written,
+            "restore/lost",
+            "{account} goes on with {read:?}, not {written:?}"
+        );
+    }
+    Ok(())
+}
+
+impl Image {
+    async fn read(actor: &mut Actor, catalog: &Catalog) -> Checked<Self> {
+        let (client, mut image) = (&mut actor.client, Self::default());
+        let metadata =
+            client.retry(&Route::Any, &MetadataRequest::default().with_topics(None)).await;
+        for topic in metadata.topics {
+            let Some(name) = topic.name.filter(|name| !name.starts_with("__")) else { continue };
+            for index in topic.partitions.iter().map(|partition| partition.partition_index) {
+                let partition = Partition::new(&name, index);
+                let chain = catalog.chain(Key { topic_id: topic.topic_id, partition: index });
+                image.cuts.insert(partition.clone(), chain.map_or(0, |chain| chain.end));
+                image.logs.insert(partition.clone(), tiers::read_all(client, &partition).await?);
+            }
+        }
+        image.copier_offset = bank::copier_offset().read(client).await;
+        image.events_offset = bank::events_offset().read(client).await;
+        Ok(image)
+    }
+
+    /// Empty if the point is older than the topic.
+    fn log(&self, partition: &Partition) -> &Contents {
+        static EMPTY: Contents = Contents { start: 0, end: 0, entries: Vec::new() };
+        self.logs.get(partition).unwrap_or(&EMPTY)
+    }
+
+    /// The committed transactions.
+    fn writers(&self) -> BTreeSet<u32> {
+        let logs = bank::accounts().into_iter().chain([first(COPY)]).map(|one| self.log(&one));
+        logs.flat_map(Contents::committed).map(|(_, value)| value.writer).collect()
+    }
+
+    fn check_logs(&self, run: &Run, history: &History) -> Checked {
+        for partition in run.partitions() {
+            let Some(&cut) = self.cuts.get(&partition) else { continue };
+            let log = self.log(&partition);
+            history.check_start(&partition, log.start)?;
+            log.check_prefix(&mut run.log(&partition), cut)?;
+            if log.has_gaps() {
+                ensure!(partition.topic == TABLE, "restore/lost", "{partition} has a gap");
+                run.count("compacted points");
+            }
+            for fetched in log.entries.iter().filter(|fetched| fetched.offset >= cut) {
+                let commits = matches!(fetched.entry, Entry::Marker { commit: true, .. });
+                run.count(if commits { "commits by restore" } else { "aborts by restore" });
+            }
+        }
+        Ok(())
+    }
+
+    fn check_transactions(&self, run: &Run) -> Checked {
+        let accounts = bank::accounts().map(|account| self.log(&account));
+        point::check_balances(
+            accounts.into_iter().flat_map(Contents::committed).map(|(_, value)| value),
+        )?;
+        let copy = self.log(&first(COPY));
+        let copied: Vec<_> = copy.committed().map(|(_, value)| i64::from(value.number)).collect();
+        point::check_copy(self.log(&first(ACCOUNTS)), &copied, self.copier_offset)?;
+        if !copied.is_empty() {
+            run.count("points with a copy");
+        }
+        let (writers, table) = (self.writers(), first(TABLE));
+        for writer in &writers {
+            run.transactions.borrow_mut().ended(*writer, true, "the restored cluster")?;
+        }
+        let (original, cut) = (run.log(&table), self.cuts.get(&table).copied().unwrap_or(0));
+        let expected = original.records().filter(|(offset, value)| {
+            if value.writer >= TABLE_WRITERS {
+                *offset < cut
+            } else {
+                writers.contains(&value.writer)
+            }
+        });
+        point::check_table(self.log(&table).committed(), expected)
+    }
+
+    async fn check_references(&self, actor: &mut Actor) -> Checked {
+        let (events, offset) = (self.log(&first(EVENTS)), self.events_offset);
+        ensure!(
+            offset <= events.end,
+            "restore/dangling",
+            "a group is at offset {offset} of {}",
+            events.end
+        );
+        let registry = actor.run.nodes()[0].http;
+        for (offset, value) in events.committed() {
+            let properties = schemas::read(actor, registry, value.number.into()).await;
+            ensure!(
+                properties["name"] == value.writer.to_string(),
+                "restore/dangling",
+                "the schema of event {value} at offset {offset} is {properties}"
+            );
+        }
+        Ok(())
+    }
+
+    /// A restored topic equals its source in its point, and is whole in every later point that has it.
+    fn check_restored_topics(&self, history: &History, point: PointId) -> Checked {
+        for restored in history.restored_topics.borrow().iter() {
+            let source =
+                (restored.time_ms == point.time_ms).then(|| self.log(&first(restored.source)));
+            let Some(log) = source.or(self.logs.get(&first(&restored.name))) else { continue };
+            let [found, expected] =
+                [&restored.contents, log].map(|log| Vec::from_iter(log.committed()));
+            if restored.source == TABLE {
+                point::check_table(found, expected)?;
+            } else {
+                ensure!(
+                    found == expected,
+                    "restore/topic",
+                    "{} has {found:?}, and the point {expected:?}",
+                    restored.name
+                );
+            }
+        }
+        Ok(())
+    }
+
+    fn check_promise(&self, promise: &Promise) -> Checked {
+        let cut = |partition| self.cuts.get(partition).copied().unwrap_or(0);
+        let ends = promise.ends.iter().map(|(of, end)| (format!("the end of {of}"), cut(of), *end));
+        let others = [
+            ("the log start".to_owned(), self.log(&first(TRIMMED)).start, promise.trimmed),
+            ("the group's offset".to_owned(), self.events_offset.max(0), promise.events_offset),
+        ];
+        for (what, found, promised) in ends.chain(others) {
+            ensure!(
+                found >= promised,
+                "restore/lost",
+                "{what} is {found}, but was {promised} before backup now"
+            );
+        }
+        let lost = &promise.transactions - &self.writers();
+        ensure!(lost.is_empty(), "restore/lost", "{lost:?} had committed before backup now");
+        Ok(())
+    }
+}
