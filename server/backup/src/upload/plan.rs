@@ -301,10 +301,15 @@ impl Planner {
         partitions: &[(&Chain, &Facts)],
         now_ms: i64,
     ) -> Vec<Option<Job>> {
-        let (mut jobs, mut small, mut active) = (vec![None; partitions.len()], Vec::new(), 0);
+        let active = partitions.iter().filter(|(chain, _)| !packs(chain).is_empty()).count();
+        self.credit = (self.credit + ration(active)).min(SMALL_SEALS_BURST * ROUNDS_PER_DAY);
+        self.choose(partitions, now_ms)
+    }
+
+    fn choose(&mut self, partitions: &[(&Chain, &Facts)], now_ms: i64) -> Vec<Option<Job>> {
+        let (mut jobs, mut small) = (vec![None; partitions.len()], Vec::new());
         for (at, &(chain, facts)) in partitions.iter().enumerate() {
             let oldest_ms = packs(chain).first().map(|pack| pack.uploaded_ms);
-            active += usize::from(oldest_ms.is_some());
             if facts.is_busy {
                 continue;
             }
@@ -313,9 +318,6 @@ impl Planner {
                 self.limits.merge(chain)
             });
         }
-        // An active partition needs a seal every day, and may need a rewrite every third.
-        let ration = SEALS_PER_DAY.saturating_sub(active * 4 / 3).max(SMALL_SEALS_PER_DAY_MIN);
-        self.credit = (self.credit + ration).min(SMALL_SEALS_BURST * ROUNDS_PER_DAY);
         small.sort_unstable_by_key(|(oldest_ms, at, _)| (*oldest_ms, *at));
         for (_, at, job) in small.into_iter().take(self.credit / ROUNDS_PER_DAY) {
             self.credit -= ROUNDS_PER_DAY;
@@ -324,3 +326,11 @@ impl Planner {
         jobs
     }
 }
+
+/// The small segments in a day. Each of the `active` partitions needs a seal every day, and may need a rewrite every third.
+fn ration(active: usize) -> usize {
+    SEALS_PER_DAY.saturating_sub(active * 4 / 3).max(SMALL_SEALS_PER_DAY_MIN)
+}
+
+#[cfg(test)]
+mod tests;
