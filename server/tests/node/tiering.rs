@@ -18,6 +18,7 @@ use crate::harness::{
     Client, FETCH_VERSION, NO_SEQUENCE, config, decoded, fetch_request, http_get, noise,
     timed_batch, topic_name,
 };
+use crate::metrics::whole_samples;
 use crate::replication::{catch_up, create, leader, moving, reassign, topic, until};
 use crate::retention::delete_records;
 use crate::transaction_client::{
@@ -56,7 +57,7 @@ async fn start<const N: usize>(configs: [Config; N], store: Option<&str>) -> Vec
         let mut settings = Settings::default();
         settings.node = Config { retention_check_ms: 200, ..config };
         settings.object_store.object_store = store.map(str::to_owned);
-        settings.object_store.backup_interval_ms = 1000;
+        settings.object_store.backup_interval_ms = 150;
         tokio::spawn(async {
             Node::start_with_settings(settings, std::future::pending()).await.map(Option::unwrap)
         })
@@ -210,6 +211,36 @@ async fn a_tiered_topic_responds_like_its_twin_across_deletions_and_restarts() {
     stop_all(nodes).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn reads_lookups_and_retention_descend_into_pages() {
+    let (dir, memory, random) = (tempdir().unwrap(), Memory::new(), &mut Random(7));
+    let nodes = start([config(dir.path())], Some(&memory.register())).await;
+    create_both(&nodes).await;
+    alter(&nodes, "t", "segment.ms=1").await;
+    let count = |kind| memory.names().iter().filter(|name| name.ends_with(kind)).count();
+    let value = noise(1, 1000);
+    // The largest timestamp, which is deleted below.
+    let mut end = produce(&nodes, &[(5000, &value)]).await;
+    while count(".page") == 0 {
+        assert!(end < 200, "no page was written");
+        let segments = count(".segment");
+        end = produce(&nodes, &[(random.below(1000), &value)]).await;
+        until("a segment", async || (count(".segment") > segments).then_some(())).await;
+    }
+    let end = produce(&nodes, &[(0, &value)]).await;
+    reaches(&nodes, EARLIEST_LOCAL, end).await;
+    for name in BOTH {
+        assert_eq!(delete_records(&mut connect(&nodes, name).await, name, 3).await, (0, 3));
+    }
+    compare(&nodes, random, 0).await;
+    alter(&nodes, "t", "retention.bytes=15000").await;
+    let moved = async || Some(offset(&nodes, "t", EARLIEST).await).filter(|first| *first > 3);
+    let first = until("retention", moved).await;
+    assert!(end - first >= 14, "{first}..{end} is less than retention.bytes");
+    assert_same_records(&nodes, first, (READ_COMMITTED, 1 << 20)).await;
+    stop_all(nodes).await;
+}
+
 /// Asserts that `t` is unreadable, without an error or an end that would make a client skip it.
 async fn assert_waits(nodes: &[Node]) {
     for name in BOTH {
@@ -312,11 +343,16 @@ async fn a_new_replica_serves_the_remote_records_and_their_epochs() {
     reaches(&nodes, EARLIEST_LOCAL, end).await;
 
     let to = leader_node(&nodes, "t", 0).await.id() % 3 + 1;
+    let target = nodes.iter().find(|node| node.id() == to).unwrap();
+    let appended = async || whole_samples(target).await["jangbu_engine_appended_bytes_total"];
+    let before = appended().await;
     until("a move", async || (reassign(&nodes[0], "t", Some(&[to])).await == 0).then_some(()))
         .await;
     until("its end", async || (moving(&nodes[0]).await == 0).then_some(())).await;
     leader(&nodes[0], "t", 0, &[to]).await;
     reaches(&nodes, EARLIEST_LOCAL, end).await;
+    let copied = appended().await - before;
+    assert!(copied < 100_000, "the new replica has copied {copied} bytes");
     compare(&nodes, random, base_ms).await;
 
     let (epoch, ended) = until("the end of the first epoch", async || {
