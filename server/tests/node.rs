@@ -134,5 +134,7 @@ mod transaction_coordinator;
 mod transaction_data;
 #[path = "node/transaction_offsets.rs"]
 mod transaction_offsets;
+#[path = "node/uploads.rs"]
+mod uploads;
 #[path = "node/users.rs"]
 mod users;
