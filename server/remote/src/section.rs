@@ -8,6 +8,8 @@
 //! Invariant: an extent has the CRC of its index, and the index those of the blocks. No byte is used before its CRC matches.
 
 mod read;
+#[cfg(test)]
+mod tests;
 mod write;
 
 use bytes::Bytes;

@@ -10,6 +10,8 @@
 pub(crate) mod client;
 mod directory;
 mod s3;
+#[cfg(test)]
+mod tests;
 
 use std::fmt;
 use std::ops::Range;
@@ -20,7 +22,8 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use jangbu_base::config::ObjectStoreConfig;
 pub use object_store::PutPayload as Payload;
 use object_store::path::Path;
-use object_store::{GetOptions, ObjectStore, ObjectStoreExt, PutMode};
+use object_store::{GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode};
+use tokio::sync::mpsc;
 use url::Url;
 
 use crate::{Error, Result, names, testing};
@@ -29,8 +32,9 @@ pub use client::{Op, Stats};
 
 /// Objects that one request deletes.
 const DELETE_BATCH: usize = 500;
-/// Listing or deleting an object extends a deadline like this many bytes.
-const ENTRY_BYTES: u64 = 8 << 10;
+/// Progress in a listing or a deletion extends a deadline like this many bytes.
+const PROGRESS_BYTES: u64 = 8 << 20;
+const LISTED_AHEAD: usize = 1024;
 /// A copy within the store has the deadline of a transfer of this size.
 const COPY_BYTES: u64 = 32 << 20;
 /// No request reads more.
@@ -260,27 +264,51 @@ impl Store {
         self.list_from(dir, Some(self.path(name))).await
     }
 
+    /// As [`Store::list`], but in no particular order and in constant memory.
+    pub async fn list_each(&self, dir: &str, mut each: impl FnMut(Listed) + Send) -> Result<()> {
+        self.visit(dir, None, &mut each).await
+    }
+
     async fn list_from(&self, dir: &str, after: Option<Path>) -> Result<Vec<Listed>> {
-        let prefix = self.prefix.to_string();
+        let mut listed: Vec<Listed> = Vec::new();
+        self.visit(dir, after, &mut |object| listed.push(object)).await?;
+        listed.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+        Ok(listed)
+    }
+
+    async fn visit(
+        &self,
+        dir: &str,
+        after: Option<Path>,
+        each: &mut (dyn FnMut(Listed) + Send),
+    ) -> Result<()> {
+        let (sender, mut receiver) = mpsc::channel::<ObjectMeta>(LISTED_AHEAD);
         let listing = self.request(Op::List, dir, 0, |call| async move {
             let mut found = match &after {
                 Some(after) => call.objects.list_with_offset(Some(&call.path), after),
                 None => call.objects.list(Some(&call.path)),
             };
-            let mut listed = Vec::new();
-            while let Some(object) = found.try_next().await? {
-                call.extend_deadline(ENTRY_BYTES);
+            while let Some(object) = found.try_next().await?
+                && sender.send(object).await.is_ok()
+            {
+                call.extend_deadline(PROGRESS_BYTES);
+            }
+            Ok(())
+        });
+        let prefix = self.prefix.to_string();
+        let visiting = async {
+            while let Some(object) = receiver.recv().await {
                 let path: &str = object.location.as_ref();
-                listed.extend(path.strip_prefix(&prefix).map(|name| Listed {
+                let Some(name) = path.strip_prefix(&prefix) else { continue };
+                each(Listed {
                     name: name.trim_start_matches('/').to_owned(),
                     bytes: object.size,
                     modified_ms: object.last_modified.timestamp_millis(),
-                }));
+                });
             }
-            listed.sort_unstable_by(|a: &Listed, b: &Listed| a.name.cmp(&b.name));
-            Ok(listed)
-        });
-        listing.await
+            Ok(())
+        };
+        futures_util::future::try_join(listing, visiting).await.map(drop)
     }
 
     /// Succeeds if the object is missing.
@@ -295,14 +323,13 @@ impl Store {
         let is_directory = self.is_directory();
         for batch in names.chunks(if is_memory { 1 } else { DELETE_BATCH }) {
             let paths: Vec<_> = batch.iter().map(|name| Ok(self.path(name))).collect();
-            let bytes = ENTRY_BYTES * batch.len() as u64;
-            let deletion = self.request(Op::Delete, &batch[0], bytes, move |call| async move {
+            let deletion = self.request(Op::Delete, &batch[0], 0, move |call| async move {
                 let mut results = call.objects.delete_stream(stream::iter(paths).boxed());
                 while let Some(result) = results.next().await {
                     match result {
                         Err(object_store::Error::NotFound { .. }) if is_directory => {}
                         Err(error) => return Err(error),
-                        Ok(_) => call.extend_deadline(ENTRY_BYTES),
+                        Ok(_) => call.extend_deadline(PROGRESS_BYTES),
                     }
                 }
                 Ok(())

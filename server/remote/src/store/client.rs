@@ -11,8 +11,8 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use jangbu_base::platform;
 use jangbu_base::resources::descriptors::Descriptors;
-use object_store::ObjectStore;
 use object_store::path::Path;
+use object_store::{ObjectStore, RetryError};
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Semaphore;
@@ -153,7 +153,7 @@ pub(super) struct Call {
 
 impl Call {
     pub(super) fn extend_deadline(&self, bytes: u64) {
-        self.bytes.fetch_add(bytes, Ordering::Relaxed);
+        self.bytes.fetch_max(bytes, Ordering::Relaxed);
     }
 }
 
@@ -213,16 +213,18 @@ impl Store {
 
     fn classify(&self, op: Op, name: &str, error: &object_store::Error) -> Error {
         let object = self.url_of(name);
-        let mut cause: &dyn std::error::Error = error;
+        let mut cause: &(dyn std::error::Error + 'static) = error;
+        let mut response = None;
         while let Some(source) = cause.source() {
             cause = source;
+            response = response.or(source.downcast_ref::<RetryError>());
         }
         let reason = cause.to_string();
         match (error, &self.client.backend) {
             (object_store::Error::AlreadyExists { .. }, _) => Error::Exists { object },
             // The library does not export this error's type.
             _ if reason.starts_with("Wanted range starting at") => self.damaged(name, TRUNCATED),
-            (_, Backend::S3(server)) => server.classify(op, object, &reason),
+            (_, Backend::S3(server)) => server.classify(op, object, response, &reason),
             (object_store::Error::NotFound { .. }, _) => Error::Missing { object },
             _ => Error::Unavailable { object, reason },
         }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use jangbu_base::config::ObjectStoreConfig;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, AwsCredential};
-use object_store::{Certificate, ClientOptions, RetryConfig, StaticCredentialProvider};
+use object_store::{Certificate, ClientOptions, RetryConfig, RetryError, StaticCredentialProvider};
 use url::Url;
 
 use super::client::{Backend, Client, Op, TRUNCATED};
@@ -108,15 +108,21 @@ fn invalid(key: &str, reason: impl std::fmt::Display) -> Error {
 }
 
 impl Server {
-    /// Interprets the text of an error's innermost cause; the library does not export its type.
-    pub(super) fn classify(&self, op: Op, object: String, cause: &str) -> Error {
+    /// `cause` is the text of the innermost error.
+    pub(super) fn classify(
+        &self,
+        op: Op,
+        object: String,
+        response: Option<&RetryError>,
+        cause: &str,
+    ) -> Error {
         let Self { endpoint, bucket, .. } = self;
-        let status = word_after(cause, "status code: ").parse::<u16>().ok();
+        let status = response.and_then(RetryError::status).map(|status| status.as_u16());
         let status = status.or(cause.contains("redirect without LOCATION").then_some(301));
-        let code = word_after(cause, "<Code>");
+        let code = response.and_then(RetryError::body).and_then(error_code).unwrap_or_default();
         let Some(status) = status else {
             let text = cause.chars().take_while(|c| *c != '<' && !c.is_control()).take(200);
-            let reason = format!("{endpoint}: {}{code}", text.collect::<String>());
+            let reason = format!("{endpoint}: {}", text.collect::<String>());
             return Error::Unavailable { object, reason };
         };
         let response = format!("{endpoint} returned {status} {code}").trim_end().to_owned();
@@ -144,9 +150,7 @@ impl Server {
     }
 }
 
-/// Empty if there is none, or if it is too long for a code.
-fn word_after<'a>(text: &'a str, mark: &str) -> &'a str {
-    let rest = text.split_once(mark).map_or("", |(_, rest)| rest);
-    let word = rest.split(|c: char| !c.is_ascii_alphanumeric()).next();
-    word.filter(|word| word.len() <= 64).unwrap_or_default()
+fn error_code(body: &str) -> Option<&str> {
+    let code = body.split_once("<Code>")?.1.split_once("</Code>")?.0;
+    (code.len() <= 64 && code.chars().all(|c| c.is_ascii_alphanumeric())).then_some(code)
 }
