@@ -4,6 +4,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed=proto");
     let files = [
         "proto/admin.proto",
+        "proto/backup.proto",
         "proto/consensus.proto",
         "proto/get.proto",
         "proto/health.proto",

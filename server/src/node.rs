@@ -238,6 +238,7 @@ impl Node {
             stalled: Default::default(),
             compaction: Default::default(),
             scrub: Default::default(),
+            backup: Default::default(),
             disk_slow: AtomicBool::new(false),
             isolated: AtomicBool::new(false),
             catch_up: Arc::clone(opened.cluster.network.throttle()),

@@ -51,6 +51,7 @@ use uuid::Uuid;
 use crate::endpoints::ListenerView;
 use crate::fetch_sessions::FetchSessions;
 use crate::replicas::Replicas;
+pub use crate::state::backup;
 use crate::state::scrub::Scrub;
 use crate::state::{BehindHere, Report, Stalled};
 use jangbu_base::config::{Config, ObjectStoreConfig, StorageConfig};
@@ -101,6 +102,7 @@ pub struct Broker {
     pub compaction: Report,
     /// What the scrub has verified and found.
     pub scrub: Scrub,
+    pub backup: backup::BackupState,
     /// Whether the disk hangs or is far slower than those of the other brokers.
     pub disk_slow: AtomicBool,
     /// Whether a majority of the metadata voters has become unreachable.

@@ -2,6 +2,7 @@
 //!
 //! It is separate from `tasks` so that `Broker` can own it without importing them.
 
+pub mod backup;
 pub(super) mod choice;
 mod report;
 pub(crate) mod scrub;

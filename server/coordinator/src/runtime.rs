@@ -22,6 +22,7 @@ mod error;
 mod limit;
 mod machine;
 mod open;
+mod pause;
 mod queue;
 mod shard;
 mod shards;

@@ -13,6 +13,7 @@ mod driver;
 mod machine;
 mod markers;
 mod outbox;
+mod pause;
 mod records;
 mod rules;
 mod state;

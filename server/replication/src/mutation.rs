@@ -20,6 +20,8 @@ pub enum Mutation {
     NoFencing,
     /// A quiesced follower confirms entries before their sync.
     ConfirmUnsynced,
+    /// A restore point ends each partition on its own, without the transaction coordinator.
+    CutPerPartition,
 }
 
 static SELECTED: LazyLock<Option<Mutation>> = LazyLock::new(|| {
@@ -28,6 +30,7 @@ static SELECTED: LazyLock<Option<Mutation>> = LazyLock::new(|| {
         "skip-marker" => Mutation::SkipMarker,
         "no-aborted-after-snapshot" => Mutation::NoAbortedAfterSnapshot,
         "no-fencing" => Mutation::NoFencing,
+        "cut-per-partition" => Mutation::CutPerPartition,
         _ => {
             jangbu_log::error!(name, "ignoring an unknown JANGBU_TEST_MUTATION");
             return None;

@@ -9,6 +9,10 @@
     reason = "generated code"
 )]
 
+pub mod backup {
+    include!(concat!(env!("OUT_DIR"), "/jangbu.backup.rs"));
+}
+
 pub mod consensus {
     include!(concat!(env!("OUT_DIR"), "/jangbu.consensus.rs"));
 }

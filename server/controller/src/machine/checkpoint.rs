@@ -19,6 +19,13 @@ use jangbu_base::protocol::version;
 use jangbu_base::resources::quotas::Table;
 use jangbu_replication::consensus::ReplicaId;
 
+impl Data {
+    /// The encoded [`proto::State`], for a restore point.
+    pub fn encode(&self) -> Vec<u8> {
+        encode(self)
+    }
+}
+
 /// The whole image.
 pub(super) fn encode(data: &Data) -> Vec<u8> {
     let partition = |p: &TopicPartition| {

@@ -118,6 +118,7 @@ pub(super) async fn write<M: StateMachine>(shard: Arc<Shard<M>>) {
         if fitting.is_empty() {
             continue;
         }
+        let _writing = shard.writing.lock().await;
         let results = append::store(&shard, epoch, &fitting).await;
         tell(&shard, epoch, fitting, results);
     }

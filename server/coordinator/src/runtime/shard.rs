@@ -55,6 +55,8 @@ pub struct Shard<M: StateMachine> {
     pub(super) wake: Arc<Notify>,
     /// Wakes the writer.
     pub(super) queued: Notify,
+    /// Held during an append, and by a pause.
+    pub(super) writing: Arc<tokio::sync::Mutex<()>>,
     pub(super) ended: CancellationToken,
     started: Instant,
 }
@@ -95,6 +97,7 @@ impl<M: StateMachine> Shard<M> {
             applied: watch::Sender::new(Offset(0)),
             wake: Arc::default(),
             queued: Notify::new(),
+            writing: Arc::default(),
             started: Instant::now(),
         }
     }

@@ -192,7 +192,6 @@ impl<M: StateMachine> Group<M> {
     }
 
     /// The voters of the current configuration; of both sides if it is joint.
-    #[cfg(feature = "simulation")]
     pub fn voter_sets(&self) -> Vec<Vec<ReplicaId>> {
         let sets = |stored: &StoredMembership| {
             let sides = stored.membership().get_joint_config().iter();

@@ -107,7 +107,6 @@ impl<L: Log> Partition<L> {
     }
 
     /// The voters of the current configuration; of both sides if it is joint.
-    #[cfg(feature = "simulation")]
     pub fn voter_sets(&self) -> Vec<Vec<ReplicaId>> {
         self.group.voter_sets()
     }
