@@ -33,6 +33,7 @@ use tokio_util::task::TaskTracker;
 #[cfg(feature = "simulation")]
 pub use cluster::scale;
 pub use error::Error;
+use jangbu_backup::Backups;
 use jangbu_base::config::http::HttpConfig;
 use jangbu_base::config::security::{Protocol, SecurityConfig};
 use jangbu_base::config::{Config, Settings, StorageConfig};
@@ -53,8 +54,8 @@ use jangbu_controller::Controller;
 use jangbu_coordinator::Coordinators;
 use jangbu_http::v1;
 use jangbu_kafka::dispatch::APIS;
-use jangbu_kafka::listener;
 use jangbu_kafka::starting::Starting;
+use jangbu_kafka::{Services, listener};
 use jangbu_replication::partition::RemoteReads;
 pub use listeners::BoundListener;
 pub use local::Local;
@@ -295,13 +296,10 @@ impl Node {
         let coordinators = Arc::new(Coordinators::new(broker, &opened.sizes));
         opened.status.set_coordinators(&coordinators);
         v1::spawn_tasks(broker, &coordinators, opened.status.services(), &tasks);
-        listener::spawn(
-            Arc::clone(broker),
-            Arc::clone(&coordinators),
-            kafka,
-            tasks,
-            opened.has_peers,
-        );
+        let backups = Backups::start(broker, &coordinators, &tasks);
+        opened.status.set_backups(&backups);
+        let services = Arc::new(Services { coordinators: Arc::clone(&coordinators), backups });
+        listener::spawn(Arc::clone(broker), services, kafka, tasks, opened.has_peers);
         self.tasks.spawn(security::complete(Arc::clone(broker), opened.address(broker.id())));
         self.tasks.spawn(idle::run(Arc::clone(broker)));
         self.tasks.spawn(tiering::run(Arc::clone(broker)));

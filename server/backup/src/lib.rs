@@ -7,4 +7,13 @@
     reason = "internal to the server"
 )]
 
+mod backups;
+mod now;
+mod peer;
+mod rounds;
+mod status;
 pub mod upload;
+
+pub use backups::Backups;
+use backups::{REQUESTS_MAX, no_store};
+pub use now::Completed;

@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::v1::context::Services;
+use jangbu_backup::Backups;
 use jangbu_base::config::http::HttpConfig;
 use jangbu_base::security::Security;
 use jangbu_broker::Broker;
@@ -22,6 +23,7 @@ pub struct Status {
     services: Arc<Services>,
     broker: OnceLock<Arc<Broker>>,
     coordinators: OnceLock<Weak<Coordinators>>,
+    backups: OnceLock<Weak<Backups>>,
     waiting: Mutex<Waiting>,
     held: Mutex<Option<&'static str>>,
 }
@@ -43,6 +45,7 @@ impl Status {
             services: Arc::new(Services::new(http)),
             broker: OnceLock::new(),
             coordinators: OnceLock::new(),
+            backups: OnceLock::new(),
             waiting: Mutex::new(waiting),
             held: Mutex::default(),
         }
@@ -103,6 +106,16 @@ impl Status {
     /// Makes the coordinators available to the HTTP port and to other nodes.
     pub fn set_coordinators(&self, coordinators: &Arc<Coordinators>) {
         self.coordinators.get_or_init(|| Arc::downgrade(coordinators));
+    }
+
+    /// Makes the backup service available to other nodes.
+    pub fn set_backups(&self, backups: &Arc<Backups>) {
+        self.backups.get_or_init(|| Arc::downgrade(backups));
+    }
+
+    /// The backup service, while it runs.
+    pub fn backups(&self) -> Option<Arc<Backups>> {
+        self.backups.get()?.upgrade()
     }
 
     /// The coordinators, while they run.

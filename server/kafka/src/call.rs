@@ -13,6 +13,7 @@ use kafka_protocol::messages::{ApiKey, RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 
 use super::origin::Origin;
+use jangbu_backup::Backups;
 use jangbu_base::protocol::codes::ErrorCodes;
 use jangbu_base::protocol::{Key, layouts};
 use jangbu_base::resources::answers::Reserved;
@@ -47,6 +48,12 @@ pub(super) struct Format {
     pub(super) header_version: i16,
 }
 
+/// What handlers use besides the broker.
+pub struct Services {
+    pub coordinators: Arc<Coordinators>,
+    pub backups: Arc<Backups>,
+}
+
 /// One request, its header decoded.
 pub struct Call {
     pub key: Key,
@@ -63,7 +70,7 @@ pub struct Call {
     pub body: Bytes,
     /// Of a Produce request: the state of its connection.
     pub(crate) order: Option<Arc<ProduceOrder>>,
-    coordinators: Arc<Coordinators>,
+    services: Arc<Services>,
     access: Access,
 }
 
@@ -201,7 +208,7 @@ impl Call {
         Format { key, version, header_version }: Format,
         client_host: StrBytes,
         origin: Arc<Origin>,
-        coordinators: Arc<Coordinators>,
+        services: Arc<Services>,
     ) -> Result<Self, Refused> {
         let bytes = frame.len();
         let RequestHeader { correlation_id, client_id, .. } =
@@ -218,7 +225,7 @@ impl Call {
             bytes,
             body,
             order,
-            coordinators,
+            services,
             access: broker.access(&caller),
         })
     }
@@ -238,19 +245,24 @@ impl Call {
         quotas::Client { user: self.caller().principal.name(), id: self.client() }
     }
 
+    /// The backup service of this node.
+    pub fn backups(&self) -> &Arc<Backups> {
+        &self.services.backups
+    }
+
     /// The group coordinator of this node.
     pub fn groups(&self) -> &groups::Coordinator {
-        &self.coordinators.groups
+        &self.services.coordinators.groups
     }
 
     /// The schema registry of this node.
     pub fn schemas(&self) -> &Arc<schemas::Registry> {
-        &self.coordinators.schemas
+        &self.services.coordinators.schemas
     }
 
     /// The transaction coordinator of this node.
     pub fn transactions(&self) -> &Arc<transactions::Coordinator> {
-        &self.coordinators.transactions
+        &self.services.coordinators.transactions
     }
 
     /// Whether its answer waits for other members of a group, who may need the room of this request for theirs. What of it is kept then has

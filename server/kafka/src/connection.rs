@@ -34,6 +34,7 @@ use kafka_protocol::protocol::StrBytes;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::CancellationToken;
 
+use crate::Services;
 use crate::call::{Answer, Call, Refused, Response};
 use crate::dispatch;
 use crate::origin::Origin;
@@ -44,7 +45,6 @@ use jangbu_base::protocol::frame::{self, FrameReader};
 use jangbu_base::resources::metrics::Failure;
 use jangbu_base::security::stream::ReadHalf;
 use jangbu_broker::Broker;
-use jangbu_coordinator::Coordinators;
 use jangbu_produce::order::ProduceOrder;
 use metered::Metered;
 use output::Output;
@@ -112,7 +112,7 @@ impl Error {
 
 struct Connection {
     broker: Arc<Broker>,
-    coordinators: Arc<Coordinators>,
+    services: Arc<Services>,
     /// Where the client is, as Kafka writes it.
     host: StrBytes,
     origin: Arc<Origin>,
@@ -303,7 +303,7 @@ impl Connection {
     fn parse(&self, frame: Bytes) -> Result<Call, Refused> {
         let format = dispatch::format_of(&frame)?;
         let (host, origin) = (self.host.clone(), Arc::clone(&self.origin));
-        Call::parse(&self.broker, frame, format, host, origin, Arc::clone(&self.coordinators))
+        Call::parse(&self.broker, frame, format, host, origin, Arc::clone(&self.services))
     }
 
     /// Runs the handler, and adds its time to `ticket`. `None` when the client has gone, which is looked at where the answer

@@ -16,4 +16,5 @@ pub mod listener;
 mod origin;
 pub mod starting;
 
+pub use call::Services;
 pub use connection::local::connect_locally;

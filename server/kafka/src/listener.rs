@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use self::limits::{Addresses, Exceeded};
+use crate::Services;
 use crate::connection;
 use crate::starting::Starting;
 use jangbu_base::config::kafka::connections;
@@ -23,7 +24,6 @@ use jangbu_base::resources::descriptors::Descriptors;
 use jangbu_base::resources::slots::{Admitted, Slots};
 use jangbu_base::security::Listener;
 use jangbu_broker::Broker;
-use jangbu_coordinator::Coordinators;
 
 /// After a failed accept (out of file descriptors, say), wait this long before the next.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -49,7 +49,7 @@ impl Drop for Slot {
 
 struct Acceptor {
     broker: Arc<Broker>,
-    coordinators: Arc<Coordinators>,
+    services: Arc<Services>,
     tasks: TaskTracker,
     has_peers: bool,
     slots: Mutex<Slots>,
@@ -60,14 +60,14 @@ struct Acceptor {
 /// Accepts on each port until the node drains. The ports and their connections run as tasks of `tasks`.
 pub fn spawn(
     broker: Arc<Broker>,
-    coordinators: Arc<Coordinators>,
+    services: Arc<Services>,
     ports: Vec<(Arc<Listener>, Starting)>,
     tasks: TaskTracker,
     has_peers: bool,
 ) {
     let (slots, addresses, warned) = Default::default();
     let acceptor =
-        Arc::new(Acceptor { broker, coordinators, tasks, has_peers, slots, addresses, warned });
+        Arc::new(Acceptor { broker, services, tasks, has_peers, slots, addresses, warned });
     acceptor.log_bound();
     let resolver = Arc::clone(&acceptor);
     acceptor.tasks.spawn(async move {
@@ -187,14 +187,13 @@ impl Acceptor {
         };
         self.broker.metrics.connections_accepted.add(1);
         self.broker.metrics.connections_open.add(1);
-        let (broker, coordinators) = (Arc::clone(&self.broker), Arc::clone(&self.coordinators));
+        let (broker, services) = (Arc::clone(&self.broker), Arc::clone(&self.services));
         let (slot, listener) =
             (Slot { id, address, acceptor: Arc::clone(self) }, Arc::clone(listener));
         self.tasks.spawn(async move {
             pause(delay, &close).await;
             let authenticated = || slot.acceptor.slots.lock().authenticated(id);
-            connection::serve(broker, coordinators, stream, peer, listener, authenticated, close)
-                .await;
+            connection::serve(broker, services, stream, peer, listener, authenticated, close).await;
             drop(slot);
         });
         if evicted {

@@ -279,6 +279,13 @@ impl Cluster {
         });
     }
 
+    fn backup(self: &Arc<Self>, incoming: Incoming, request: bytes::Bytes) {
+        self.spawn(incoming, async move |cluster| {
+            let backups = cluster.status.backups().ok_or("the node is starting")?;
+            backups.serve(request).await.map(Response::Backup)
+        });
+    }
+
     /// Serves a request that came by a detour, or passes it on within the limit for its kind.
     fn detour(self: &Arc<Self>, incoming: Incoming, detour: Detour) {
         let envelope = match Envelope::open(incoming.from, detour) {
@@ -412,6 +419,7 @@ impl Service for Answers {
             }),
             Request::ReadEntries(request) => cluster.read_entries(incoming, request),
             Request::ReadCompacted(request) => cluster.read_compacted(incoming, request),
+            Request::Backup(request) => cluster.backup(incoming, request),
             Request::Detour(detour) => cluster.detour(incoming, detour),
             Request::Relay(request) => cluster.relay(incoming, request),
             Request::CancelRelay(request) => cluster.cancel_relay(incoming, request.id),

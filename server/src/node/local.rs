@@ -49,7 +49,9 @@ impl Local {
     pub async fn connect(&self) -> io::Result<impl AsyncRead + AsyncWrite + Send + use<>> {
         let coordinators = self.status.coordinators().ok_or(io::ErrorKind::ConnectionRefused)?;
         let (broker, listener) = (Arc::clone(&self.broker), Arc::clone(&self.listener));
-        jangbu_kafka::connect_locally(broker, coordinators, listener, &self.tasks).await
+        let backups = self.status.backups().ok_or(io::ErrorKind::ConnectionRefused)?;
+        let services = Arc::new(jangbu_kafka::Services { coordinators, backups });
+        jangbu_kafka::connect_locally(broker, services, listener, &self.tasks).await
     }
 
     /// The status and body of the response to a request for a URL under `/registry`.

@@ -19,6 +19,7 @@ use super::output::Output;
 use super::pending::Pending;
 use super::quick_ack::QuickAck;
 use super::{Connection, Error, Responses, idle_max};
+use crate::Services;
 use crate::origin::Origin;
 use jangbu_base::platform::net::TcpStream;
 use jangbu_base::protocol::frame::{self, FrameReader};
@@ -27,7 +28,6 @@ use jangbu_base::security::principal::Principal;
 use jangbu_base::security::stream::Stream;
 use jangbu_base::security::{Listener, tls};
 use jangbu_broker::Broker;
-use jangbu_coordinator::Coordinators;
 
 /// Generous, because some clients advance a handshake only when the application polls them.
 const HANDSHAKE_TIME: Duration = Duration::from_secs(30);
@@ -36,7 +36,7 @@ const HANDSHAKE_TIME: Duration = Duration::from_secs(30);
 /// `authenticated` is called when the listener's handshakes are complete.
 pub(crate) async fn serve(
     broker: Arc<Broker>,
-    coordinators: Arc<Coordinators>,
+    services: Arc<Services>,
     stream: TcpStream,
     peer: SocketAddr,
     listener: Arc<Listener>,
@@ -58,7 +58,7 @@ pub(crate) async fn serve(
     let is_sasl = listener.protocol.is_sasl();
     let principal = certified.unwrap_or_else(Principal::anonymous);
     let origin = Origin::new(peer, listener, principal);
-    let mut connection = Connection::new(broker, coordinators, stream, origin);
+    let mut connection = Connection::new(broker, services, stream, origin);
     if is_sasl {
         let logging_in = Box::pin(connection.login_until(deadline));
         if close.run_until_cancelled(logging_in).await != Some(true) {
@@ -114,7 +114,7 @@ pub(super) fn timed_out(allowed: Duration) -> String {
 impl Connection {
     pub(super) fn new(
         broker: Arc<Broker>,
-        coordinators: Arc<Coordinators>,
+        services: Arc<Services>,
         stream: Stream,
         origin: Origin,
     ) -> Self {
@@ -129,7 +129,7 @@ impl Connection {
         Self {
             frames: FrameReader::new(input, broker.config.request_bytes_max),
             broker,
-            coordinators,
+            services,
             host: StrBytes::from_string(format!("/{}", origin.address.ip())),
             origin: Arc::new(origin),
             responses,

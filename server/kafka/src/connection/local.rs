@@ -11,13 +11,13 @@ use jangbu_engine::plug;
 use tokio_util::task::TaskTracker;
 
 use super::Connection;
+use crate::Services;
 use crate::origin::Origin;
 use jangbu_base::platform::net::{TcpListener, TcpStream};
 use jangbu_base::security::Listener;
 use jangbu_base::security::principal::Principal;
 use jangbu_base::security::stream::Stream;
 use jangbu_broker::Broker;
-use jangbu_coordinator::Coordinators;
 
 /// Returns the client's end, which sees the broker addresses of `listener`.
 ///
@@ -25,7 +25,7 @@ use jangbu_coordinator::Coordinators;
 /// If there is no socket, or another process connected first.
 pub async fn connect_locally(
     broker: Arc<Broker>,
-    coordinators: Arc<Coordinators>,
+    services: Arc<Services>,
     listener: Arc<Listener>,
     tasks: &TaskTracker,
 ) -> io::Result<TcpStream> {
@@ -39,7 +39,7 @@ pub async fn connect_locally(
     server.set_nodelay(true)?;
     let (close, origin) =
         (broker.draining.child_token(), Origin::new(peer, listener, Principal::node()));
-    let mut connection = Connection::new(broker, coordinators, Stream::Plain(server), origin);
+    let mut connection = Connection::new(broker, services, Stream::Plain(server), origin);
     tasks.spawn(async move {
         if let Err(error) = plug::around(pin!(connection.run(&close))).await {
             jangbu_log::debug!(%error, "local connection closed");

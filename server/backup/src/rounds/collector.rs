@@ -1,0 +1,63 @@
+//! Runs the garbage collector beside the rounds, one pass at a time.
+
+use std::time::Duration;
+
+use jangbu_broker::now_ms;
+use jangbu_remote::catalog::Catalog;
+use jangbu_remote::gc::{Collector, Policy};
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+const PERIOD_MAX: Duration = Duration::from_secs(3600);
+const PASSES_PER_WINDOW: u64 = 8;
+const RETRY: Duration = Duration::from_secs(60);
+
+/// Dropping it cancels the pass.
+#[derive(Default)]
+pub(super) struct Schedule {
+    collector: Collector,
+    running: JoinSet<(Collector, Option<jangbu_remote::Error>)>,
+    started: Option<Instant>,
+    /// Why the last pass failed or was incomplete.
+    pub(super) error: Option<jangbu_remote::Error>,
+}
+
+impl Schedule {
+    /// Takes the result of a finished pass. Returns whether it found damage.
+    pub(super) fn reap(&mut self) -> bool {
+        let Some(Ok(ended)) = self.running.try_join_next() else { return false };
+        (self.collector, self.error) = ended;
+        self.error.as_ref().is_some_and(jangbu_remote::Error::is_damage)
+    }
+
+    pub(super) fn start_if_due(
+        &mut self,
+        catalog: &Catalog,
+        retention_ms: u64,
+        pinned: Option<u64>,
+    ) {
+        let was_outage = self.error.as_ref().is_some_and(|error| !error.is_damage());
+        let period = Duration::from_millis(retention_ms / PASSES_PER_WINDOW);
+        let period = period.min(if was_outage { RETRY } else { PERIOD_MAX });
+        if !self.running.is_empty() || self.started.is_some_and(|at| at.elapsed() < period) {
+            return;
+        }
+        self.started = Some(Instant::now());
+        let (mut collector, catalog) = (self.collector, catalog.clone());
+        self.running.spawn(async move {
+            let policy = Policy { now_ms: now_ms(), retention_ms, pinned };
+            let error = match collector.collect(&catalog, policy).await {
+                Ok(report) => {
+                    let (points, objects, bytes) = (report.points, report.objects, report.bytes);
+                    jangbu_log::debug!(points, objects, bytes, "deleted expired backups");
+                    report.damage.into_iter().next()
+                }
+                Err(error) => Some(error),
+            };
+            if let Some(error) = &error {
+                jangbu_log::warn!(%error, "garbage collection of the object store is incomplete");
+            }
+            (collector, error)
+        });
+    }
+}

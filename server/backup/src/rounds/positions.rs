@@ -1,0 +1,75 @@
+//! What a node reports about its replicas for a cut. It reads memory only, and wakes no quiesced group.
+
+use jangbu_base::protocol::proto::backup::{Class, Position, Positions, Terms, Voters};
+use jangbu_broker::Broker;
+use jangbu_broker::topics::{OFFSETS_TOPIC, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC};
+use jangbu_engine::PartitionId;
+use jangbu_replication::partition::Partition;
+
+pub(super) fn class_of(topic: &str) -> Class {
+    match topic {
+        TRANSACTIONS_TOPIC => Class::Transactions,
+        OFFSETS_TOPIC => Class::Groups,
+        SCHEMAS_TOPIC => Class::Schemas,
+        _ => Class::Data,
+    }
+}
+
+pub(crate) fn read(broker: &Broker, class: Class) -> Positions {
+    let mut positions = Positions::default();
+    let topics: Vec<_> = {
+        let image = broker.controller.image();
+        // A restored topic has records as soon as it appears.
+        for restore in image.restores.pending.values() {
+            let count = restore.topic.as_ref().map_or(0, |topic| topic.partitions.len());
+            positions.nonempty.extend((restore.first_group..).take(count));
+        }
+        image.topics().filter(|topic| class_of(&topic.name) == class).cloned().collect()
+    };
+    for placed in topics.iter().flat_map(|topic| &topic.partitions) {
+        let id = placed.group;
+        let may_have_records = match broker.replicas.get(id) {
+            Some(replica) => {
+                positions.led.extend(position(&replica));
+                replica.end().0 > 0
+            }
+            None => broker.replicas.is_fenced(id) || has_stored_records(broker, id),
+        };
+        if may_have_records {
+            positions.nonempty.push(id.0);
+        }
+    }
+    positions
+}
+
+/// For a replica that has not started yet. In doubt it has records.
+fn has_stored_records(broker: &Broker, id: PartitionId) -> bool {
+    broker.engine.replica(id).is_some_and(|replica| {
+        let log = broker.engine.existing_log(id, replica).ok().flatten();
+        log.is_none_or(|log| log.state().end_offset.0 > 0)
+    })
+}
+
+/// A replica leads only once it has applied an entry of its term, so its high watermark covers all earlier terms.
+fn position(replica: &Partition) -> Option<Position> {
+    let leadership = replica.leadership();
+    if !leadership.local {
+        return None;
+    }
+    let stable = replica.last_stable().0;
+    let end = replica.bounds().high_watermark.0;
+    let sets = replica.voter_sets().into_iter();
+    let configs =
+        sets.map(|set| Voters { replicas: set.iter().map(|id| id.0).collect() }).collect();
+    Some(Position { group: replica.id().0, term: leadership.term.0, end, stable, configs })
+}
+
+pub(crate) fn terms(broker: &Broker) -> Terms {
+    let mut terms = Terms::default();
+    for replica in broker.replicas.all() {
+        terms.groups.push(replica.id().0);
+        terms.replicas.push(replica.replica().0);
+        terms.terms.push(replica.leadership().term.0);
+    }
+    terms
+}

@@ -1,0 +1,77 @@
+//! This node's copy of the backup's status.
+//!
+//! It is kept in the data directory, so the age is right after a restart during an outage, and a
+//! store that has lost manifests is noticed.
+
+use jangbu_base::platform::spawn_blocking;
+use jangbu_base::protocol::proto::backup::{Description, Status};
+use jangbu_broker::{Broker, backup, now_ms};
+use jangbu_remote::names;
+use prost::Message;
+
+use crate::Backups;
+
+const KEY: &str = "backup.status";
+
+/// The stored status, which the broker shows from now on.
+pub(crate) fn load(broker: &Broker) -> Status {
+    let stored = broker.engine.node_value(KEY).ok().flatten();
+    let status = stored.and_then(|bytes| Status::decode(&bytes[..]).ok());
+    let status = status.unwrap_or_else(|| Status { since_ms: now_ms(), ..Status::default() });
+    show(broker, status.clone());
+    status
+}
+
+fn show(broker: &Broker, status: Status) {
+    broker.backup.set(backup::Status {
+        newest_point_ms: status.newest_point_ms,
+        since_ms: status.since_ms,
+        error: status.error,
+        error_ms: status.error_ms,
+        backlog_records: status.backlog_records,
+        collector_error: status.collector_error,
+    });
+}
+
+/// `status`, with the progress that only `other` knows of.
+pub(crate) fn merge(status: Status, other: &Status) -> Status {
+    Status {
+        newest_point_ms: status.newest_point_ms.max(other.newest_point_ms),
+        since_ms: status.since_ms.min(other.since_ms),
+        manifest: status.manifest.max(other.manifest),
+        ..status
+    }
+}
+
+impl Backups {
+    pub(crate) fn known_status(&self) -> Status {
+        self.status.lock().clone()
+    }
+
+    pub(crate) async fn update_status(&self, update: impl FnOnce(Status) -> Status) {
+        let value = {
+            let mut status = self.status.lock();
+            let updated = update(status.clone());
+            if updated == *status {
+                return;
+            }
+            show(&self.broker, updated.clone());
+            *status = updated;
+            status.encode_to_vec()
+        };
+        let engine = self.broker.engine.clone();
+        if let Ok(Err(error)) = spawn_blocking(move || engine.set_node_value(KEY, &value)).await {
+            jangbu_log::debug!(%error, "failed to save the backup status");
+        }
+    }
+
+    pub(crate) fn describe(&self) -> Description {
+        let replicas = self.broker.replicas.all();
+        let tiered = replicas.iter().filter_map(|replica| replica.remote_extents().pop());
+        let newest = tiered.max_by_key(|extent| extent.object.map(|id| (id.birth, id.nonce)));
+        Description {
+            status: self.broker.store.is_some().then(|| self.known_status()),
+            tiered_object: newest.as_ref().map(names::of),
+        }
+    }
+}
