@@ -327,6 +327,26 @@ tests:
       - expr: count by (instance) (ALERTS{alertname="JangbuSeriesLimitReached", alertstate="firing"})
         eval_time: 30m
         exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: JangbuBackupOverdue
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_backup_age_seconds{job="jangbu", instance="ok"}', values: '20+0x60' }
+      - { series: 'jangbu_backup_age_seconds{job="jangbu", instance="bad"}', values: '90+60x60' }
+      - { series: 'jangbu_backup_overdue{job="jangbu", instance="ok"}', values: '0+0x60' }
+      - { series: 'jangbu_backup_overdue{job="jangbu", instance="bad"}', values: '1+0x60' }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JangbuBackupOverdue", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: JangbuBackupDamaged
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_backup_damaged_objects{job="jangbu", instance="ok"}', values: '0+0x60' }
+      - { series: 'jangbu_backup_damaged_objects{job="jangbu", instance="bad"}', values: '1+0x60' }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JangbuBackupDamaged", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
   - name: an election fires nothing
     interval: 1m
     input_series:

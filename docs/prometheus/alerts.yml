@@ -231,6 +231,22 @@ groups:
         annotations:
           summary: "An open transaction has blocked {{ $labels.topic }}-{{ $labels.partition }} at offset {{ $value }} for 20 minutes."
           description: "read_committed consumers, key lookups and compaction stop there. Find it with `jangbu txn list --topic {{ $labels.topic }}`, and end it with `jangbu txn abort`."
+      - alert: JangbuBackupOverdue
+        expr: jangbu_backup_age_seconds and jangbu_backup_overdue == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has seen no new restore point for {{ $value | humanizeDuration }}."
+          description: "jangbu backup status shows the last error. Check the object store, and that every partition has a leader."
+      - alert: JangbuBackupDamaged
+        expr: jangbu_backup_damaged_objects > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} knows of {{ $value }} damaged or missing objects in the object store."
+          description: "jangbu backup verify names them. Restores and reads of tiered records that need them fail."
       - alert: JangbuCertificateExpiringSoon
         expr: jangbu_certificate_expiry_timestamp_seconds - time() < 14 * 86400 >= 86400
         for: 15m

@@ -6,6 +6,7 @@
 //!
 //! Not here: the verdict, which the client derives (`client/src/health.rs`).
 
+mod backup;
 mod damage;
 mod links;
 mod partitions;
@@ -21,6 +22,7 @@ use futures_util::future::join_all;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+pub use self::backup::backup;
 pub use self::damage::{METADATA_TOPIC, damage};
 use self::poll::Polled;
 pub use self::readiness::catching_up;

@@ -16,6 +16,16 @@ test('the overview shows health, charts and brokers', async ({ page, cluster }) 
   await expect(page).toHaveURL(/minutes=60/);
 });
 
+test('the overview shows whether backups are on, and their age', async ({ page }) => {
+  await page.goto('/');
+  const stat = page.locator('.stat', { hasText: 'Backup' });
+  await expect(stat).toContainText('Off');
+  const json = { store: 'file:///backup', age_ms: 600_000, overdue: true, damaged_objects: 0 };
+  await page.route('**/api/v1/cluster/backup', (route) => route.fulfill({ json }));
+  await page.reload();
+  await expect(stat).toContainText(/10 min ago.*Overdue/);
+});
+
 test('the config of another broker can be changed', async ({ page }) => {
   await page.goto('/ui/brokers?q=log.');
   await expect(page.getByRole('table', { name: 'Cluster-wide configs' })).toBeVisible();

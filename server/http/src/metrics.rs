@@ -2,6 +2,7 @@
 //!
 //! Names, types and descriptions: `metrics/families.rs` and the files it lists. The format: `metrics/page.rs`.
 
+mod backup;
 mod clients;
 mod errors;
 mod families;
@@ -22,7 +23,7 @@ use tokio::task::JoinError;
 
 use clients::Clients;
 use jangbu_base::platform::spawn_blocking;
-use jangbu_base::protocol::proto::health::{Damage, Space};
+use jangbu_base::protocol::proto::health::{Backup, Damage, Space};
 use jangbu_base::resources::metrics::Metrics;
 use jangbu_broker::{Broker, survey};
 use jangbu_coordinator::Coordinators;
@@ -42,6 +43,7 @@ struct Sources<'a> {
     space: EngineSpace,
     usage: Space,
     damage: Damage,
+    backup: Backup,
     process: Process,
     /// The limit on the series of each of `topics`, `lag`, `transactions` and `clients`.
     series_max: usize,
@@ -83,6 +85,7 @@ fn render(
         space: broker.engine.space().unwrap_or_default(),
         usage: broker.space(),
         damage: survey::damage(broker),
+        backup: survey::backup(broker),
         process: Process::read(),
         series_max,
         topics: Topics::read(broker, series_max),

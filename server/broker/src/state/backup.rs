@@ -25,15 +25,19 @@ impl Status {
 }
 
 #[derive(Debug, Default)]
-pub struct BackupState(Mutex<Option<Status>>);
+pub struct BackupState {
+    status: Mutex<Option<Status>>,
+    /// How many bad objects the last verification found, and a description of the first.
+    pub damage: Mutex<(u64, String)>,
+}
 
 impl BackupState {
     /// Returns `None` if this node has no object store.
     pub fn status(&self) -> Option<Status> {
-        self.0.lock().clone()
+        self.status.lock().clone()
     }
 
     pub fn set(&self, status: Status) {
-        *self.0.lock() = Some(status);
+        *self.status.lock() = Some(status);
     }
 }

@@ -191,6 +191,6 @@ fn vitals(broker: &Broker, sizes: Option<Vec<TopicSize>>, unreachable: Vec<i32>)
         certificate_file: expiring.map(|(file, _)| file.to_owned()).unwrap_or_default(),
         certificate_seconds_left: expiring.map(|(_, at)| at.saturating_sub(now_ms() / 1000)),
         reload_error: broker.security.reload_error(),
-        backup: None,
+        backup: Some(super::backup(broker)),
     }
 }

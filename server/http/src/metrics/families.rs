@@ -4,7 +4,7 @@
 
 use super::page::{Kind, Page, plain, seconds};
 use super::{
-    Sources, clients, errors, groups, health, repair, security, space, topics, transactions,
+    Sources, backup, clients, errors, groups, health, repair, security, space, topics, transactions,
 };
 use jangbu_base::resources::metrics::{LookupResult, index};
 use jangbu_base::resources::quotas::Kind as Quota;
@@ -39,6 +39,7 @@ pub(super) fn all() -> impl Iterator<Item = &'static Family> {
         security::FAMILIES,
         space::FAMILIES,
         repair::FAMILIES,
+        backup::FAMILIES,
     ];
     lists.into_iter().flatten()
 }

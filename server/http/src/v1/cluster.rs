@@ -2,6 +2,7 @@
 //!
 //! Every route here responds without a metadata quorum, from what this node and its reachable peers know.
 
+mod backup;
 pub mod brokers;
 mod health;
 pub(super) mod liveness;
@@ -24,6 +25,7 @@ pub(super) fn routes() -> OpenApiRouter<Shared> {
     OpenApiRouter::default()
         .routes(routes!(get_cluster))
         .routes(routes!(health::get_health))
+        .routes(routes!(backup::get_backup))
         .routes(routes!(series::get_metrics))
         .routes(routes!(brokers::list_brokers))
         .routes(routes!(brokers::get_broker))

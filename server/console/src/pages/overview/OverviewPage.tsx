@@ -6,6 +6,7 @@ import { Card, Meter, PagedTable, PageHeader, Stat, Stats, type Column } from '.
 import { formatNumber, formatPercent, NONE } from '../../lib/format';
 import { links } from '../../lib/url';
 import { BrokerTable } from '../brokers/BrokerTable';
+import { BackupStat } from './BackupStat';
 import { HealthCard } from './HealthCard';
 import { Traffic } from './Traffic';
 
@@ -76,6 +77,7 @@ export function OverviewPage() {
         />
         <Stat label="Topics" value={formatNumber(cluster?.topics)} />
         <Stat label="Partitions" value={formatNumber(cluster?.partitions)} />
+        <BackupStat />
       </Stats>
       <Traffic />
       <Card title="Brokers" flush>

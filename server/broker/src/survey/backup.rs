@@ -1,0 +1,29 @@
+//! The state of the backup for health checks, metrics and the HTTP API. It never waits for the object store.
+
+use crate::{Broker, now_ms};
+use jangbu_base::protocol::proto::health::Backup;
+
+/// A restore point may be late by one interval, and at least by this much.
+const GRACE_MS: u64 = 30_000;
+
+pub fn backup(broker: &Broker) -> Backup {
+    let (Some(store), Some(status)) = (&broker.store, broker.backup.status()) else {
+        return Backup::default();
+    };
+    let interval_ms = broker.object_store.backup_interval_ms;
+    let age_ms = status.age_ms(now_ms()).unsigned_abs();
+    let (verified, example) = broker.backup.damage.lock().clone();
+    let unreadable = broker.replicas.remote().damaged();
+    Backup {
+        store: store.url(),
+        interval_ms,
+        retention_ms: broker.object_store.backup_retention_ms,
+        newest_point_ms: status.newest_point_ms,
+        age_ms,
+        is_overdue: age_ms > interval_ms.saturating_add(interval_ms.max(GRACE_MS)),
+        last_error: status.error.or(status.collector_error),
+        // Both may have found the same objects.
+        damaged_objects: verified.max(unreadable.len() as u64),
+        damage_example: unreadable.into_iter().next().unwrap_or(example),
+    }
+}
