@@ -3,6 +3,7 @@
 
 pub(crate) mod acl;
 pub(crate) mod apply;
+pub(crate) mod backup;
 mod bench;
 pub(crate) mod cert;
 mod cluster;
@@ -47,7 +48,7 @@ Exit codes:
   2  invalid command line
   3  no broker is reachable, or no schema registry
   4  invalid row or schema in the input
-  5  topic, partition, group, transaction, key, schema, user, ACL, broker or cluster not found
+  5  topic, partition, group, transaction, key, schema, user, ACL, broker, cluster or restore point not found
   6  timed out waiting for a response or acknowledgement, or a transaction timed out
 
 Named clusters are defined in ~/.config/jangbu/clusters.toml (or the file named by JANGBU_CLUSTERS):
@@ -98,7 +99,7 @@ pub(crate) enum Command {
     /// Renew and add node certificates with the CA of `init`.
     #[command(subcommand)]
     Cert(cert::CertCommand),
-    /// Create, list, describe, alter, grow, trim and delete topics.
+    /// Create, list, describe, alter, grow, trim, delete and restore topics.
     #[command(subcommand)]
     Topic(TopicCommand),
     /// Show and change topic, broker and group configs.
@@ -107,6 +108,9 @@ pub(crate) enum Command {
     /// List brokers and reassign partitions.
     #[command(subcommand)]
     Cluster(ClusterCommand),
+    /// Write, list and verify restore points.
+    #[command(subcommand)]
+    Backup(backup::BackupCommand),
     /// List, describe and delete consumer groups, and reset their offsets.
     #[command(subcommand)]
     Group(group::GroupCommand),

@@ -4,6 +4,7 @@
 
 mod acl;
 mod apply;
+mod backup;
 mod bench;
 mod cli;
 mod cluster;
@@ -74,6 +75,7 @@ async fn run(cli: &Cli) -> anyhow::Result<()> {
         Command::Topic(command) => topic::run(command, cli.json).await,
         Command::Config(command) => config::run(command, cli.json).await,
         Command::Cluster(command) => cluster::run(command, cli.json).await,
+        Command::Backup(command) => backup::run(command, cli.json).await,
         Command::Group(command) => group::run(command, cli.json).await,
         Command::Txn(command) => txn::run(command, cli.json).await,
         Command::User(command) => user::run(command, cli.json).await,

@@ -1,6 +1,7 @@
-//! `jangbu topic`: create, list, describe, alter, grow, trim and delete topics.
+//! `jangbu topic`: create, list, describe, alter, grow, trim, delete and restore topics.
 
 mod partitions;
+mod restore;
 pub(crate) mod warning;
 
 use jangbu_client::{
@@ -25,6 +26,7 @@ pub(crate) async fn run(command: &TopicCommand, json: bool) -> anyhow::Result<()
         TopicCommand::Alter(args) => cluster::factor::alter(args, json).await,
         TopicCommand::Grow(args) => partitions::grow(args, json).await,
         TopicCommand::Trim(args) => partitions::trim(args, json).await,
+        TopicCommand::Restore(args) => restore::run(args, json).await,
         TopicCommand::Delete(args) => {
             connect(&args.brokers).await?.delete_topic(&args.name).await?;
             say(json, &format!("deleted {}", args.name), json!({ "deleted": args.name }))
@@ -132,6 +134,8 @@ async fn sizes(brokers: &Brokers, json: bool) -> anyhow::Result<()> {
 struct Extent<'a> {
     partition: &'a Partition,
     earliest: Option<i64>,
+    /// Known only in a tiered topic, whose earlier records are in the object store.
+    local_start: Option<i64>,
     end: Option<i64>,
 }
 
@@ -141,12 +145,6 @@ async fn describe(client: &Client, name: &str, json: bool) -> anyhow::Result<()>
     let places: Vec<TopicPartition> = topic.partitions.iter().map(place).collect();
     let earliest = client.offsets(&places, Position::Earliest).await?;
     let end = client.offsets(&places, Position::Latest).await?;
-    let extents = topic.partitions.iter().zip(&places).map(|(partition, place)| Extent {
-        partition,
-        earliest: earliest.get(place).copied(),
-        end: end.get(place).copied(),
-    });
-    let extents: Vec<Extent> = extents.collect();
     let mut configs = match client.configs(&ConfigResource::Topic(name.to_owned())).await {
         Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
             tracing::warn!("configs are not shown: no ACL allows DescribeConfigs on the topic");
@@ -154,6 +152,18 @@ async fn describe(client: &Client, name: &str, json: bool) -> anyhow::Result<()>
         }
         configs => configs?,
     };
+    let is_tiered = configs.iter().any(|config| {
+        config.name == "remote.storage.enable"
+            && config.value.as_ref().is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    });
+    let local = if is_tiered { Some(client.local_start_offsets(&places).await?) } else { None };
+    let extents = topic.partitions.iter().zip(&places).map(|(partition, place)| Extent {
+        partition,
+        earliest: earliest.get(place).copied(),
+        local_start: local.as_ref().and_then(|local| local.get(place).copied()),
+        end: end.get(place).copied(),
+    });
+    let extents: Vec<Extent> = extents.collect();
     configs.retain(|config| config.source == ConfigSource::Own);
     // Another broker may refuse DescribeLogDirs, and the rest is useful without it.
     let storage = client.storage_of_leaders(&topic).await.ok();
@@ -177,14 +187,18 @@ fn describe_json(
     let partitions: Vec<Value> = extents
         .iter()
         .map(|extent| {
-            json!({
+            let mut partition = json!({
                 "partition": extent.partition.number,
                 "leader": extent.partition.leader.map(|leader| leader.0),
                 "replicas": ids(&extent.partition.replicas),
                 "in_sync": ids(&extent.partition.in_sync),
                 "earliest": extent.earliest,
                 "end": extent.end,
-            })
+            });
+            if let Some(offset) = extent.local_start {
+                partition["local_start"] = offset.into();
+            }
+            partition
         })
         .collect();
     let configs: serde_json::Map<String, Value> =
@@ -218,6 +232,12 @@ fn describe_text(
             "  size: {logical}, {compressed} compressed at rest (compression ratio {ratio:.2})"
         ))?;
     }
+    let remote = extents.iter().filter_map(|extent| Some(extent.local_start? - extent.earliest?));
+    let remote = remote.reduce(i64::saturating_add);
+    if let Some(remote) = remote {
+        let remote = output::grouped(u64::try_from(remote).unwrap_or(0));
+        output::line(&format!("  tiered: {remote} offsets are only in the object store"))?;
+    }
     for config in configs {
         let value = config.value.as_deref().unwrap_or("(hidden)");
         output::line(&format!("  {} = {value}", config.name))?;
@@ -228,16 +248,20 @@ fn describe_text(
     let told = |offset: Option<i64>| offset.map_or("-".into(), |offset| offset.to_string());
     let row = |extent: &Extent| {
         let leader = extent.partition.leader.map_or("none".into(), |leader| leader.0.to_string());
-        vec![
+        let mut row = vec![
             extent.partition.number.to_string(),
             leader,
             joined(&extent.partition.replicas),
             joined(&extent.partition.in_sync),
             told(extent.earliest),
             told(extent.end),
-        ]
+        ];
+        row.extend(remote.map(|_| told(extent.local_start)));
+        row
     };
     let rows: Vec<_> = extents.iter().map(row).collect();
-    output::table(&["PARTITION", "LEADER", "REPLICAS", "ISR", "EARLIEST", "END"], &rows)?;
+    let mut header = vec!["PARTITION", "LEADER", "REPLICAS", "ISR", "EARLIEST", "END"];
+    header.extend(remote.and(Some("LOCAL START")));
+    output::table(&header, &rows)?;
     Ok(())
 }

@@ -106,10 +106,10 @@ impl Client {
 
     /// Creates the topic `new_name` from `topic` in the newest point at or before `time_ms`, or else in the newest point that has
     /// it. It also needs Read on `topic` and Create on `new_name`. Time-based retention of the new topic begins after
-    /// `pause_retention`. Progress counts partitions.
+    /// `pause_retention`. Progress counts the bytes of all replicas.
     ///
     /// # Errors
-    /// As [`Client::restore_points`], and [`Error::Broker`] with `TopicAlreadyExists`, or `ResourceNotFound` without such a point.
+    /// As [`Client::restore_points`], and [`Error::Broker`] with `TopicAlreadyExists`, or `UnknownTopicOrPartition` without such a point.
     /// A restore that has begun continues if the connection is lost.
     pub async fn restore_topic(
         &self,

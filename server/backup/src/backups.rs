@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::task::TaskTracker;
 
+use crate::admin::Jobs;
 use crate::rounds::member::Member;
 use crate::rounds::{STEP_TIMEOUT, leader};
 use crate::status;
@@ -24,6 +25,7 @@ pub struct Backups {
     pub(crate) broker: Arc<Broker>,
     pub(crate) transactions: Arc<transactions::Coordinator>,
     pub(crate) uploader: Option<Arc<Uploader>>,
+    pub(crate) jobs: Jobs,
     pub(crate) member: Mutex<Member>,
     pub(crate) status: Mutex<Status>,
     pub(crate) requests: mpsc::Sender<oneshot::Sender<Finished>>,
@@ -42,6 +44,7 @@ impl Backups {
             broker: Arc::clone(broker),
             transactions: Arc::clone(&coordinators.transactions),
             uploader: store.clone().map(|store| Arc::new(Uploader::new(Arc::clone(broker), store))),
+            jobs: Jobs::default(),
             member: Mutex::default(),
             status: Mutex::new(store.as_ref().map(|_| status::load(broker)).unwrap_or_default()),
             requests,

@@ -7,6 +7,7 @@
     reason = "internal to the server"
 )]
 
+pub mod admin;
 mod backups;
 mod now;
 mod peer;

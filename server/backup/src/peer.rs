@@ -34,6 +34,7 @@ impl Backups {
                 Kind::Now(_) => Reply::Finished(self.next_round().await?),
                 Kind::Damage(damage) => {
                     self.uploader()?.damaged(&damage.objects);
+                    *self.broker.backup.damage.lock() = (damage.count, damage.example);
                     DONE
                 }
                 Kind::Begin(begin) => Reply::Begun(self.begin(round, &begin).await),

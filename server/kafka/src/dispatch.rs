@@ -196,6 +196,8 @@ pub static APIS: &[Api] = &[
         => raw handlers::describe_health::handle),
     api!(own DiscardLost, 0..=0, Handler("Alter on the cluster")
         => raw handlers::discard_lost::handle),
+    api!(own ManageBackup, 0..=0, Handler("Alter on the cluster; to restore, Read on the topic and Create on the new one")
+        => raw handlers::manage_backup::handle),
 ];
 
 /// Looks up the API and version that a request frame names.

@@ -37,6 +37,7 @@ ELSEWHERE = {
     10000: "`jangbu get`",
     10001: "`jangbu cluster health`",
     10002: "`jangbu cluster discard-lost`",
+    10003: "`jangbu backup`",
 }
 CRATE = ["cargo", "test", "--release", "--locked", "-q", "-p", "jangbu-tools", "--test", "tools", "--", "client::"]
 

@@ -2,11 +2,12 @@
 
 use clap::{Args, Subcommand};
 
+use super::backup::TopicRestoreArgs;
 use super::group::Partitions;
 use super::{Brokers, key_value};
 use crate::timestamp::Timestamp;
 
-/// Create, list, describe, alter, grow, trim and delete topics.
+/// Create, list, describe, alter, grow, trim, delete and restore topics.
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 Examples:
@@ -53,6 +54,12 @@ Examples:
     /// Delete a topic and all its records.
     #[command(after_help = "Examples:\n  jangbu topic delete flights")]
     Delete(NamedTopic),
+    /// Restore a topic, also a deleted one, from the cluster's backup, and wait until it is readable.
+    #[command(after_help = "\
+Examples:
+  jangbu topic restore flights
+  jangbu topic restore flights --to 2026-01-31T12:00:00Z --as flights-at-noon")]
+    Restore(TopicRestoreArgs),
 }
 
 /// A topic to be created.

@@ -27,11 +27,16 @@ impl Drop for Node {
 
 impl Node {
     fn start() -> Self {
+        Self::start_with(&[])
+    }
+
+    fn start_with(flags: &[&str]) -> Self {
         let data = TempDir::new().unwrap();
         let mut child = Command::new(PROGRAM)
             .args(["serve", "--json", "--memory", "64MiB", "--http", "127.0.0.1:0", "--authorize"])
             .args(["--listen", "SASL_PLAINTEXT://127.0.0.1:0", "--data"])
             .arg(data.path())
+            .args(flags)
             .env("JANGBU_BOOTSTRAP_USER", format!("{}:{}", ADMIN.0, ADMIN.1))
             .stdout(Stdio::piped())
             .spawn()
@@ -139,4 +144,29 @@ fn the_shortcuts_allow_producing_and_consuming_until_they_are_removed() {
     assert_eq!(node.exit_code(ADMIN, &format!("acl remove {producer}")), 5);
     assert_eq!(node.admin("acl remove --principal alice", "").len(), 3);
     assert!(node.admin("acl list", "").is_empty());
+}
+
+#[test]
+fn restoring_a_topic_needs_alter_on_the_cluster_read_on_the_source_and_create_on_the_copy() {
+    let store = TempDir::new().unwrap();
+    let node = Node::start_with(&["--object-store", &format!("file://{}", store.path().display())]);
+    let alice = ("alice", "secret");
+    node.admin("user create alice --new-password-file -", alice.1);
+    node.admin("topic create salaries", "");
+    node.admin("backup now", "");
+    let restore = "topic restore salaries --as copy";
+    let needed = ["alter --cluster-resource", "read --topic salaries", "create --topic copy"];
+    let acl = |verb: &str, rule: &str| {
+        node.admin(&format!("acl {verb} --allow-principal alice --operation {rule}"), "");
+    };
+    for rule in needed {
+        acl("add", rule);
+    }
+    for rule in needed {
+        acl("remove", rule);
+        let error = String::from_utf8(node.run(alice, restore, "").stderr).unwrap();
+        assert!(error.contains("no ACL allows"), "{rule}: {error}");
+        acl("add", rule);
+    }
+    assert_eq!(node.exit_code(alice, restore), 0);
 }

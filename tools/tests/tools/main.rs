@@ -9,6 +9,7 @@ mod rows;
 mod access_control;
 mod addresses;
 mod apply;
+mod backup_commands;
 mod bench;
 mod cli;
 mod client;

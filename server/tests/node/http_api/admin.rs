@@ -265,7 +265,13 @@ async fn each_route_needs_the_acls_of_its_kafka_api() {
         ("PATCH /brokers/2/configs", change.clone(), "alter_configs cluster -", 200),
         ("GET /cluster/metrics", json!({}), "describe cluster -", 200),
     ];
-    for path in ["/cluster/health", "/cluster/configs", "/reassignments", "/topics/other"] {
+    for path in [
+        "/cluster/backup",
+        "/cluster/health",
+        "/cluster/configs",
+        "/reassignments",
+        "/topics/other",
+    ] {
         assert_eq!(ann.get(&format!("/api/v1{path}")).await.status, 403, "{path}");
     }
     patch(&ann, "/cluster", json!({}), 403).await;
