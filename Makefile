@@ -26,7 +26,7 @@ OPTIONS =
 help: ## List the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1|\2/p' Makefile | awk -F '|' '{ printf "%-25s %s\n", $$1, $$2 }'
 
-demo: ## Stream 336,776 rows through a node, kill it midway and verify them; then run consumer groups and schemas
+demo: ## Stream 336,776 rows through a node, kill it midway and verify them; then run consumer groups, schemas and a restore
 	@scripts/demo
 
 cluster-demo: ## Stream the same rows through three nodes and kill a leader

@@ -1,4 +1,4 @@
-"""Streams a CSV file through a node that is killed on the way, reads it back with kcat, checks every row; then a bus of topics and groups.
+"""Streams a CSV file through a node that is killed on the way, reads it back with kcat, checks every row; then a bus of topics and groups, and a restore.
 
 Usage: demo.py JANGBU FLIGHTS.csv, beside which is weather.csv
 
@@ -149,6 +149,12 @@ def ask(node, header, by_key):
     print(f"the latest of {len(by_key[key]):,} rows for this key, in {took * 1000:.0f} ms including process startup")
 
 
+def delete_and_restore(node):
+    for words in (["backup", "now"], ["topic", "delete", TOPIC], ["topic", "restore", TOPIC], ["backup", "verify"]):
+        print("$ jangbu " + " ".join(words), flush=True)
+        subprocess.run([node.binary, *words, "--brokers", node.kafka], timeout=PRODUCE_SECONDS, check=True)
+
+
 def run(node, path):
     header, by_key, total = read_input(path)
     step(f"Start a node on {node.kafka} and create a topic with {PARTITIONS} partitions")
@@ -166,6 +172,9 @@ def run(node, path):
     step("Look up a key")
     ask(node, header, by_key)
     demo_schemas.run(node.binary, node.kafka, path)
+    step("Delete the flights, restore them from the backup, and compare with the file again")
+    delete_and_restore(node)
+    compare(header, by_key, total, read_back(node))
     print(f"stopped with SIGTERM in {node.stop() * 1000:.0f} ms")
 
 

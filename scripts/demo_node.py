@@ -44,7 +44,7 @@ class Node:
         """Starts it; returns the seconds until it listens and until all partitions have a leader."""
         began = time.monotonic()
         command = [self.binary, "serve", "--data", str(HOME / "node"), "--listen", self.kafka]
-        command += ["--http", self.http, "--json"]
+        command += ["--http", self.http, "--object-store", (HOME / "backup").resolve().as_uri(), "--json"]
         with open(HOME / "node.log", "ab") as log:
             self.process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=log)
         line = self.process.stdout.readline()
