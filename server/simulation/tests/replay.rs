@@ -1,4 +1,4 @@
-//! A seed gives the same run in every process, and the runner reports what did not pass.
+//! A seed gives the same run in every process, the runner reports what did not pass, and the checks of backups can fail.
 
 use std::process::Command;
 
@@ -6,9 +6,14 @@ use serde_json::Value;
 
 /// The exit code, and the line of each seed.
 fn simulate(arguments: &[&str]) -> (Option<i32>, Vec<Value>) {
+    simulate_mutant("", arguments)
+}
+
+fn simulate_mutant(mutation: &str, arguments: &[&str]) -> (Option<i32>, Vec<Value>) {
     let logs = tempfile::tempdir().expect("a directory can be created");
     let mut command = Command::new(env!("CARGO_BIN_EXE_jangbu-simulation"));
     command.args(["--json", "--jobs", "1", "--keep"]).arg(logs.path()).args(arguments);
+    command.env("JANGBU_TEST_MUTATION", mutation);
     let output = command.output().expect("the program starts");
     let lines = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>();
     let lines = lines.map(|line| line.expect("the output is JSON"));
@@ -21,6 +26,46 @@ fn two_processes_give_the_same_trace_whatever_they_log() {
     assert!(runs[0]["simulated_ms"].as_u64() > Some(10_000), "too short to tell: {runs:?}");
     assert_ne!(runs[0]["digest"], runs[1]["digest"]);
     assert_eq!(simulate(&["1", "2", "--verbose"]).1, runs);
+}
+
+/// Any change to the code changes the histories, so the tests try these seeds until one shows what they need.
+fn backup_seeds() -> impl Iterator<Item = String> {
+    (2007..).step_by(8).take(30).map(|seed: u64| seed.to_string())
+}
+
+#[test]
+fn backup_seeds_restore_every_point_and_reach_the_hard_cases() {
+    let mut missing = vec![
+        "aborts by restore",
+        "compacted points",
+        "delete records",
+        "delete topic",
+        "points with a copy",
+        "reassign",
+        "remote aborted records",
+        "resumed clusters",
+        "store faults",
+        "topic restores under faults",
+    ];
+    for seed in backup_seeds() {
+        let (code, runs) = simulate(&[&seed]);
+        assert_eq!(code, Some(0), "{runs:?}");
+        missing.retain(|name| runs[0]["operations"][*name].as_u64().unwrap_or(0) == 0);
+        if missing.is_empty() {
+            assert_eq!(simulate(&[&seed]).1, runs, "the seed replays identically");
+            return;
+        }
+    }
+    panic!("no seed has {missing:?}");
+}
+
+#[test]
+fn backup_seeds_fail_if_each_partition_is_cut_on_its_own() {
+    let is_caught = backup_seeds().any(|seed| {
+        let (_, runs) = simulate_mutant("cut-per-partition", &[&seed]);
+        runs[0]["failure"].as_str().is_some_and(|text| text.starts_with("restore/atomicity"))
+    });
+    assert!(is_caught);
 }
 
 #[test]

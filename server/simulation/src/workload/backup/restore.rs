@@ -75,7 +75,7 @@ async fn check(
     image.check_transactions(run)?;
     image.check_references(&mut actor).await?;
     image.check_restored_topics(history, point)?;
-    if let Some((_, promise)) = history.promises.borrow().range(..=point.time_ms).next_back() {
+    if let Some(promise) = history.promises.borrow().get(&point.time_ms) {
         image.check_promise(promise)?;
     }
     if run.chance(25) && bank::accounts().iter().all(|account| image.logs.contains_key(account)) {
