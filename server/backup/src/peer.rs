@@ -39,8 +39,10 @@ impl Backups {
                 }
                 Kind::Begin(begin) => Reply::Begun(self.begin(round, &begin).await),
                 Kind::Pause(pause) => Reply::Positions(self.pause(round, pause).await?),
-                Kind::Read(read) => Reply::Positions(positions::read(&self.broker, read.class())),
-                Kind::Resume(_) => Reply::Positions(self.resume(round)?),
+                Kind::Read(read) => {
+                    Reply::Positions(positions::read(&self.broker, read.class()).await)
+                }
+                Kind::Resume(_) => Reply::Positions(self.resume(round).await?),
                 Kind::Confirm(_) => Reply::Terms(positions::terms(&self.broker)),
                 Kind::Stage(stage) => self.stage(round, stage).map(|()| DONE)?,
                 Kind::Upload(upload) => self.start_upload(round, upload).map(|()| DONE)?,

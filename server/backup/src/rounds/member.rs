@@ -147,8 +147,8 @@ impl Backups {
         Ok(positions)
     }
 
-    pub(crate) fn resume(&self, id: u64) -> Result<Positions, String> {
-        let positions = positions::read(&self.broker, Class::Transactions);
+    pub(crate) async fn resume(&self, id: u64) -> Result<Positions, String> {
+        let positions = positions::read(&self.broker, Class::Transactions).await;
         self.round(id)?.resume.cancel();
         Ok(positions)
     }

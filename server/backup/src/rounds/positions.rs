@@ -1,9 +1,9 @@
-//! What a node reports about its replicas for a cut. It reads memory only, and wakes no quiesced group.
+//! What a node reports about its replicas for a cut. It wakes no quiesced group.
 
+use jangbu_base::platform::spawn_blocking;
 use jangbu_base::protocol::proto::backup::{Class, Position, Positions, Terms, Voters};
 use jangbu_broker::Broker;
 use jangbu_broker::topics::{OFFSETS_TOPIC, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC};
-use jangbu_engine::PartitionId;
 use jangbu_replication::partition::Partition;
 
 pub(super) fn class_of(topic: &str) -> Class {
@@ -15,7 +15,7 @@ pub(super) fn class_of(topic: &str) -> Class {
     }
 }
 
-pub(crate) fn read(broker: &Broker, class: Class) -> Positions {
+pub(crate) async fn read(broker: &Broker, class: Class) -> Positions {
     let mut positions = Positions::default();
     let topics: Vec<_> = {
         let image = broker.controller.image();
@@ -26,28 +26,25 @@ pub(crate) fn read(broker: &Broker, class: Class) -> Positions {
         }
         image.topics().filter(|topic| class_of(&topic.name) == class).cloned().collect()
     };
-    for placed in topics.iter().flat_map(|topic| &topic.partitions) {
-        let id = placed.group;
-        let may_have_records = match broker.replicas.get(id) {
+    let mut unstarted = Vec::new();
+    for id in topics.iter().flat_map(|topic| &topic.partitions).map(|placed| placed.group) {
+        match broker.replicas.get(id) {
             Some(replica) => {
                 positions.led.extend(position(&replica));
-                replica.end().0 > 0
+                positions.nonempty.extend((replica.end().0 > 0).then_some(id.0));
             }
-            None => broker.replicas.is_fenced(id) || has_stored_records(broker, id),
-        };
-        if may_have_records {
+            None if broker.replicas.is_fenced(id) => positions.nonempty.push(id.0),
+            None => unstarted.extend(broker.engine.replica(id).map(|replica| (id, replica))),
+        }
+    }
+    for (id, replica) in unstarted {
+        let engine = broker.engine.clone();
+        let log = spawn_blocking(move || engine.existing_log(id, replica)).await;
+        if !matches!(log, Ok(Ok(Some(log))) if log.state().end_offset.0 == 0) {
             positions.nonempty.push(id.0);
         }
     }
     positions
-}
-
-/// For a replica that has not started yet. In doubt it has records.
-fn has_stored_records(broker: &Broker, id: PartitionId) -> bool {
-    broker.engine.replica(id).is_some_and(|replica| {
-        let log = broker.engine.existing_log(id, replica).ok().flatten();
-        log.is_none_or(|log| log.state().end_offset.0 > 0)
-    })
 }
 
 /// A replica leads only once it has applied an entry of its term, so its high watermark covers all earlier terms.
