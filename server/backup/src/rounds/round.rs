@@ -29,6 +29,9 @@ use super::{Failure, STEP_TIMEOUT, STORE_WAIT, transfer};
 use crate::peer::unexpected;
 use crate::{Backups, Completed};
 
+/// A point that is further ahead came from a wrong clock, and must not misdate the later ones.
+const SKEW_MS_MAX: i64 = 10_000;
+
 pub(super) struct Round<'a> {
     backups: &'a Backups,
     id: u64,
@@ -87,8 +90,7 @@ impl<'a> Round<'a> {
         let may_collect = !is_restoring && self.parts.values().all(|part| part.is_checked);
         self.commit(session, may_collect.then_some(floor), full).await?;
         self.check_complete()?;
-        // Rounds up, since the point may include what happened in this millisecond.
-        point.time_ms = point.time_ms.max(session.newest_point_ms.unwrap_or(0)).saturating_add(1);
+        point.time_ms = point_time(point.time_ms, session.newest_point_ms);
         (point.manifest, point.committing) = (session.catalog.sequence(), cut.committing);
         points::write(session.catalog.store(), &point).await?;
         session.newest_point_ms = Some(point.time_ms);
@@ -293,6 +295,12 @@ impl<'a> Round<'a> {
         });
         join_all(calls).await;
     }
+}
+
+/// Rounds up, since the point may include what happened in the millisecond of its cut.
+fn point_time(cut_ms: i64, previous_ms: Option<i64>) -> i64 {
+    let previous_ms = previous_ms.filter(|ms| ms.saturating_sub(cut_ms) <= SKEW_MS_MAX);
+    cut_ms.max(previous_ms.unwrap_or(cut_ms)).saturating_add(1)
 }
 
 impl Part {
