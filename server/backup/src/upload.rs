@@ -19,6 +19,7 @@ mod tracked;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use jangbu_base::config::memory::Sizes;
@@ -89,6 +90,8 @@ pub struct Uploader {
     objects: Arc<Objects>,
     /// Locked for a whole round.
     planner: tokio::sync::Mutex<Planner>,
+    /// That of the last round.
+    birth: AtomicU64,
     /// The pinned log starts.
     pins: Mutex<BTreeMap<PartitionId, Offset>>,
     /// One entry for each partition that is led here.
@@ -104,6 +107,7 @@ impl Uploader {
             limits,
             objects: Arc::new(Objects::new(store, limits.segment_bytes)),
             planner: tokio::sync::Mutex::new(Planner::new(limits)),
+            birth: AtomicU64::new(0),
             pins: Mutex::default(),
             tracked: Mutex::default(),
         }
@@ -136,6 +140,10 @@ impl Uploader {
     /// None is begun after `budget`, except the first; those in flight are awaited. Cancelling is safe.
     pub async fn upload(&self, birth: u64, targets: Vec<Target>, budget: Duration) -> Vec<Outcome> {
         let mut planner = self.planner.lock().await;
+        if self.birth.swap(birth, Ordering::Relaxed) > birth {
+            // The store has been emptied, with the objects of all jobs.
+            self.tracked.lock().clear();
+        }
         self.forget_others();
         Box::pin(Round::new(self, birth, budget).run(targets, &mut planner)).await
     }

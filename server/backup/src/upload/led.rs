@@ -327,7 +327,7 @@ impl Led {
         self.chain.extents.append(&mut rest);
     }
 
-    pub(super) fn finish(mut self, uploader: &Uploader) -> Result<Outcome, Failure> {
+    pub(super) fn finish(mut self, uploader: &Uploader, birth: u64) -> Result<Outcome, Failure> {
         let (chain, partition, mut tracked) =
             (&mut self.chain, &self.partition, self.tracked.lock());
         plan::observe(chain, &self.facts, now_ms());
@@ -336,14 +336,18 @@ impl Led {
         }
         let grace_ms =
             (uploader.broker.storage.erase_deadline_ms / 8).clamp(GRACE_MIN_MS, GRACE_MAX_MS);
-        chain::retire(chain, tracked.readable(partition, Duration::from_millis(grace_ms)));
+        let readable = tracked.readable(partition, Duration::from_millis(grace_ms));
+        // Later births are from a store that has been emptied since.
+        chain::retire(chain, readable.filter(|one| one.object.is_some_and(|id| id.birth <= birth)));
         partition.check_leader(tracked.epoch).map_err(|_| Error::NotLeader)?;
         let returned = Some(chain::fingerprint(chain));
         tracked.returned = returned;
         if let Some(job) = tracked.job.as_mut().filter(|_| self.has_adopted) {
             job.returned = returned;
         }
-        let is_exact = self.pinned == Some(Offset(chain.start))
+        // Without a pin, only a start that has not moved since the last round is known to precede the cut.
+        let unmoved = self.committed.as_ref().map_or(0, |committed| committed.start);
+        let is_exact = self.pinned.map_or(unmoved, |pinned| pinned.0) == chain.start
             && chain.end == self.facts.end
             && !self.is_damaged;
         let failure = self.failure.filter(|one| !is_exact && !matches!(one, Failure::Overtaken));

@@ -118,7 +118,7 @@ impl Objects {
             damage: Damage::default(),
             required: Arc::new(Semaphore::new(REQUIRED_UNITS)),
             optional: Arc::new(Semaphore::new(OPTIONAL_UNITS)),
-            threads: Semaphore::new(platform::cores().div_ceil(2)),
+            threads: Semaphore::new(platform::cores()),
             segment_bytes_max: segment_bytes,
             segment_bytes: segment_bytes.into(),
         }

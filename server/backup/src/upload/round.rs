@@ -54,10 +54,12 @@ impl<'a> Round<'a> {
         let mut outcomes = Vec::with_capacity(ids.len());
         for (id, led) in ids.into_iter().zip(opened) {
             consume_budget().await;
-            outcomes.push(led.and_then(|led| led.finish(uploader)).unwrap_or_else(|failure| {
-                let error = Some(failure.to_string());
-                Outcome { id, chain: None, is_checked: false, is_exact: false, error }
-            }));
+            outcomes.push(led.and_then(|led| led.finish(uploader, birth)).unwrap_or_else(
+                |failure| {
+                    let error = Some(failure.to_string());
+                    Outcome { id, chain: None, is_checked: false, is_exact: false, error }
+                },
+            ));
         }
         outcomes
     }
