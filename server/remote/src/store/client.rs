@@ -24,6 +24,8 @@ use crate::{Error, Result};
 
 /// A request may take this long, plus the time for its bytes at [`BYTES_PER_MS_MIN`].
 const TIMEOUT: Duration = Duration::from_secs(15);
+/// A sync on a busy disk can stall for longer, and a retry would only queue behind it.
+const DIRECTORY_TIMEOUT: Duration = Duration::from_secs(60);
 const BYTES_PER_MS_MIN: u64 = 512;
 pub(super) const TRUNCATED: &str = "it is truncated";
 
@@ -199,7 +201,8 @@ impl Store {
             return Err(self.refused(name, "it is open for reading only"));
         }
         let mut running = std::pin::pin!(self.client.run(op, work));
-        let (mut waited, mut wait) = (Duration::ZERO, TIMEOUT);
+        let mut wait = if self.is_directory() { DIRECTORY_TIMEOUT } else { TIMEOUT };
+        let mut waited = Duration::ZERO;
         while !wait.is_zero() {
             if let Ok(result) = tokio::time::timeout(wait, &mut running).await {
                 return result.map_err(|error| self.classify(op, name, &error));
