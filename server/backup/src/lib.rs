@@ -12,6 +12,7 @@ mod backups;
 mod now;
 mod peer;
 mod rounds;
+pub mod seed;
 mod status;
 pub mod upload;
 

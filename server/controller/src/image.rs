@@ -100,11 +100,19 @@ pub struct Topic {
     pub settings: TopicSettings,
     /// Further settings, resolved together with `settings`.
     pub extra: ExtraSettings,
+    /// After a restore, no record expires before this time. A change of `retention.ms` ends that.
+    pub retention_paused_until_ms: i64,
     /// This node's counters. They are not metadata, but live here so that counting needs no lookup and they end with the topic.
     pub traffic: Arc<Traffic>,
 }
 
 impl Topic {
+    /// The settings that retention follows at `now_ms`.
+    pub fn retention_at(&self, now_ms: i64) -> TopicSettings {
+        let is_paused = now_ms < self.retention_paused_until_ms;
+        if is_paused { TopicSettings { retention_ms: -1, ..self.settings } } else { self.settings }
+    }
+
     pub(super) fn resolve(&mut self, broker: &BrokerConfigs) {
         // Values were checked when they were set; should a newer version know fewer, defaults hold.
         self.settings =

@@ -33,6 +33,7 @@ pub mod restores;
 mod sessions;
 mod submit;
 mod subscriptions;
+pub mod successor;
 mod top_up;
 mod users;
 mod version;

@@ -171,6 +171,7 @@ fn create_topic(data: &mut Data, command: proto::CreateTopic) -> Result<(), outc
         configs: command.configs,
         settings: TopicSettings::defaults(),
         extra: ExtraSettings::defaults(),
+        retention_paused_until_ms: 0,
         traffic: Arc::default(),
     });
     Ok(())
@@ -209,7 +210,10 @@ fn set_topic_configs(
     if topic.configs != command.seen {
         return Err(outcome::Error::Stale);
     }
-    let topic = Topic { configs: command.configs, ..Topic::clone(topic) };
+    let keeps_pause = topic.configs.get("retention.ms") == command.configs.get("retention.ms");
+    let retention_paused_until_ms = if keeps_pause { topic.retention_paused_until_ms } else { 0 };
+    let topic =
+        Topic { configs: command.configs, retention_paused_until_ms, ..Topic::clone(topic) };
     data.insert(topic);
     Ok(())
 }

@@ -34,7 +34,7 @@ const TERM_GAP: u64 = 1_000_000;
 /// Raft group ids that a recovery skips.
 const GROUP_GAP: u32 = 1_000_000;
 /// Producer ids that a recovery skips.
-const PRODUCER_GAP: i64 = 1_000_000_000_000;
+pub(super) const PRODUCER_GAP: i64 = 1_000_000_000_000;
 /// Broker ids that a recovery skips.
 const BROKER_GAP: i32 = 1000;
 
@@ -130,7 +130,7 @@ fn check_members(data: &Data, surveys: &[Survey]) -> Result<(), String> {
     Ok(())
 }
 
-fn next_term(data: &Data, surveys: &[Survey]) -> Result<Term, String> {
+pub(super) fn next_term(data: &Data, surveys: &[Survey]) -> Result<Term, String> {
     let reported = data.placements().filter_map(|placed| data.leader(placed.group));
     let terms = reported.map(|(_, term)| term.0).chain(surveys.iter().map(|s| s.term_max));
     let term = terms.fold(data.last_term.0, u64::max).saturating_add(TERM_GAP);

@@ -84,6 +84,7 @@ impl Data {
             configs: new.configs,
             settings: TopicSettings::defaults(),
             extra: ExtraSettings::defaults(),
+            retention_paused_until_ms: restore.retention_paused_until_ms,
             traffic: Arc::default(),
         };
         topic.resolve(self.own_configs());

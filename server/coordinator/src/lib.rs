@@ -13,6 +13,7 @@
 pub mod auto_create;
 pub mod configs;
 pub mod groups;
+pub mod restore;
 pub mod runtime;
 pub mod schemas;
 pub mod transactions;

@@ -17,7 +17,7 @@
 //! Not here: what the records mean, and which Kafka error code an [`Error`] becomes.
 
 mod append;
-mod batch;
+pub(crate) mod batch;
 mod error;
 mod limit;
 mod machine;

@@ -38,6 +38,7 @@ mod responder;
 mod retired;
 mod router;
 mod runtime;
+pub(crate) mod seed;
 #[cfg(test)]
 mod simulation;
 mod space;

@@ -118,7 +118,7 @@ pub(super) async fn expire(broker: &Broker, remote: bool) {
             broker.controller.image().partition(partition.id()).map(|(topic, _)| Arc::clone(topic));
         let Some(topic) = topic else { continue };
         partition.set_class(retention::class(&retention::local(&topic.settings, &topic.extra)));
-        let limits = retention::limits(&topic.settings, now_ms());
+        let limits = retention::limits(&topic.retention_at(now_ms()), now_ms());
         let Some(limits) = limits.filter(|_| partition.leads()) else { continue };
         let slack_ms = retention::slack_ms(&topic.settings, &topic.extra);
         if tasks.len() >= PARALLEL_MAX {

@@ -27,6 +27,7 @@ pub(crate) fn cluster(brokers: i32, dead: &[i32], partitions: &[Vec<i32>]) -> Da
         configs: Default::default(),
         settings: TopicSettings::defaults(),
         extra: ExtraSettings::defaults(),
+        retention_paused_until_ms: 0,
         traffic: Default::default(),
     });
     data

@@ -24,6 +24,11 @@ impl Data {
     pub fn encode(&self) -> Vec<u8> {
         encode(self)
     }
+
+    /// The inverse of [`Self::encode`], without the configs of any one broker in effect.
+    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
+        decode(bytes, &Holder { broker: -1, ..Holder::default() })
+    }
 }
 
 /// The whole image.
@@ -43,6 +48,7 @@ pub(super) fn encode(data: &Data) -> Vec<u8> {
         id: t.id.as_bytes().to_vec(),
         partitions: t.partitions.iter().map(partition).collect(),
         configs: t.configs.clone(),
+        retention_paused_until_ms: t.retention_paused_until_ms,
     };
     let configs = |(broker, configs): (&Option<i32>, &BTreeMap<String, String>)| {
         proto::BrokerConfigs { broker: *broker, configs: configs.clone() }
@@ -132,6 +138,7 @@ fn insert_topic(data: &mut Data, topic: proto::Topic) -> Result<(), String> {
         configs: topic.configs,
         settings: TopicSettings::defaults(),
         extra: ExtraSettings::defaults(),
+        retention_paused_until_ms: topic.retention_paused_until_ms,
         traffic: Arc::default(),
     });
     for p in told {

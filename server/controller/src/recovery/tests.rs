@@ -27,6 +27,7 @@ fn metadata(index: u64, partitions: &[TopicPartition]) -> Metadata {
             configs: BTreeMap::new(),
             settings: TopicSettings::defaults(),
             extra: ExtraSettings::defaults(),
+            retention_paused_until_ms: 0,
             traffic: Default::default(),
         });
     });

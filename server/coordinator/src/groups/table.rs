@@ -166,6 +166,31 @@ impl Table {
         self.groups.get(group)
     }
 
+    /// Empties every group, so that none waits for the members of a restore point, and restarts the retention of its offsets.
+    pub(crate) fn after_restore(&self, now_ms: i64) -> Vec<Record> {
+        let emptied = |old: &GroupValue| GroupValue {
+            protocol_type: old.protocol_type.clone(),
+            generation: old.generation.saturating_add(1),
+            protocol: None,
+            leader: None,
+            since_ms: now_ms,
+            members: Vec::new(),
+        };
+        let mut records = Vec::new();
+        for (group, stored) in &self.groups {
+            records.extend(stored.group.iter().map(|old| Record::group(group, Some(emptied(old)))));
+            let pieces = stored.consumer.iter().flat_map(|pieces| pieces.emptying());
+            records.extend(pieces.map(|piece| Record::Consumer { group: group.clone(), piece }));
+            records.extend(stored.offsets.iter().map(|(topic, partition, old)| Record::Offset {
+                group: group.clone(),
+                topic: topic.to_owned(),
+                partition,
+                value: Some(Committed { committed_ms: now_ms, expires_ms: None, ..old.clone() }),
+            }));
+        }
+        records
+    }
+
     /// All groups, by name.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &Stored)> {
         self.groups.iter().map(|(group, stored)| (group.as_str(), stored))

@@ -16,6 +16,7 @@ use super::request::{Selector, Visibility};
 pub(super) const GLOBAL: &str = "";
 /// What an entry is assumed to take besides its text.
 const ENTRY_BYTES: usize = 512;
+const RESTORE_ID_GAP: i32 = 100_000;
 
 /// Schemas, subjects and settings, with their indexes.
 #[derive(Debug, Default)]
@@ -98,6 +99,11 @@ impl Table {
     /// An estimate of its memory.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// Skips the ids that clients may have been given since a restore point.
+    pub(crate) fn after_restore(&self) -> Record {
+        Record::LastId(self.last_id + RESTORE_ID_GAP.min((i32::MAX - self.last_id) / 2))
     }
 
     pub(super) fn last_id(&self) -> i32 {

@@ -11,6 +11,8 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use super::records::Record;
+
 /// Estimated memory of a table entry without its id and partitions.
 const ENTRY_BYTES: usize = 256;
 /// Estimated memory of a topic in a transaction, beyond its stored size.
@@ -179,6 +181,28 @@ impl Table {
     /// The part of [`Self::bytes`] that the partitions of transactions take.
     pub(super) fn partition_bytes(&self) -> usize {
         self.partition_bytes
+    }
+
+    /// Completes every transaction as the markers of a restore do, and fences every producer. One may have any epoch by now,
+    /// except the last.
+    pub(crate) fn after_restore(&self, now_ms: i64) -> Vec<Record> {
+        let fenced = |old: &Transaction| Transaction {
+            producer: Producer { epoch: i16::MAX, ..old.producer },
+            previous: None,
+            next_id: None,
+            state: match old.state {
+                State::PrepareCommit => State::CompleteCommit,
+                State::Ongoing | State::PrepareAbort => State::CompleteAbort,
+                ended => ended,
+            },
+            partitions: Partitions::default(),
+            updated_ms: now_ms,
+            ..*old
+        };
+        let sorted = BTreeMap::from_iter(&self.ids).into_iter();
+        sorted
+            .map(|(id, old)| Record { id: Arc::clone(id), state: Some(Arc::new(fenced(old))) })
+            .collect()
     }
 
     /// Sets the state of `id`, or removes the id.

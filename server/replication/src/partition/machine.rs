@@ -209,6 +209,9 @@ impl<L: Log> PartitionMachine<L> {
                 self.progress.tier.delete_before(start);
             }
             Ok(Some(proto::command::Command::SetTier(tier))) => self.progress.tier.apply(tier),
+            Ok(Some(proto::command::Command::ForgetProducers(_))) => {
+                self.progress.tables.lock().forget_silent(next_offset, i64::MAX);
+            }
             Ok(None) => jangbu_log::warn!("skipping a command from a newer version"),
             Err(error) => jangbu_log::error!(%error, "cannot decode a committed command"),
         }

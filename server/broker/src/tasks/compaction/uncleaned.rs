@@ -133,6 +133,7 @@ mod tests {
             settings: TopicSettings::new(&configs, &broker).unwrap(),
             extra: ExtraSettings::new(&configs, &broker).unwrap(),
             configs,
+            retention_paused_until_ms: 0,
             traffic: Default::default(),
         });
         (ms, bytes)

@@ -84,6 +84,15 @@ impl Stored {
         all
     }
 
+    /// The tombstones that leave an empty group.
+    pub(in crate::groups) fn emptying(&self) -> Vec<Piece> {
+        self.tombstones(&Self {
+            epoch: self.epoch,
+            target_epoch: self.target_epoch,
+            ..Self::default()
+        })
+    }
+
     /// All of it as records. The last one makes it a group: before that it is remains of one.
     pub(super) fn pieces(&self) -> Vec<Piece> {
         let mut all = Vec::new();

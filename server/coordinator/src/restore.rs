@@ -1,0 +1,67 @@
+//! The records that a restore appends to the internal topics, because clients have moved on since its point.
+//!
+//! Invariant: they depend only on the log and the given time, so every replica appends the same.
+
+use std::io;
+
+use bytes::Bytes;
+use jangbu_engine::PartitionLog;
+use jangbu_engine::batch::{Header, Marker};
+
+use crate::runtime::{StateMachine, batch};
+use crate::{groups, schemas, transactions};
+
+const READ_BYTES: usize = 1 << 20;
+/// An offset with its metadata takes up to about 4 KiB.
+const BATCH_RECORDS: usize = 128;
+
+/// The batches for a partition of `topic` whose transactions have all ended; none for a user's topic. Blocks.
+pub fn epilogue(topic: &str, log: &PartitionLog, now_ms: i64) -> io::Result<Vec<Bytes>> {
+    if topic == groups::Machine::TOPIC.name {
+        derive::<groups::Machine>(log, now_ms, |table| table.after_restore(now_ms))
+    } else if topic == transactions::Driver::TOPIC.name {
+        derive::<transactions::Driver>(log, now_ms, |table| table.after_restore(now_ms))
+    } else if topic == schemas::Machine::TOPIC.name {
+        derive::<schemas::Machine>(log, now_ms, |table| vec![table.after_restore()])
+    } else {
+        Ok(Vec::new())
+    }
+}
+
+fn derive<M: StateMachine>(
+    log: &PartitionLog,
+    now_ms: i64,
+    records: impl FnOnce(&M::Table) -> Vec<M::Record>,
+) -> io::Result<Vec<Bytes>> {
+    let (mut table, state) = (M::Table::default(), log.state());
+    let mut from = state.log_start_offset;
+    loop {
+        let entries = log.read(from, state.end_offset, READ_BYTES).map_err(io::Error::other)?;
+        let Some(last) = entries.last() else { break };
+        from = last.next_offset();
+        for entry in &entries {
+            apply::<M>(&mut table, &entry.payload)?;
+        }
+    }
+    let pairs: Vec<_> = records(&table).iter().map(M::encode).collect();
+    let chunks = pairs.chunks(BATCH_RECORDS);
+    Ok(chunks.map(|pairs| batch::encode(&Vec::from_iter(pairs), None, now_ms)).collect())
+}
+
+fn apply<M: StateMachine>(table: &mut M::Table, stored: &[u8]) -> io::Result<()> {
+    let header = Header::parse_stored(stored).map_err(io::Error::other)?;
+    if header.is_control()
+        && let Some(marker) = Marker::parse(stored)
+    {
+        M::end_transaction(None, marker.producer_id, marker.is_commit, table);
+    }
+    let applied = batch::decode(stored, |key, value| match M::decode(key, value) {
+        Ok(record) if header.is_transactional() => {
+            M::apply_pending(None, header.producer_id, record, table);
+        }
+        Ok(record) => M::apply(None, record, table),
+        // The coordinator skips it too, with a warning.
+        Err(_) => {}
+    });
+    applied.map_err(io::Error::other)
+}

@@ -1,0 +1,184 @@
+//! Builds a replica from the batches of a backup, with their offsets and leader epochs.
+//!
+//! ```text
+//! compacted batches | snapshot | batches | markers, coordinator records, ForgetProducers
+//!      (staged)                            (in the seed's term)
+//! ```
+//! Invariant: no checkpoint lies inside the last part, so a seed resumes before it or is complete.
+//!
+//! All methods may block. Their writes are durable with the engine's next sync.
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use jangbu_engine::batch::{Header, Marker};
+use jangbu_engine::{EntryKind, Offset, PartitionLog, Term, at_rest};
+use jangbu_remote::proto::{Chain, Extent, Point};
+use jangbu_remote::section::Batch;
+use prost::Message;
+
+use super::machine::{PartitionMachine, Progress};
+use crate::consensus::seed::{self, Seeded, Writer};
+use crate::consensus::{ReplicaId, force};
+use crate::producers::MarkerTime;
+use jangbu_base::protocol::proto::partition as proto;
+
+/// What a replica is built from.
+pub struct SeedPlan {
+    pub chain: Arc<Chain>,
+    /// The start of the chain, if that stays in the object store.
+    pub remote: Vec<Extent>,
+    pub replica: ReplicaId,
+    pub voters: Vec<ReplicaId>,
+    /// Above the epoch of every batch. Leaders have later terms.
+    pub term: Term,
+}
+
+/// A replica that is being built.
+pub struct Seed {
+    log: PartitionLog,
+    plan: SeedPlan,
+    progress: Arc<Progress>,
+    /// `None` before the snapshot.
+    writer: Option<Writer<PartitionMachine<PartitionLog>>>,
+    /// The epoch of the last staged batch.
+    staged: Option<Term>,
+}
+
+impl Seed {
+    /// Begins on an empty log, or resumes an earlier seed of the same plan.
+    pub fn open(log: PartitionLog, plan: SeedPlan) -> io::Result<Self> {
+        force::raise_term(&log, plan.replica, plan.term)?;
+        let mut seed = Self { log, plan, progress: Arc::default(), writer: None, staged: None };
+        if seed.log.checkpoint().map_err(io::Error::other)?.is_some() {
+            seed.writer = Some(seed.resume()?);
+        }
+        Ok(seed)
+    }
+
+    /// The offset from which a seed that was just opened needs batches.
+    pub fn wanted(&self) -> i64 {
+        self.local_start().max(self.log.state().end_offset.0)
+    }
+
+    /// Adds the next batches of the chain.
+    pub fn push(&mut self, mut batches: Vec<Batch>) -> io::Result<()> {
+        let compacted_end = self.plan.chain.compacted_end;
+        let raw = batches.split_off(batches.partition_point(|batch| batch.end() <= compacted_end));
+        self.stage(&batches)?;
+        let Some(first) = raw.first() else { return Ok(()) };
+        self.writer(first.start())?;
+        let mut end = self.log.state().end_offset.0;
+        let mut entries = Vec::with_capacity(raw.len());
+        for batch in raw {
+            if batch.start() != end || epoch(&batch) >= self.plan.term {
+                return Err(missing(end));
+            }
+            end = batch.end();
+            entries.push(entry(epoch(&batch), &batch.header, batch.stored));
+        }
+        // The last entry forgets them anyway, and a long log may have millions.
+        self.progress.tables.lock().forget_silent(Offset(end), i64::MAX);
+        let writer = self.writer(end)?;
+        writer.append(entries)?;
+        writer.save_due_checkpoint()
+    }
+
+    /// Ends the open transactions, and appends the batches that `epilogue` derives from the log as it is then.
+    pub fn finish(
+        mut self,
+        point: &Point,
+        epilogue: impl FnOnce(&PartitionLog) -> io::Result<Vec<Bytes>>,
+    ) -> io::Result<()> {
+        let (log, term, end) = (self.log.clone(), self.plan.term, self.plan.chain.end);
+        if log.state().last.is_some_and(|last| last.term == term) {
+            return Ok(());
+        }
+        let markers = self.markers(point);
+        let writer = self.writer(end)?;
+        if log.state().end_offset.0 != end {
+            return Err(missing(log.state().end_offset.0));
+        }
+        let append = |batch: Bytes| {
+            let header = Header::parse(&batch).map_err(io::Error::other)?;
+            writer.append(vec![entry(term, &header, batch)])
+        };
+        markers.into_iter().try_for_each(append)?;
+        epilogue(&log)?.into_iter().try_for_each(append)?;
+        let command = Some(proto::command::Command::ForgetProducers(proto::ForgetProducers {}));
+        let payload = proto::Command { command }.encode_to_vec().into();
+        writer.append(vec![Seeded { term, kind: EntryKind::Command, payload, offsets: 0 }])?;
+        writer.save_checkpoint()
+    }
+
+    fn markers(&self, point: &Point) -> Vec<Bytes> {
+        let tables = self.progress.tables.lock();
+        let markers = tables.open.iter().map(|open| Marker {
+            producer_id: open.producer_id,
+            producer_epoch: open.epoch,
+            coordinator_epoch: 0,
+            is_commit: point.committing.iter().any(|one| one.producer_id == open.producer_id),
+        });
+        markers.map(|marker| MarkerTime::Appended(point.time_ms).encode(&marker)).collect()
+    }
+
+    fn local_start(&self) -> i64 {
+        self.plan.remote.last().map_or(self.plan.chain.start, |last| last.end)
+    }
+
+    fn stage(&mut self, batches: &[Batch]) -> io::Result<()> {
+        let Some(last) = batches.last() else { return Ok(()) };
+        let expanded = batches.iter().map(|batch| at_rest::expand(&batch.stored));
+        let expanded = expanded.collect::<Result<_, _>>().map_err(io::Error::other)?;
+        let begins = self.staged.replace(epoch(last)).is_none();
+        self.log.stage(begins, expanded, None, Box::new(|_| {})).map_err(io::Error::other)
+    }
+
+    /// Installs the snapshot if there is none yet. `next` is the base offset of the next batch.
+    fn writer(&mut self, next: i64) -> io::Result<&Writer<PartitionMachine<PartitionLog>>> {
+        let writer = match self.writer.take() {
+            Some(writer) => writer,
+            None => self.install(next).and_then(|()| self.resume())?,
+        };
+        Ok(self.writer.insert(writer))
+    }
+
+    fn install(&self, next: i64) -> io::Result<()> {
+        let (SeedPlan { chain, remote, voters, .. }, local_start) =
+            (&self.plan, self.local_start());
+        // The first batch may begin before the log start.
+        let first = Offset(next.min(local_start.max(chain.compacted_end)));
+        if self.staged.is_some() {
+            let staged = self.log.stage(false, Vec::new(), Some(first), Box::new(|_| {}));
+            staged.map_err(io::Error::other)?;
+        }
+        let tier = (!remote.is_empty()).then(|| proto::Tier {
+            sequence: 1,
+            start: chain.start,
+            local_start,
+            extents: remote.clone(),
+            ..Default::default()
+        });
+        let machine = proto::Checkpoint { log_start: local_start, tier, ..Default::default() };
+        let position = (self.staged.unwrap_or_default(), first);
+        seed::install(&self.log, voters, position, machine.encode_to_vec().into())
+    }
+
+    fn resume(&self) -> io::Result<Writer<PartitionMachine<PartitionLog>>> {
+        let progress = Arc::clone(&self.progress);
+        Writer::resume(PartitionMachine::new(progress, self.log.clone(), Arc::default()), &self.log)
+    }
+}
+
+fn epoch(batch: &Batch) -> Term {
+    Term(u64::try_from(batch.header.leader_epoch).unwrap_or(0))
+}
+
+fn entry(term: Term, header: &Header, payload: Bytes) -> Seeded {
+    Seeded { term, kind: EntryKind::Batch, payload, offsets: header.offset_count() }
+}
+
+fn missing(offset: i64) -> io::Error {
+    io::Error::other(format!("the backup has no valid batch at offset {offset}"))
+}
