@@ -108,6 +108,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/v1/cluster/backup": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Describes the backup.
+         * @description Needs Describe on the cluster.
+         */
+        get: operations["get_backup"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/v1/cluster/configs": {
         parameters: {
             query?: never;
@@ -660,6 +680,34 @@ export interface components {
         AclPermission: "allow" | "deny";
         /** @enum {string} */
         AclResourceType: "topic" | "group" | "cluster" | "transactional_id" | "delegation_token" | "user";
+        /** @description The backup as the responding node knows it. */
+        Backup: {
+            /**
+             * Format: int64
+             * @description Its age.
+             */
+            age_ms: number | null;
+            /**
+             * Format: int64
+             * @description Missing and damaged objects that the last verification or recent reads found.
+             */
+            damaged_objects: number;
+            /** Format: int64 */
+            interval_ms: number;
+            /** @description Why the last attempt to write a point failed. */
+            last_error: string | null;
+            /**
+             * Format: int64
+             * @description The time of the newest restore point.
+             */
+            newest_point_ms: number | null;
+            /** @description Whether a newer point should exist by now. */
+            overdue: boolean;
+            /** Format: int64 */
+            retention_ms: number;
+            /** @description The URL of the object store; null if backups are off. */
+            store: string | null;
+        };
         /** @description What occupies a broker's disk. Releases up to 0.2.0 do not report it. */
         BrokerSpace: {
             /**
@@ -1598,6 +1646,7 @@ export type AclOperation = components['schemas']['AclOperation'];
 export type AclPattern = components['schemas']['AclPattern'];
 export type AclPermission = components['schemas']['AclPermission'];
 export type AclResourceType = components['schemas']['AclResourceType'];
+export type Backup = components['schemas']['Backup'];
 export type BrokerSpace = components['schemas']['BrokerSpace'];
 export type BrokerState = components['schemas']['BrokerState'];
 export type BrokerSummary = components['schemas']['BrokerSummary'];
@@ -1877,6 +1926,28 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["Cluster"];
+                };
+            };
+            "4XX": components["responses"]["ClientError"];
+            "5XX": components["responses"]["ServerError"];
+        };
+    };
+    get_backup: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The backup */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Backup"];
                 };
             };
             "4XX": components["responses"]["ClientError"];
