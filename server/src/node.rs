@@ -33,7 +33,7 @@ use tokio_util::task::TaskTracker;
 #[cfg(feature = "simulation")]
 pub use cluster::scale;
 pub use error::Error;
-use jangbu_backup::Backups;
+use jangbu_backup::{Backups, topic_restore};
 use jangbu_base::config::http::HttpConfig;
 use jangbu_base::config::security::{Protocol, SecurityConfig};
 use jangbu_base::config::{Config, Settings, StorageConfig};
@@ -301,6 +301,7 @@ impl Node {
         let services = Arc::new(Services { coordinators: Arc::clone(&coordinators), backups });
         listener::spawn(Arc::clone(broker), services, kafka, tasks, opened.has_peers);
         self.tasks.spawn(security::complete(Arc::clone(broker), opened.address(broker.id())));
+        self.tasks.spawn(topic_restore::run(Arc::clone(broker)));
         self.tasks.spawn(idle::run(Arc::clone(broker)));
         self.tasks.spawn(tiering::run(Arc::clone(broker)));
         self.tasks.spawn(housekeeping::run(Arc::clone(broker)));

@@ -14,11 +14,12 @@ use tokio::time::timeout;
 
 use self::jobs::Job;
 pub(crate) use self::jobs::Jobs;
-use crate::Backups;
+use crate::{Backups, topic_restore};
 use jangbu_base::protocol::proto::admin::backup_request::Action;
 use jangbu_base::protocol::proto::admin::{BackupRequest, BackupResponse, Outcome, Verification};
 use jangbu_base::protocol::proto::backup::Damage;
 use jangbu_base::security::acl::{Operation, Resource};
+use jangbu_broker::Broker;
 use jangbu_broker::access::Access;
 use jangbu_broker::topics::{Refusal, creation};
 use jangbu_remote::proto::ObjectId;
@@ -82,8 +83,12 @@ impl Backups {
                 self.report_damage(damage(&report.problems)).await;
                 Ok(Outcome { verification: Some(summary(&report)), ..Outcome::default() })
             }
-            Action::RestoreTopic | Action::CancelRestore => {
-                Err(Refusal::new(ResponseError::UnsupportedVersion, "unsupported backup action"))
+            Action::RestoreTopic => restore(&self.broker, access, job).await,
+            Action::CancelRestore => {
+                let name = &job.request.new_name;
+                topic_restore::cancel(&self.broker, name).await?;
+                access.changed("cancel_topic_restore", name, "");
+                Ok(Outcome::default())
             }
         }
     }
@@ -102,6 +107,22 @@ fn authorize(access: &Access, request: &BackupRequest) -> Result<Action, Refusal
         creation::authorize(access, &request.new_name).map_err(|refusal| denied(refusal.code))?;
     }
     Ok(action)
+}
+
+async fn restore(broker: &Broker, access: &Access, job: &Job) -> Result<Outcome, Refusal> {
+    let BackupRequest { topic, new_name, time_ms, pause_retention_ms, .. } = &job.request;
+    let request = topic_restore::Request {
+        name: topic.clone(),
+        new_name: Some(new_name.clone()),
+        to_ms: *time_ms,
+        pause_retention_ms: *pause_retention_ms,
+    };
+    let started = topic_restore::start(broker, request).await?;
+    let detail = format!("source={topic} time_ms={}", started.time_ms);
+    access.changed("restore_topic", new_name, &detail);
+    topic_restore::wait(broker, started.id, |done, total| job.report(done, total)).await?;
+    let partitions = u32::try_from(started.partitions).unwrap_or(u32::MAX);
+    Ok(Outcome { times_ms: vec![started.time_ms], partitions, verification: None })
 }
 
 /// Verifies every restore point of one cluster. `progress` gets the checked and the total bytes.

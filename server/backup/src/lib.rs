@@ -14,6 +14,7 @@ mod peer;
 mod rounds;
 pub mod seed;
 mod status;
+pub mod topic_restore;
 pub mod upload;
 
 pub use backups::Backups;

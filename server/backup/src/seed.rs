@@ -18,7 +18,7 @@ use jangbu_base::platform::spawn_blocking;
 use jangbu_base::resources::disk::{Disk, Priority};
 use jangbu_controller::{Topic, replica_id};
 use jangbu_coordinator::restore::epilogue;
-use jangbu_engine::{Engine, PartitionLog, Term};
+use jangbu_engine::{Engine, PartitionId, PartitionLog, Term};
 use jangbu_remote::Store;
 use jangbu_remote::catalog::{Catalog, Key};
 use jangbu_remote::index::{self, CopyTarget, Index};
@@ -50,6 +50,8 @@ pub struct Replica {
     topic: Arc<Topic>,
     number: usize,
     chain: Arc<Chain>,
+    /// A running broker opens it beforehand, so that a late seeder cannot reach a running replica.
+    pub log: Option<PartitionLog>,
 }
 
 impl Replica {
@@ -60,9 +62,18 @@ impl Replica {
             numbers.filter(|(number, _)| topic.partitions[*number].brokers.contains(&broker));
         here.map(|(number, partition)| {
             let chain = catalog.chains().get(&Key { topic_id: source, partition });
-            Self { topic: Arc::clone(topic), number, chain: chain.cloned().unwrap_or_default() }
+            Self {
+                topic: Arc::clone(topic),
+                number,
+                chain: chain.cloned().unwrap_or_default(),
+                log: None,
+            }
         })
         .collect()
+    }
+
+    pub fn group(&self) -> PartitionId {
+        self.topic.partitions[self.number].group
     }
 
     /// What it adds to [`Seeder::done`].
@@ -175,7 +186,8 @@ impl Job<'_> {
     }
 
     async fn open(&self) -> Result<(PartitionLog, Seed), Error> {
-        let Replica { topic, number, chain } = &self.replica;
+        let Replica { topic, number, chain, log } = &self.replica;
+        let log = log.clone();
         let placed = &topic.partitions[*number];
         let plan = SeedPlan {
             chain: Arc::clone(chain),
@@ -188,7 +200,7 @@ impl Job<'_> {
         let (engine, group, keyed) =
             (self.seeder.engine.clone(), placed.group, topic.settings.keyed());
         let open = move || {
-            let log = engine.log(group, class).map_err(io::Error::other)?;
+            let log = log.map_or_else(|| engine.log(group, class), Ok).map_err(io::Error::other)?;
             if keyed {
                 log.set_keyed(true).map_err(io::Error::other)?;
             }

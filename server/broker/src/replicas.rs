@@ -11,6 +11,7 @@
 
 pub mod delta;
 mod renewal;
+mod seeding;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;

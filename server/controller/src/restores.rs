@@ -174,3 +174,54 @@ fn finish(data: &mut Data, id: Uuid) {
     data.layout += 1;
     data.insert(topic);
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::healing::tests::cluster;
+
+    fn step(data: &mut Data, id: u8, step: Step) -> Result<(), outcome::Error> {
+        data.metadata_version = version::OBJECT_STORE;
+        apply(data, proto::RestoreTopic { id: vec![id; 16], step: Some(step) })
+    }
+
+    fn reserve(data: &mut Data, id: u8, name: &str) -> Result<(), outcome::Error> {
+        let topic = Some(proto::CreateTopic {
+            name: name.to_owned(),
+            id: vec![id; 16],
+            partitions: vec![proto::Replicas { brokers: vec![1, 2, 3] }],
+            configs: BTreeMap::new(),
+        });
+        step(data, id, Step::Begin(TopicRestore { topic, ..TopicRestore::default() }))
+    }
+
+    fn seeded(broker: i32) -> Step {
+        Step::Progress(Progress { broker, seeded: true, ..Progress::default() })
+    }
+
+    #[test]
+    fn the_topic_appears_once_all_live_brokers_and_a_majority_have_seeded() {
+        for (dead, needed, renewing) in [(&[][..], 3, &[][..]), (&[3], 2, &[3]), (&[2, 3], 2, &[3])]
+        {
+            let mut data = cluster(3, &[], &[]);
+            data.brokers.values_mut().for_each(|broker| broker.dead = dead.contains(&broker.id));
+            reserve(&mut data, 7, "orders").unwrap();
+            for broker in 1..=needed {
+                assert!(data.topic("orders").is_none());
+                step(&mut data, 7, seeded(broker)).unwrap();
+            }
+            assert_eq!(data.topic("orders").unwrap().partitions[0].renewing, renewing);
+        }
+    }
+
+    #[test]
+    fn a_failure_frees_the_name_and_keeps_its_reason() {
+        let mut data = cluster(3, &[], &[]);
+        reserve(&mut data, 7, "a.b").unwrap();
+        assert_eq!(reserve(&mut data, 8, "a_b"), Err(outcome::Error::TopicExists));
+        step(&mut data, 7, Step::Failure("full".to_owned())).unwrap();
+        assert_eq!(data.restores.failure(Uuid::from_bytes([7; 16])), Some("full"));
+        assert_eq!(step(&mut data, 7, seeded(1)), Err(outcome::Error::UnknownTopic));
+        assert_eq!(reserve(&mut data, 8, "a_b"), Ok(()));
+    }
+}

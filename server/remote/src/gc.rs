@@ -124,15 +124,14 @@ async fn expire(oldest: &Catalog, report: &mut Report) -> Result<()> {
 async fn sweep(store: &Store, marks: &Marks, report: &mut Report) -> Result<bool> {
     let mut garbage = Vec::new();
     report.stored_bytes = 0;
-    store.list(names::DATA).await?.into_iter().for_each(|object| {
-        match names::parse_data(&object.name) {
-            Some((kind, id)) if garbage.len() < GARBAGE_MAX && marks.is_garbage(kind, id) => {
-                report.bytes += object.bytes;
-                garbage.push(object.name);
-            }
-            _ => report.stored_bytes += object.bytes,
+    let listing = store.list_each(names::DATA, |object| match names::parse_data(&object.name) {
+        Some((kind, id)) if garbage.len() < GARBAGE_MAX && marks.is_garbage(kind, id) => {
+            report.bytes += object.bytes;
+            garbage.push(object.name);
         }
+        _ => report.stored_bytes += object.bytes,
     });
+    listing.await?;
     store.delete_all(&garbage).await?;
     report.objects += garbage.len() as u64;
     Ok(garbage.len() == GARBAGE_MAX)

@@ -12,8 +12,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use futures_util::stream::{self, BoxStream};
-use futures_util::{StreamExt, TryStreamExt};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use lru::LruCache;
 use parking_lot::Mutex;
 use prost::Message;
@@ -77,25 +76,13 @@ impl Index {
         Ok(inside.map(limit).collect())
     }
 
-    /// The leaves that overlap `range`, in order. Pages are read as the stream advances; an
-    /// unreadable one yields an error, after which the stream continues.
-    pub fn walk(
-        &self,
-        extents: &[Extent],
-        range: Range<i64>,
-    ) -> BoxStream<'static, Result<Extent>> {
-        let state = (self.clone(), extents.iter().rev().copied().collect::<Vec<_>>(), range);
-        stream::unfold(state, |(index, mut stack, range)| async move {
-            let leaf = index.next_leaf(&mut stack, |extent| overlaps(extent, &range)).await;
-            Some((leaf.transpose()?, (index, stack, range)))
-        })
-        .fuse()
-        .boxed()
-    }
-
-    /// All of [`Self::walk`] at once.
+    /// The leaves that overlap `range`, in order.
     pub async fn leaves(&self, extents: &[Extent], range: Range<i64>) -> Result<Vec<Extent>> {
-        self.walk(extents, range).try_collect().await
+        let (mut stack, mut leaves) = (extents.iter().rev().copied().collect(), Vec::new());
+        while let Some(leaf) = self.next_leaf(&mut stack, |one| overlaps(one, &range)).await? {
+            leaves.push(leaf);
+        }
+        Ok(leaves)
     }
 
     /// The first leaf that ends after `from` and is `wanted`, which must hold for a page if it
@@ -123,33 +110,6 @@ impl Index {
             }
         }
         Ok(None)
-    }
-
-    /// The last leaf from which on the extents hold at least `bytes`, and the bytes after it.
-    pub async fn find_size(&self, extents: &[Extent], bytes: u64) -> Result<Option<(Extent, u64)>> {
-        let (mut stack, mut after) = (extents.to_vec(), 0_u64);
-        while let Some(extent) = stack.pop() {
-            if after.saturating_add(extent.bytes) < bytes {
-                after += extent.bytes;
-            } else if extent.kind() == Kind::Page {
-                stack.extend(self.children(&extent).await?);
-            } else {
-                return Ok(Some((extent, after)));
-            }
-        }
-        Ok(None)
-    }
-
-    /// The extents from `offset` on, with the first pages replaced by their children, so that
-    /// sizes and timestamps count no leaf that ends at or before `offset`.
-    pub async fn suffix(&self, extents: &[Extent], offset: i64) -> Result<Vec<Extent>> {
-        let mut extents = extents.to_vec();
-        trim_extents(&mut extents, offset);
-        while let Some(page) = extents.first().copied().filter(is_page) {
-            let children = self.children(&page).await?;
-            extents.splice(..1, children);
-        }
-        Ok(extents)
     }
 
     /// The extents without the leaves that end after `end`.

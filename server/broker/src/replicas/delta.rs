@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jangbu_engine::{Engine, PartitionId, RetentionClass};
 
+use super::seeding::SEEDING;
 use jangbu_base::config::kafka::Durability;
 use jangbu_base::resources::journal::Cursor;
 use jangbu_controller::{Controller, Data, METADATA, TopicPartition};
@@ -134,7 +135,7 @@ fn leftovers(
     for (id, epoch) in stored {
         match placed(id) {
             None => leftovers.unplaced.push(id),
-            Some(placed) if placed > epoch => leftovers.replaced.push(id),
+            Some(placed) if placed > epoch || epoch == SEEDING => leftovers.replaced.push(id),
             Some(placed) if placed < epoch => {
                 leftovers.unknown.insert(id);
             }

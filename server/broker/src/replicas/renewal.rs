@@ -11,6 +11,7 @@ use jangbu_engine::{Offset, PartitionId, PartitionLog};
 
 use super::Replicas;
 use super::delta::Wanted;
+use super::seeding::SEEDING;
 use jangbu_base::platform::spawn_blocking;
 use jangbu_controller::{TopicPartition, replica_id};
 use jangbu_replication::consensus::{ReplicaId, force};
@@ -65,7 +66,9 @@ impl Replicas {
     pub(super) async fn replace(&self, wanted: &Wanted) -> Result<(), String> {
         let (id, epoch) = (wanted.partition.group, wanted.replica.epoch());
         let discarded = self.renewals.lock().discarded.get(&id).copied();
-        if !wanted.partition.is_renewing(self.broker) || discarded.is_some_and(|last| last < epoch)
+        if !wanted.partition.is_renewing(self.broker)
+            || self.engine.replica(id) == Some(SEEDING)
+            || discarded.is_some_and(|last| last < epoch)
         {
             return self.delete(id).await;
         }

@@ -1,0 +1,258 @@
+//! Seeds this broker's replicas of every pending topic restore, and reports to the metadata.
+//!
+//! An outage of the store or of the controller is waited out. Damage and a full disk end the restore.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use jangbu_engine::Term;
+use tokio::sync::Semaphore;
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::sleep;
+use uuid::Uuid;
+
+use crate::seed::{self, Replica, Seeder, Tier};
+use jangbu_base::resources::disk::Priority;
+use jangbu_broker::Broker;
+use jangbu_controller::restores::{self, Progress, Step, TopicRestore};
+use jangbu_controller::{Data, Topic};
+use jangbu_remote::Store;
+use jangbu_remote::catalog::{self, Catalog};
+use jangbu_remote::index::Index;
+use jangbu_remote::points::{self, PointId};
+use jangbu_replication::retention;
+
+/// Between reports of progress, and between attempts.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The restores that seed at the same time, and how far each reads ahead.
+const SEEDING_MAX: usize = 2;
+const MEMORY_BYTES: u32 = 64 << 20;
+
+/// Runs until the broker drains.
+pub async fn run(broker: Arc<Broker>) {
+    let (mut changes, turns) = (broker.controller.changes(), Arc::new(Semaphore::new(SEEDING_MAX)));
+    let (mut tasks, mut running) = (JoinSet::new(), BTreeMap::<Uuid, AbortHandle>::new());
+    loop {
+        let pending: Vec<_> =
+            broker.controller.image().restores.pending.values().map(restores::id_of).collect();
+        running.iter().filter(|(id, _)| !pending.contains(id)).for_each(|(_, task)| task.abort());
+        running.retain(|id, _| pending.contains(id));
+        while tasks.try_join_next().is_some() {}
+        for id in pending {
+            let worker = Worker { broker: Arc::clone(&broker), id, turns: Arc::clone(&turns) };
+            running.entry(id).or_insert_with(|| tasks.spawn(worker.run()));
+        }
+        if !matches!(broker.draining.run_until_cancelled(changes.changed()).await, Some(Ok(()))) {
+            return tasks.shutdown().await;
+        }
+    }
+}
+
+enum Stop {
+    Retry(String),
+    Fail(String),
+}
+
+impl From<jangbu_remote::Error> for Stop {
+    fn from(error: jangbu_remote::Error) -> Self {
+        match error {
+            jangbu_remote::Error::Unavailable { .. } => Self::Retry(error.to_string()),
+            _ => Self::Fail(error.to_string()),
+        }
+    }
+}
+
+impl From<seed::Error> for Stop {
+    fn from(error: seed::Error) -> Self {
+        match error {
+            seed::Error::Store(error) => error.into(),
+            local => Self::Fail(local.to_string()),
+        }
+    }
+}
+
+impl From<jangbu_controller::Error> for Stop {
+    fn from(error: jangbu_controller::Error) -> Self {
+        Self::Retry(error.to_string())
+    }
+}
+
+impl From<jangbu_engine::Error> for Stop {
+    fn from(error: jangbu_engine::Error) -> Self {
+        Self::Fail(error.to_string())
+    }
+}
+
+struct Worker {
+    broker: Arc<Broker>,
+    id: Uuid,
+    turns: Arc<Semaphore>,
+}
+
+impl Worker {
+    /// Is aborted when the restore ends.
+    async fn run(self) {
+        let mut attempts = 0_u64;
+        loop {
+            match self.advance().await {
+                Ok(()) => {}
+                Err(_) if self.broker.is_stopping() => {}
+                Err(Stop::Retry(error)) => {
+                    attempts += 1;
+                    if attempts.is_power_of_two() {
+                        jangbu_log::warn!(%error, topic = %self.id, "topic restore is delayed; retrying");
+                    }
+                }
+                Err(Stop::Fail(error)) => {
+                    let reason = format!("{error} (reported by broker {})", self.broker.id());
+                    jangbu_log::error!(%error, topic = %self.id, "topic restore failed");
+                    while self.submit(Step::Failure(reason.clone())).await.is_err() {
+                        sleep(INTERVAL).await;
+                    }
+                }
+            }
+            sleep(INTERVAL).await;
+        }
+    }
+
+    async fn submit(&self, step: Step) -> Result<(), Stop> {
+        Ok(self.broker.controller.restore_topic(self.id, step).await?)
+    }
+
+    fn read<T>(&self, read: impl FnOnce(&Data, &TopicRestore) -> T) -> Result<T, Stop> {
+        let image = self.broker.controller.image();
+        let restore = image.restores.get(self.id);
+        Ok(read(&image, restore.ok_or(jangbu_controller::Error::UnknownTopic)?))
+    }
+
+    async fn advance(&self) -> Result<(), Stop> {
+        let own = self.broker.id();
+        if let Some(lost) = self.read(lost_broker)? {
+            return Err(Stop::Fail(format!("broker {lost} was removed or has lost its disk")));
+        }
+        if self.read(|image, restore| is_due(image, restore, own))? {
+            return self.seed().await;
+        }
+        // The last broker that it waited for has died.
+        let last_report = |image: &Data, restore: &TopicRestore| {
+            restore.progress.get(&own).copied().filter(|_| image.is_restored(restore))
+        };
+        match self.read(last_report)? {
+            Some(report) => self.submit(Step::Progress(report)).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn seed(&self) -> Result<(), Stop> {
+        let (broker, _turn) = (&self.broker, self.turns.acquire().await);
+        broker.controller.linearize().await.map_err(jangbu_controller::Error::from)?;
+        let store = broker.store.as_ref();
+        let store = store.ok_or_else(|| Stop::Fail("no object store is configured".to_owned()))?;
+        let (restore, topic) =
+            self.read(|image, r| (r.clone(), Arc::new(image.restored_topic(r))))?;
+        let source = Uuid::from_slice(&restore.source_id).unwrap_or_default();
+        let catalog = Catalog::load_at(store, restore.manifest).await?;
+        let replicas = Replica::of(&topic, broker.id(), &catalog, source);
+        drop(catalog);
+        let report = Progress {
+            broker: broker.id(),
+            generation: broker.controller.image().generation(broker.id()),
+            total: replicas.iter().map(Replica::stored_bytes).sum(),
+            ..Progress::default()
+        };
+        // Before any log exists, so that a salvaged one is noticed.
+        self.submit(Step::Progress(report)).await?;
+        let seeder = self.seeder(store, &restore).await?;
+        let replicas = self.open(&topic, replicas).await?;
+        let logs: Vec<_> = replicas.iter().filter_map(|replica| replica.log.clone()).collect();
+        tokio::select! {
+            biased;
+            seeded = seeder.seed(replicas) => seeded?,
+            never = self.keep_reporting(report, &seeder.done) => match never {},
+        }
+        let finishing: Vec<_> =
+            logs.into_iter().map(|log| broker.replicas.finish_seeding(log)).collect();
+        try_join_all(finishing).await?;
+        self.submit(Step::Progress(Progress { done: report.total, seeded: true, ..report })).await
+    }
+
+    async fn seeder(&self, store: &Store, restore: &TopicRestore) -> Result<Seeder, Stop> {
+        if restore.birth.is_none() {
+            // The floor stays at or below any version that was the newest while the restore is pending.
+            let newest = catalog::sequences(store).await?.pop().unwrap_or(restore.manifest);
+            self.submit(Step::Birth(newest)).await?;
+        }
+        let birth =
+            self.read(|_, restore| restore.birth)?.ok_or(jangbu_controller::Error::Stale)?;
+        let point = PointId { manifest: restore.manifest, time_ms: restore.time_ms };
+        Ok(Seeder {
+            point: Arc::new(points::load(store, point).await?),
+            source: Index::new(store.clone()),
+            term: Term(restore.term.saturating_add(1)),
+            now_ms: restore.time_ms,
+            tier: Some(Tier { store: store.clone(), birth, salt: self.id.as_u64_pair().0 }),
+            broker: self.broker.id(),
+            engine: self.broker.engine.clone(),
+            disk: Arc::clone(&self.broker.disk),
+            memory_bytes: MEMORY_BYTES,
+            done: Arc::default(),
+        })
+    }
+
+    /// The incomplete replicas with their logs, unless they would fill the disk.
+    async fn open(&self, topic: &Topic, mut replicas: Vec<Replica>) -> Result<Vec<Replica>, Stop> {
+        let needed: u64 = replicas
+            .iter()
+            .filter(|replica| self.broker.engine.replica(replica.group()).is_none())
+            .map(|replica| replica.stored_bytes().saturating_sub(replica.tiered_bytes()))
+            .sum();
+        let room = self.broker.disk.room(Priority::Records);
+        if needed > room {
+            let (needed, room) = (needed.div_ceil(1 << 20), room >> 20);
+            return Err(Stop::Fail(format!(
+                "it needs {needed} MiB of disk space, but {room} MiB are available"
+            )));
+        }
+        let class = retention::class(&retention::local(&topic.settings, &topic.extra));
+        for replica in &mut replicas {
+            replica.log = self.broker.replicas.begin_seeding(replica.group(), class).await?;
+        }
+        replicas.retain(|replica| replica.log.is_some());
+        Ok(replicas)
+    }
+
+    async fn keep_reporting(&self, mut report: Progress, done: &AtomicU64) -> Infallible {
+        loop {
+            sleep(INTERVAL).await;
+            let next = Progress { done: done.load(Ordering::Relaxed), ..report };
+            if next != report && self.submit(Step::Progress(next)).await.is_ok() {
+                report = next;
+            }
+        }
+    }
+}
+
+/// A broker that can no longer complete its replicas.
+fn lost_broker(image: &Data, restore: &TopicRestore) -> Option<i32> {
+    restores::brokers(restore).into_iter().find(|id| {
+        !image.brokers.contains_key(id)
+            || restore.progress.get(id).is_some_and(|told| told.generation != image.generation(*id))
+    })
+}
+
+/// Whether `broker` should seed now. The lowest live broker of a tiered partition goes first, so
+/// that the others find its segments copied.
+fn is_due(image: &Data, restore: &TopicRestore, broker: i32) -> bool {
+    if image.has_seeded(restore, broker) || !restores::brokers(restore).contains(&broker) {
+        return false;
+    }
+    let topic = image.restored_topic(restore);
+    let own = topic.partitions.iter().filter(|placed| placed.brokers.contains(&broker));
+    let mut copiers =
+        own.filter_map(|p| p.brokers.iter().copied().filter(|id| image.lives(*id)).min());
+    !topic.extra.tiering.enabled || copiers.all(|id| id >= broker || image.has_seeded(restore, id))
+}
