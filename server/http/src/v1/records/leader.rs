@@ -28,7 +28,7 @@ use jangbu_broker::tasks::compaction::pace;
 /// After this time a page is returned as far as it has come.
 const PAGE_TIME: Duration = Duration::from_secs(2);
 /// Partitions of a page whose remote records are loaded at the same time.
-const WARMED_MAX: usize = 16;
+const WARMED_MAX: usize = 8;
 /// After this time a scan reports its progress.
 const ROUND_TIME: Duration = Duration::from_millis(150);
 /// A scan returns once it has this much JSON.

@@ -33,6 +33,8 @@ struct Read {
     until: i64,
     bytes: usize,
     bytes_max: usize,
+    /// Only then is the rest of a block kept for the next read.
+    is_scanning: bool,
     batches: Vec<Entry>,
     aborted: Vec<Aborted>,
 }
@@ -49,10 +51,12 @@ impl Read {
             let is_whole = within(&batches, from, segment.end).iter().all(|batch| self.take(batch));
             let overlaps = |txn: &&Aborted| txn.first.0 < self.next && txn.marker.0 >= from;
             self.aborted.extend(index.aborted.iter().filter(overlaps).copied());
+            if is_whole || !self.is_scanning {
+                view.consume(segment, number);
+            }
             if !is_whole {
                 return Ok(Some(()));
             }
-            view.consume(segment, number);
         }
         Ok(None)
     }
@@ -119,7 +123,9 @@ impl Partition {
         bytes_max: usize,
     ) -> Result<Option<Batches>, Unavailable> {
         let (batches, aborted) = (Vec::new(), Vec::new());
-        let mut read = Read { next: from, until, bytes: 0, bytes_max, batches, aborted };
+        let is_scanning = self.progress.tier.streams.lock().is_scanning(from);
+        let mut read =
+            Read { next: from, until, bytes: 0, bytes_max, is_scanning, batches, aborted };
         let mut gather = |segment: &Extent| read.gather(&view, segment);
         let result = view.search(&view.tier.extents, from, &|_| true, &mut gather);
         let has_batches = read.bytes > 0;
@@ -140,7 +146,7 @@ impl Partition {
     fn read_remote_ahead(&self, view: &View<'_>, from: i64, depth: usize) {
         let cache = &self.disk.remote.blocks;
         // Looking up blocks would also protect them from eviction, while their reader waits for room.
-        if cache.is_contended() {
+        if depth == 0 || cache.is_contended() {
             return;
         }
         let (mut blocks, mut bytes) = (0, 0_usize);
