@@ -4,7 +4,7 @@ use crate::{Broker, now_ms};
 use jangbu_base::protocol::proto::health::Backup;
 
 /// A restore point may be late by one interval, and at least by this much.
-const GRACE_MS: u64 = 30_000;
+const GRACE_MS: u64 = 10_000;
 
 pub fn backup(broker: &Broker) -> Backup {
     let (Some(store), Some(status)) = (&broker.store, broker.backup.status()) else {

@@ -19,7 +19,7 @@ pub(super) static FAMILIES: &[Family] = &[
     ),
     gauge(
         "jangbu_backup_overdue",
-        "1 if that age exceeds both two backup intervals and the interval plus 30 s, otherwise 0.",
+        "1 if that age exceeds the backup interval by another interval and by at least 10 s, otherwise 0.",
         |from, page| page.value(from.backup.is_overdue.into()),
     ),
     gauge(
