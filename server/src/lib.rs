@@ -11,9 +11,9 @@ pub use config::{Config, ObjectStoreConfig, Settings, StorageConfig};
 pub use jangbu_base::config;
 pub use jangbu_base::protocol::bytes_in_json;
 pub use jangbu_controller::topic_names;
-#[doc(hidden)]
-pub use node::Local;
 pub use node::{BoundListener, DRAIN_TIMEOUT, Error, HAND_OVER_TIMEOUT, Node, recover};
+#[doc(hidden)]
+pub use node::{Local, restore};
 #[cfg(feature = "simulation")]
 pub use node::{scale, simulation};
 

@@ -12,6 +12,7 @@ mod opened;
 mod parts;
 pub mod recover;
 mod reported;
+pub mod restore;
 mod salvage;
 mod security;
 #[cfg(feature = "simulation")]
@@ -170,6 +171,7 @@ impl Node {
         } = settings;
         config.validate()?;
         storage.validate()?;
+        restore::marker::check(&config.data).map_err(Error::Start)?;
         http.validate().map_err(Error::Start)?;
         let remote = store::Configured::open(object_store)?;
         jangbu_broker::topics::factor::log_config_warning(&config);

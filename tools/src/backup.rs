@@ -3,9 +3,10 @@
 mod meter;
 mod status;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 use jangbu_backup::admin::verify_all;
-use jangbu_remote::{Store, names, points};
+use jangbu_remote::{Store, points};
+use jangbu_server::restore::choose_cluster;
 use jangbu_wire::protobuf::admin::Verification;
 use serde_json::{Value, json};
 
@@ -40,17 +41,11 @@ async fn now(brokers: &Brokers, json: bool) -> anyhow::Result<()> {
     say(json, &format!("wrote restore point {}", Timestamp(time_ms)), point_json(time_ms))
 }
 
-/// The store that `--from` names, if it is given.
+/// The store that `--from` if it is given.
 async fn open(source: &BackupSource) -> anyhow::Result<Option<Store>> {
     let Some(url) = &source.from else { return Ok(None) };
-    let root = Store::open(&source.store.config(url)?)?.context("--from is empty")?.read_only();
-    let (url, ids) = (root.url(), root.clusters().await?);
-    match &ids[..] {
-        _ if ids.iter().any(|id| id == names::POINTS || id == names::MANIFESTS) => Ok(Some(root)),
-        [] => bail!(NotFound(format!("{url} holds no backup"))),
-        [id] => Ok(Some(root.for_cluster(id))),
-        _ => bail!("{url} holds several clusters; append one of their ids: {}", ids.join(", ")),
-    }
+    let root = Store::open(&source.store.config(url)?)?.context("--from is empty")?;
+    Ok(Some(choose_cluster(&root, None).await.map_err(crate::restore::explain)?))
 }
 
 async fn list(source: &BackupSource, last: usize, json: bool) -> anyhow::Result<()> {

@@ -17,6 +17,7 @@ mod init;
 mod inspect;
 mod produce;
 mod recover;
+pub(crate) mod restore;
 pub(crate) mod schema;
 mod security;
 mod serve;
@@ -111,6 +112,8 @@ pub(crate) enum Command {
     /// Write, list and verify restore points.
     #[command(subcommand)]
     Backup(backup::BackupCommand),
+    /// Build a new cluster from a backup.
+    Restore(Box<restore::RestoreArgs>),
     /// List, describe and delete consumer groups, and reset their offsets.
     #[command(subcommand)]
     Group(group::GroupCommand),

@@ -134,7 +134,7 @@ fn next_steps(args: &InitArgs, dir: &Path, nodes: &[Node]) -> String {
 }
 
 /// A path as one word of a shell.
-fn quoted(path: &Path) -> Cow<'_, str> {
+pub(crate) fn quoted(path: &Path) -> Cow<'_, str> {
     let text = path.to_string_lossy();
     if text.chars().all(|c| c.is_alphanumeric() || "/._-".contains(c)) {
         return text;

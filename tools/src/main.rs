@@ -27,6 +27,7 @@ mod produce;
 mod progress;
 mod recover;
 mod registry;
+mod restore;
 mod schema;
 mod secret;
 mod serve;
@@ -76,6 +77,7 @@ async fn run(cli: &Cli) -> anyhow::Result<()> {
         Command::Config(command) => config::run(command, cli.json).await,
         Command::Cluster(command) => cluster::run(command, cli.json).await,
         Command::Backup(command) => backup::run(command, cli.json).await,
+        Command::Restore(args) => restore::run(args, cli.json).await,
         Command::Group(command) => group::run(command, cli.json).await,
         Command::Txn(command) => txn::run(command, cli.json).await,
         Command::User(command) => user::run(command, cli.json).await,

@@ -1,0 +1,158 @@
+//! `jangbu restore`: writes a data directory of a new cluster from a backup.
+
+use std::ffi::OsString;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::anyhow;
+use jangbu_server::Config;
+use jangbu_server::restore::{Error, Request, Restore, Summary};
+use serde_json::{Value, json};
+
+use crate::backup::Meter;
+use crate::cli::restore::RestoreArgs;
+use crate::explain::NotFound;
+use crate::init::quoted;
+use crate::output::{self, human_bytes};
+use crate::progress::Unit;
+use crate::timestamp::Timestamp;
+use crate::topic::say;
+
+const TICK: Duration = Duration::from_millis(100);
+
+pub(crate) async fn run(args: &RestoreArgs, json: bool) -> anyhow::Result<()> {
+    let restore = Restore::prepare(request(args)?).await.map_err(explain)?;
+    let summary = &restore.summary;
+    let others: Vec<_> = summary.others.iter().map(|id| restore_command(*id, summary)).collect();
+    if !json {
+        output::line(&describe(summary, args.dry_run))?;
+        if !others.is_empty() && args.plan.is_none() && !args.dry_run {
+            let commands = others.join("\n  ");
+            output::line(&format!(
+                "run these on the other nodes before you start any:\n  {commands}"
+            ))?;
+        }
+    }
+    if args.dry_run {
+        return say(json, "nothing was written", report(args, summary, &[]));
+    }
+    tokio::select! {
+        done = restore.run() => done.map_err(explain)?,
+        () = show_progress(&restore) => {}
+    }
+    let text = format!(
+        "restored as cluster {}; time-based retention resumes at {}\nstart the node with:\n  {}",
+        summary.cluster_id,
+        Timestamp(summary.retention_paused_until_ms),
+        serve_command(args)
+    );
+    say(json, &text, report(args, summary, &others))
+}
+
+fn request(args: &RestoreArgs) -> anyhow::Result<Request> {
+    let node = Config {
+        data: args.data.clone(),
+        node: args.node,
+        cluster: args.cluster.clone(),
+        disk_reserve_bytes: args.disk_reserve.map(|bytes| bytes as u64),
+        ..Config::default()
+    };
+    let target = args.object_store.as_ref().map(|url| args.store.config(url)).transpose()?;
+    Ok(Request {
+        to_ms: args.to.map(|time| time.0),
+        object_store: target.unwrap_or_default(),
+        racks: args.racks.iter().cloned().collect(),
+        pause_retention_ms: args.pause_retention,
+        plan: args.plan.clone(),
+        ..Request::new(node, args.store.config(&args.from)?)
+    })
+}
+
+pub(crate) fn explain(error: Error) -> anyhow::Error {
+    match error {
+        Error::NotFound(text) => NotFound(text).into(),
+        Error::Store(error) if error.is_damage() => {
+            anyhow!(
+                "{error}; put the object back, or restore another point (--to) into a new directory"
+            )
+        }
+        other => other.into(),
+    }
+}
+
+async fn show_progress(restore: &Restore) {
+    let mut meter = Meter::new("restoring", Unit::Items("MB restored"));
+    loop {
+        tokio::time::sleep(TICK).await;
+        meter.show(restore.done_bytes(), restore.summary.bytes);
+    }
+}
+
+fn describe(summary: &Summary, is_dry_run: bool) -> String {
+    let verb = match (is_dry_run, summary.resumes) {
+        (true, _) => "would restore",
+        (false, true) => "resuming the restore of",
+        (false, false) => "restoring",
+    };
+    let tiered = match summary.tiered_bytes {
+        0 => String::new(),
+        bytes => format!(", {} to the object store", human_bytes(bytes)),
+    };
+    format!(
+        "{verb} cluster {} as of {}: {} topic{}, {} to this node{tiered}",
+        output::visible(&summary.source),
+        Timestamp(summary.time_ms),
+        summary.topics,
+        if summary.topics == 1 { "" } else { "s" },
+        human_bytes(summary.bytes - summary.tiered_bytes),
+    )
+}
+
+fn report(args: &RestoreArgs, summary: &Summary, others: &[String]) -> Value {
+    json!({
+        "source_cluster_id": summary.source,
+        "cluster_id": summary.cluster_id,
+        "time": Timestamp(summary.time_ms).to_string(),
+        "time_ms": summary.time_ms,
+        "topics": summary.topics,
+        "replicas": summary.replicas,
+        "bytes": summary.bytes,
+        "tiered_bytes": summary.tiered_bytes,
+        "retention_paused_until_ms": summary.retention_paused_until_ms,
+        "resumed": summary.resumes,
+        "dry_run": args.dry_run,
+        "plan": summary.plan,
+        "restore_commands": others,
+        "serve_command": serve_command(args),
+    })
+}
+
+/// This command line, for another node.
+fn restore_command(node: i32, summary: &Summary) -> String {
+    let words = given(|flag| !["--node", "--plan"].contains(&flag));
+    format!("jangbu restore{words} --node {node} --plan {}", quoted(Path::new(&summary.plan)))
+}
+
+fn serve_command(args: &RestoreArgs) -> String {
+    let words = given(|flag| {
+        ["--data", "--node", "--cluster", "--disk-reserve"].contains(&flag)
+            || (args.object_store.is_some() && flag.starts_with("--object-store"))
+    });
+    let rack = args.racks.iter().rfind(|(id, _)| *id == args.node.unwrap_or(1));
+    let rack = rack.map(|(_, name)| format!(" --rack {}", quoted(Path::new(name))));
+    format!("jangbu serve{words}{}", rack.unwrap_or_default())
+}
+
+/// The wanted flags of this command line with their values, for a shell. No flag takes a secret.
+fn given(is_wanted: impl Fn(&str) -> bool) -> String {
+    let mut keeps = false;
+    let keep = |word: &OsString| {
+        let word = word.to_string_lossy();
+        if word.starts_with("--") {
+            keeps = is_wanted(word.split('=').next().unwrap_or_default());
+        }
+        keeps
+    };
+    let words = std::env::args_os().skip(1).skip_while(|word| word != "restore").filter(keep);
+    words.fold(String::new(), |line, word| line + " " + &quoted(Path::new(&word)))
+}
