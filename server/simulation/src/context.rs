@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use jangbu_remote::points::PointId;
@@ -60,6 +60,8 @@ pub(crate) struct Restore {
     pub cluster_id: String,
     pub point: PointId,
     pub nodes: usize,
+    /// What the first node passes to the others.
+    pub plan: Arc<OnceLock<String>>,
 }
 
 /// A violated property.

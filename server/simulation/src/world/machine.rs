@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 
 use jangbu_engine::Stepper;
 use jangbu_server::simulation::{self, ReplicaState};
-use jangbu_server::{Node, Settings};
+use jangbu_server::{Node, Settings, restore};
 use tokio::sync::oneshot;
 
 use super::disk::Disk;
@@ -79,15 +79,14 @@ pub(super) struct Machine {
     pub metadata: Option<ReplicaState>,
     pub disk: Disk,
     settings: Settings,
-    /// Each process runs it before the node, until one has finished it.
-    restore: Rc<RefCell<Option<Restore>>>,
+    /// Each process runs it before the node.
+    restore: Option<Restore>,
     condition: Condition,
     process: Option<Process>,
 }
 
 impl Machine {
     pub(super) fn new(id: i32, settings: Settings, restore: Option<Restore>) -> Self {
-        let restore = Rc::new(RefCell::new(restore));
         let disk = Disk::new(settings.node.data.clone());
         Self {
             id,
@@ -163,9 +162,12 @@ impl Machine {
         let host = Arc::new(SimulatedHost { id: self.id, is_full, ..SimulatedHost::default() });
         let (stop, stopped) = oneshot::channel();
         let _entered = Entered::new(&host, self.condition.skew_ms);
-        let (id, settings, pending) = (self.id, self.settings.clone(), Rc::clone(&self.restore));
+        let (id, settings, pending) = (self.id, self.settings.clone(), self.restore.clone());
         let runtime = Runtime::start(Box::pin(async move {
-            run_restore(&pending, &settings).await?;
+            if let Some(wanted) = pending {
+                let failed = |error| Failure::new("restore/failed", format!("node {id}: {error}"));
+                run_restore(&wanted, &settings).await.map_err(failed)?;
+            }
             serve(id, settings, is_stale, stopped).await
         }));
         self.process = Some(Process { runtime, host, stop: Some(stop), kill_at_ms, sync: None });
@@ -210,15 +212,23 @@ impl Process {
     }
 }
 
-async fn run_restore(
-    pending: &RefCell<Option<Restore>>,
-    settings: &Settings,
-) -> Result<(), Failure> {
-    let Some(restore) = pending.borrow().clone() else { return Ok(()) };
-    Err(Failure::new(
-        "restore/failed",
-        format!("no entry point for {restore:?} {:?}", settings.node.data),
-    ))
+/// As `jangbu restore`. The first node chooses the plan.
+async fn run_restore(wanted: &Restore, settings: &Settings) -> Result<(), restore::Error> {
+    while settings.node.node != Some(1) && wanted.plan.get().is_none() {
+        tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+    }
+    let mut request = restore::Request::new(settings.node.clone(), settings.object_store.clone());
+    request.source = Some(wanted.cluster_id.clone());
+    request.manifest = Some(wanted.point.manifest);
+    request.object_store = settings.object_store.clone();
+    request.plan = wanted.plan.get().cloned();
+    let prepared = match restore::Restore::prepare(request).await {
+        // An earlier process has finished it.
+        Err(restore::Error::NotEmpty(_)) => return Ok(()),
+        prepared => prepared?,
+    };
+    wanted.plan.get_or_init(|| prepared.summary.plan.clone());
+    prepared.run().await.map(drop)
 }
 
 /// The `main` of a node's process.

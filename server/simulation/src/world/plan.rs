@@ -98,6 +98,9 @@ impl Plan {
 
     /// Makes faults overlap with many rounds of the backup.
     fn with_backup(mut self, random: &mut StdRng) -> Self {
+        // Enough to move a replica; these runs are long.
+        self.nodes = self.nodes.min(4);
+        self.racks.truncate(4);
         self.backup_interval_ms = Some(pick(random, &[2000, 3000, 4000]));
         self.schedule = Schedule::Storm { interval_ms: pick(random, &[2000, 5000]) };
         self.faults_ms = random.random_range(25_000..40_000);

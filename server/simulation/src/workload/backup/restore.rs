@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::sync::Arc;
 
 use jangbu_remote::catalog::{Catalog, Key};
 use jangbu_remote::points::PointId;
@@ -97,7 +98,13 @@ async fn start(run: &Run, point: PointId, objects: &Memory) {
     });
     let nodes = &run.context.nodes;
     tracing::info!("restoring {} on {} nodes", point.name(), nodes.len());
-    run.context.restore(Restore { url: objects.register(), cluster_id, point, nodes: nodes.len() });
+    run.context.restore(Restore {
+        url: objects.register(),
+        cluster_id,
+        point,
+        nodes: nodes.len(),
+        plan: Arc::default(),
+    });
     run.pause(1..100).await;
     if run.chance(20) {
         run.context.restart();
