@@ -84,7 +84,7 @@ async fn show_progress(restore: &Restore) {
     let mut meter = Meter::new("restoring", Unit::Items("MB restored"));
     loop {
         tokio::time::sleep(TICK).await;
-        meter.show(restore.done_bytes(), restore.summary.bytes);
+        meter.show(restore.done_bytes() / 1_000_000, restore.summary.bytes.div_ceil(1_000_000));
     }
 }
 
