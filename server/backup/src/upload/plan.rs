@@ -17,7 +17,7 @@ const DAY_MS: i64 = 86_400_000;
 const MERGE_COUNT: usize = 16;
 /// So many pack sections, on either side of the last stable offset, are sealed whatever their size.
 const PACKS_MAX: usize = 64;
-/// A tiered topic's segments below this size are rationed, and a base is not renewed to save less.
+/// A tiered topic's segments below this size, or below this much an hour, are rationed, and a base is not renewed to save less.
 const SMALL_BYTES: u64 = MIB;
 /// At the default interval. The ration is per round, so a shorter interval also buys more segments.
 const ROUNDS_PER_DAY: usize = 2_880;
@@ -159,10 +159,12 @@ impl Limits {
         if packs.len() - stable.len() >= PACKS_MAX || due_by(now_ms - grace_ms) > stable.len() {
             return Some(Job { task: Task::SealProvisionally, range: start..chain.end });
         }
+        let hours = (now_ms.saturating_sub(packs[0].uploaded_ms) / (DAY_MS / 24)).max(1);
+        let is_trickling = bytes(stable) / hours.unsigned_abs() < SMALL_BYTES;
         let is_due = stored_bytes(stable) >= self.segment_bytes / 2
             || stable.len() >= PACKS_MAX
             || (1..=stable.len()).contains(&due_by(now_ms))
-            || (bytes(stable) >= SMALL_BYTES && tier_seal(chain, facts, now_ms).is_some());
+            || (!is_trickling && tier_seal(chain, facts, now_ms).is_some());
         is_due.then_some(Job { task: Task::Seal, range: start..chain.stable })
     }
 

@@ -46,7 +46,11 @@ impl Model {
         let object = Some(ObjectId { birth: 0, nonce: self.sections.len() as u64 });
         let (start, end, uploaded_ms) = (range.start, range.end, self.now_ms);
         assert!(start < end, "an empty upload");
-        self.sections.push(Held { range, stable: self.facts.stable, compacted_end });
+        self.sections.push(Held {
+            range,
+            stable: self.facts.stable.max(compacted_end),
+            compacted_end,
+        });
         let (kind, bytes) =
             (kind.into(), end.abs_diff(compacted_end.clamp(start, end)) * RECORD_BYTES);
         Extent {
