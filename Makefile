@@ -21,7 +21,7 @@ RAW = docs/charts/raw.jsonl
 # Options of `make sim`, `make scale` and the benchmarks.
 OPTIONS =
 
-.PHONY: help demo cluster-demo check test-one test test-clients sim scale soak build console fmt lint docs reference bench bench-short bench-schemas bench-transactions bench-security bench-http bench-space bench-repair bench-page bench-micro deb
+.PHONY: help demo cluster-demo check test-one test test-clients sim scale soak build console fmt lint docs reference bench bench-short bench-schemas bench-transactions bench-security bench-http bench-space bench-repair bench-backup bench-page bench-micro deb
 
 help: ## List the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1|\2/p' Makefile | awk -F '|' '{ printf "%-25s %s\n", $$1, $$2 }'
@@ -99,6 +99,9 @@ bench-space: build ## Measure space reclamation and a node with many buckets in 
 
 bench-repair: build ## Measure the repair of one batch in 5 GB and the refill of an empty node; OPTIONS=--help
 	@$(BENCH) repair $(OPTIONS)
+
+bench-backup: build ## Measure backup, restore and tiered storage against SeaweedFS; OPTIONS=--help
+	@$(BENCH) backup $(OPTIONS)
 
 bench-page: ## Write the tables of docs/benchmarks.md and README.md from a run's results; RAW=FILE
 	@$(BENCH) page '$(RAW)'

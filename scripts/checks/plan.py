@@ -115,6 +115,7 @@ def client_suites() -> list[Step]:
         script("coordinator failover, classic protocol", "coordinator.sh"),
         script("coordinator failover, consumer protocol", "coordinator.sh", "3", "consumer"),
         script("schema registry and enforcement", "schemas.sh"),
+        script("backup and tiered storage on S3", "s3.sh"),
         script("TLS, SASL and ACLs", "security.sh", minutes=15),
         script("responses compared with Kafka's", "responses.sh"),
         script("kill -9", "crash.sh"),

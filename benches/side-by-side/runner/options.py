@@ -11,7 +11,7 @@ from host.tools import ROOT
 from method.harness import DEFAULT_SECONDS
 from runner import publish, suites
 from runner.values import count, directory, executable, limit, output_file, pattern, positive, some_of
-from workloads.features import aborts, http_api, repair, schemas, security, space, transactions
+from workloads.features import aborts, backup, http_api, repair, schemas, security, space, transactions
 
 ABOUT = """Benchmark jangbu on this machine, alone and against Apache Kafka and NATS.
 
@@ -73,6 +73,14 @@ REPAIR = [
     Option("--megabytes", count, 5000, "the partition's size", 20),
     Option("--catch-up-mib", count, 64, "the catch-up rate in MiB per second"),
 ]
+BACKUP = [
+    Option("--parts", some_of(backup.PARTS), ",".join(backup.PARTS), "comma-separated parts"),
+    Option("--megabytes", count, 1000, "the size of a topic", 10),
+    Option("--rounds", count, 2, "runs of which the median is reported", 1),
+    Option("--seconds", positive, 12, "load: the duration of a run", 1),
+    Option("--partitions", count, 10_000, "trickle: the number of partitions", 20),
+    Option("--points", count, 17, "trickle: the number of restore points; sections merge after 16", 2),
+]
 SUITES_EXAMPLES = [
     "--short",
     "--list",
@@ -88,6 +96,7 @@ COMMANDS = {
     "http": Command(http_api, COMMON),
     "space": Command(space, COMMON + SPACE, ["--parts written", "--parts scale --buckets 1000 --partitions 5000"]),
     "repair": Command(repair, COMMON + REPAIR, ["", "--megabytes 500 --catch-up-mib 32 --json"]),
+    "backup": Command(backup, COMMON + BACKUP, ["", "--parts read --megabytes 2000 --json"]),
     "page": Command(publish, [Option("raw", Path, None, "the run's JSON Lines file"), JSON], ["docs/charts/raw.jsonl"]),
 }
 

@@ -8,6 +8,7 @@ source "$(dirname "$0")/env.sh"
 for name in librdkafka kafka-python aiokafka kaskade schemas; do venv "$name" "$HERE/$name/requirements.txt"; done
 venv kafka-python-old "$HERE/kafka-python/requirements-old.txt"
 venv crash "$HERE/crash-requirements.txt"
+"$HERE/../../../scripts/install-deps" weed >/dev/null || echo "SeaweedFS is missing; the S3 suite will fail"
 java_programs
 toolbox
 for name in streams spring connect; do jars "$name"; done

@@ -1,0 +1,209 @@
+"""Backup, tiered reads, an outage and a restore with librdkafka, against SeaweedFS. Each step builds on the last.
+
+Usage: s3.py JANGBU
+"""
+
+import json
+import random
+import re
+import signal
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing, contextmanager
+from http.client import HTTPConnection
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from typing import Any
+
+import seaweed
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+from local_start import local_start
+from seaweed import BUCKET, HOST, SECRET, TIMEOUT_S
+
+URL = f"s3://{BUCKET}/site/a"
+TIERED = ["remote.storage.enable=true", "local.retention.ms=1", "segment.bytes=1048576"]
+VALUES = [random.Random(number).randbytes(10_000) for number in range(800)]
+BEFORE_OUTAGE, COMMITTED = 700, 123
+
+
+def wait_until(what: str, condition: Callable[[], object]) -> None:
+    deadline = time.monotonic() + TIMEOUT_S
+    while not condition():
+        assert time.monotonic() < deadline, f"timed out waiting for {what}"
+        time.sleep(0.1)
+
+
+class Unconditional(BaseHTTPRequestHandler):
+    """An S3 server that ignores If-None-Match."""
+
+    def respond(self) -> None:
+        self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        self.wfile.write(b'HTTP/1.0 200 OK\r\nETag: "1"\r\n\r\n<ListBucketResult></ListBucketResult>')
+
+    do_GET = do_PUT = do_POST = respond
+
+
+class Scenario:
+    def __init__(self, binary: str, home: Path, proxy: seaweed.Proxy) -> None:
+        self.binary, self.home, self.proxy = binary, home, proxy
+        self.log, self.kafka, self.http = home / "jangbu.log", "", ""
+        (home / "node.toml").write_text("retention_check_ms = 200\nbackup_interval_ms = 1000")
+
+    def run(self, *arguments: str, fails: bool = False, variables: dict[str, str] | None = None) -> str:
+        env = self.proxy.environment() | (variables or {})
+        command = [self.binary, *arguments]
+        done = subprocess.run(
+            command, cwd=self.home, env=env, capture_output=True, text=True, timeout=TIMEOUT_S, check=False
+        )
+        output = done.stdout + done.stderr
+        assert bool(done.returncode) == fails and SECRET not in output, f"{arguments}: {output}"
+        return output
+
+    def serve(self, data: str, url: str = URL) -> list[str]:
+        ports = ["--listen", f"{HOST}:0", "--http", f"{HOST}:0"]
+        return ["serve", "--json", "--data", data, "--config", "node.toml", "--object-store", url, *ports]
+
+    @contextmanager
+    def node(self, data: str, *flags: str) -> Iterator[None]:
+        command, env = (
+            [self.binary, *self.serve(data), "--log-filter=debug,openraft=off", *flags],
+            self.proxy.environment(),
+        )
+        with (
+            self.log.open("ab") as log,
+            subprocess.Popen(command, cwd=self.home, env=env, stdout=subprocess.PIPE, stderr=log) as process,
+        ):
+            try:
+                assert process.stdout
+                banner = json.loads(process.stdout.readline())
+                self.kafka, self.http = banner["kafka"], banner["http"]
+                yield
+            finally:
+                process.kill()
+        assert SECRET not in self.log.read_text()
+
+    def metric(self, name: str) -> float:
+        with closing(HTTPConnection(self.http, timeout=TIMEOUT_S)) as connection:
+            connection.request("GET", "/metrics")
+            return float(re.findall(rf"^jangbu_{name} (\S+)", connection.getresponse().read().decode(), re.M)[0])
+
+    def produce(self, topic: str, values: list[bytes]) -> None:
+        producer = Producer({"bootstrap.servers": self.kafka, "enable.idempotence": True})
+        errors: list[object] = []
+        for value in values:
+            producer.produce(topic, value, on_delivery=lambda error, _: errors.append(error))
+        producer.flush(TIMEOUT_S)
+        assert errors == [None] * len(values), set(errors)
+
+    def consumer(self, topic: str, *offset: int) -> "closing[Any]":
+        """Without an offset, it starts at the group's."""
+        settings = {"group.id": "readers", "enable.auto.commit": False, "auto.offset.reset": "error"}
+        consumer = Consumer({"bootstrap.servers": self.kafka, "check.crcs": True, **settings})
+        consumer.assign([TopicPartition(topic, 0, *offset)])
+        return closing(consumer)
+
+    def expect(self, consumer: Any, start: int, end: int = len(VALUES)) -> None:
+        for offset in range(start, end):
+            message = consumer.poll(TIMEOUT_S)
+            assert message is not None and not message.error(), (
+                f"at {offset}: {message is not None and message.error()}"
+            )
+            assert (message.offset(), message.value()) == (offset, VALUES[offset]), f"wrong record at {offset}"
+
+    def wrong_settings_are_named(self) -> None:
+        def refused(named: str, url: str = URL, **variables: str) -> None:
+            output = self.run(*self.serve("refused", url), fails=True, variables=variables)
+            assert named in output, output
+
+        refused("bucket absent does not exist", "s3://absent")
+        refused("access key ID is unknown", AWS_ACCESS_KEY_ID="nobody")
+        refused("secret key does not match", AWS_SECRET_ACCESS_KEY=f"{SECRET}x")
+        refused("a URL with credentials", f"s3://id:{SECRET}@{BUCKET}")
+        self.run("serve", "--help", variables={"JANGBU_OBJECT_STORE": f"s3://id:{SECRET}@{BUCKET}"})
+        for command in (["restore", "--data", "none"], ["backup", "list"]):
+            self.run(*command, "--from", f"s3://id:{SECRET}@{BUCKET}", fails=True)
+        with ThreadingHTTPServer((HOST, 0), Unconditional) as server:
+            threading.Thread(target=server.serve_forever, daemon=True).start()
+            refused("conditional PUT", AWS_ENDPOINT_URL=f"http://{HOST}:{server.server_port}")
+            server.shutdown()
+        self.proxy.is_down = True
+        refused(f"unavailable at {URL}")
+        self.proxy.is_down = False
+
+    def records_are_backed_up_and_tiered(self) -> None:
+        (self.home / "secret").write_text(f"{SECRET}\r\n")
+        with self.node("original", "--object-store-secret-key-file", "secret"):
+            self.run("topic", "create", "tiered", "--brokers", self.kafka, *(f"--config={c}" for c in TIERED))
+            for topic in ("tiered", "local"):
+                self.produce(topic, VALUES[:BEFORE_OUTAGE])
+            with self.consumer("local", 0) as consumer:
+                self.expect(consumer, 0, COMMITTED)
+                wait_until("the commit", lambda: commits(consumer))
+            self.run("backup", "now", "--brokers", self.kafka)
+            wait_until("local retention", lambda: local_start(self.kafka, "tiered") > 0)
+            with self.consumer("tiered", 0) as consumer:
+                self.expect(consumer, 0, BEFORE_OUTAGE)
+
+    def an_outage_stops_no_restart_or_produce_and_skips_no_record(self) -> None:
+        self.proxy.is_down = True
+        with self.node("original"), self.consumer("tiered", 0) as waiting:
+            for topic in ("tiered", "local"):
+                self.produce(topic, VALUES[BEFORE_OUTAGE:])
+                with self.consumer(topic, BEFORE_OUTAGE) as consumer:
+                    self.expect(consumer, BEFORE_OUTAGE)
+            wait_until("the failure to show", lambda: self.metric("backup_failing"))
+            assert waiting.poll(0.5) is None
+            self.proxy.is_down = False
+            self.expect(waiting, 0)
+            wait_until("the backup to recover", lambda: not self.metric("backup_failing"))
+            self.run("backup", "now", "--brokers", self.kafka)
+
+    def a_restored_cluster_does_not_need_the_original_objects(self) -> None:
+        self.run("backup", "verify", "--from", URL)
+        originals = self.proxy.keys("site")
+        self.run("restore", "--from", URL, "--data", "restored", "--object-store", URL)
+        assert set(originals) <= set(self.proxy.keys("site"))
+        for key in originals:
+            self.proxy.request("DELETE", key)
+        with self.node("restored"), self.consumer("tiered", 0) as tiered, self.consumer("local") as resumed:
+            self.expect(tiered, 0)
+            self.expect(resumed, COMMITTED)
+            self.run("backup", "now", "--brokers", self.kafka)
+            self.run("backup", "verify", "--brokers", self.kafka)
+
+
+def commits(consumer: Any) -> bool:
+    """False while the group has no coordinator."""
+    try:
+        return not consumer.commit(offsets=[TopicPartition("local", 0, COMMITTED)], asynchronous=False)[0].error
+    except KafkaException:
+        return False
+
+
+def main() -> None:
+    signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
+    with ExitStack() as stack:
+        home = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="jangbu-s3-")))
+        scenario = Scenario(sys.argv[1], home, stack.enter_context(seaweed.running(home / "seaweed")))
+        scenario.log.touch()
+        for step in (
+            scenario.wrong_settings_are_named,
+            scenario.records_are_backed_up_and_tiered,
+            scenario.an_outage_stops_no_restart_or_produce_and_skips_no_record,
+            scenario.a_restored_cluster_does_not_need_the_original_objects,
+        ):
+            try:
+                step()
+            except Exception as error:
+                lines = [line for line in scenario.log.read_text().splitlines() if not re.search("DEBUG|::retry", line)]
+                print(*lines[-20:], f"FAIL {step.__name__}: {error!r}", sep="\n")
+                raise
+            print(f"ok {step.__name__}", flush=True)
+
+
+if __name__ == "__main__":
+    main()
