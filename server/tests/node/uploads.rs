@@ -34,7 +34,6 @@ async fn start(data: &Path, memory: Option<&Memory>, erase_deadline_ms: u64) -> 
     settings.storage.erase_deadline_ms = erase_deadline_ms;
     settings.object_store.object_store = memory.map(Memory::register);
     settings.object_store.backup_interval_ms = 100;
-    settings.object_store.backup_retention_ms = 8_000;
     vec![Node::start_with_settings(settings, std::future::pending()).await.unwrap().unwrap()]
 }
 
@@ -123,10 +122,19 @@ fn is_sealed(stored: &Stored) -> bool {
     stored.chain.extents.iter().all(|extent| extent.kind() != Kind::Pack)
 }
 
-fn lose_data(memory: &Memory) {
+/// Removes every data object, and has the cluster find out.
+async fn lose_data(nodes: &[Node], memory: &Memory) {
     let lost: Vec<_> = memory.names().into_iter().filter(|name| name.contains("/data/")).collect();
     assert!(!lost.is_empty());
     lost.iter().for_each(|name| memory.remove(name));
+    until("healing", async || {
+        let config = jangbu_client::Config::for_brokers(&nodes[0].kafka_addr().to_string());
+        let admin = jangbu_client::Client::connect(config).await.ok()?;
+        admin.verify_backup(|_| ()).await.ok()?;
+        admin.back_up(|_| ()).await.ok()?;
+        newest(nodes, memory).await
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -149,7 +157,7 @@ async fn a_base_follows_the_cleaner_and_replaces_lost_objects() {
     produce(&nodes, "a", None).await;
     produce(&nodes, "b d", Some("new")).await;
     backed_up(&nodes, &memory, "a base without a", |stored| stored.records.len() == 3).await;
-    lose_data(&memory);
+    lose_data(&nodes, &memory).await;
     backed_up(&nodes, &memory, "a healed base", |_| true).await;
     stop_all(nodes).await;
 }
@@ -171,7 +179,7 @@ async fn segments_learn_of_a_late_abort_drop_deleted_records_and_heal() {
     assert_eq!(backed_up(&nodes, &memory, "a final seal", is_final).await.aborted[0], [first]);
     assert_eq!(delete_records(&mut connect(&nodes).await, "t", 1).await, (0, 1));
     assert_eq!(backed_up(&nodes, &memory, "erasure", is_sealed).await.records[0].0, 1);
-    lose_data(&memory);
+    lose_data(&nodes, &memory).await;
     assert_eq!(backed_up(&nodes, &memory, "healing", is_sealed).await.aborted[0], [first]);
     stop_all(nodes).await;
 }
@@ -190,7 +198,7 @@ async fn pack_sections_are_merged_and_heal() {
             break;
         }
     }
-    lose_data(&memory);
+    lose_data(&nodes, &memory).await;
     backed_up(&nodes, &memory, "healing", |_| true).await;
     stop_all(nodes).await;
 }

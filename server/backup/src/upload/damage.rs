@@ -8,7 +8,7 @@ use jangbu_remote::proto::{Extent, ObjectId};
 use jangbu_remote::{Error, names};
 use parking_lot::Mutex;
 
-/// A report that would exceed this replaces the earlier ones. The collector reports again what is still referred to.
+/// A report that would exceed this replaces the earlier ones. The next verification finds them again.
 const OBJECTS_MAX: usize = 1 << 16;
 
 #[derive(Default)]
