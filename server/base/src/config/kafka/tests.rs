@@ -503,6 +503,7 @@ fn a_flush_limit_that_relaxed_durability_cannot_meet_makes_a_topic_strict() {
 #[test]
 fn extra_settings_follow_the_topic_else_the_broker_else_the_default() {
     let kafkas = ExtraSettings {
+        tiering: ExtraSettings::defaults().tiering,
         segment_ms: 604_800_000,
         segment_bytes: 1 << 30,
         key_schema: Default::default(),
