@@ -43,6 +43,14 @@ fn back_up(cluster: &Cluster, record: &str) -> String {
     point["time"].as_str().unwrap().to_owned()
 }
 
+/// Retries, because another broker may not know a restored topic yet.
+fn records(cluster: &Cluster, topic: &str) -> String {
+    until("the restored topic", || {
+        let output = cluster.run(&["consume", topic, "--from-beginning"]);
+        output.status.success().then(|| String::from_utf8(output.stdout).unwrap())
+    })
+}
+
 #[test]
 fn a_printed_time_restores_exactly_that_point_and_a_deleted_topic_needs_none() {
     let store = TempDir::new().unwrap();
@@ -54,12 +62,12 @@ fn a_printed_time_restores_exactly_that_point_and_a_deleted_topic_needs_none() {
     assert_exit(&run(&cluster, "topic restore never"), 5, "never");
     assert_exit(&run(&cluster, "topic restore t --as u --to 1000"), 5, "restore point");
     assert_exit(&run(&cluster, &format!("topic restore t --as u --to {first}")), 0, &first);
-    assert_eq!(cluster.ok(&["consume", "u", "--from-beginning"]), "one\n");
+    assert_eq!(records(&cluster, "u"), "one\n");
 
     cluster.ok(&["topic", "delete", "t"]);
     until("a later point", || run(&cluster, "backup now").status.success().then_some(()));
     cluster.ok(&["topic", "restore", "t"]);
-    assert_eq!(cluster.ok(&["consume", "t", "--from-beginning"]), "one\ntwo\n");
+    assert_eq!(records(&cluster, "t"), "one\ntwo\n");
     drop(cluster);
     assert_exit(&offline("list", &url), 0, &first);
     assert_exit(&offline("verify", &url), 0, "no damage");
