@@ -26,6 +26,10 @@ impl Transactions {
         self.0.entry(writer).or_default().commit_requested = true;
     }
 
+    pub(crate) fn contains(&self, writer: u32) -> bool {
+        self.0.contains_key(&writer)
+    }
+
     /// The transactions that are known to have committed.
     pub(crate) fn committed(&self) -> impl Iterator<Item = u32> {
         let committed = self.0.iter().filter(|(_, one)| matches!(one.outcome, Some((true, _))));

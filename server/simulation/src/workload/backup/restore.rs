@@ -202,8 +202,10 @@ impl Image {
         point::check_balances(
             accounts.into_iter().flat_map(Contents::committed).map(|(_, value)| value),
         )?;
-        let copy = self.log(&first(COPY));
-        let copied: Vec<_> = copy.committed().map(|(_, value)| i64::from(value.number)).collect();
+        // The audit appends a record outside any transaction.
+        let copy = self.log(&first(COPY)).committed();
+        let copy = copy.filter(|(_, value)| run.transactions.borrow().contains(value.writer));
+        let copied: Vec<_> = copy.map(|(_, value)| i64::from(value.number)).collect();
         point::check_copy(self.log(&first(ACCOUNTS)), &copied, self.copier_offset)?;
         if !copied.is_empty() {
             run.count("points with a copy");
@@ -232,7 +234,8 @@ impl Image {
             events.end
         );
         let registry = actor.run.nodes()[0].http;
-        for (offset, value) in events.committed() {
+        // The audit's record has no schema.
+        for (offset, value) in events.committed().filter(|(_, value)| value.number > 0) {
             let properties = schemas::read(actor, registry, value.number.into()).await;
             ensure!(
                 properties["name"] == value.writer.to_string(),
