@@ -118,7 +118,8 @@ def compare(header, by_key, total, records):
         count += 1
         if home.setdefault(key, partition) != partition:
             raise Off(f"key {key!r} is in partitions {home[key]} and {partition}")
-        got[key].append(tuple(json.loads(value)[column] for column in header))
+        row = json.loads(value)
+        got[key].append(tuple(row[column] for column in header))
     spread = ", ".join(f"{partition}: {ends[partition]:,}" for partition in sorted(ends))
     print(f"records: {count:,} read, {total:,} rows sent; by partition {spread}")
     wrong = [key for key in by_key.keys() | got.keys() if by_key.get(key) != got.get(key)]
