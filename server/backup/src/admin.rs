@@ -167,7 +167,7 @@ fn damage(problems: &[Error]) -> Damage {
     }
 }
 
-fn data_object(problem: &Error) -> Option<ObjectId> {
+pub(crate) fn data_object(problem: &Error) -> Option<ObjectId> {
     let (Error::Missing { object } | Error::Damaged { object, .. }) = problem else { return None };
     Some(names::parse_data(object.get(object.rfind(names::DATA)?..)?)?.1)
 }

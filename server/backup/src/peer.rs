@@ -34,7 +34,10 @@ impl Backups {
                 Kind::Now(_) => Reply::Finished(self.next_round().await?),
                 Kind::Damage(damage) => {
                     self.uploader()?.damaged(&damage.objects);
-                    *self.broker.backup.damage.lock() = (damage.count, damage.example);
+                    // The collector's findings are not counted, and leave a verification's in place.
+                    if damage.count > 0 || damage.objects.is_empty() {
+                        *self.broker.backup.damage.lock() = (damage.count, damage.example);
+                    }
                     DONE
                 }
                 Kind::Begin(begin) => Reply::Begun(self.begin(round, &begin).await),

@@ -16,18 +16,18 @@ const RETRY: Duration = Duration::from_secs(60);
 #[derive(Default)]
 pub(super) struct Schedule {
     collector: Collector,
-    running: JoinSet<(Collector, Option<jangbu_remote::Error>)>,
+    running: JoinSet<(Collector, Vec<jangbu_remote::Error>)>,
     started: Option<Instant>,
     /// Why the last pass failed or was incomplete.
     pub(super) error: Option<jangbu_remote::Error>,
 }
 
 impl Schedule {
-    /// Takes the result of a finished pass. Returns whether it found damage.
-    pub(super) fn reap(&mut self) -> bool {
-        let Some(Ok(ended)) = self.running.try_join_next() else { return false };
-        (self.collector, self.error) = ended;
-        self.error.as_ref().is_some_and(jangbu_remote::Error::is_damage)
+    /// Takes the result of a finished pass. Returns the damage that it found.
+    pub(super) fn reap(&mut self) -> Vec<jangbu_remote::Error> {
+        let Some(Ok((collector, errors))) = self.running.try_join_next() else { return Vec::new() };
+        (self.collector, self.error) = (collector, errors.first().cloned());
+        errors.into_iter().filter(jangbu_remote::Error::is_damage).collect()
     }
 
     pub(super) fn start_if_due(
@@ -46,18 +46,18 @@ impl Schedule {
         let (mut collector, catalog) = (self.collector, catalog.clone());
         self.running.spawn(async move {
             let policy = Policy { now_ms: now_ms(), retention_ms, pinned };
-            let error = match collector.collect(&catalog, policy).await {
+            let errors = match collector.collect(&catalog, policy).await {
                 Ok(report) => {
                     let (points, objects, bytes) = (report.points, report.objects, report.bytes);
                     jangbu_log::debug!(points, objects, bytes, "deleted expired backups");
-                    report.damage.into_iter().next()
+                    report.damage
                 }
-                Err(error) => Some(error),
+                Err(error) => vec![error],
             };
-            if let Some(error) = &error {
+            if let Some(error) = errors.first() {
                 jangbu_log::warn!(%error, "garbage collection of the object store is incomplete");
             }
-            (collector, error)
+            (collector, errors)
         });
     }
 }

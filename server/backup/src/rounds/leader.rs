@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jangbu_base::protocol::proto::backup::request::Kind;
 use jangbu_base::protocol::proto::backup::response::Kind as Reply;
-use jangbu_base::protocol::proto::backup::{Describe, Finished, Status};
+use jangbu_base::protocol::proto::backup::{Damage, Describe, Finished, Status};
 use jangbu_broker::now_ms;
 use jangbu_remote::Store;
 use tokio::sync::{mpsc, oneshot};
@@ -14,7 +14,7 @@ use super::member::PAUSE_MAX;
 use super::round::Round;
 use super::session::Session;
 use super::{Failure, STEP_TIMEOUT, UPLOAD_BUDGET};
-use crate::{Backups, Completed, REQUESTS_MAX, no_store, status};
+use crate::{Backups, Completed, REQUESTS_MAX, admin, no_store, status};
 
 /// How often a node checks whether it is the controller.
 const ROLE_POLL: Duration = Duration::from_millis(250);
@@ -139,7 +139,12 @@ impl Leader<'_> {
     ) -> Result<Completed, Failure> {
         self.backups.check_version().map_err(Failure::Transient)?;
         let session = Session::resume(&mut self.session, self.backups, self.store).await?;
-        let full = session.collector.reap() || is_requested;
+        let damage = session.collector.reap();
+        let objects: Vec<_> = damage.iter().filter_map(admin::data_object).collect();
+        if !objects.is_empty() {
+            self.backups.report_damage(Damage { objects, ..Damage::default() }).await;
+        }
+        let full = is_requested || !damage.is_empty();
         let result = round.run(session, self.pause, full).await;
         if round.backlog.is_some() {
             let broker = &self.backups.broker;
