@@ -101,6 +101,8 @@ mod replication;
 mod replication_factor;
 #[path = "node/restart.rs"]
 mod restart;
+#[path = "node/restore.rs"]
+mod restore;
 #[path = "node/retention.rs"]
 mod retention;
 #[path = "node/salvage.rs"]
