@@ -37,6 +37,7 @@ fn backup_seeds() -> impl Iterator<Item = String> {
 fn backup_seeds_restore_every_point_and_reach_the_hard_cases() {
     let mut missing = vec![
         "aborts by restore",
+        "commits by restore",
         "compacted points",
         "delete records",
         "delete topic",

@@ -4,6 +4,7 @@ use jangbu_base::platform::spawn_blocking;
 use jangbu_base::protocol::proto::backup::{Class, Position, Positions, Terms, Voters};
 use jangbu_broker::Broker;
 use jangbu_broker::topics::{OFFSETS_TOPIC, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC};
+use jangbu_replication::mutation::{self, Mutation};
 use jangbu_replication::partition::Partition;
 
 pub(super) fn class_of(topic: &str) -> Class {
@@ -16,6 +17,11 @@ pub(super) fn class_of(topic: &str) -> Class {
 }
 
 pub(crate) async fn read(broker: &Broker, class: Class) -> Positions {
+    if mutation::is_on(Mutation::CutPerPartition) {
+        // Uncoordinated leaders cut at different moments.
+        let delay_ms = jangbu_remote::names::new_id(0).nonce % 400;
+        tokio::time::sleep(std::time::Duration::from_millis(delay_ms)).await;
+    }
     let mut positions = Positions::default();
     let topics: Vec<_> = {
         let image = broker.controller.image();

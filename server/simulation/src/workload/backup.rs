@@ -9,10 +9,12 @@ mod topic_restore;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use jangbu_base::protocol::proto::admin::BackupRequest;
 use jangbu_base::protocol::proto::admin::backup_request::Action;
+use tokio::time::sleep;
 
 use super::actor::Actor;
 use super::run::Run;
@@ -20,6 +22,7 @@ use super::{consume, produce, reassign, stage, topics};
 use crate::client::records::{Isolation, LARGE_WRITERS, TABLE_WRITERS, Value};
 use crate::client::{Client, Partition, Trail};
 use crate::oracle::{Checked, ensure};
+use crate::system::now_ms;
 
 const ACCOUNTS: &str = "accounts";
 /// One more account.
@@ -31,6 +34,9 @@ const TABLE: &str = "table";
 const TRIMMED: &str = "trimmed";
 /// Tiered, and deleted during the faults.
 const DROPPED: &str = "dropped";
+
+/// How long before and after a `backup now` transfers run without a pause.
+const RUSH_MS: u64 = 80;
 
 const TIERING: &[(&str, &str)] =
     &[("remote.storage.enable", "true"), ("local.retention.ms", "2000"), ("segment.ms", "1000")];
@@ -44,6 +50,8 @@ const COMPACTION: &[(&str, &str)] = &[
 /// What clients know beyond the oracles of the [`Run`].
 #[derive(Default)]
 pub(super) struct History {
+    /// When the next `backup now` is sent, in simulated time.
+    next_backup_ms: Cell<u64>,
     trim_requested: Cell<i64>,
     trim_acknowledged: Cell<i64>,
     events_offset: Cell<i64>,
@@ -62,6 +70,13 @@ struct Promise {
 }
 
 impl History {
+    /// Pauses, but not around a `backup now`, so that its cut meets transactions in every state.
+    async fn pause_ms(&self, ms: u64) {
+        let (now, next) = (now_ms(), self.next_backup_ms.get());
+        let ms = if now < next + RUSH_MS { ms.min(next.saturating_sub(now + RUSH_MS)) } else { ms };
+        sleep(Duration::from_millis(ms)).await;
+    }
+
     fn check_start(&self, partition: &Partition, start: i64) -> Checked {
         let deleted = if partition.topic == TRIMMED { self.trim_requested.get() } else { 0 };
         ensure!(
@@ -139,7 +154,9 @@ pub(super) async fn check(run: &Rc<Run>, history: &History) -> Checked {
 
 async fn back_up_often(run: Rc<Run>, history: Rc<History>) -> Checked {
     while !run.is_healed() {
-        run.pause(1000..12_000).await;
+        let pause_ms = run.draw(1000..12_000);
+        history.next_backup_ms.set(now_ms() + pause_ms);
+        sleep(Duration::from_millis(pause_ms)).await;
         back_up(&run, &history, &mut client(&run, "backup now")).await;
     }
     Ok(())

@@ -38,7 +38,7 @@ pub(super) fn events_offset() -> Offset {
 pub(super) async fn start(run: &Rc<Run>, history: &Rc<History>) {
     let mut needs = [&accounts()[..], &[first(TABLE)]].concat();
     for (id, is_v2) in TELLERS {
-        run.spawn(transfer(session(run, id, is_v2, &mut needs).await));
+        run.spawn(transfer(session(run, id, is_v2, &mut needs).await, Rc::clone(history)));
     }
     // The copier also needs all that the tellers need, or it runs out of input.
     needs.push(first(COPY));
@@ -62,7 +62,7 @@ async fn session(run: &Rc<Run>, id: &str, is_v2: bool, needs: &mut Vec<Partition
     Session::new(actor, id.to_owned(), is_v2)
 }
 
-async fn transfer(mut session: Session) -> Checked {
+async fn transfer(mut session: Session, history: Rc<History>) -> Checked {
     let run = Rc::clone(&session.actor.run);
     session.restart().await;
     while !run.is_healed() {
@@ -73,10 +73,10 @@ async fn transfer(mut session: Session) -> Checked {
         records.extend(run.chance(40).then(|| (first(TABLE), Value { writer, number: 0 })));
         let is_written = session.write(&records).await?;
         let is_slow = run.phase() == Phase::Faults && run.chance(8);
-        run.pause(0..if is_slow { 5000 } else { 700 }).await;
+        history.pause_ms(run.draw(0..if is_slow { 5000 } else { 700 })).await;
         let has_ended = is_written && end(&mut session, writer).await?;
         session.settle(has_ended).await;
-        run.pause(0..400).await;
+        history.pause_ms(run.draw(0..400)).await;
     }
     Ok(())
 }
