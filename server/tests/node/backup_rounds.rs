@@ -137,9 +137,9 @@ async fn nothing_is_uploaded_while_a_node_has_another_store_or_none() {
     for (third, text) in [(Some(&other), "must share one"), (None, "node 3 has no object store")] {
         let plan = Plan::new();
         let nodes = start(&plan, [Some(&shared), Some(&shared), third]).await;
-        reports(&nodes[1], text).await;
         create_with_record(&nodes, "t", 3).await;
         until(text, async || try_back_up(&nodes[1]).await.err().filter(|e| e.contains(text))).await;
+        reports(&nodes[1], text).await;
         assert!(!other.names().iter().any(|name| name.contains("/data/")));
         stop_all(nodes).await;
     }

@@ -18,6 +18,8 @@ use crate::{Backups, Completed, REQUESTS_MAX, admin, no_store, status};
 
 /// How often a node checks whether it is the controller.
 const ROLE_POLL: Duration = Duration::from_millis(250);
+/// A node that has missed the end of a round learns the status within this time.
+const STATUS_POLL: Duration = Duration::from_secs(30);
 /// When a pause expires. It doubles while cuts take longer.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 /// The wait after a failed round doubles from this.
@@ -73,7 +75,7 @@ async fn follow(backups: &Backups) {
                 None => failed(own, no_store(node)),
             };
             backups.update_status(update).await;
-            wait = backups.interval();
+            wait = backups.interval().min(STATUS_POLL);
         }
         sleep(wait).await;
     }
