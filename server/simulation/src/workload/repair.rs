@@ -11,7 +11,7 @@ use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 
 use super::actor::Actor;
 use super::run::Run;
-use super::{consume, produce, reassign, topics};
+use super::{backup, consume, produce, reassign, topics};
 use crate::client::records::{Entry, Isolation, LARGE_WRITERS, Value};
 use crate::client::{Partition, Route, text};
 use crate::oracle::{Checked, ensure};
@@ -74,8 +74,8 @@ pub(super) async fn check(run: &Rc<Run>, scenario: Scenario) -> Checked {
         run.pause(500..1000).await;
     }
     if let Scenario::FailingDisk(node) = scenario {
-        try_join_all(run.partitions().into_iter().map(|each| audit_replica(run, each, node)))
-            .await?;
+        let whole = run.partitions().into_iter().filter(backup::keeps_every_record);
+        try_join_all(whole.map(|each| audit_replica(run, each, node))).await?;
     }
     Ok(())
 }

@@ -33,11 +33,11 @@ pub(super) async fn run(run: Rc<Run>, history: Rc<History>) -> Checked {
     if client.call(&Route::Any, &deletion).await.is_ok() {
         run.count("delete topic");
     }
-    for source in [DROPPED, draw_source(), draw_source()] {
+    for source in [DROPPED, draw_source(), draw_source(), draw_source()] {
         if run.phase() == Phase::Faults && restore(&run, &history, &mut client, source).await {
             run.count("topic restores under faults");
         }
-        run.pause(0..6000).await;
+        run.pause(0..4000).await;
     }
     run.until(|phase| *phase == Phase::Healed).await;
     let mut actor = Actor::new(&run, "liveness/topic-restore", "topic restore".to_owned(), []);
@@ -47,8 +47,9 @@ pub(super) async fn run(run: Rc<Run>, history: Rc<History>) -> Checked {
 
 async fn restore(run: &Run, history: &History, client: &mut Client, source: &'static str) -> bool {
     let (name, points) = (format!("{source}.{}", run.unique_id()), run.context.store.points());
-    // The oldest point races with the collector.
-    let time_ms = run.chance(50).then(|| points[0].time_ms);
+    // The oldest point races with the collector. Those before the first `backup now` may lack the topic.
+    let first_ms = history.promises.borrow().keys().next().copied();
+    let time_ms = first_ms.max(Some(points[0].time_ms)).filter(|_| run.chance(50));
     tracing::info!("restoring {name} to {time_ms:?}");
     let (topic, new_name) = (source.to_owned(), name.clone());
     let request = BackupRequest { topic, new_name, time_ms, ..request(Action::RestoreTopic) };
