@@ -77,7 +77,7 @@ impl Client {
         };
         loop {
             let frame = frame("ManageBackup", 10_003, request.encode_to_vec());
-            let response = self.call_frame(&Route::Any, frame, &decode).await?;
+            let response = self.call_frame(&Route::Any, frame, decode).await?;
             if let Some(outcome) = response.outcome {
                 return Ok(outcome);
             }
