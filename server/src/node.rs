@@ -259,6 +259,11 @@ impl Node {
             draining: opened.draining.clone(),
         });
         Self::start_replicas(opened, &broker).await?;
+        Ok(Self::launch(broker, kafka, opened))
+    }
+
+    /// Starts the listeners and background tasks.
+    fn launch(broker: Arc<Broker>, kafka: Vec<(Arc<Listener>, Starting)>, opened: &Opened) -> Self {
         let node = Self {
             local: Local::new(&broker, opened),
             broker,
@@ -269,8 +274,8 @@ impl Node {
             failed: opened.failed.clone(),
         };
         node.spawn(kafka, opened);
-        node.spawn_cluster(&controller, opened);
-        Ok(node)
+        node.spawn_cluster(&node.broker.controller, opened);
+        node
     }
 
     /// Starts the broker's replicas, and then lets clients and peers reach it.

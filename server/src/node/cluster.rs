@@ -373,11 +373,9 @@ impl Service for Answers {
             Request::Join(join) => cluster.spawn(incoming, async move |cluster| {
                 cluster.answer_join(join).await.map(Response::Joined)
             }),
-            Request::Form(form) => {
-                cluster.spawn(incoming, async move |cluster| {
-                    cluster.answer_form(from, form).await.map(Response::Formed)
-                });
-            }
+            Request::Form(form) => cluster.spawn(incoming, async move |cluster| {
+                cluster.answer_form(from, form).await.map(Response::Formed)
+            }),
             Request::Prefer(prefer) => cluster.spawn(incoming, async move |cluster| {
                 cluster.answer_prefer(prefer).await.map(Response::Preferred)
             }),

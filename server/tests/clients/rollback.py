@@ -18,13 +18,12 @@ import tempfile
 import time
 from pathlib import Path
 
-from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
-from confluent_kafka.admin import AdminClient
-
 from cluster.failed import Failed
 from cluster.history import conclude
 from cluster.network import enter_own_namespaces, run
 from cluster.rig import PATIENCE_SECONDS, until
+from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient
 
 KAFKA, HTTP = "127.0.0.1:9092", "127.0.0.1:9600"
 CLIENT = {"bootstrap.servers": KAFKA, "log_level": 0}
@@ -79,7 +78,9 @@ class Rollback:
             producer.begin_transaction()
             for _ in range(rng.choice([1, 5, 50])):
                 value = rng.choice([rng.randbytes(size), rng.randbytes(10) * (size // 10), None])
-                producer.produce(topic, value, str(rng.randrange(200)), on_delivery=lambda _, it, to=sent: to.append(it))
+                producer.produce(
+                    topic, value, str(rng.randrange(200)), on_delivery=lambda _, it, to=sent: to.append(it)
+                )
             producer.flush(PATIENCE_SECONDS)
             if rng.random() < 0.2:
                 producer.abort_transaction(PATIENCE_SECONDS)

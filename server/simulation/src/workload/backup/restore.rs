@@ -238,7 +238,7 @@ impl Image {
         for (offset, value) in events.committed().filter(|(_, value)| value.number > 0) {
             let properties = schemas::read(actor, registry, value.number.into()).await;
             ensure!(
-                properties["name"] == value.writer.to_string(),
+                properties["name"].as_str() == Some(value.writer.to_string().as_str()),
                 "restore/dangling",
                 "the schema of event {value} at offset {offset} is {properties}"
             );
