@@ -27,10 +27,11 @@ use jangbu_remote::scan::scan;
 use jangbu_remote::section::Batch;
 use jangbu_replication::partition::{Seed, SeedPlan};
 use jangbu_replication::retention;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::Semaphore;
 use uuid::Uuid;
 
 use self::packs::Sections;
+use crate::upload::chain::stored_bytes;
 
 const PARALLEL_MAX: usize = 64;
 /// So many large partitions share the memory.
@@ -135,7 +136,7 @@ pub struct Seeder {
 }
 
 impl Seeder {
-    /// Builds the logs; durable on return.
+    /// Builds the logs, which are durable with the engine's next sync.
     pub fn seed(&self, mut replicas: Vec<Replica>) -> BoxFuture<'_, Result<(), Error>> {
         // Packs have their sections in this order.
         replicas.sort_by_key(|replica| replica.topic.partitions[replica.number].group);
@@ -160,7 +161,7 @@ struct Job<'a> {
 impl Job<'_> {
     async fn run(self, sections: Sections, memory: Arc<Semaphore>) -> Result<(), Error> {
         let (seeder, chain) = (self.seeder, &self.replica.chain);
-        let (log, mut seed) = self.open().await?;
+        let mut seed = self.open().await?;
         let offsets = seed.wanted()..chain.end;
         let mut leaves = seeder.source.leaves(&chain.extents, offsets.clone()).await?;
         self.count(self.left.load(Ordering::Relaxed).saturating_sub(stored_bytes(&leaves)));
@@ -180,12 +181,12 @@ impl Job<'_> {
             let decode = move || Ok(packs::decode(&store, sections, &offsets));
             seed = self.push(seed, self.replica.blocking(decode).await??).await?;
         }
-        self.finish(log, seed).await?;
+        self.finish(seed).await?;
         self.count(u64::MAX);
         Ok(())
     }
 
-    async fn open(&self) -> Result<(PartitionLog, Seed), Error> {
+    async fn open(&self) -> Result<Seed, Error> {
         let Replica { topic, number, chain, log } = &self.replica;
         let log = log.clone();
         let placed = &topic.partitions[*number];
@@ -204,7 +205,7 @@ impl Job<'_> {
             if keyed {
                 log.set_keyed(true).map_err(io::Error::other)?;
             }
-            Ok((log.clone(), Seed::open(log, plan)?))
+            Seed::open(log, plan)
         };
         self.replica.blocking(open).await
     }
@@ -237,18 +238,11 @@ impl Job<'_> {
         self.replica.blocking(push).await
     }
 
-    async fn finish(&self, log: PartitionLog, seed: Seed) -> Result<(), Error> {
+    async fn finish(&self, seed: Seed) -> Result<(), Error> {
         let (point, now_ms) = (Arc::clone(&self.seeder.point), self.seeder.now_ms);
-        let (topic, (done, durable)) = (Arc::clone(&self.replica.topic), oneshot::channel());
-        let finish = move || {
-            seed.finish(&point, |log| epilogue(&topic.name, log, now_ms))?;
-            // A vote is synced, and with it everything before it.
-            let done = Box::new(move |result| drop(done.send(result)));
-            log.save_vote(log.vote().unwrap_or_default(), done).map_err(io::Error::other)
-        };
-        self.replica.blocking(finish).await?;
-        let synced = durable.await.unwrap_or(Err(jangbu_engine::Error::Closed));
-        synced.map_err(|error| self.replica.failed(error))
+        let topic = Arc::clone(&self.replica.topic);
+        let finish = move || seed.finish(&point, |log| epilogue(&topic.name, log, now_ms));
+        self.replica.blocking(finish).await
     }
 
     fn count(&self, bytes: u64) {
@@ -256,8 +250,4 @@ impl Job<'_> {
         self.left.fetch_sub(bytes, Ordering::Relaxed);
         self.seeder.done.fetch_add(bytes, Ordering::Relaxed);
     }
-}
-
-fn stored_bytes(extents: &[Extent]) -> u64 {
-    extents.iter().map(|extent| extent.stored_bytes).fold(0, u64::saturating_add)
 }

@@ -7,7 +7,7 @@
 //! - Every round starts from the committed chain, so losing a reply, a commit or this state costs only repeated uploads.
 //! - A returned chain reaches every extent that the partition has replicated or may yet replicate.
 
-mod chain;
+pub(crate) mod chain;
 mod damage;
 mod jobs;
 mod led;

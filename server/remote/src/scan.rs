@@ -14,7 +14,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::proto::Extent;
 use crate::section::{BLOCK_BYTES, Batch, SMALL_BYTES, SectionIndex};
-use crate::{Error, Result, Store, names};
+use crate::{Error, Result, Store};
 
 const READS_MAX: usize = 16;
 const INDEXES_AHEAD: usize = 4;
@@ -124,20 +124,17 @@ async fn plan(store: Store, leaf: Extent, read_bytes: u64) -> Result<Vec<Read>> 
 impl Read {
     async fn run(self, store: Store) -> Result<Chunk> {
         let leaf = self.leaf;
-        let (numbers, index, mut bytes) = if let Some((index, numbers)) = self.blocks {
-            let blocks = &index.blocks[numbers.clone()];
-            let start = blocks.first().map_or(0, |block| block.position);
-            let end = blocks.last().map_or(0, |block| block.range().end);
-            (numbers, index, store.get_range(&names::of(&leaf), start..end).await?)
+        let (first, blocks, index) = if let Some((index, numbers)) = self.blocks {
+            (numbers.start, index.download(&store, &leaf, numbers).await?, index)
         } else {
             let (index, bytes) = SectionIndex::load_from(&store, &leaf, 0).await?;
-            (0..index.blocks.len(), Arc::new(index), bytes)
+            (0, index.split(bytes), Arc::new(index))
         };
         let decoding = spawn_blocking(move || {
-            let (mut batches, stored_bytes) = (Vec::new(), bytes.len() as u64);
-            for number in numbers {
+            let (mut batches, mut stored_bytes) = (Vec::new(), 0);
+            for (number, stored) in (first..).zip(blocks) {
                 let block = &index.blocks[number];
-                let stored = bytes.split_to(bytes.len().min(block.stored_bytes as usize));
+                stored_bytes += stored.len() as u64;
                 if block.end > leaf.start && block.start < leaf.end {
                     batches.append(&mut index.decode(number, stored)?);
                 }

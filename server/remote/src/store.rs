@@ -9,6 +9,7 @@
 
 pub(crate) mod client;
 mod directory;
+mod pieces;
 mod s3;
 #[cfg(test)]
 mod tests;

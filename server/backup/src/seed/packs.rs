@@ -115,8 +115,7 @@ pub(super) fn decode(
         let index = blocks.split_off(blocks.len().saturating_sub(extent.index_bytes as usize));
         let index = SectionIndex::parse(store, &extent, &index)?;
         let (start, end) = (extent.start.max(offsets.start), extent.end.min(offsets.end));
-        for (number, block) in index.blocks.iter().enumerate() {
-            let stored = blocks.split_to(blocks.len().min(block.stored_bytes as usize));
+        for (number, stored) in index.split(blocks).into_iter().enumerate() {
             let decoded = index.decode(number, stored)?.into_iter();
             batches.extend(decoded.filter(|batch| batch.start().max(start) < batch.end().min(end)));
         }

@@ -47,7 +47,7 @@ pub(super) fn bytes(extents: &[Extent]) -> u64 {
     extents.iter().map(|extent| extent.bytes).fold(0, u64::saturating_add)
 }
 
-pub(super) fn stored_bytes(extents: &[Extent]) -> u64 {
+pub(crate) fn stored_bytes(extents: &[Extent]) -> u64 {
     extents.iter().map(|extent| extent.stored_bytes).fold(0, u64::saturating_add)
 }
 

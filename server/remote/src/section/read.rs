@@ -122,6 +122,23 @@ impl SectionIndex {
         self.blocks.partition_point(|block| block.end <= offset)
     }
 
+    /// Downloads the blocks `numbers` with one request. They are not verified yet.
+    pub async fn download(
+        &self,
+        store: &Store,
+        extent: &Extent,
+        numbers: Range<usize>,
+    ) -> Result<Vec<Bytes>> {
+        let ranges = self.blocks[numbers].iter().map(Block::range).collect();
+        store.get_pieces(&names::of(extent), ranges).await
+    }
+
+    /// Divides the bytes of all blocks.
+    pub fn split(&self, mut bytes: Bytes) -> Vec<Bytes> {
+        let next = |block: &Block| bytes.split_to(bytes.len().min(block.stored_bytes as usize));
+        self.blocks.iter().map(next).collect()
+    }
+
     /// The batches of block `number`, from the bytes of its range. They share the buffer.
     pub fn decode(&self, number: usize, mut bytes: Bytes) -> Result<Vec<Batch>> {
         let block = self.blocks.get(number).ok_or_else(|| self.damaged(number, "no such block"))?;

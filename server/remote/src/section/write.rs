@@ -42,6 +42,8 @@ pub struct SectionWriter {
     /// The open block and its batches.
     block: section_index::Block,
     batches: Vec<Bytes>,
+    /// The size of those that are small and uncompressed.
+    small_bytes: usize,
 }
 
 impl SectionWriter {
@@ -61,6 +63,7 @@ impl SectionWriter {
             index: proto::SectionIndex::default(),
             block: section_index::Block::default(),
             batches: Vec::new(),
+            small_bytes: 0,
         }
     }
 
@@ -89,6 +92,9 @@ impl SectionWriter {
         block.raw_bytes += length(batch.stored.len() + 4);
         (block.end, extent.end) = (end, end);
         extent.bytes += bytes;
+        if header.codec() == 0 && header.batch_bytes < LARGE_BATCH_BYTES {
+            self.small_bytes += batch.stored.len();
+        }
         self.batches.push(batch.stored);
         Ok(())
     }
@@ -117,7 +123,8 @@ impl SectionWriter {
             return;
         }
         let mut block = take(&mut self.block);
-        for piece in encode_block(take(&mut self.batches), block.raw_bytes as usize) {
+        let (batches, small) = (take(&mut self.batches), take(&mut self.small_bytes));
+        for piece in encode_block(batches, block.raw_bytes as usize, small) {
             block.crc = crc32c::crc32c_append(block.crc, &piece);
             block.stored_bytes += length(piece.len());
             self.section.pieces.push(piece);
@@ -155,13 +162,7 @@ fn length(bytes: usize) -> u32 {
 }
 
 /// Compresses a block that consists mostly of small batches, which cannot be compressed well one by one.
-fn encode_block(batches: Vec<Bytes>, raw_bytes: usize) -> Vec<Bytes> {
-    let is_small = |stored: &&Bytes| {
-        Batch::parse(Bytes::clone(stored)).is_ok_and(|Batch { header, .. }| {
-            header.codec() == 0 && header.batch_bytes < LARGE_BATCH_BYTES
-        })
-    };
-    let small: usize = batches.iter().filter(is_small).map(Bytes::len).sum();
+fn encode_block(batches: Vec<Bytes>, raw_bytes: usize, small: usize) -> Vec<Bytes> {
     let compresses = small >= raw_bytes / 2 && (512..=COMPRESSED_BYTES_MAX).contains(&raw_bytes);
     let is_shared = |bytes: &usize| !compresses && *bytes > COPIED_BYTES_MAX;
     let shared: usize = batches.iter().map(Bytes::len).filter(is_shared).sum();

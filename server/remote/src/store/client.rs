@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use jangbu_base::platform;
+use jangbu_base::resources::background::make_way;
 use jangbu_base::resources::descriptors::Descriptors;
 use object_store::path::Path;
 use object_store::{ObjectStore, RetryError};
@@ -27,6 +28,8 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 /// A sync on a busy disk can stall for longer, and a retry would only queue behind it.
 const DIRECTORY_TIMEOUT: Duration = Duration::from_secs(60);
 const BYTES_PER_MS_MIN: u64 = 512;
+/// Signing hashes every uploaded byte, and must not take a core from produce requests.
+const NICE: i32 = 10;
 pub(super) const TRUNCATED: &str = "it is truncated";
 
 pub(crate) type Work<T> = BoxFuture<'static, object_store::Result<T>>;
@@ -95,6 +98,7 @@ impl Client {
             .worker_threads((platform::cores() / 2).clamp(2, 8))
             .max_blocking_threads(Descriptors::of_process().object_store())
             .thread_name("object-store")
+            .on_thread_start(|| make_way(NICE))
             .enable_all()
             .build()
             .map_err(|error| Error::Config(format!("cannot start threads: {error}")))?;

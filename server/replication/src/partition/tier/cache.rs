@@ -7,6 +7,7 @@
 //! - Read-ahead takes only room that no miss is waiting for.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,7 +27,8 @@ const RETRY: Duration = Duration::from_secs(1);
 /// If no load ends for this long, misses fail instead of asking their readers to wait.
 const STALL: Duration = Duration::from_secs(5);
 const QUEUED_MAX: usize = 4096;
-const LOADS_MAX: usize = 64;
+/// No load starts while this many values are loading.
+const LOADS_MAX: usize = 128;
 /// The bookkeeping of one value.
 const SLOT_BYTES: usize = 512;
 
@@ -156,8 +158,7 @@ impl<V: Send + Sync + 'static> Cache<V> {
                 }
             }
         }
-        let limit = if need == Need::Now { self.capacity } else { self.capacity / 8 * 7 };
-        let is_admitted = state.queued == 0 && state.admit(bytes, limit);
+        let is_admitted = state.queued == 0 && state.admit(bytes, self.limit(need));
         let miss = state.miss();
         if is_admitted || (need == Need::Now && state.queued < QUEUED_MAX) {
             state.queued += usize::from(!is_admitted);
@@ -171,6 +172,51 @@ impl<V: Send + Sync + 'static> Cache<V> {
             });
         }
         Err(miss)
+    }
+
+    /// Reads `run` ahead. Its first consecutive misses get room together or not at all, so that they can share a request.
+    ///
+    /// `load` gets their positions in `run`, and returns a load for each.
+    pub(super) fn read_ahead(
+        self: &Arc<Self>,
+        run: &[(Key, usize)],
+        load: impl FnOnce(Range<usize>) -> Vec<Load<V>>,
+    ) {
+        let (now, mut state) = (Instant::now(), self.state.lock());
+        for &(key, _) in run {
+            match state.slots.get(&key) {
+                Some(&Slot { result: Some(Err(_)), rank, .. }) if now >= rank + RETRY => {
+                    state.evict(rank, key);
+                }
+                Some(Slot { result: Some(Ok(_)), .. }) => state.set_rank(key, now + PREFERRED),
+                _ => {}
+            }
+        }
+        let is_missing = |slot: &(Key, usize)| !state.slots.contains_key(&slot.0);
+        let Some(first) = run.iter().position(is_missing) else { return };
+        let missing = run[first..].iter().copied().take_while(is_missing);
+        let missing: Vec<_> =
+            missing.map(|(key, bytes)| (key, bytes.saturating_add(SLOT_BYTES))).collect();
+        let bytes = missing.iter().map(|slot| slot.1).fold(0, usize::saturating_add);
+        if state.queued > 0 || !state.admit(bytes, self.limit(Need::Ahead)) {
+            return;
+        }
+        state.loads += missing.len() - 1;
+        for &(key, bytes) in &missing {
+            state
+                .slots
+                .insert(key, Slot { result: None, bytes, rank: now + PREFERRED, waiter: None });
+        }
+        drop(state);
+        let loads = load(first..first + missing.len());
+        for ((key, _), load) in missing.into_iter().zip(loads) {
+            let cache = Arc::clone(self);
+            tokio::spawn(async move { cache.finish(key, load.await) });
+        }
+    }
+
+    fn limit(&self, need: Need) -> usize {
+        if need == Need::Now { self.capacity } else { self.capacity / 8 * 7 }
     }
 
     /// False if the reader has left meanwhile.
@@ -274,6 +320,23 @@ mod tests {
         sleep(GRACE).await;
         cache.age(GRACE);
         assert_eq!((loads.load(Ordering::Relaxed), cache.bytes()), (250, 0));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_run_is_read_ahead_once_all_its_misses_fit() {
+        let (cache, mut requests) = (Cache::<u64>::new(8 * BYTES), Vec::new());
+        let slots: Vec<_> = (0..8).map(|block| ((0, 0, 0, block), BYTES)).collect();
+        for (consumed, run) in [(0, 0..1), (0, 0..4), (0, 0..4), (1, 4..8), (2, 4..8)] {
+            slots[..consumed].iter().for_each(|slot| cache.consume(slot.0));
+            cache.read_ahead(&slots[run], |missing| {
+                requests.push((consumed, missing.clone()));
+                missing.map(|_| -> Load<u64> { Box::pin(async { Ok(0) }) }).collect()
+            });
+            sleep(GRACE / 16).await;
+        }
+        assert_eq!(requests, [(0, 0..1), (0, 1..4), (2, 0..4)]);
+        assert_eq!(cache.bytes(), 6 * (BYTES + SLOT_BYTES));
+        assert_eq!(cache.state.lock().loads, 0);
     }
 
     #[tokio::test(start_paused = true)]

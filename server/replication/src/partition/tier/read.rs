@@ -11,6 +11,7 @@ use bytes::Bytes;
 use jangbu_base::protocol::proto::remote::Extent;
 use jangbu_engine::batch::HEADER_BYTES;
 use jangbu_engine::{Aborted, Entry, Offset};
+use jangbu_remote::section::BLOCK_BYTES;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -24,6 +25,8 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(250);
 /// A read that is smaller than this is copied, so that a response does not pin a whole block for it.
 const SHARED_BYTES_MIN: usize = 256 << 10;
+/// The most blocks that read-ahead gets with one request.
+const RUN_BLOCKS_MAX: usize = 8;
 
 type Batches = (Vec<Entry>, Vec<Aborted>);
 
@@ -142,7 +145,7 @@ impl Partition {
         }
     }
 
-    /// Loads `depth` blocks from `from` on, and the indexes for as many again.
+    /// Loads about `depth` blocks from `from` on, and the indexes for as many again.
     fn read_remote_ahead(&self, view: &View<'_>, from: i64, depth: usize) {
         let cache = &self.disk.remote.blocks;
         // Looking up blocks would also protect them from eviction, while their reader waits for room.
@@ -150,14 +153,26 @@ impl Partition {
             return;
         }
         let (mut blocks, mut bytes) = (0, 0_usize);
+        let run_bytes = (RUN_BLOCKS_MAX.min(depth) * BLOCK_BYTES).min(cache.capacity / 12);
         let mut visit = |segment: &Extent| {
             if let Ok(index) = view.index(segment) {
-                for (number, block) in index.blocks.iter().enumerate().skip(index.find(from)) {
-                    (blocks, bytes) = (blocks + 1, bytes.saturating_add(size(block.bytes)));
-                    let fits = blocks <= depth && bytes <= cache.capacity / 4 * 3;
-                    if fits && block.start < view.local_start {
-                        let _ = view.block(segment, &index, number);
+                let largest = index
+                    .blocks
+                    .iter()
+                    .map(|block| size(block.bytes))
+                    .fold(BLOCK_BYTES, usize::max);
+                let run = (run_bytes / largest).max(1);
+                let end = index.blocks.partition_point(|block| block.start < view.local_start);
+                let mut first = index.find(from);
+                while first < end {
+                    // Aligned, so that the window advances by whole runs.
+                    let next = (first + 1).next_multiple_of(run).min(end);
+                    let sizes = index.blocks[first..next].iter().map(|block| size(block.bytes));
+                    bytes = sizes.fold(bytes, usize::saturating_add);
+                    if blocks < depth && bytes <= cache.capacity / 4 * 3 {
+                        view.read_ahead(segment, &index, first..next);
                     }
+                    (blocks, first) = (blocks + next - first, next);
                 }
             } else {
                 blocks += size(segment.bytes >> 20) + 1;

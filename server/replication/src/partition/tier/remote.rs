@@ -1,6 +1,7 @@
 //! A node's reads of the remote tier: its caches, what fills them, and the damage that they have met.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use jangbu_engine::Entry;
 use jangbu_remote::section::SectionIndex;
 use jangbu_remote::{Store, index, names};
 use parking_lot::Mutex;
+use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
 use super::cache::{Cache, Load, Unavailable};
@@ -73,21 +75,29 @@ impl RemoteReads {
         })
     }
 
-    pub(super) fn load_block(
+    /// A load for each of the blocks `numbers`. They share one request, but a damaged block fails alone.
+    pub(super) fn load_blocks(
         self: &Arc<Self>,
         segment: Extent,
-        index: Arc<SectionIndex>,
-        number: usize,
-    ) -> Load<Vec<Entry>> {
-        let range = index.blocks[number].range();
-        self.load(segment, range.start, move |store| async move {
-            let name = names::of(&segment);
-            let stored = store.get_range(&name, range).await?;
-            spawn_blocking(move || index.entries(number, stored)).await.map_err(|error| {
-                let (object, reason) = (store.url_of(&name), error.to_string());
-                jangbu_remote::Error::Unavailable { object, reason }
-            })?
-        })
+        index: &Arc<SectionIndex>,
+        numbers: Range<usize>,
+    ) -> Vec<Load<Vec<Entry>>> {
+        let (response, Range { start, end }) = (Arc::new(OnceCell::new()), numbers);
+        let load = |number: usize| {
+            let (response, index) = (Arc::clone(&response), Arc::clone(index));
+            self.load(segment, index.blocks[number].position, move |store| async move {
+                let download = || index.download(&store, &segment, start..end);
+                let stored = match response.get_or_init(download).await {
+                    Ok(blocks) => blocks[number - start].clone(),
+                    Err(error) => return Err(error.clone()),
+                };
+                spawn_blocking(move || index.entries(number, stored)).await.map_err(|error| {
+                    let (object, reason) = (store.url_of(&names::of(&segment)), error.to_string());
+                    jangbu_remote::Error::Unavailable { object, reason }
+                })?
+            })
+        };
+        (start..end).map(load).collect()
     }
 
     fn load<V: Send + 'static, F: Future<Output = jangbu_remote::Result<V>> + Send + 'static>(

@@ -2,6 +2,7 @@
 //!
 //! Nothing here waits: a search that misses starts the load and fails, and its caller repeats it.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use jangbu_base::protocol::proto::partition as proto;
@@ -85,8 +86,23 @@ impl View<'_> {
     ) -> Result<Arc<Vec<Entry>>, Unavailable> {
         let Partition { disk, progress, .. } = self.partition;
         let slot = (self.key(segment, number), size(index.blocks[number].bytes));
-        let load = || disk.remote.load_block(*segment, Arc::clone(index), number);
+        let load = || disk.remote.load_blocks(*segment, index, number..number + 1).remove(0);
         disk.remote.blocks.get(slot, self.need, progress, load)
+    }
+
+    /// Starts to load the blocks `numbers` with one request, if the cache has room.
+    pub(super) fn read_ahead(
+        &self,
+        segment: &Extent,
+        index: &Arc<SectionIndex>,
+        numbers: Range<usize>,
+    ) {
+        let (remote, first) = (&self.partition.disk.remote, numbers.start);
+        let slot = |number: usize| (self.key(segment, number), size(index.blocks[number].bytes));
+        let run: Vec<_> = numbers.map(slot).collect();
+        remote.blocks.read_ahead(&run, |missing| {
+            remote.load_blocks(*segment, index, first + missing.start..first + missing.end)
+        });
     }
 
     pub(super) fn consume(&self, segment: &Extent, number: usize) {
