@@ -13,7 +13,7 @@ import threading
 import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
-from http.client import HTTPConnection
+from http.client import HTTPConnection, HTTPResponse
 from pathlib import Path
 
 HOST, BUCKET, KEY_ID, SECRET = "127.0.0.1", "backups", "jangbu-test", "test/Secret+7Hq2Zr"
@@ -43,6 +43,11 @@ class Proxy(socketserver.ThreadingTCPServer):
         return re.findall(r"<Key>([^<]*[^/])</Key>", self.request("GET", query=f"prefix={directory}%2F").decode())
 
     def request(self, method: str, path: str = "", query: str = "", body: bytes = b"") -> bytes:
+        with self.response(method, path, query, body) as response:
+            return response.read()
+
+    @contextmanager
+    def response(self, method: str, path: str = "", query: str = "", body: bytes = b"") -> Iterator[HTTPResponse]:
         """A request within the bucket. `query` must be sorted and escaped."""
         path = f"/{BUCKET}/{path}".rstrip("/")
         with closing(HTTPConnection(HOST, self.port, timeout=TIMEOUT_S)) as connection:
@@ -50,7 +55,7 @@ class Proxy(socketserver.ThreadingTCPServer):
             response = connection.getresponse()
             if response.status >= 300:
                 raise OSError(f"{method} {path}: status {response.status}")
-            return response.read()
+            yield response
 
 
 class Relay(socketserver.BaseRequestHandler):

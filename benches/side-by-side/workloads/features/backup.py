@@ -1,18 +1,21 @@
 """Benchmark backup, restore and tiered storage on one node and a SeaweedFS server, in under six minutes.
 
 load     p99 of produce and of transactions at half of the peak rate, with a point every 5 s and without backup
-read     a remote scan and a restore against a parallel download, also with 30 ms added to each request
+read     a remote scan and a restore against parallel downloads, also with 30 ms added to each request
 trickle  PUTs per day when every partition gets a record between two points
 scale    memory and start time with ten times the remote data
 """
 
 import argparse
 import importlib
+import os
 import shutil
 import subprocess
+import tempfile
 import time
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -29,6 +32,8 @@ PARTS = ("load", "read", "trickle", "scale")
 RECORD_BYTES, BATCH_BYTES, PARTITIONS, DOWNLOADS, INTERVAL_S = 10_000, 1_000_000, 4, 8, 5
 POINTS_PER_DAY, PUTS_PER_DAY_MAX = 2880, 30_000
 PUTS = r'jangbu_object_store_requests_total\{operation="put"\}'
+GETS = PUTS.replace("put", "get")
+COMPARED = (("Remote scan", "Download"), ("Restore", "Download"), ("Restore", "Download to disk"))
 TIERED = ("config=remote.storage.enable=true", "config=local.retention.ms=1", "config=segment.ms=1000")
 
 
@@ -98,11 +103,22 @@ class Bench:
         for name in ("Produce", "Transaction"):
             yield row(f"{name} p99 {at}, ms", on[name], off[name], "Without backup")
 
-    def download(self, prefix: str) -> Sample:
+    def download(self, prefix: str, keeps: bool) -> Sample:
+        """Discards the objects, or `keeps` them in synced files, as a restore must."""
+
+        def get(key: str) -> int:
+            size, buffer = 0, memoryview(bytearray(1 << 20))
+            path = Path(folder, key.replace("/", "-")) if keeps else os.devnull
+            with self.proxy.response("GET", key) as response, open(path, "wb", buffering=0) as file:
+                while count := response.readinto(buffer):
+                    size += file.write(buffer[:count])
+                if keeps:
+                    os.fsync(file)
+            return size
+
         keys, began = [key for key in self.proxy.keys(prefix) if "/data/" in key], time.monotonic()
-        with ThreadPoolExecutor(DOWNLOADS) as pool:
-            size = sum(pool.map(lambda key: len(self.proxy.request("GET", key)), keys))
-        return {"mb_per_s": size / 1e6 / (time.monotonic() - began)}
+        with tempfile.TemporaryDirectory(dir=self.work) as folder, ThreadPoolExecutor(DOWNLOADS) as pool:
+            return {"mb_per_s": sum(pool.map(get, keys)) / 1e6 / (time.monotonic() - began)}
 
     def restore(self, prefix: str) -> Sample:
         seconds = self.command("restore", "--from", self.proxy.url(prefix), "--data", f"{self.work}/restored")
@@ -111,7 +127,8 @@ class Bench:
 
     def scan(self, node: Jangbu) -> Sample:
         node.restart()  # empties its cache
-        return self.client("consume", node, "data", PARTITIONS, self.records)
+        read = self.client("traffic", node, "data", PARTITIONS, "producers=0", "consumers=1", f"pids={node.pid}")
+        return {key: read[key] for key in ("mb_per_s", "client_cpu_s", "broker_cpu_s")} | {"gets": node.metric(GETS)}
 
     def read(self) -> Iterator[Row]:
         with running(self.node("plain")) as node:
@@ -122,15 +139,19 @@ class Bench:
             self.client("create", node, "data", PARTITIONS, *TIERED)
             self.fill(node, self.records)
             self.offload(node, self.records)
-            loads = {"Download": partial(self.download, "plain"), "Restore": partial(self.restore, "plain")}
-            loads["Remote scan"] = partial(self.scan, node)
+            loads = {
+                "Download": partial(self.download, "plain", keeps=False),
+                "Remote scan": partial(self.scan, node),
+                "Download to disk": partial(self.download, "plain", keeps=True),
+                "Restore": partial(self.restore, "plain"),
+            }
             for delay_ms in (0, 30):
                 self.proxy.delay_s = delay_ms / 1000
                 rates = {
                     name: medians(each)["mb_per_s"] for name, each in alternate(self.options.rounds, loads).items()
                 }
-                for name in ("Remote scan", "Restore"):
-                    yield row(f"{name}, {delay_ms} ms added, MB/s", rates[name], rates["Download"], "Download")
+                for name, against in COMPARED:
+                    yield row(f"{name}, {delay_ms} ms added, MB/s", rates[name], rates[against], against)
 
     def trickle(self) -> Iterator[Row]:
         partitions, points = self.options.partitions, self.options.points
@@ -164,12 +185,15 @@ class Bench:
 
 def measure(options: argparse.Namespace, work: str) -> Row:
     rows: list[Row] = []
-    home = Path(work, "seaweed")
     for part in options.parts:
         progress(part)
-        with importlib.import_module("seaweed").running(home) as proxy:
+        with ExitStack() as stack:
+            home = stack.enter_context(tempfile.TemporaryDirectory(dir=options.store_data or work))
+            store = importlib.import_module("seaweed").running(Path(home, "seaweed"))
+            # A real store takes no CPU from producers. This one inherits the priority of the thread that starts it.
+            with ThreadPoolExecutor(1, initializer=os.nice, initargs=(19 if part == "load" else 0,)) as starter:
+                proxy = starter.submit(stack.enter_context, store).result()
             rows += getattr(Bench(options, work, proxy), part)()
-        shutil.rmtree(home)
     return {"rows": rows}
 
 
