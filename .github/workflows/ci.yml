@@ -21,7 +21,7 @@ jobs:
           version="$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)"
           rustup toolchain install "$version" --profile minimal --component clippy,rustfmt
           rustup default "$version"
-      - name: Put the runner's conda on PATH, for the prebuilt RocksDB
+      - name: Put the runner's conda on PATH, for the prebuilt RocksDB and SeaweedFS
         run: echo "$CONDA/condabin" >> "$GITHUB_PATH"
       - uses: actions/cache@v5
         with:
@@ -29,6 +29,7 @@ jobs:
             ~/.cache/jangbu
             ~/.cache/jangbu-ci
             ~/.cache/jangbu-clients
+            ~/.cache/jangbu-tools
             ~/.cargo/registry
           key: ${{ runner.os }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', '.cargo/config.toml', 'scripts/tests.toml') }}
           restore-keys: ${{ runner.os }}-
