@@ -168,7 +168,7 @@ async fn plan(
     };
     // Looked up first, so that the bounds cover what was found.
     let at_time = match target {
-        Target::Timestamp(time_ms) => offsets::at_time(context, &scope, time_ms).await.values,
+        Target::Timestamp(time_ms) => offsets::at_time(context, &scope, time_ms).await?,
         _ => vec![None; scope.len()],
     };
     let bounds = offsets::bounds(context, &scope).await.values;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use futures_util::{StreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use jangbu_engine::PartitionId;
 use serde::{Deserialize, Serialize};
 
@@ -21,7 +21,7 @@ use crate::v1::error::ApiError;
 use jangbu_base::security::acl::{self, Resource};
 use jangbu_broker::isolation::Isolation;
 use jangbu_broker::offsets::look_up;
-use jangbu_replication::partition::Partition;
+use jangbu_replication::partition::{Error, Partition};
 
 const BOUNDS_TIMEOUT: Duration = Duration::from_secs(2);
 /// A lookup by time may read the disk.
@@ -64,13 +64,16 @@ pub(crate) async fn bounds<S: AsRef<str> + Sync>(
 }
 
 /// The offset of the first record at or after `timestamp_ms` in each partition, or its end offset if there is none.
+/// Fails with the first reason for which a lookup has failed.
 pub(crate) async fn at_time<S: AsRef<str> + Sync>(
     context: &Context,
     partitions: &[(S, i32)],
     timestamp_ms: i64,
-) -> Found<i64> {
+) -> Result<Vec<Option<i64>>, ApiError> {
     let groups = groups_of(context, partitions);
-    ask_leaders(context, &groups, |groups| FindTimes { groups, timestamp_ms }, TIMES_TIMEOUT).await
+    let operation = |groups| FindTimes { groups, timestamp_ms };
+    let Found { values, warnings } = ask_leaders(context, &groups, operation, TIMES_TIMEOUT).await;
+    warnings.into_iter().next().map_or(Ok(values), |first| Err(ApiError::unavailable(first)))
 }
 
 /// The bounds and sizes of `groups`.
@@ -198,14 +201,22 @@ impl Operation for FindTimes {
         let timestamp_ms = self.timestamp_ms.max(0);
         let replicas = led_here(&context, &self.groups).into_iter();
         let lookups: Vec<_> = replicas.map(|replica| find_time(replica, timestamp_ms)).collect();
-        Ok((stream::iter(lookups).buffered(LOOKUPS_MAX).collect().await, Bytes::new()))
+        Ok((stream::iter(lookups).buffered(LOOKUPS_MAX).try_collect().await?, Bytes::new()))
     }
 }
 
-async fn find_time(replica: Option<Arc<Partition>>, timestamp_ms: i64) -> Option<i64> {
-    let replica = replica?;
+async fn find_time(
+    replica: Option<Arc<Partition>>,
+    timestamp_ms: i64,
+) -> Result<Option<i64>, ApiError> {
+    let Some(replica) = replica else { return Ok(None) };
     // Read first, so that a record appended during the lookup is not skipped.
     let end = replica.bounds().high_watermark.0;
-    let found = look_up(&replica, timestamp_ms, Isolation::ReadUncommitted).await.ok()?;
-    Some(if found.offset < 0 { end } else { found.offset })
+    match look_up(&replica, timestamp_ms, Isolation::ReadUncommitted).await {
+        Ok(found) => Ok(Some(if found.offset < 0 { end } else { found.offset })),
+        Err(error @ (Error::Remote(_) | Error::Log(_))) => {
+            Err(ApiError::unavailable(error.to_string()))
+        }
+        Err(_) => Ok(None),
+    }
 }
