@@ -66,7 +66,7 @@ async fn run_passes(broker: &Arc<Broker>) {
     let erase_deadline = Duration::from_millis(broker.storage.erase_deadline_ms);
     let (mut expiry, mut reclamation) =
         (Pass::since(Instant::now(), 0), Pass::since(Instant::now(), 0));
-    let mut has_more = true;
+    let (mut has_more, mut remote_expiry) = (true, JoinSet::new());
     tokio::time::sleep(period.min(TICK)).await;
     loop {
         let (stats, usage) = (broker.engine.stats(), broker.engine.disk_usage());
@@ -78,7 +78,15 @@ async fn run_passes(broker: &Arc<Broker>) {
             Duration::from_millis(now_ms().abs_diff(expiry.ended_ms)) >= erase_deadline / 8;
         if is_overdue || expiry.is_next_due(period, pressed, has_grown) {
             let begun = Instant::now();
-            expire(broker, false).await;
+            let (remote, local): (Vec<_>, Vec<_>) =
+                broker.replicas.all().into_iter().partition(|one| one.has_remote_records());
+            // These may wait for the object store, which must not delay the others.
+            remote_expiry.try_join_next();
+            if remote_expiry.is_empty() && !remote.is_empty() {
+                let broker = Arc::clone(broker);
+                remote_expiry.spawn(async move { expire(&broker, remote).await });
+            }
+            expire(broker, local).await;
             if let Err(error) = broker.controller.trim_log().await {
                 jangbu_log::debug!(%error, "metadata log purge failed; retrying at the next pass");
             }
@@ -105,15 +113,11 @@ async fn run_passes(broker: &Arc<Broker>) {
     }
 }
 
-/// Moves the log start of every partition that holds more than it may, among those that have `remote` records or those that
-/// have none.
-pub(super) async fn expire(broker: &Broker, remote: bool) {
+/// Moves the log start of those `partitions` that hold more than they may.
+async fn expire(broker: &Broker, partitions: Vec<Arc<Partition>>) {
     let pressed = broker.disk.is_pressed();
     let mut tasks = JoinSet::new();
-    for partition in broker.replicas.all() {
-        if partition.has_remote_records() != remote {
-            continue;
-        }
+    for partition in partitions {
         let topic =
             broker.controller.image().partition(partition.id()).map(|(topic, _)| Arc::clone(topic));
         let Some(topic) = topic else { continue };

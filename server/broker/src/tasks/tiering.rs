@@ -1,8 +1,7 @@
-//! Moves the records of tiered topics off the disk, and applies retention to what has moved.
+//! Moves the records of tiered topics off the disk.
 //!
-//! The two run independently of each other and of `housekeeping.rs`, because the second may wait for the object store.
-//!
-//! Not here: uploading (`server/backup`), what may move (`server/replication/src/partition/tier/retention.rs`).
+//! Not here: uploading (`server/backup`), total retention (`housekeeping.rs`), what may move
+//! (`server/replication/src/partition/tier/retention.rs`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +11,6 @@ use jangbu_replication::partition::{Error, Partition};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::housekeeping;
 use crate::{Broker, now_ms};
 
 /// Partitions worked on at the same time.
@@ -26,16 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs until the node drains.
 pub async fn run(broker: Arc<Broker>) {
-    let both = async { tokio::join!(move_records(&broker), expire_records(&broker)) };
-    broker.draining.run_until_cancelled(both).await;
-}
-
-async fn expire_records(broker: &Broker) {
-    let period_ms = broker.config.retention_check_ms.min(broker.storage.erase_deadline_ms / 8);
-    loop {
-        sleep(Duration::from_millis(period_ms).max(PAUSE_MIN)).await;
-        housekeeping::expire(broker, true).await;
-    }
+    broker.draining.run_until_cancelled(move_records(&broker)).await;
 }
 
 async fn move_records(broker: &Arc<Broker>) {

@@ -30,13 +30,18 @@ impl Partition {
                 return Ok(start);
             }
         }
-        let mut start = None;
+        let (mut by_size, mut by_time) = (Ok(None), Ok(None));
         if let Some(kept) = limits.kept_bytes {
-            start = self.start_by_size(kept).await?;
+            by_size = self.start_by_size(kept).await;
         }
         if let Some(before) = limits.expired_before_ms {
-            start = start.max(self.start_by_time(before, slack_ms).await?);
+            by_time = self.start_by_time(before, slack_ms).await;
         }
+        // During an outage, a limit that needs the store must not suspend the other.
+        let start = match (by_size, by_time) {
+            (Ok(start @ Some(_)), Err(_)) | (Err(_), Ok(start @ Some(_))) => start,
+            (by_size, by_time) => by_size?.max(by_time?),
+        };
         Ok(start.filter(|start| *start > self.bounds().log_start))
     }
 
