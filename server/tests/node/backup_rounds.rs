@@ -35,7 +35,7 @@ async fn try_back_up(node: &Node) -> Result<i64, String> {
     admin.back_up(|_| ()).await.map(|point| point.time_ms).map_err(|error| error.to_string())
 }
 
-async fn back_up(node: &Node) -> i64 {
+pub(crate) async fn back_up(node: &Node) -> i64 {
     until("a restore point", async || try_back_up(node).await.ok()).await
 }
 

@@ -8,7 +8,7 @@ use super::rejoin::{in_sync, place, three};
 use super::replication::{produce, until, values};
 
 /// Removes the files of RocksDB, and their copies, that have `text` in their name, or in their contents if they are SST files.
-fn remove(dir: &Path, text: &str) {
+pub(crate) fn remove(dir: &Path, text: &str) {
     let _ = fs::remove_dir_all(dir.join("store/copies"));
     let mut files: Vec<_> = fs::read_dir(dir.join("store")).unwrap().map(Result::unwrap).collect();
     files.retain(|file| match file.file_name().to_str().unwrap() {

@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use jangbu_engine::Offset;
 use jangbu_remote::testing::{Fault, Memory};
 use jangbu_server::{Config, Node, Settings};
 use kafka_protocol::messages::OffsetForLeaderEpochRequest;
@@ -10,17 +11,22 @@ use kafka_protocol::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
 use kafka_protocol::records::Compression;
+use serde_json::json;
 use tempfile::tempdir;
 
+use crate::backup_rounds::back_up;
 use crate::configs::{SET, TOPIC, edit};
 use crate::forming::{Plan, started, stop_all, tells};
 use crate::harness::{
     Client, FETCH_VERSION, NO_SEQUENCE, config, decoded, fetch_request, http_get, noise,
     timed_batch, topic_name,
 };
+use crate::http_api::client::Http;
 use crate::metrics::whole_samples;
 use crate::replication::{catch_up, create, leader, moving, reassign, topic, until};
 use crate::retention::delete_records;
+use crate::salvage::remove;
+use crate::scrub::offline;
 use crate::transaction_client::{
     Producer, Protocol, READ_COMMITTED, READ_UNCOMMITTED, is_retriable, isolated_fetch,
     leader_node, stable_end, visible,
@@ -258,6 +264,11 @@ async fn assert_waits(nodes: &[Node]) {
     assert_eq!(client.list_offset("t", 0, 0, 0).await.error_code, KAFKA_STORAGE_ERROR);
     let (status, body) = http_get(&nodes[0], RECORDS).await;
     assert!(status.contains("503"), "{status} {body}");
+    let reset = json!({"topic": "t", "to": "timestamp", "value": 0});
+    let http = Http::new(&nodes[0]);
+    let refused =
+        http.post("/api/v1/groups/g/offsets/preview", &reset).await.expect(503).to_string();
+    assert!(refused.contains("remote tier") || refused.contains("object store"), "{refused}");
 }
 
 const RECORDS: &str = "/api/v1/topics/t/records?from=earliest";
@@ -299,6 +310,49 @@ async fn consumers_wait_while_the_store_is_unset_down_or_damaged() {
     reaches(&nodes, EARLIEST_LOCAL, end).await;
     assert_same_records(&nodes, 0, (READ_COMMITTED, 1)).await;
     shows("\"remote\"").await;
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sole_replica_skips_only_the_records_that_neither_tier_has() {
+    let (dir, memory) = (tempdir().unwrap(), Memory::new());
+    let url = memory.register();
+    let nodes = start([config(dir.path())], Some(&url)).await;
+    create_both(&nodes).await;
+    reaches(&nodes, EARLIEST_LOCAL, produce(&nodes, &[(1, "remote")]).await).await;
+    alter(&nodes, "t", "local.retention.bytes=-2").await;
+    produce(&nodes, &[(2, "backed up")]).await;
+    back_up(&nodes[0]).await;
+    memory.set_hook(|_, _| Fault::Fail);
+    let end = produce(&nodes, &[(3, "lost"), (4, "lost")]).await;
+    produce(&nodes, &[(5, "local")]).await;
+    stop_all(nodes).await;
+    offline(dir.path(), 1, |_, log| log.set_log_start(Offset(end)).unwrap());
+
+    memory.set_hook(|_, _| Fault::None);
+    let nodes = start([config(dir.path())], Some(&url)).await;
+    let read = consume(&nodes, "t", 0, (READ_COMMITTED, 1)).await;
+    assert_eq!(read.iter().map(|(offset, _)| *offset).collect::<Vec<_>>(), [0, 1, 4]);
+    assert_eq!(offset(&nodes, "t", 3).await, 4);
+    alter(&nodes, "t", "local.retention.bytes=0").await;
+    reaches(&nodes, EARLIEST_LOCAL, 5).await;
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_salvaged_sole_replica_keeps_its_remote_tier() {
+    let (dir, memory) = (tempdir().unwrap(), Memory::new());
+    let url = memory.register();
+    let mut nodes = start([config(dir.path())], Some(&url)).await;
+    create_both(&nodes).await;
+    reaches(&nodes, EARLIEST_LOCAL, produce(&nodes, &[(1, "first")]).await).await;
+    for lost in ["namemeta", "MANIFEST"] {
+        stop_all(nodes).await;
+        remove(dir.path(), lost);
+        nodes = start([config(dir.path())], Some(&url)).await;
+        reaches(&nodes, EARLIEST_LOCAL, produce(&nodes, &[(2, lost)]).await).await;
+        assert_same_records(&nodes, 0, (READ_COMMITTED, 1)).await;
+    }
     stop_all(nodes).await;
 }
 

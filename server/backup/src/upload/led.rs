@@ -131,6 +131,12 @@ impl Led {
         let log_start = self.partition.bounds().log_start.0;
         let start = self.pinned.map_or(log_start, |pinned| pinned.0);
         chain::trim(&mut self.chain, start);
+        if self.partition.tier_gap().is_some() {
+            // A new leader may not have applied the latest tier yet.
+            Box::pin(self.partition.linearize()).await?;
+        }
+        // Uploads fill a gap, and its segments then join the tier like any others.
+        let local_start = self.partition.tier_gap().map_or(local_start, |gap| gap.start);
         if log_start < local_start && chain::final_end(&self.chain) < local_start {
             let mut extents = self.partition.remote_extents();
             extents.retain(|extent| extent.start < local_start);
@@ -307,10 +313,12 @@ impl Led {
     pub(super) async fn check_expiry(&mut self) {
         self.tracked.lock().expiry_checked = Some(Instant::now());
         let limits = retention::local_limits(&self.topic.settings, &self.topic.extra, now_ms());
-        if let Some((limits, tiering)) = limits.zip(self.facts.tiering.as_mut())
-            && let Ok(expired) = self.partition.locally_expired(limits, 0).await
-        {
-            tiering.expired = expired.map_or(0, |start| start.0);
+        let expired = match limits {
+            Some(limits) => self.partition.locally_expired(limits, 0).await.ok().flatten(),
+            None => None,
+        };
+        if let Some(tiering) = self.facts.tiering.as_mut() {
+            tiering.expired = expired.unwrap_or_else(|| self.partition.local_start()).0;
             self.tracked.lock().expired = tiering.expired;
         }
     }

@@ -124,6 +124,16 @@ impl Source {
             batches.into_iter().try_for_each(|batch| filling.push(batch.payload))?;
             return Ok(Step::Local(filling));
         }
+        if let Some(gap) = self.partition.tier_gap()
+            && stored.is_none()
+            && gap.contains(&start)
+        {
+            let (partition, end) = (self.partition.id(), end.min(gap.end));
+            jangbu_log::error!(%partition, start, end, "these offsets are lost from both tiers; consumers will skip them");
+            let epoch = self.partition.epoch_at(Offset(start));
+            filling.push(placeholder(start..end, &epoch.to_be_bytes()))?;
+            return Ok(Step::Local(filling));
+        }
         let after = self.cursor.lock().filter(|(at, _)| at.0 == start).map(|(_, index)| index);
         let read = log.export(Offset(start)..Offset(end), after, filling.piece_bytes());
         let is_intact = matches!(&read, Ok(Some((batches, _)))
@@ -197,8 +207,14 @@ fn payload_from(entry: Entry, start: i64) -> Bytes {
     if entry.base_offset.0 >= start || !batch::is_placeholder(&entry.payload) {
         return entry.payload;
     }
-    let mut rest = batch::placeholder(i32::try_from(entry.next_offset().0 - start).unwrap_or(1));
-    rest[OFFSET_FIELD].copy_from_slice(&start.to_be_bytes());
-    rest[EPOCH_FIELD].copy_from_slice(&entry.payload[EPOCH_FIELD]);
-    Bytes::copy_from_slice(&rest)
+    placeholder(start..entry.next_offset().0, &entry.payload[EPOCH_FIELD])
+}
+
+/// A batch without records for as many of `offsets` as one batch can span.
+fn placeholder(offsets: Range<i64>, epoch: &[u8]) -> Bytes {
+    let mut batch =
+        batch::placeholder(i32::try_from(offsets.end - offsets.start).unwrap_or(i32::MAX));
+    batch[OFFSET_FIELD].copy_from_slice(&offsets.start.to_be_bytes());
+    batch[EPOCH_FIELD].copy_from_slice(epoch);
+    Bytes::copy_from_slice(&batch)
 }

@@ -39,7 +39,7 @@ pub fn resume_partition(
             return finish(engine, &log.map_err(to_io)?, replica, Term(0));
         }
         log_losses(engine, log);
-        mend_checkpoint(log, rebuilt, voters)?;
+        mend_checkpoint(log, rebuilt, replica, voters)?;
     }
     // A log may have vanished entirely, and there is no other replica to copy it from.
     if log.state().last.is_none() && voters == [replica] {
@@ -71,7 +71,12 @@ fn newest_checkpoint(log: &PartitionLog, rebuilt: &Rebuilt) -> io::Result<Checkp
     Ok(both.max_by_key(|checkpoint| checkpoint.applied).unwrap_or_default())
 }
 
-fn mend_checkpoint(log: &PartitionLog, rebuilt: &Rebuilt, voters: &[ReplicaId]) -> io::Result<()> {
+fn mend_checkpoint(
+    log: &PartitionLog,
+    rebuilt: &Rebuilt,
+    replica: ReplicaId,
+    voters: &[ReplicaId],
+) -> io::Result<()> {
     let stored = newest_checkpoint(log, rebuilt)?;
     if let Some(applied) = stored.applied.as_ref().map(codec::engine_log_id)
         && reaches(&stored, rebuilt)
@@ -89,6 +94,10 @@ fn mend_checkpoint(log: &PartitionLog, rebuilt: &Rebuilt, voters: &[ReplicaId]) 
     // The local log cannot tell which records are in the remote tier.
     let tier = partition::Checkpoint::decode(stored.machine).unwrap_or_default().tier;
     let tier = tier.filter(|tier| tier.start < tier.local_start);
+    if let Some(tier) = &tier {
+        // Only a later term can shorten or replace the tier.
+        force::raise_term(log, replica, Term(voted_term(log).0.max(tier.term) + 1))?;
+    }
     let machine = partition::Checkpoint { tier, ..Default::default() }.encode_to_vec().into();
     let mut checkpoint = Checkpoint { machine, ..Checkpoint::default() };
     if let Some((last, next_offset)) = rebuilt.complete_after {
@@ -181,6 +190,10 @@ fn reaches(checkpoint: &Checkpoint, rebuilt: &Rebuilt) -> bool {
     applied >= needed && applied.map(|id| id.index) >= needed.map(|id| id.index)
 }
 
+fn voted_term(log: &PartitionLog) -> Term {
+    log.vote().and_then(|vote| force::vote_term(&vote).ok()).unwrap_or_default()
+}
+
 /// The next leader's term must exceed that of every entry, so a missing or outdated vote is replaced.
 fn finish(
     engine: &Engine,
@@ -189,8 +202,7 @@ fn finish(
     term: Term,
 ) -> io::Result<PartitionLog> {
     let term = log.state().last.map_or(term, |last| last.term.max(term));
-    let voted = log.vote().and_then(|vote| force::vote_term(&vote).ok());
-    if voted.unwrap_or_default() < term {
+    if voted_term(log) < term {
         force::raise_term(log, replica, term)?;
     }
     engine.forget_rebuilt(log.id()).map_err(to_io)?;

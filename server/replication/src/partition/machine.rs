@@ -294,6 +294,7 @@ impl<L: Log> StateMachine for PartitionMachine<L> {
         if self.newest_term != Term(0) || next_offset >= self.restored_end {
             self.newest_term = self.newest_term.max(term);
         }
+        self.progress.tier.begin_term(term, next_offset);
         self.terms.note(self.log.id());
         // Whoever waits here for what another replica gives now.
         self.progress.waiters.notify_all();

@@ -18,10 +18,12 @@ mod state;
 mod streams;
 mod view;
 
+use std::ops::Range;
+
 use jangbu_base::protocol::proto::partition as proto;
 use jangbu_base::protocol::proto::remote::Extent;
-use jangbu_base::protocol::proto::remote::extent::Kind;
 use jangbu_engine::{Epoch, Index, Offset, Term};
+use jangbu_remote::index;
 
 use super::{Error, Partition};
 use crate::consensus::Log;
@@ -45,9 +47,11 @@ impl<L: Log> Partition<L> {
         self.progress.tier.get().extents.clone()
     }
 
-    /// The stored size of the remote tier. A partly deleted page or segment counts in full.
-    pub fn remote_bytes(&self) -> u64 {
-        self.progress.tier.get().extents.iter().map(|extent| extent.stored_bytes).sum()
+    /// The offsets between the remote tier and the local start. On a leader that has applied its log, the disk has lost them.
+    pub fn tier_gap(&self) -> Option<Range<i64>> {
+        let (local_start, tier) = (self.local_start().0, self.progress.tier.get());
+        let end = tier.extents.last().map_or(tier.start, |last| last.end);
+        (tier.start < tier.local_start && end < local_start).then_some(end..local_start)
     }
 
     /// The offset after the last tiered record, and the leader epoch of that record.
@@ -57,10 +61,10 @@ impl<L: Log> Partition<L> {
 
     /// Tells a leader the extents of its committed chain, which must match its log.
     pub fn offer_segments(&self, extents: &[Extent]) {
-        let sealed = &extents[..extents.partition_point(|extent| extent.kind() != Kind::Pack)];
         let leadership = self.group.leadership();
         if leadership.local {
-            *self.progress.tier.offered.lock() = Some((leadership.term, sealed.into()));
+            *self.progress.tier.offered.lock() =
+                Some((leadership.term, index::sealed(extents).into()));
         }
     }
 

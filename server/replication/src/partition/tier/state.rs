@@ -60,6 +60,24 @@ impl Tier {
         self.merge(proto::Tier { start: start.0, ..Default::default() });
     }
 
+    /// Forgets what an earlier term tiered from `offset` on, where `term` begins. A salvage or a forced recovery has shortened
+    /// the log then, and the new records at those offsets must not pass for tiered.
+    pub(in crate::partition) fn begin_term(&self, term: Term, Offset(offset): Offset) {
+        let mut replicated = self.replicated.lock();
+        let end = replicated.extents.last().map_or(0, |last| last.end);
+        if term.0 <= replicated.term || end.max(replicated.local_start) <= offset {
+            return;
+        }
+        let tier = Arc::make_mut(&mut replicated);
+        tier.local_start = tier.local_start.min(offset);
+        tier.epochs.retain(|epoch| epoch.offset < offset);
+        tier.extents.retain(|extent| extent.start < offset);
+        if let Some(last) = tier.extents.last_mut() {
+            last.end = last.end.min(offset);
+        }
+        self.publish(tier);
+    }
+
     /// Takes the newer extents and the higher starts.
     pub(in crate::partition) fn merge(&self, other: proto::Tier) {
         let mut replicated = self.replicated.lock();
@@ -70,6 +88,11 @@ impl Tier {
             *tier = other;
         }
         (tier.start, tier.local_start) = (start, local_start);
+        self.publish(tier);
+    }
+
+    fn publish(&self, tier: &mut proto::Tier) {
+        let (start, local_start) = (tier.start, tier.local_start);
         tier.extents.retain(|extent| extent.end > start);
         let remote_start = if start < local_start { start } else { NO_REMOTE_START };
         self.remote_start.store(remote_start, Ordering::Release);
@@ -92,6 +115,18 @@ mod tests {
     fn command(term: u64, sequence: u64, start: i64, end: i64) -> proto::Tier {
         let extents = vec![Extent { start, end, ..Extent::default() }];
         proto::Tier { term, sequence, start, local_start: end, extents, epochs: Vec::new() }
+    }
+
+    #[test]
+    fn only_a_later_term_that_begins_inside_the_tier_shortens_it() {
+        let tier = Tier::default();
+        tier.apply(command(2, 1, 0, 10));
+        for (term, offset, end) in [(1, 0, 10), (2, 4, 10), (3, 12, 10), (4, 6, 6)] {
+            tier.begin_term(Term(term), Offset(offset));
+            assert_eq!(*tier.get(), command(2, 1, 0, end));
+        }
+        tier.begin_term(Term(5), Offset(0));
+        assert_eq!((tier.remote_start(), tier.get().extents.len()), (None, 0));
     }
 
     #[test]
