@@ -25,7 +25,11 @@ pub(super) static FAMILIES: &[Family] = &[
     gauge(
         "jangbu_backup_failing",
         "1 if the last attempt to write a restore point failed, otherwise 0.",
-        |from, page| page.value(from.backup.last_error.is_some().into()),
+        |from, page| {
+            page.value(
+                from.broker.backup.status().is_some_and(|status| status.error.is_some()).into(),
+            )
+        },
     ),
     gauge(
         "jangbu_backup_damaged_objects",
