@@ -21,7 +21,6 @@ from typing import Any
 
 import seaweed
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
-from local_start import local_start
 from seaweed import BUCKET, HOST, SECRET, TIMEOUT_S
 
 URL = f"s3://{BUCKET}/site/a"
@@ -144,7 +143,8 @@ class Scenario:
                 self.expect(consumer, 0, COMMITTED)
                 wait_until("the commit", lambda: commits(consumer))
             self.run("backup", "now", "--brokers", self.kafka)
-            wait_until("local retention", lambda: local_start(self.kafka, "tiered") > 0)
+            describe = ["topic", "describe", "tiered", "--json", "--brokers", self.kafka]
+            wait_until("local retention", lambda: json.loads(self.run(*describe))["partitions"][0]["local_start"])
             with self.consumer("tiered", 0) as consumer:
                 self.expect(consumer, 0, BEFORE_OUTAGE)
 

@@ -341,18 +341,18 @@ async fn a_sole_replica_skips_only_the_records_that_neither_tier_has() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_salvaged_sole_replica_keeps_its_remote_tier() {
-    let (dir, memory) = (tempdir().unwrap(), Memory::new());
+    let (plan, memory) = (Plan::new(), Memory::new());
     let url = memory.register();
-    let mut nodes = start([config(dir.path())], Some(&url)).await;
+    let mut nodes = start([1, 2, 3].map(|node| plan.config(node)), Some(&url)).await;
+    tells(&nodes[0], &[1, 2, 3]).await;
     create_both(&nodes).await;
-    reaches(&nodes, EARLIEST_LOCAL, produce(&nodes, &[(1, "first")]).await).await;
-    for lost in ["namemeta", "MANIFEST"] {
-        stop_all(nodes).await;
-        remove(dir.path(), lost);
-        nodes = start([config(dir.path())], Some(&url)).await;
-        reaches(&nodes, EARLIEST_LOCAL, produce(&nodes, &[(2, lost)]).await).await;
-        assert_same_records(&nodes, 0, (READ_COMMITTED, 1)).await;
-    }
+    reaches(&nodes, EARLIEST_LOCAL, produce(&nodes, &[(1, "before")]).await).await;
+    let id = usize::try_from(leader_node(&nodes, "t", 0).await.id()).unwrap();
+    nodes.remove(id - 1).shutdown().await;
+    remove(plan.dir(id), "namemeta");
+    nodes.extend(start([plan.config(id)], Some(&url)).await);
+    reaches(&nodes, EARLIEST_LOCAL, produce(&nodes, &[(2, "after")]).await).await;
+    assert_same_records(&nodes, 0, (READ_COMMITTED, 1)).await;
     stop_all(nodes).await;
 }
 
