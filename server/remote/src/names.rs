@@ -10,6 +10,8 @@ use crate::proto::{Extent, ObjectId};
 pub const DATA: &str = "data";
 pub const MANIFESTS: &str = "manifests";
 pub const POINTS: &str = "points";
+/// Has an object for each restored node that has started.
+pub const RESTORED: &str = "restored";
 
 /// An unused id, for a writer whose newest known manifest is `birth`.
 pub fn new_id(birth: u64) -> ObjectId {

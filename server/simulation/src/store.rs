@@ -23,8 +23,6 @@ pub(crate) struct Outage {
 #[derive(Debug, Default)]
 pub(crate) struct State {
     pub outage: Option<Outage>,
-    /// The node that may lose its disk.
-    pub failing_disk: Option<i32>,
     pub faults: u64,
     /// The store just before the deletion of each point, when the collector has done the most that it may.
     pub expired: BTreeMap<PointId, Memory>,
@@ -58,12 +56,8 @@ impl ObjectStore {
         if let (Op::Delete, Some(point)) = (op, point_at(path)) {
             state.expired.entry(point).or_insert_with(|| self.objects.fork());
         }
-        // A node with an empty disk probes the root, and by design does not start if that fails.
-        let is_spared = state.failing_disk == Some(node) && path.starts_with("probe");
         let outage = state.outage.filter(|outage| {
-            !is_spared
-                && outage.node.is_none_or(|only| only == node)
-                && rand::random_ratio(outage.percent, 100)
+            outage.node.is_none_or(|only| only == node) && rand::random_ratio(outage.percent, 100)
         });
         state.faults += u64::from(outage.is_some());
         let latency = Fault::Delay(Duration::from_millis(rand::random_range(1..20)));

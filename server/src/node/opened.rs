@@ -45,7 +45,7 @@ pub(super) struct Opened {
     pub(super) engine: Engine,
     pub(super) cluster: Arc<Cluster>,
     /// What the data directory says the node is already.
-    standing: Option<Standing>,
+    pub(super) standing: Option<Standing>,
     pub(super) status: Arc<Status>,
     /// The Kafka listeners; at least one.
     pub(super) kafka: Vec<Bound>,

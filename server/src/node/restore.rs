@@ -30,7 +30,7 @@ use jangbu_base::config::{Config, ObjectStoreConfig, Role, voter_count};
 use jangbu_base::platform::{spawn_blocking, volume};
 use jangbu_base::resources::disk::Disk;
 use jangbu_controller::{Broker, Data, METADATA, replica_id, successor};
-use jangbu_remote::{Store, catalog, index};
+use jangbu_remote::{Store, catalog, index, names};
 use jangbu_replication::consensus::force;
 
 const READ_AHEAD_BYTES_MAX: u32 = 256 << 20;
@@ -272,6 +272,7 @@ impl Restore {
     fn write_identity(&self, engine: &Engine) -> Result<(), super::Error> {
         let (directory, config) = (Directory::open(engine.clone())?, &self.request.node);
         let (node, cluster_id) = (self.request.node_id(), self.summary.cluster_id.clone());
+        engine.set_node_value(super::store::RESTORE_ID, &directory.id)?;
         if let Role::Member(nodes) = config.role()? {
             return directory.settle(&Standing { node, cluster_id, voters: Vec::new(), nodes });
         }
@@ -294,7 +295,11 @@ fn open(config: &Config) -> Result<(Engine, Disk), Error> {
 async fn check_unused(root: &Store, id: &str) -> Result<(), Error> {
     // A store that does not exist yet cannot be listed. Any other failure shows at its next use.
     let exists = root.clusters().await.is_ok_and(|ids| ids.iter().any(|found| found == id));
-    if exists && !catalog::sequences(&root.for_cluster(id)).await?.is_empty() {
+    let store = root.for_cluster(id);
+    if exists
+        && !(store.list(names::RESTORED).await?.is_empty()
+            && catalog::sequences(&store).await?.is_empty())
+    {
         return Err(failed(format!(
             "cluster {id} of this plan has already run; start this node with an empty directory \
              to replicate from the others, or omit --plan to restore another cluster"

@@ -13,7 +13,6 @@ use jangbu_remote::{Store, names};
 use crate::client::Trail;
 use crate::context::{Failure, Phase};
 use crate::oracle::Checked;
-use crate::scenario::Scenario;
 use crate::store::{self, Outage};
 use crate::workload::run::Run;
 
@@ -23,9 +22,6 @@ pub(super) async fn disturb(run: Rc<Run>) -> Checked {
         tracing::info!("store outage: {outage:?}");
         run.context.store.state().outage = outage;
     };
-    if let Scenario::FailingDisk(node) = Scenario::of(run.context.seed) {
-        run.context.store.state().failing_disk = Some(node);
-    }
     run.until(|phase| *phase != Phase::Setup).await;
     while run.phase() == Phase::Faults {
         let time = Duration::from_millis(run.draw(50..4000));
