@@ -10,7 +10,31 @@ use super::placement::{Candidate, place};
 use super::proto;
 use super::recovery::{PRODUCER_GAP, next_term};
 
+/// A topic with one partition, which is added if the source lacks it.
+#[derive(Debug)]
+pub struct Required {
+    pub name: &'static str,
+    pub configs: &'static [(&'static str, &'static str)],
+    pub replication_factor: usize,
+}
+
+impl Required {
+    fn topic(&self, cluster_id: &str, group: u32) -> proto::Topic {
+        // The cluster id is random, and the same on every node.
+        let mix = |id: u128, byte: u8| id.wrapping_mul(131).wrapping_add(byte.into());
+        let configs = self.configs.iter();
+        proto::Topic {
+            name: self.name.to_owned(),
+            id: cluster_id.bytes().fold(0, mix).to_be_bytes().into_iter().collect(),
+            partitions: vec![proto::Partition { group, ..Default::default() }],
+            configs: configs.map(|&(key, value)| (key.to_owned(), value.to_owned())).collect(),
+            ..Default::default()
+        }
+    }
+}
+
 /// Places the topics of `source` on `brokers`, and drops what belongs to the old ones. Leaders have terms after `last_term`.
+/// Replication factors are capped at the number of brokers.
 ///
 /// # Errors
 /// Why the metadata cannot be used.
@@ -19,6 +43,7 @@ pub fn plan(
     cluster_id: &str,
     brokers: &[Broker],
     retention_paused_until_ms: i64,
+    required: &Required,
 ) -> Result<Data, String> {
     let term = next_term(source, &[])?.0;
     let mut state = proto::State::decode(&source.encode()[..]).map_err(|e| e.to_string())?;
@@ -33,6 +58,13 @@ pub fn plan(
         let factors = old.partitions.iter().map(|old| old.heading().len().max(old.restore_to));
         place_topic(topic, factors.max().unwrap_or(1), &mut candidates, term);
         topic.retention_paused_until_ms = retention_paused_until_ms;
+    }
+    if source.topic(required.name).is_none() {
+        let group = state.next_group.max(1);
+        state.next_group = group.checked_add(1).ok_or("the partition ids are exhausted")?;
+        let mut topic = required.topic(cluster_id, group);
+        place_topic(&mut topic, required.replication_factor, &mut candidates, term);
+        state.topics.push(topic);
     }
     state.broker_configs.retain(|configs| configs.broker.is_none());
     let state = proto::State {
@@ -61,9 +93,7 @@ fn place_topic(topic: &mut proto::Topic, factor: usize, candidates: &mut [Candid
             candidate.replicas += usize::from(brokers.contains(&candidate.id));
             candidate.leaders += usize::from(candidate.id == leader);
         }
-        let restore_to = if brokers.len() < factor { factor } else { 0 };
-        let mut new = TopicPartition::new(PartitionId(partition.group), brokers);
-        new.restore_to = restore_to;
+        let new = TopicPartition::new(PartitionId(partition.group), brokers);
         // A group that has had a leader never begins again on an empty log.
         *partition = new.to_proto(Some((leader, term)));
     }

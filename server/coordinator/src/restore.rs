@@ -5,6 +5,8 @@
 use std::io;
 
 use bytes::Bytes;
+use jangbu_controller::Data;
+use jangbu_controller::successor::Required;
 use jangbu_engine::PartitionLog;
 use jangbu_engine::batch::{Header, Marker};
 
@@ -14,6 +16,13 @@ use crate::{groups, schemas, transactions};
 const READ_BYTES: usize = 1 << 20;
 /// An offset with its metadata takes up to about 4 KiB.
 const BATCH_RECORDS: usize = 128;
+
+/// The registry's topic: schema ids must be skipped even if the first one was assigned after the point.
+pub fn required_topic(source: &Data) -> Required {
+    let topic = schemas::Machine::TOPIC;
+    let replication_factor = topic.replication_factor(source.own_configs());
+    Required { name: topic.name, configs: topic.configs, replication_factor }
+}
 
 /// The batches for a partition of `topic` whose transactions have all ended; none for a user's topic. Blocks.
 pub fn epilogue(topic: &str, log: &PartitionLog, now_ms: i64) -> io::Result<Vec<Bytes>> {

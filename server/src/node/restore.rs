@@ -28,8 +28,9 @@ use jangbu_backup::seed::{self, Replica, Seeder, Tier};
 use jangbu_base::config::memory::Sizes;
 use jangbu_base::config::{Config, ObjectStoreConfig, Role, voter_count};
 use jangbu_base::platform::{spawn_blocking, volume};
-use jangbu_base::resources::disk::Disk;
+use jangbu_base::resources::disk::{Disk, Limits};
 use jangbu_controller::{Broker, Data, METADATA, replica_id, successor};
+use jangbu_coordinator::restore::required_topic;
 use jangbu_remote::{Store, catalog, index, names};
 use jangbu_replication::consensus::force;
 
@@ -181,8 +182,13 @@ impl Restore {
             }
         }
         let paused_until_ms = plan.started_ms.saturating_add_unsigned(request.pause_retention_ms);
-        let metadata =
-            successor::plan(&source.metadata, &plan.cluster_id, &brokers, paused_until_ms);
+        let metadata = successor::plan(
+            &source.metadata,
+            &plan.cluster_id,
+            &brokers,
+            paused_until_ms,
+            &required_topic(&source.metadata),
+        );
         let metadata = metadata.map_err(failed)?;
         let replicas = source.replicas(&metadata, request.node_id());
         let names = metadata.topics().map(|topic| &topic.name);
@@ -254,6 +260,11 @@ impl Restore {
         };
         match seeder.seed(self.source.replicas(&self.metadata, seeder.broker)).await {
             Err(seed::Error::Store(error)) => return Err(error.into()),
+            Err(error) if seeder.disk.is_pressed() => {
+                return Err(failed(format!(
+                    "{error}; free some space, and run the same command to resume"
+                )));
+            }
             seeded => seeded.map_err(failed)?,
         }
         self.write_metadata(engine).map_err(failed)?;
@@ -311,16 +322,21 @@ async fn check_unused(root: &Store, id: &str) -> Result<(), Error> {
 fn check_space(config: &Config, summary: &Summary) -> Result<(), Error> {
     let dir = std::path::absolute(&config.data).map_err(failed)?;
     let existing = dir.ancestors().find(|dir| dir.exists()).unwrap_or(&dir);
-    let (free, needed) =
-        (volume(existing).map_err(failed)?.1, summary.bytes - summary.tiered_bytes);
+    let (total, free) = volume(existing).map_err(failed)?;
+    let options = Sizes::of(config).engine().fit(total);
+    let limits = Limits::new(total, config.disk_reserve_bytes, &options);
+    let reserve = Disk::new(existing.to_owned(), limits, None).reserve_bytes();
+    let needed = (summary.bytes - summary.tiered_bytes).saturating_add(reserve);
     if summary.resumes || needed <= free {
         return Ok(());
     }
     Err(failed(format!(
-        "{} has {} MiB free, but needs at least {} MiB; use a larger disk or more nodes, or \
+        "{} has {} MiB free, but needs at least {} MiB, including a reserve of {} MiB \
+         (--disk-reserve); use a larger disk or more nodes, or \
          --object-store to keep tiered records off the disk",
         dir.display(),
         free >> 20,
-        needed.div_ceil(1 << 20)
+        needed.div_ceil(1 << 20),
+        reserve >> 20
     )))
 }
