@@ -16,10 +16,11 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use lru::LruCache;
 use parking_lot::Mutex;
 use prost::Message;
+use tokio::sync::Semaphore;
 
 use crate::proto::extent::Kind;
 use crate::proto::{Chain, Extent, ObjectId, Page};
-use crate::{Error, Result, Store, footer, names};
+use crate::{Error, Result, Store, footer, names, verify};
 
 /// The extents of a full page.
 pub const FANOUT: usize = 32;
@@ -34,6 +35,8 @@ const PARALLEL_COPIES: usize = 8;
 pub struct Index {
     store: Store,
     pages: Arc<Mutex<LruCache<ObjectId, Arc<Vec<Extent>>>>>,
+    /// Bounds the leaves that all copies read at a time.
+    copies: Arc<Semaphore>,
 }
 
 /// Where [`Index::copy`] writes. The same target always gives the same objects.
@@ -49,7 +52,11 @@ pub struct CopyTarget<'a> {
 
 impl Index {
     pub fn new(store: Store) -> Self {
-        Self { store, pages: Arc::new(Mutex::new(LruCache::new(CACHED_PAGES))) }
+        Self {
+            store,
+            pages: Arc::new(Mutex::new(LruCache::new(CACHED_PAGES))),
+            copies: Arc::new(Semaphore::new(PARALLEL_COPIES)),
+        }
     }
 
     pub fn store(&self) -> &Store {
@@ -150,7 +157,7 @@ impl Index {
     }
 
     /// Copies all that `extents` reach within the store, and returns the extents of the copy.
-    /// Leaves that an earlier attempt copied are skipped.
+    /// Each leaf is verified first, unless an earlier attempt has copied it.
     pub fn copy<'a>(
         &'a self,
         extents: &'a [Extent],
@@ -180,7 +187,9 @@ impl Index {
         match to.store.size(&name).await {
             Ok(_) => {}
             Err(Error::Missing { .. }) => {
-                to.store.copy(&self.store, &names::of(&leaf), &name).await?
+                let _turn = self.copies.acquire().await;
+                verify::check_leaf(&self.store, leaf, true).await?;
+                to.store.copy(&self.store, &names::of(&leaf), &name).await?;
             }
             Err(error) => return Err(error),
         }

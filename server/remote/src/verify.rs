@@ -173,15 +173,20 @@ impl Check<'_> {
             return Ok((0, self.index.children(&extent).await?));
         }
         if self.reads_data {
-            let range = extent.start..extent.end;
-            let mut chunks = scan::scan(store, vec![extent], range, READ_AHEAD_BYTES);
-            while chunks.try_next().await?.is_some() {}
-            if self.is_new {
-                section::check_footer(store, &names::of(&extent)).await?;
-            }
+            check_leaf(store, extent, self.is_new).await?;
         }
         Ok((extent.stored_bytes, Vec::new()))
     }
+}
+
+/// Reads the batches of a section, and optionally the footer of its object.
+pub(crate) async fn check_leaf(store: &Store, leaf: Extent, with_footer: bool) -> Result<()> {
+    let mut chunks = scan::scan(store, vec![leaf], leaf.start..leaf.end, READ_AHEAD_BYTES);
+    while chunks.try_next().await?.is_some() {}
+    if with_footer {
+        section::check_footer(store, &names::of(&leaf)).await?;
+    }
+    Ok(())
 }
 
 /// Whether the collector has deleted a point, which it does only while a newer one exists.

@@ -295,6 +295,21 @@ fn the_horizon_is_the_point_in_force_at_the_start_of_the_window_or_a_pinned_one(
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_damaged_segment_is_named_and_not_copied() {
+    let memory = Memory::new();
+    let (from, to) = (memory.store().for_cluster("a"), memory.store().for_cluster("b"));
+    let chain = segments(&from, 1, 0).await;
+    let name = memory.names().remove(0);
+    let mut bytes = memory.read(&name).unwrap().to_vec();
+    bytes[30] ^= 1;
+    memory.write(&name, bytes.into());
+    let target = CopyTarget { store: &to, birth: 0, salt: 1, progress: &|_| {} };
+    let error = Index::new(from).copy(&chain.extents, target).await.unwrap_err();
+    assert!(error.is_damage() && error.to_string().contains(&name), "{error}");
+    assert_eq!(memory.names(), [name]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_copy_of_a_trimmed_tree_stands_alone_and_is_the_same_each_time() {
     let root = Memory::new().store();
     let (from, to) = (root.for_cluster("a"), root.for_cluster("b"));
