@@ -151,6 +151,7 @@ pub struct Controller {
     position: AtomicU64,
     stopping: AtomicBool,
     rejoining: renewal::Rejoining,
+    rejoin_requests: renewal::Requests,
 }
 
 impl Controller {
@@ -178,6 +179,7 @@ impl Controller {
             position: AtomicU64::new(0),
             stopping: AtomicBool::new(false),
             rejoining: Mutex::default(),
+            rejoin_requests: Mutex::default(),
         })
     }
 

@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 
 use jangbu_engine::PartitionId;
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use super::{Broker, Command, Controller, Data, Error, proto};
 use jangbu_base::protocol::version;
@@ -20,6 +21,8 @@ use jangbu_replication::consensus::ReplicaId;
 
 /// The metadata voters in whose place a process has asked to rejoin, and the incarnation of that process.
 pub(super) type Rejoining = Mutex<BTreeMap<ReplicaId, u64>>;
+/// When each broker that waits for the metadata version last asked to rejoin.
+pub(super) type Requests = Mutex<BTreeMap<i32, Instant>>;
 
 /// What an operator is told if the metadata quorum cannot continue without `nodes`.
 pub fn lost_majority(nodes: &[i32]) -> String {
@@ -55,9 +58,11 @@ impl Controller {
     /// # Errors
     /// [`Error::MetadataVersion`], [`Error::Stale`] unless `generation` is the next, [`Error::UnknownBroker`], [`Error::Consensus`].
     pub async fn renew_broker(&self, broker: &Broker, generation: u32) -> Result<(), Error> {
+        self.rejoin_requests.lock().insert(broker.id, Instant::now());
         // The broker cannot connect yet, but its request shows that it supports renewals.
         self.raise_version_with(Some((broker.id, version::RENEWAL))).await?;
         self.wait_for_version(version::RENEWAL).await?;
+        self.rejoin_requests.lock().remove(&broker.id);
         let command = proto::RenewBroker { broker: Some(broker.to_proto()), generation };
         self.submit(Command::RenewBroker(command)).await.map(drop)
     }

@@ -2,7 +2,8 @@
 //!
 //! The controller decides from its live connections, not from the metadata: an older broker drops unknown fields from its
 //! snapshots, and a broker may have been rolled back since it registered. So a broker that is down delays the upgrade
-//! until it returns or is removed. If any broker holds the version, it rises only on request.
+//! until it returns or is removed. If any broker holds the version, it rises only on request. A request does not
+//! wait for a broker that needs the new version to rejoin.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,6 +14,8 @@ use jangbu_replication::peer::PeerState;
 
 /// How long a change waits for its version. The controller of a new cluster raises it a moment after the last broker connects.
 const RAISE_TIMEOUT: Duration = Duration::from_secs(2);
+/// A broker counts as waiting to rejoin for this long after its last request.
+const REJOIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Controller {
     /// Waits briefly until the metadata version is at least `needed`.
@@ -52,18 +55,17 @@ impl Controller {
                 (id, PeerState { alive: true, version, ..PeerState::default() })
             }),
         );
-        match supported(&self.other_members(), &peers) {
-            Some(version) => self.set_version(version).await,
-            None => Ok(()),
-        }
+        let oldest = oldest(&self.other_members(), &peers);
+        self.set_version(oldest.map_or(u32::MAX, |(found, _)| found).min(version::CURRENT)).await
     }
 
-    /// A broker that is not connected or does not support `version`.
+    /// A broker that does not support `version`, or is neither connected nor waiting to rejoin.
     pub fn version_blocker(&self, version: u32) -> Option<i32> {
+        let mut members = self.other_members();
+        let requests = self.rejoin_requests.lock().clone();
+        members.retain(|id| requests.get(id).is_none_or(|at| at.elapsed() > REJOIN_TIMEOUT));
         let peers = BTreeMap::clone(&self.peers.states().borrow());
-        let connected = peers.iter().filter(|(_, peer)| peer.alive).map(|(id, _)| *id);
-        let mut brokers = self.other_members().into_iter().chain(connected);
-        brokers.find(|id| !peers.get(id).is_some_and(|peer| peer.alive && peer.version >= version))
+        oldest(&members, &peers).filter(|(found, _)| *found < version).map(|(_, id)| id)
     }
 
     fn other_members(&self) -> Vec<i32> {
@@ -92,11 +94,11 @@ pub(super) fn require_security(data: &Data) -> Result<(), outcome::Error> {
     if data.metadata_version < version::SECURITY { Err(outcome::Error::Stale) } else { Ok(()) }
 }
 
-/// The highest version that this broker, the other `members` and all connected peers support; `None` while a member is down.
-fn supported(members: &[i32], peers: &BTreeMap<i32, PeerState>) -> Option<u32> {
-    let is_connected = |member| peers.get(member).is_some_and(|peer| peer.alive);
-    let versions = peers.values().filter(|peer| peer.alive).map(|peer| peer.version);
-    members.iter().all(is_connected).then(|| versions.fold(version::CURRENT, u32::min))
+/// The lowest version among `members` and the connected peers, and who has it. A member that is down has version 0.
+fn oldest(members: &[i32], peers: &BTreeMap<i32, PeerState>) -> Option<(u32, i32)> {
+    let down = members.iter().filter(|id| !peers.get(*id).is_some_and(|peer| peer.alive));
+    let connected = peers.iter().filter(|(_, peer)| peer.alive);
+    down.map(|id| (0, *id)).chain(connected.map(|(id, peer)| (peer.version, *id))).min()
 }
 
 #[cfg(test)]
@@ -107,11 +109,11 @@ mod tests {
     fn the_version_is_the_lowest_of_all_brokers_and_unknown_while_one_is_down() {
         let peer = |alive, version| PeerState { alive, version, ..PeerState::default() };
         let peers = [(2, peer(true, 2)), (3, peer(false, 2))].into();
-        assert_eq!(supported(&[2], &peers), Some(2));
-        assert_eq!(supported(&[2, 3], &peers), None, "it may come back rolled back");
-        assert_eq!(supported(&[2, 4], &peers), None);
+        assert_eq!(oldest(&[2], &peers), Some((2, 2)));
+        assert_eq!(oldest(&[2, 3], &peers), Some((0, 3)), "it may come back rolled back");
+        assert_eq!(oldest(&[2, 4], &peers), Some((0, 4)));
         let peers = [(2, peer(true, 2)), (3, peer(true, 1))].into();
-        assert_eq!(supported(&[2], &peers), Some(1), "3 is about to register");
-        assert_eq!(supported(&[], &BTreeMap::new()), Some(version::CURRENT));
+        assert_eq!(oldest(&[2], &peers), Some((1, 3)), "3 is about to register");
+        assert_eq!(oldest(&[], &BTreeMap::new()), None);
     }
 }
