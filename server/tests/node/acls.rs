@@ -14,11 +14,11 @@ use crate::harness::{Client, security, start, start_cluster_with, start_with};
 
 const ANY: i8 = 1;
 const MATCH: i8 = 2;
-const LITERAL: i8 = 3;
+pub(crate) const LITERAL: i8 = 3;
 const PREFIXED: i8 = 4;
 
 /// Enforces ACLs, with every client a super user.
-fn authorizing() -> SecurityConfig {
+pub(crate) fn authorizing() -> SecurityConfig {
     let mut settings = security(&["PLAINTEXT"]);
     settings.authorize = true;
     settings.super_users = vec!["User:ANONYMOUS".to_owned()];
@@ -30,7 +30,7 @@ fn text(text: &str) -> StrBytes {
 }
 
 /// Allows alice to read a topic.
-fn reading(topic: &str, pattern: i8) -> AclCreation {
+pub(crate) fn reading(topic: &str, pattern: i8) -> AclCreation {
     AclCreation::default()
         .with_resource_type(2)
         .with_resource_name(text(topic))
@@ -52,14 +52,18 @@ fn filter(name: Option<&str>, pattern: i8) -> DeleteAclsFilter {
         .with_permission_type(ANY)
 }
 
-async fn create(client: &mut Client, creations: Vec<AclCreation>, version: i16) -> Vec<i16> {
+pub(crate) async fn create(
+    client: &mut Client,
+    creations: Vec<AclCreation>,
+    version: i16,
+) -> Vec<i16> {
     let response =
         client.ask(&CreateAclsRequest::default().with_creations(creations), version).await;
     response.results.iter().map(|result| result.error_code).collect()
 }
 
 /// The name of each resource and its number of ACLs, or the error code.
-async fn describe(
+pub(crate) async fn describe(
     client: &mut Client,
     name: Option<&str>,
     pattern: i8,

@@ -2,22 +2,31 @@
 //!
 //! The consistency of every point under faults is tested in the cluster simulation.
 
+use jangbu_base::protocol::proto::metadata::State;
+use jangbu_base::protocol::version;
+use jangbu_remote::points;
 use jangbu_remote::testing::{Fault, Memory, Op};
 use jangbu_server::restore::{Error, Request, Restore};
 use jangbu_server::{Config, Node, ObjectStoreConfig, Settings};
 use kafka_protocol::records::Compression;
+use prost::Message;
 use tempfile::{TempDir, tempdir};
 
-use crate::configs::{SET, TOPIC, edit};
-use crate::forming::{Plan, stop_all};
-use crate::groups;
-use crate::harness::{Client, NO_SEQUENCE, Sequence, batch, config, start, timed_batch};
+use crate::configs::{SET, TOPIC, described, edit, set};
+use crate::forming::{Plan, Start, started, stop_all};
+use crate::harness::{
+    Client, NO_SEQUENCE, Sequence, batch, config, security, start, start_with, timed_batch,
+};
+use crate::rejoin::{in_sync, place};
 use crate::replication::until;
 use crate::retention::{create_with, earliest};
+use crate::sasl_client::{login, set_password};
 use crate::schema_registry::{Api, ints};
 use crate::transaction_client::{Producer, Protocol, committed, leader_node, settled};
+use crate::{acls, groups, quotas};
 
 const PRODUCER_FENCED: i16 = 90;
+const GROUP: i8 = 32;
 
 fn store(objects: &Memory) -> ObjectStoreConfig {
     let mut store = ObjectStoreConfig::default();
@@ -25,11 +34,25 @@ fn store(objects: &Memory) -> ObjectStoreConfig {
     store
 }
 
+fn settings(node: Config, objects: &Memory) -> Settings {
+    let mut settings = Settings::default();
+    (settings.node, settings.object_store) = (node, store(objects));
+    settings
+}
+
+fn launch(settings: Settings) -> Start {
+    let starting = Node::start_with_settings(settings, std::future::pending());
+    tokio::spawn(async move { starting.await.map(Option::unwrap) })
+}
+
+async fn launch_three(settings: impl Fn(usize) -> Settings) -> Vec<Node> {
+    futures_util::future::join_all([1, 2, 3].map(settings).map(launch).map(started)).await
+}
+
 /// A node with the topic `t`.
 async fn original(objects: &Memory) -> (TempDir, Vec<Node>) {
-    let (dir, mut settings) = (tempdir().unwrap(), Settings::default());
-    (settings.node, settings.object_store) = (config(dir.path()), store(objects));
-    let node = Node::start_with_settings(settings, std::future::pending()).await.unwrap().unwrap();
+    let dir = tempdir().unwrap();
+    let node = started(launch(settings(config(dir.path()), objects))).await;
     Client::connect(&node).await.create_topic("t", 1).await;
     (dir, vec![node])
 }
@@ -166,5 +189,120 @@ async fn old_records_stay_until_the_retention_of_their_topic_is_changed() {
     assert_eq!(earliest(&mut client, "t").await, 0);
     assert_eq!(edit(&mut client, TOPIC, "t", &[("retention.ms", SET, "60000")]).await.0, 0);
     until("expiry", async || (earliest(&mut client, "t").await > 0).then_some(())).await;
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn users_acls_quotas_and_group_configs_are_restored_and_no_schema_id_is_reused() {
+    const TIMEOUT: &str = "consumer.session.timeout.ms";
+    let (objects, old, new) = (Memory::new(), tempdir().unwrap(), tempdir().unwrap());
+    let mut secured = settings(config(old.path()), &objects);
+    secured.security = acls::authorizing();
+    let node = started(launch(secured)).await;
+    let client = &mut Client::connect(&node).await;
+    set_password(client, "alice", "secret").await;
+    assert_eq!(acls::create(client, vec![acls::reading("t", acls::LITERAL)], 3).await, [0]);
+    let alice = [("user", Some("alice"))];
+    assert_eq!(quotas::alter(client, &alice, "producer_byte_rate", Some(1e6)).await, 0);
+    set(client, GROUP, "g", TIMEOUT, "50000").await;
+    let before = (quotas::told(client).await, described(client, GROUP, "g", TIMEOUT).await);
+    back_up(&objects).await;
+    node.shutdown().await;
+
+    restore(&Request::new(config(new.path()), store(&objects))).await.unwrap();
+    let mut sasl = security(&["SASL_PLAINTEXT"]);
+    (sasl.authorize, sasl.super_users) = (true, vec!["User:alice".to_owned()]);
+    let node = start_with(new.path(), sasl).await;
+    let client = &mut login(node.kafka_addr(), "alice", "secret").await;
+    assert_eq!(acls::describe(client, None, acls::LITERAL, 3).await.unwrap(), ["t 1"]);
+    assert_eq!((quotas::told(client).await, described(client, GROUP, "g", TIMEOUT).await), before);
+    node.shutdown().await;
+    let node = start_with(new.path(), acls::authorizing()).await;
+    assert_eq!(Api::of(&node).register("first", ints("a")).await, 100_001);
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_one_of_two_directories_of_a_plan_starts_even_before_any_manifest() {
+    let (objects, one, two) = (Memory::new(), tempdir().unwrap(), tempdir().unwrap());
+    let (_original, nodes) = original(&objects).await;
+    back_up(&objects).await;
+    stop_all(nodes).await;
+    let first = Restore::prepare(Request::new(config(one.path()), store(&objects))).await.unwrap();
+    first.run().await.unwrap();
+    let plan = Some(first.summary.plan.clone());
+    restore(&Request { plan, ..Request::new(config(two.path()), store(&objects)) }).await.unwrap();
+    objects.set_hook(|_, name| if name.contains("manifests") { Fault::Fail } else { Fault::None });
+    started(launch(settings(config(one.path()), &objects))).await.shutdown().await;
+    let error = launch(settings(config(two.path()), &objects)).await.unwrap().unwrap_err();
+    assert!(error.to_string().contains("the same --plan"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_disk_is_replaced_during_an_outage_and_the_three_nodes_are_restored_as_one() {
+    let (objects, mut cluster, dir) = (Memory::new(), Plan::new(), tempdir().unwrap());
+    let mut nodes = launch_three(|node| settings(cluster.config(node), &objects)).await;
+    place(&nodes, "t", &[1, 2, 3]).await;
+    set(&mut Client::connect(&nodes[0]).await, TOPIC, "t", "min.insync.replicas", "2").await;
+    let _lost = cluster.replace_disk(3);
+    // The second start finds a directory whose settings have never passed the check.
+    for fault in [Fault::Hang, Fault::Fail] {
+        let view = objects.view();
+        view.set_hook(move |_, _| fault);
+        nodes.remove(2).shutdown().await;
+        nodes.push(started(launch(settings(cluster.config(3), &view))).await);
+        in_sync(&nodes[2], "t", &[1, 2, 3]).await;
+        view.set_hook(|_, _| Fault::None);
+    }
+    back_up(&objects).await;
+    stop_all(nodes).await;
+
+    restore(&Request::new(config(dir.path()), store(&objects))).await.unwrap();
+    let nodes = vec![start(dir.path()).await];
+    produce(&nodes, "t", batch(&["after"], NO_SEQUENCE)).await;
+    let values = committed(&nodes, "t", 0).await;
+    assert!(values[0] == "t" && values[values.len() - 1] == "after", "{values:?}");
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_loses_its_disk_in_a_held_upgrade_rejoins_when_that_is_finalized() {
+    // An edited point gives a cluster with the metadata version of the previous release.
+    let (objects, mut cluster) = (Memory::new(), Plan::new());
+    let (_original, nodes) = original(&objects).await;
+    back_up(&objects).await;
+    stop_all(nodes).await;
+    let source = objects.store().for_cluster(&objects.store().clusters().await.unwrap()[0]);
+    let id = points::list(&source).await.unwrap().pop().unwrap();
+    let mut point = points::load(&source, id).await.unwrap();
+    let state = State::decode(&point.metadata[..]).unwrap();
+    let state = State { metadata_version: version::RENEWAL - 1, ..state };
+    point.metadata = state.encode_to_vec().into();
+    source.delete(&id.name()).await.unwrap();
+    points::write(&source, &point).await.unwrap();
+    let mut plan = None;
+    for node in 1..=3 {
+        let request = Request { plan, ..Request::new(cluster.config(node), store(&objects)) };
+        let restore = Restore::prepare(request).await.unwrap();
+        restore.run().await.unwrap();
+        plan = Some(restore.summary.plan.clone());
+    }
+    let held = |node| {
+        let mut settings = Settings::default();
+        (settings.node, settings.storage.hold_version) = (node, true);
+        settings
+    };
+    let mut nodes = launch_three(|node| held(cluster.config(node))).await;
+    place(&nodes, "u", &[1, 2, 3]).await;
+
+    nodes.remove(2).shutdown().await;
+    cluster.replace_disk(3);
+    let rejoining = launch(held(cluster.config(3)));
+    cluster.waits_for(3, "cluster finalize").await;
+    let brokers = jangbu_client::Config::for_brokers(&nodes[0].kafka_addr().to_string());
+    let admin = jangbu_client::Client::connect(brokers).await.unwrap();
+    until("finalizing", async || admin.finalize_upgrade().await.ok()).await;
+    nodes.push(started(rejoining).await);
+    in_sync(&nodes[2], "u", &[1, 2, 3]).await;
     stop_all(nodes).await;
 }
