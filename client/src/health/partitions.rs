@@ -82,7 +82,7 @@ pub(super) fn under_replicated(view: &View) -> Vec<HealthFinding> {
     let lagging = lagging.finding(Warning, ("under-replicated", "out of sync on"), CATCH_UP);
     let recovered = recovered.finding(
         Warning,
-        ("under-replicated since the recovery from a lost majority or a backup", "out of sync on"),
+        ("under-replicated since the recovery from a lost majority", "out of sync on"),
         "add empty brokers with `jangbu serve --join`, or keep fewer replicas with `jangbu topic alter`",
     );
     lagging.into_iter().chain(recovered).collect()

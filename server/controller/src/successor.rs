@@ -25,7 +25,7 @@ impl Required {
         let configs = self.configs.iter();
         proto::Topic {
             name: self.name.to_owned(),
-            id: cluster_id.bytes().fold(0, mix).to_be_bytes().into_iter().collect(),
+            id: cluster_id.bytes().fold(0, mix).to_be_bytes().to_vec(),
             partitions: vec![proto::Partition { group, ..Default::default() }],
             configs: configs.map(|&(key, value)| (key.to_owned(), value.to_owned())).collect(),
             ..Default::default()

@@ -112,7 +112,7 @@ async fn check_when_available(engine: &Engine, root: &Store) -> Result<(), Error
 async fn claim(opened: &Opened, store: &Store) -> Result<(), Error> {
     let Some(id) = opened.engine.node_value(RESTORE_ID)? else { return Ok(()) };
     let node = opened.cluster.peers.identity().node;
-    match store.create(&format!("{}/{node}", names::RESTORED), id[..].to_vec()).await {
+    match store.create(&format!("{}/{node}", names::RESTORED), id).await {
         Err(Exists { .. }) => Err(Error::Start(format!(
             "another directory that was restored with the same --plan has already run as node \
              {node} of {}; restore again without --plan",

@@ -277,7 +277,7 @@ async fn a_node_that_loses_its_disk_in_a_held_upgrade_rejoins_when_that_is_final
     let mut point = points::load(&source, id).await.unwrap();
     let state = State::decode(&point.metadata[..]).unwrap();
     let state = State { metadata_version: version::RENEWAL - 1, ..state };
-    point.metadata = state.encode_to_vec().into();
+    point.metadata = state.encode_to_vec();
     source.delete(&id.name()).await.unwrap();
     points::write(&source, &point).await.unwrap();
     let mut plan = None;
