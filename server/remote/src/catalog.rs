@@ -6,18 +6,19 @@
 //! - An object enters only a version above its birth, and only while the floor is not above that.
 //!   The collector (`gc.rs`) relies on both.
 
+mod admission;
 mod delta;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
-use futures_util::{StreamExt, TryStreamExt};
 use uuid::Uuid;
 
+use self::admission::Verdict;
 pub use self::delta::{apply, diff};
-use crate::index::{self, Index};
-use crate::proto::{Chain, ChainChange, Extent, Manifest, PartitionKey};
+use crate::proto::{Chain, ChainChange, Manifest, PartitionKey};
 use crate::{Error, Result, Store, names, points, record};
 
 pub const DELTAS_MAX: u64 = 63;
@@ -72,12 +73,20 @@ pub struct Catalog {
     /// The weight of the deltas since the full manifest.
     deltas: usize,
     damage: Option<Error>,
+    copied: BTreeSet<Key>,
 }
 
 impl Catalog {
     pub(crate) fn empty(store: &Store) -> Self {
         let (head, chains) = Default::default();
-        Self { store: store.clone(), head, chains, deltas: 0, damage: None }
+        Self {
+            store: store.clone(),
+            head,
+            chains,
+            deltas: 0,
+            damage: None,
+            copied: BTreeSet::new(),
+        }
     }
 
     /// Loads the newest version, to continue it. If that is damaged or missing, the chains are
@@ -194,6 +203,11 @@ impl Catalog {
         self.damage.as_ref()
     }
 
+    /// Whether the last commit has changed the chain that it was given, by replacing objects with copies.
+    pub fn has_copied(&self, key: Key) -> bool {
+        self.copied.contains(&key)
+    }
+
     pub fn chain(&self, key: Key) -> Option<&Chain> {
         self.chains.get(&key).map(Arc::as_ref)
     }
@@ -203,7 +217,7 @@ impl Catalog {
     }
 
     /// Commits the next version. Returns the chains that it left out, because they have a gap or
-    /// refer to an object that may have been collected.
+    /// refer to an object that may have been collected and cannot be copied.
     ///
     /// # Errors
     /// After an error or a cancellation `self` is unchanged, and the manifest may or may not exist.
@@ -211,13 +225,15 @@ impl Catalog {
     pub async fn commit(&mut self, update: Update) -> Result<Vec<Refused>> {
         let sequence = self.sequence().saturating_add(1);
         let (mut chains, mut changes, mut refused) = (self.chains.clone(), Vec::new(), Vec::new());
-        for (key, verdict) in self.admit_all(update.chains).await? {
+        let mut copied = BTreeSet::new();
+        for (key, verdict) in admission::admit_all(self, update.chains).await? {
             match verdict {
-                Ok(chain) => {
+                Verdict::Admitted { chain, has_copies } => {
+                    copied.extend(has_copies.then_some(key));
                     changes.push(diff(key, chains.get(&key).map(Arc::as_ref), &chain));
                     chains.insert(key, Arc::new(chain));
                 }
-                Err(reason) => refused.push(Refused { key, reason }),
+                Verdict::Refused(reason) => refused.push(Refused { key, reason }),
             }
         }
         for key in update.removed {
@@ -246,61 +262,10 @@ impl Catalog {
             return Err(Error::Exists { object: self.store.url_of(&name) });
         }
         (self.head, self.chains, self.deltas, self.damage) = (head, chains, deltas, None);
+        self.copied = copied;
         Ok(refused)
     }
-
-    async fn admit_all(&self, mut chains: Vec<(Key, Chain)>) -> Result<Vec<(Key, Verdict)>> {
-        chains.retain(|(key, chain)| self.chain(*key) != Some(chain));
-        let index = &Index::new(self.store.clone());
-        let checks = stream::iter(chains).map(|(key, chain)| async move {
-            match self.admit(index, key, chain).await {
-                Err(error) if error.is_damage() => Ok((key, Err(error.to_string()))),
-                verdict => verdict.map(|verdict| (key, verdict)),
-            }
-        });
-        let mut verdicts: Vec<_> = checks.buffer_unordered(64).boxed().try_collect().await?;
-        verdicts.sort_by_key(|(key, _)| *key);
-        Ok(verdicts)
-    }
-
-    async fn admit(&self, index: &Index, key: Key, mut chain: Chain) -> Result<Verdict> {
-        if !index::is_contiguous(&chain) {
-            return Ok(Err(format!("its extents do not cover {}..{}", chain.start, chain.end)));
-        }
-        let old = self.chain(key).map(|old| [&old.extents[..], &old.retired].concat());
-        let old = old.unwrap_or_default();
-        if let Some(extent) = self.first_inadmissible(index, &old, chain.extents.clone()).await? {
-            let (object, floor) = (self.store.url_of(&names::of(&extent)), self.floor());
-            return Ok(Err(format!("{object} was not born in {floor}..={}", self.sequence())));
-        }
-        chain.extents.shrink_to_fit();
-        Ok(Ok(chain))
-    }
-
-    async fn first_inadmissible(
-        &self,
-        index: &Index,
-        old: &[Extent],
-        mut new: Vec<Extent>,
-    ) -> Result<Option<Extent>> {
-        while let Some(extent) = new.pop() {
-            if old.iter().any(|other| index::covers(other, &extent)) {
-                continue;
-            }
-            if !(self.floor()..=self.sequence()).contains(&index::id(&extent).birth) {
-                if !index.reaches(old, &extent).await? {
-                    return Ok(Some(extent));
-                }
-            } else if index::is_page(&extent) {
-                new.extend(index.children(&extent).await?);
-            }
-        }
-        Ok(None)
-    }
 }
-
-/// An admitted chain, or why it is refused.
-type Verdict = std::result::Result<Chain, String>;
 
 fn weight(chain: &Chain) -> usize {
     1 + chain.extents.len() + chain.retired.len()

@@ -274,7 +274,11 @@ fn is_foldable(run: &[Extent]) -> bool {
     run.iter().all(|extent| extent.kind() != Kind::Pack && height(extent) == height(&run[0]))
 }
 
-async fn write_page(store: &Store, object: ObjectId, extents: Vec<Extent>) -> Result<Extent> {
+pub(crate) async fn write_page(
+    store: &Store,
+    object: ObjectId,
+    extents: Vec<Extent>,
+) -> Result<Extent> {
     let summary = extents.iter().copied().reduce(join).unwrap_or_default();
     let level = extents.iter().map(height).max().unwrap_or(0) + 1;
     let body = Page { extents }.encode_to_vec();

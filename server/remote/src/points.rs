@@ -2,6 +2,8 @@
 //!
 //! Points are ordered by their manifests, because the clocks of successive leaders may differ.
 
+use chrono::{DateTime, SecondsFormat};
+
 use crate::proto::Point;
 use crate::{Error, Result, Store, catalog, names, record};
 
@@ -15,6 +17,12 @@ pub struct PointId {
 impl PointId {
     pub fn of(point: &Point) -> Self {
         Self { manifest: point.manifest, time_ms: point.time_ms }
+    }
+
+    /// In RFC 3339, as `--to` accepts it.
+    pub fn time(self) -> String {
+        let time = DateTime::from_timestamp_millis(self.time_ms).unwrap_or_default();
+        time.to_rfc3339_opts(SecondsFormat::Millis, true)
     }
 
     pub fn name(self) -> String {

@@ -10,6 +10,7 @@
 pub(crate) mod client;
 mod directory;
 mod pieces;
+mod probes;
 mod s3;
 #[cfg(test)]
 mod tests;

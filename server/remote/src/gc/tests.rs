@@ -324,3 +324,28 @@ async fn a_copy_of_a_trimmed_tree_stands_alone_and_is_the_same_each_time() {
     assert!(leaves.iter().map(|leaf| leaf.start).eq(980..1057));
     assert_eq!(to.list(names::DATA).await.unwrap().len(), leaves.len() + 4);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_tier_that_went_back_in_time_enters_as_copies_of_what_the_catalog_has_dropped() {
+    let mut world = World::new(1).await;
+    let stale = world.catalog.chain(key(0)).unwrap().clone();
+    let set = |chain: &Chain| Update { chains: vec![(key(0), chain.clone())], ..Update::default() };
+    let mut trimmed = stale.clone();
+    index::trim(&mut trimmed, 5);
+    world.commit(set(&trimmed)).await.unwrap();
+    world.idle(2).await;
+    let (before, former) = (world.data().len(), world.catalog.clone());
+
+    world.commit(set(&stale)).await.unwrap();
+    assert!(world.catalog.has_copied(key(0)));
+    assert_eq!(world.data().len(), before + 5 + 1, "five segments and their page");
+    // A pass that began before the commit deletes the originals.
+    assert_eq!(Collector::default().collect(&former, world.policy(0)).await.unwrap().objects, 5);
+    assert_eq!(world.bad_objects().await, [""; 0]);
+    let extents = &world.catalog.chain(key(0)).unwrap().extents;
+    let leaves = Index::new(world.store.clone()).leaves(extents, ALL).await.unwrap();
+    assert!(leaves.iter().map(|leaf| leaf.start).eq(0..60));
+
+    let refused = world.catalog.commit(set(&stale)).await.unwrap();
+    assert!(refused[0].reason.contains("is missing; put it back"), "{refused:?}");
+}

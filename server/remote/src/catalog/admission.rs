@@ -1,0 +1,118 @@
+//! Decides whether a chain may enter the catalog.
+//!
+//! The collector may delete any object below the floor that the catalog has stopped listing. A log that went back in time, in
+//! a recovery or a salvage, can still have such objects in its remote tier and nowhere else. They enter as fresh copies.
+
+use futures_util::future::{BoxFuture, try_join_all};
+use futures_util::{StreamExt, TryStreamExt, stream};
+
+use super::{Catalog, Key};
+use crate::index::{self, CopyTarget, Index};
+use crate::proto::extent::Kind;
+use crate::proto::{Chain, Extent};
+use crate::{Result, names};
+
+const PARALLEL_CHAINS: usize = 64;
+const PARALLEL_COPIES: usize = 4;
+
+pub(super) enum Verdict {
+    Admitted { chain: Chain, has_copies: bool },
+    Refused(String),
+}
+
+/// The verdicts on the chains that have changed, by key.
+pub(super) async fn admit_all(
+    catalog: &Catalog,
+    mut chains: Vec<(Key, Chain)>,
+) -> Result<Vec<(Key, Verdict)>> {
+    chains.retain(|(key, chain)| catalog.chain(*key) != Some(chain));
+    let index = &Index::new(catalog.store().clone());
+    let checks = stream::iter(chains).map(|(key, chain)| async move {
+        let old = catalog.chain(key).map(|old| [&old.extents[..], &old.retired].concat());
+        let admission = Admission { catalog, index, old: old.unwrap_or_default() };
+        admission.admit(chain).await.map(|verdict| (key, verdict))
+    });
+    let mut verdicts: Vec<_> =
+        checks.buffer_unordered(PARALLEL_CHAINS).boxed().try_collect().await?;
+    verdicts.sort_by_key(|(key, _)| *key);
+    Ok(verdicts)
+}
+
+struct Admission<'a> {
+    catalog: &'a Catalog,
+    index: &'a Index,
+    /// What the catalog lists for the partition.
+    old: Vec<Extent>,
+}
+
+impl Admission<'_> {
+    async fn admit(&self, mut chain: Chain) -> Result<Verdict> {
+        if !index::is_contiguous(&chain) {
+            let reason = format!("its extents do not cover {}..{}", chain.start, chain.end);
+            return Ok(Verdict::Refused(reason));
+        }
+        let mut has_copies = false;
+        for extent in &mut chain.extents {
+            if self.old.iter().any(|other| index::covers(other, extent)) {
+                continue;
+            }
+            // No tier has packs, so the leader can upload these records again.
+            if extent.kind() == Kind::Pack
+                && !self.is_recent(extent)
+                && !self.is_listed(extent).await?
+            {
+                let object = self.catalog.store().url_of(&names::of(extent));
+                return Ok(Verdict::Refused(format!("{object} may have been collected")));
+            }
+            match self.admissible(*extent).await {
+                Ok(admitted) => has_copies |= std::mem::replace(extent, admitted) != admitted,
+                Err(error) if error.is_damage() => {
+                    return Ok(Verdict::Refused(format!(
+                        "{error}; put it back, or delete the records that it held, which are below offset {}",
+                        extent.end
+                    )));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        chain.extents.shrink_to_fit();
+        Ok(Verdict::Admitted { chain, has_copies })
+    }
+
+    fn is_recent(&self, extent: &Extent) -> bool {
+        (self.catalog.floor()..=self.catalog.sequence()).contains(&index::id(extent).birth)
+    }
+
+    /// `extent`, or its equivalent in objects that the collector keeps.
+    fn admissible(&self, extent: Extent) -> BoxFuture<'_, Result<Extent>> {
+        Box::pin(async move {
+            let is_recent = self.is_recent(&extent);
+            if (is_recent && !index::is_page(&extent)) || self.is_listed(&extent).await? {
+                return Ok(extent);
+            }
+            let (store, birth) = (self.catalog.store(), self.catalog.sequence());
+            if !index::is_page(&extent) {
+                let to =
+                    CopyTarget { store, birth, salt: names::new_id(0).nonce, progress: &|_| {} };
+                return Ok(self.index.copy(&[extent], to).await?[0]);
+            }
+            let children = self.index.children(&extent).await?;
+            let mut admitted = Vec::with_capacity(children.len());
+            for some in children.chunks(PARALLEL_COPIES) {
+                let checks: Vec<_> = some.iter().map(|child| self.admissible(*child)).collect();
+                admitted.extend(try_join_all(checks).await?);
+            }
+            if is_recent && admitted == children {
+                return Ok(extent);
+            }
+            index::write_page(store, names::new_id(birth), admitted).await
+        })
+    }
+
+    async fn is_listed(&self, extent: &Extent) -> Result<bool> {
+        match self.index.reaches(&self.old, extent).await {
+            Err(error) if error.is_damage() => Ok(false),
+            found => found,
+        }
+    }
+}
