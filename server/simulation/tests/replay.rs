@@ -42,6 +42,7 @@ fn backup_seeds_restore_every_point_and_reach_the_hard_cases() {
         "delete records",
         "delete topic",
         "points with a copy",
+        "points with records deleted later",
         "reassign",
         "remote aborted records",
         "resumed clusters",

@@ -54,6 +54,8 @@ pub(super) struct History {
     next_backup_ms: Cell<u64>,
     trim_requested: Cell<i64>,
     trim_acknowledged: Cell<i64>,
+    /// For each DeleteRecords, the known log end and the highest requested log start before it was sent.
+    before_trims: RefCell<Vec<(i64, i64)>>,
     events_offset: Cell<i64>,
     /// By the time of the point that `backup now` returned.
     promises: RefCell<BTreeMap<i64, Promise>>,

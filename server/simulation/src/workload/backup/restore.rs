@@ -73,6 +73,7 @@ async fn check(
     let mut actor = Actor::new(successor, "liveness/restore", "reader".to_owned(), []);
     let image = Image::read(&mut actor, &catalog).await?;
     image.check_logs(run, history)?;
+    image.check_later_trims(run, history)?;
     image.check_transactions(run)?;
     image.check_references(&mut actor).await?;
     image.check_restored_topics(history, point)?;
@@ -193,6 +194,22 @@ impl Image {
                 let commits = matches!(fetched.entry, Entry::Marker { commit: true, .. });
                 run.count(if commits { "commits by restore" } else { "aborts by restore" });
             }
+        }
+        Ok(())
+    }
+
+    /// A point has the records that a later DeleteRecords removed. A cut below the log end at a request precedes it.
+    fn check_later_trims(&self, run: &Run, history: &History) -> Checked {
+        let Some(&cut) = self.cuts.get(&first(TRIMMED)) else { return Ok(()) };
+        let (trims, start) = (history.before_trims.borrow(), self.log(&first(TRIMMED)).start);
+        let Some(&(_, deleted)) = trims.iter().find(|(end, _)| cut < *end) else { return Ok(()) };
+        ensure!(
+            start <= deleted,
+            "restore/lost",
+            "{TRIMMED} starts at {start}, but only records below {deleted} were deleted before the cut"
+        );
+        if start < cut.min(history.trim_acknowledged.get()) {
+            run.count("points with records deleted later");
         }
         Ok(())
     }

@@ -20,11 +20,13 @@ use crate::workload::run::Run;
 pub(super) async fn trim(run: Rc<Run>, history: Rc<History>) -> Checked {
     let (mut client, partition) = (client(&run, "DeleteRecords"), first(TRIMMED));
     while !run.is_healed() {
-        run.pause(1000..9000).await;
+        // Often between the cut of a `backup now` and its upload.
+        history.pause_ms(run.draw(1000..9000)).await;
+        run.pause(80..300).await;
         let end = run.log(&partition).end();
         let offset = run.draw(history.trim_requested.get()..end + 1);
         let offset = if run.chance(15) { end } else { offset };
-        history.trim_requested.set(offset);
+        history.before_trims.borrow_mut().push((end, history.trim_requested.replace(offset)));
         let wanted = DeleteRecordsPartition::default().with_offset(offset);
         let topic =
             DeleteRecordsTopic::default().with_name(text(TRIMMED)).with_partitions(vec![wanted]);
