@@ -81,6 +81,10 @@ impl Backups {
 
     /// Starts a round on this node, after the one in progress. Concurrent callers share it.
     pub(crate) async fn next_round(&self) -> Result<Finished, String> {
+        if self.uploader.is_none() {
+            // Only a node with a store asks.
+            self.hand_over_if_cut_off().await;
+        }
         self.uploader()?;
         let (sender, finished) = oneshot::channel();
         self.requests.try_send(sender).map_err(|_| "too many backups are requested")?;

@@ -5,11 +5,12 @@
 //! ```
 //! A round commits whatever was uploaded. It writes a point only if every partition reached a valid cut.
 //!
-//! On the controller: `leader` schedules, `round` has the steps, with `session`, `cut`, `transfer` and `collector`.
+//! On the controller: `leader` schedules, `round` has the steps, with `session`, `cut`, `transfer`, `collector` and `handover`.
 //! On every node: `member` and `positions`.
 
 mod collector;
 mod cut;
+mod handover;
 pub(crate) mod leader;
 pub(crate) mod member;
 pub(crate) mod positions;

@@ -9,13 +9,17 @@ use jangbu_remote::points;
 use jangbu_remote::proto::Point;
 use jangbu_remote::testing::{Fault, Memory, Op};
 use jangbu_server::{Node, Settings};
+use kafka_protocol::messages::create_topics_request::CreatableReplicaAssignment;
 use prost::Message;
 use serde_json::Value;
 use uuid::Uuid;
 
 use super::forming::{Plan, stop_all};
 use super::harness::{Client, http_get};
+use super::metrics::whole_samples;
 use super::replication::{create, leader, produce, topic, until};
+
+const EXISTS: i16 = 36;
 
 /// After the first point, rounds run only on request.
 async fn start(plan: &Plan, stores: [Option<&Memory>; 3]) -> Vec<Node> {
@@ -49,7 +53,6 @@ async fn reports(node: &Node, text: &str) {
 }
 
 async fn create_with_record(nodes: &[Node], name: &str, replicas: i16) {
-    const EXISTS: i16 = 36;
     let created = async || {
         [0, EXISTS].contains(&create(&nodes[0], topic(name, 1, replicas)).await.0).then_some(())
     };
@@ -132,17 +135,92 @@ async fn the_newest_point_is_known_after_a_restart_in_an_outage_and_an_emptied_s
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_uploaded_while_a_node_has_another_store_or_none() {
-    let (shared, other) = (Memory::new(), Memory::new());
-    for (third, text) in [(Some(&other), "must share one"), (None, "node 3 has no object store")] {
-        let plan = Plan::new();
-        let nodes = start(&plan, [Some(&shared), Some(&shared), third]).await;
-        create_with_record(&nodes, "t", 3).await;
-        until(text, async || try_back_up(&nodes[1]).await.err().filter(|e| e.contains(text))).await;
-        reports(&nodes[1], text).await;
-        assert!(!other.names().iter().any(|name| name.contains("/data/")));
-        stop_all(nodes).await;
-    }
+async fn nothing_is_uploaded_unless_most_nodes_share_a_store() {
+    let (plan, stores) = (Plan::new(), [Memory::new(), Memory::new(), Memory::new()]);
+    let nodes = start(&plan, stores.each_ref().map(Some)).await;
+    create_with_record(&nodes, "t", 3).await;
+    let text = "must share one";
+    until(text, async || try_back_up(&nodes[1]).await.err().filter(|e| e.contains(text))).await;
+    reports(&nodes[1], text).await;
+    assert!(!stores.iter().flat_map(Memory::names).any(|name| name.contains(".pack")));
+    stop_all(nodes).await;
+}
+
+async fn controller(node: &Node) -> usize {
+    until("a controller", async || {
+        let cluster: Value =
+            serde_json::from_str(&http_get(node, "/api/v1/cluster").await.1).ok()?;
+        usize::try_from(cluster["controller_id"].as_u64()? - 1).ok()
+    })
+    .await
+}
+
+/// Creates a topic with a record, whose only replica is on `node`.
+async fn create_on(nodes: &[Node], name: &str, node: &Node) {
+    let placed = CreatableReplicaAssignment::default().with_broker_ids(vec![node.id().into()]);
+    let new = topic(name, -1, -1).with_assignments(vec![placed]);
+    let created = async || [0, EXISTS].contains(&create(node, new.clone()).await.0).then_some(());
+    until("the topic", created).await;
+    produce(nodes, name, "first").await;
+}
+
+/// Points go on while `cut_off` leads no partition, and the uploads of `other` even when it does.
+async fn assert_others_go_on(nodes: &[Node], memory: &Memory, cut_off: &Node, other: &Node) {
+    create_on(nodes, "t", other).await;
+    assert_eq!(end_at(memory, back_up(other).await, "t").await, Some(1));
+    create_on(nodes, "stuck", cut_off).await;
+    let end = produce(nodes, "t", "second").await + 1;
+    let text = format!("partition stuck-0: node {}", cut_off.id());
+    until(&text, async || try_back_up(other).await.err().filter(|e| e.contains(&text))).await;
+    let root = memory.store();
+    let catalog = Catalog::load(&root.for_cluster(&root.clusters().await.unwrap()[0])).await;
+    assert!(catalog.unwrap().chains().values().any(|chain| chain.end == end));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_without_a_store_holds_up_only_its_own_partitions() {
+    let (plan, memory) = (Plan::new(), Memory::new());
+    let nodes = start(&plan, [None, Some(&memory), Some(&memory)]).await;
+    assert_others_go_on(&nodes, &memory, &nodes[0], &nodes[1]).await;
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_controller_that_loses_the_store_hands_over_and_is_named() {
+    let (plan, memory) = (Plan::new(), Memory::new());
+    let views = [memory.view(), memory.view(), memory.view()];
+    let nodes = start(&plan, views.each_ref().map(Some)).await;
+    back_up(&nodes[0]).await;
+    let at = controller(&nodes[0]).await;
+    let (cut_off, other) = (&nodes[at], &nodes[(at + 1) % 3]);
+    views[at].set_hook(|_, _| Fault::Fail);
+    back_up(other).await;
+    reports(cut_off, &format!("node {}: the object store is unavailable", cut_off.id())).await;
+    assert_others_go_on(&nodes, &memory, cut_off, other).await;
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_collector_error_is_shown_but_is_no_failed_backup() {
+    let (plan, memory) = (Plan::new(), Memory::new());
+    // Only the collector lists the data once there is a manifest.
+    let objects = memory.view();
+    memory.set_hook(move |op, path| {
+        let has_begun = || objects.names().iter().any(|name| name.contains("/manifests/"));
+        if op == Op::List && path.ends_with("/data") && has_begun() {
+            Fault::Fail
+        } else {
+            Fault::None
+        }
+    });
+    let nodes = start(&plan, [Some(&memory); 3]).await;
+    until("the collector's error", async || {
+        back_up(&nodes[0]).await;
+        status(&nodes[0]).await["last_error"].as_str()?.contains("cannot delete").then_some(())
+    })
+    .await;
+    assert_eq!(whole_samples(&nodes[0]).await["jangbu_backup_failing"], 0);
+    stop_all(nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

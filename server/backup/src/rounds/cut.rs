@@ -108,7 +108,8 @@ impl Cut {
         }
     }
 
-    pub(super) fn end(&self, topic: &str, placed: &TopicPartition) -> End<'_> {
+    /// A restored topic has records as soon as it appears, which may be after the readings.
+    pub(super) fn end(&self, topic: &str, is_restored: bool, placed: &TopicPartition) -> End<'_> {
         let group = placed.group.0;
         if let Some((node, position)) = self.led.get(&group)
             && self.is_confirmed(position)
@@ -120,7 +121,7 @@ impl Cut {
         let empty = reports.filter(|nonempty| !nonempty.contains(&group)).count();
         // A later replica may lack what a majority once had.
         let has_first_replicas = placed.next_epoch <= 1 && placed.reassignment == 0;
-        if has_first_replicas && 2 * empty > placed.brokers.len() {
+        if has_first_replicas && !is_restored && 2 * empty > placed.brokers.len() {
             End::Empty
         } else {
             End::Unknown
@@ -169,7 +170,7 @@ mod tests {
             let terms =
                 Terms { groups: vec![7; 5], replicas: (1..=5).collect(), terms: terms.to_vec() };
             cut.add(1, None, Ok(Reply::Terms(terms)));
-            cut.end("t", &placed()) != End::Unknown
+            cut.end("t", false, &placed()) != End::Unknown
         };
         assert!(counts(&[&[1, 2, 3]], &[4, 4]));
         assert!(!counts(&[&[1, 2, 3]], &[4, 5, 5, 4]));
@@ -185,10 +186,14 @@ mod tests {
         cut.add(1, Some(Class::Data), report(vec![7]));
         cut.add(2, Some(Class::Data), report(vec![]));
         cut.add(3, Some(Class::Groups), report(vec![]));
-        assert_eq!(cut.end("t", &placed()), End::Unknown);
+        assert_eq!(cut.end("t", false, &placed()), End::Unknown);
         cut.add(3, Some(Class::Data), report(vec![]));
-        assert_eq!(cut.end("t", &placed()), End::Empty);
-        assert_eq!(cut.end("t", &TopicPartition { next_epoch: 2, ..placed() }), End::Unknown);
+        assert_eq!(cut.end("t", false, &placed()), End::Empty);
+        assert_eq!(cut.end("t", true, &placed()), End::Unknown, "restored during the cut");
+        assert_eq!(
+            cut.end("t", false, &TopicPartition { next_epoch: 2, ..placed() }),
+            End::Unknown
+        );
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jangbu_base::protocol::proto::backup::request::Kind;
 use jangbu_base::protocol::proto::backup::response::Kind as Reply;
-use jangbu_base::protocol::proto::backup::{Damage, Describe, Finished, Status};
+use jangbu_base::protocol::proto::backup::{Damage, Describe, Empty, Finished, Status};
 use jangbu_broker::now_ms;
 use jangbu_remote::Store;
 use tokio::sync::{mpsc, oneshot};
@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::member::PAUSE_MAX;
 use super::round::Round;
 use super::session::Session;
-use super::{Failure, STEP_TIMEOUT, UPLOAD_BUDGET};
+use super::{Failure, STEP_TIMEOUT, STORE_WAIT, UPLOAD_BUDGET};
 use crate::{Backups, Completed, REQUESTS_MAX, admin, no_store, status};
 
 /// How often a node checks whether it is the controller.
@@ -28,6 +28,8 @@ const RETRY_MIN: Duration = Duration::from_millis(200);
 const PROBE_EVERY: Duration = Duration::from_secs(5);
 /// Elections and restarts fail this many rounds in a row without being reported.
 const QUIET_FAILURES: u32 = 4;
+/// After so many rounds in a row that the store has kept from committing, another node may do better.
+const BLOCKED_ROUNDS_MAX: u32 = 4;
 
 pub(crate) type Requests = mpsc::Receiver<oneshot::Sender<Finished>>;
 
@@ -76,6 +78,11 @@ async fn follow(backups: &Backups) {
             };
             backups.update_status(update).await;
             wait = backups.interval().min(STATUS_POLL);
+            if theirs.status.is_none() {
+                // It refuses, and hands its role over.
+                let _ =
+                    backups.call(node, Kind::Now(Empty {}), STORE_WAIT + 2 * STEP_TIMEOUT).await;
+            }
         }
         sleep(wait).await;
     }
@@ -100,7 +107,7 @@ struct Leader<'a> {
 
 impl Leader<'_> {
     async fn run(mut self, requests: &mut Requests) {
-        let mut wait = Duration::ZERO;
+        let (mut wait, mut blocked) = (Duration::ZERO, 0);
         loop {
             let mut waiting = Vec::new();
             let _ = timeout(wait, requests.recv_many(&mut waiting, REQUESTS_MAX)).await;
@@ -130,6 +137,11 @@ impl Leader<'_> {
             for waiter in waiting {
                 // Its request may have timed out.
                 let _ = waiter.send(finished.clone());
+            }
+            blocked = if finished.is_lasting && backlog.is_none() { blocked + 1 } else { 0 };
+            if blocked == BLOCKED_ROUNDS_MAX {
+                blocked = 0;
+                self.backups.hand_over_if_cut_off().await;
             }
         }
     }

@@ -104,11 +104,12 @@ impl Backups {
             .map_err(|_| "it has restarted, or another controller has begun a round".to_owned())
     }
 
+    /// A node that cannot upload still takes part in the cut.
     pub(crate) async fn begin(&self, id: u64, begin: &Begin) -> Begun {
         let (node, mut begun) = (self.broker.id(), Begun::default());
-        let (Some(store), Some(uploader)) = (&self.broker.store, &self.uploader) else {
-            return Begun { mismatch: Some(no_store(node)), ..begun };
-        };
+        if begin.fingerprint.is_empty() {
+            return Begun { store_error: self.probe(begin.manifest).await.err(), ..begun };
+        }
         {
             let (mut member, mut round) = (self.member.lock(), Round::default());
             (round.id, round.cached) = (id, std::mem::take(&mut member.cached));
@@ -116,6 +117,9 @@ impl Backups {
             begun.cached_round = member.cached_round;
             member.round = Some(round);
         }
+        let (Some(store), Some(uploader)) = (&self.broker.store, &self.uploader) else {
+            return Begun { mismatch: Some(no_store(node)), ..begun };
+        };
         match fingerprint(store, begin.manifest).await {
             Ok(found) if found == begin.fingerprint => {
                 let ids: Vec<_> = self.broker.replicas.all().iter().map(|r| r.id()).collect();
@@ -129,6 +133,8 @@ impl Backups {
             }
             Err(error) => begun.store_error = Some(format!("node {node}: {error}")),
         }
+        *self.broker.backup.own_error.lock() =
+            begun.mismatch.as_ref().or(begun.store_error.as_ref()).cloned();
         begun
     }
 

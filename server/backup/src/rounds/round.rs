@@ -1,7 +1,7 @@
 //! One round on the controller.
 //!
 //! Invariants:
-//! - Nothing is uploaded while a node that responds has another store, or none.
+//! - While a node has another store or none, the others upload only if they are a majority, so no log is split between stores.
 //! - Only confirmed leaders upload, so a deposed one never shortens a chain.
 //! - A point's time is taken after everything that the point reflects.
 
@@ -108,7 +108,7 @@ impl<'a> Round<'a> {
             manifest: session.catalog.sequence(),
             fingerprint: session.fingerprint.clone(),
         };
-        let (all, mut responding) = (self.backups.nodes(), Vec::new());
+        let (all, mut responding, mut mismatch) = (self.backups.nodes(), Vec::new(), None);
         let replies =
             self.backups.call_all(self.id, &all, Kind::Begin(begin), STORE_WAIT + STEP_TIMEOUT);
         for (node, reply) in replies.await {
@@ -116,7 +116,7 @@ impl<'a> Round<'a> {
                 Ok(Reply::Begun(begun)) => {
                     responding.push(node);
                     match (begun.mismatch, begun.store_error) {
-                        (Some(mismatch), _) => return Err(Failure::Lasting(mismatch)),
+                        (Some(reason), _) => Err(mismatch.insert(Failure::Lasting(reason)).clone()),
                         (_, Some(error)) => Err(Failure::Lasting(error)),
                         _ if session.round == Some(begun.cached_round) => {
                             Ok(begun.cached.into_iter().collect())
@@ -129,7 +129,11 @@ impl<'a> Round<'a> {
             };
             self.nodes.insert(node, cached);
         }
-        Ok(responding)
+        let sharing = self.nodes.values().flatten().count();
+        match mismatch {
+            Some(failure) if 2 * sharing <= all.len() => Err(failure),
+            _ => Ok(responding),
+        }
     }
 
     /// Lists the partitions, and returns what each node is to upload.
@@ -147,7 +151,7 @@ impl<'a> Round<'a> {
             for (partition, placed) in (0..).zip(&topic.partitions) {
                 let (group, mut part) = (placed.group.0, Part::new(topic, partition));
                 let chain = catalog.chain(part.key);
-                match cut.end(&topic.name, placed) {
+                match cut.end(&topic.name, topic.retention_paused_until_ms != 0, placed) {
                     End::Led(node, position) => {
                         (part.leader, part.end) = (Some(node), position.end);
                         self.was_pause_short |=
@@ -211,7 +215,7 @@ impl<'a> Round<'a> {
     }
 
     /// Leaves out the topics that were deleted before they were uploaded, so that churn cannot
-    /// prevent points. The point then counts as taken after their deletion.
+    /// prevent points. The point then counts as taken after their deletion. A restore drops their group offsets.
     async fn omit_deleted(&mut self, point: &mut Point) -> Result<(), Failure> {
         let failed = self.parts.values().filter(|part| part.failure.is_some());
         let mut deleted: BTreeSet<Uuid> = failed.map(|part| part.topic.id).collect();
@@ -255,7 +259,9 @@ impl<'a> Round<'a> {
             backlog = backlog.saturating_add(u64::try_from(part.end - end).unwrap_or(0));
             if let Some(reason) = refused.remove(&part.key) {
                 part.failure = Some(Failure::Transient(reason));
-            } else if let Some(leader) = part.leader.filter(|_| part.is_checked) {
+            } else if let Some(leader) = part.leader.filter(|_| part.is_checked)
+                && !session.catalog.has_copied(part.key)
+            {
                 self.results.entry(leader).or_default().accepted.push(*group);
             }
             let placed = image.placement(jangbu_engine::PartitionId(*group));

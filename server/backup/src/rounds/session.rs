@@ -9,7 +9,7 @@ use jangbu_remote::{Store, points};
 use super::collector::Schedule;
 use super::member::fingerprint;
 use super::{Failure, STEP_TIMEOUT};
-use crate::{Backups, no_store, status};
+use crate::{Backups, status};
 
 pub(super) struct Session {
     pub(super) catalog: Catalog,
@@ -41,7 +41,7 @@ impl Session {
     }
 
     async fn open(backups: &Backups, store: &Store) -> Result<Self, Failure> {
-        let tiered_objects = survey(backups).await?;
+        let tiered_objects = survey(backups).await;
         let known = backups.known_status().manifest;
         // Fails sooner than a listing if the store hangs.
         fingerprint(store, known).await?;
@@ -83,18 +83,18 @@ impl Session {
 }
 
 /// Learns the status from the nodes that respond. Returns their newest tiered objects.
-async fn survey(backups: &Backups) -> Result<Vec<String>, Failure> {
+async fn survey(backups: &Backups) -> Vec<String> {
     let (nodes, mut objects) = (backups.nodes(), Vec::new());
-    for (node, reply) in
-        backups.call_all(0, &nodes, Kind::Describe(Describe {}), STEP_TIMEOUT).await
-    {
+    let replies = backups.call_all(0, &nodes, Kind::Describe(Describe {}), STEP_TIMEOUT).await;
+    for reply in replies.into_values() {
         if let Ok(Reply::Description(description)) = reply {
-            let other = description.status.ok_or_else(|| Failure::Lasting(no_store(node)))?;
-            backups.update_status(|own| status::merge(own, &other)).await;
+            if let Some(other) = &description.status {
+                backups.update_status(|own| status::merge(own, other)).await;
+            }
             objects.extend(description.tiered_object);
         }
     }
-    Ok(objects)
+    objects
 }
 
 /// A backup can start over in another store, but tiering there would split a log between the two.

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use jangbu_remote::Error;
 use jangbu_remote::index::Index;
 use jangbu_remote::proto::extent::Kind;
 use jangbu_remote::proto::{Extent, ObjectId};
-use jangbu_remote::{Error, names};
 use parking_lot::Mutex;
+
+use crate::admin::data_object;
 
 /// A report that would exceed this replaces the earlier ones. The next verification finds them again.
 const OBJECTS_MAX: usize = 1 << 16;
@@ -34,10 +36,7 @@ impl Damage {
 
     /// Adds the object that a read has found damaged, if it has.
     pub(super) fn note(&self, error: &Error) {
-        if let Error::Missing { object } | Error::Damaged { object, .. } = error
-            && let Some((_, file)) = object.rsplit_once('/')
-            && let Some((_, id)) = names::parse_data(&format!("{}/{file}", names::DATA))
-        {
+        if let Some(id) = data_object(error) {
             self.add(&[id]);
         }
     }

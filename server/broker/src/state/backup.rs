@@ -27,6 +27,8 @@ impl Status {
 #[derive(Debug, Default)]
 pub struct BackupState {
     status: Mutex<Option<Status>>,
+    /// Why this node could not use the store in the last round. That prevents a point only if it leads a partition.
+    pub own_error: Mutex<Option<String>>,
     /// How many bad objects the last verification found, and a description of the first.
     pub damage: Mutex<(u64, String)>,
 }

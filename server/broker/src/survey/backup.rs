@@ -14,6 +14,9 @@ pub fn backup(broker: &Broker) -> Backup {
     let age_ms = status.age_ms(now_ms()).unsigned_abs();
     let (verified, example) = broker.backup.damage.lock().clone();
     let unreadable = broker.replicas.remote().damaged();
+    let own_error = broker.backup.own_error.lock().clone();
+    let collector_error =
+        status.collector_error.map(|error| format!("cannot delete expired objects: {error}"));
     Backup {
         store: store.url(),
         interval_ms,
@@ -21,7 +24,7 @@ pub fn backup(broker: &Broker) -> Backup {
         newest_point_ms: status.newest_point_ms,
         age_ms,
         is_overdue: age_ms > interval_ms.saturating_add(interval_ms.max(GRACE_MS)),
-        last_error: status.error.or(status.collector_error),
+        last_error: status.error.or(own_error).or(collector_error),
         // Both may have found the same objects.
         damaged_objects: verified.max(unreadable.len() as u64),
         damage_example: unreadable.into_iter().next().unwrap_or(example),
