@@ -123,6 +123,10 @@ impl Server {
         let Some(status) = status else {
             let text = cause.chars().take_while(|c| *c != '<' && !c.is_control()).take(200);
             let reason = format!("{endpoint}: {}", text.collect::<String>());
+            if cause.starts_with("invalid peer certificate") {
+                let advice = "check the endpoint's host name and --object-store-ca";
+                return Error::Refused { object, reason: format!("{reason}; {advice}") };
+            }
             return Error::Unavailable { object, reason };
         };
         let response = format!("{endpoint} returned {status} {code}").trim_end().to_owned();
