@@ -241,7 +241,8 @@ impl Job<'_> {
     async fn finish(&self, seed: Seed) -> Result<(), Error> {
         let (point, now_ms) = (Arc::clone(&self.seeder.point), self.seeder.now_ms);
         let topic = Arc::clone(&self.replica.topic);
-        let finish = move || seed.finish(&point, |log| epilogue(&topic.name, log, now_ms));
+        let finish =
+            move || seed.finish(&point, |log| epilogue(&topic.name, log, now_ms, &point.metadata));
         self.replica.blocking(finish).await
     }
 

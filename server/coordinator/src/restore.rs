@@ -1,6 +1,6 @@
 //! The records that a restore appends to the internal topics, because clients have moved on since its point.
 //!
-//! Invariant: they depend only on the log and the given time, so every replica appends the same.
+//! Invariant: they depend only on the log, the point and the given time, so every replica appends the same.
 
 use std::io;
 
@@ -25,9 +25,19 @@ pub fn required_topic(source: &Data) -> Required {
 }
 
 /// The batches for a partition of `topic` whose transactions have all ended; none for a user's topic. Blocks.
-pub fn epilogue(topic: &str, log: &PartitionLog, now_ms: i64) -> io::Result<Vec<Bytes>> {
+/// `metadata` is that of the point.
+pub fn epilogue(
+    topic: &str,
+    log: &PartitionLog,
+    now_ms: i64,
+    metadata: &[u8],
+) -> io::Result<Vec<Bytes>> {
     if topic == groups::Machine::TOPIC.name {
-        derive::<groups::Machine>(log, now_ms, |table| table.after_restore(now_ms))
+        let image = Data::decode(metadata).map_err(io::Error::other)?;
+        let exists = |topic: &str, offset: &groups::Committed| {
+            image.topic(topic).is_some_and(|topic| offset.is_of(topic.id))
+        };
+        derive::<groups::Machine>(log, now_ms, |table| table.after_restore(now_ms, exists))
     } else if topic == transactions::Driver::TOPIC.name {
         derive::<transactions::Driver>(log, now_ms, |table| table.after_restore(now_ms))
     } else if topic == schemas::Machine::TOPIC.name {

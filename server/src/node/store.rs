@@ -77,10 +77,12 @@ impl Configured {
         let is_replacement = opened.cluster.directory.generation()? > 0
             && is_stored(opened, JOINED, location.as_bytes())?;
         if is_replacement || is_stored(opened, LOCATION, location.as_bytes())? {
-            let store = store.clone();
+            let (store, root) = (store.clone(), root.clone());
             opened.tasks.spawn(opened.draining.clone().run_until_cancelled_owned(async move {
                 if let Err(error) = store.ping().await {
                     jangbu_log::warn!(%error, "backups and remote reads wait for the object store");
+                } else if let Err(error) = root.sweep_probes(jangbu_broker::now_ms()).await {
+                    jangbu_log::debug!(%error, "failed to delete leftover probe objects");
                 }
             }));
         } else {

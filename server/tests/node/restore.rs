@@ -113,6 +113,31 @@ async fn clients_that_are_ahead_of_the_point_cannot_corrupt_the_restored_cluster
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn group_offsets_of_a_topic_that_the_point_lacks_are_not_restored() {
+    let (objects, dir) = (Memory::new(), tempdir().unwrap());
+    let (_original, nodes) = original(&objects).await;
+    groups::coordinator(&nodes[0], "g").await;
+    assert_eq!(groups::commit(&nodes[0], "g", "", -1, 1).await, 0);
+    back_up(&objects).await;
+    stop_all(nodes).await;
+
+    // What a round writes if the topic is deleted between its cut and its upload.
+    let root = objects.store();
+    let source = root.for_cluster(&root.clusters().await.unwrap()[0]);
+    let newest = points::list(&source).await.unwrap().pop().unwrap();
+    let mut point = points::load(&source, newest).await.unwrap();
+    let mut state = State::decode(&point.metadata[..]).unwrap();
+    state.topics.retain(|topic| topic.name != "t");
+    (point.metadata, point.time_ms) = (state.encode_to_vec(), point.time_ms + 1);
+    points::write(&source, &point).await.unwrap();
+
+    restore(&Request::new(config(dir.path()), store(&objects))).await.unwrap();
+    let node = start(dir.path()).await;
+    assert_eq!(groups::committed(&node, "g").await.0, -1);
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_restore_that_met_damage_is_not_served_and_resumes_at_the_same_point() {
     let (objects, dir) = (Memory::new(), tempdir().unwrap());
     let (_original, nodes) = original(&objects).await;

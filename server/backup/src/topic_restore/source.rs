@@ -1,6 +1,5 @@
 //! Finds the point to restore a topic from, and says what exists if there is none.
 
-use chrono::{DateTime, SecondsFormat};
 use kafka_protocol::ResponseError;
 use prost::Message;
 
@@ -21,7 +20,7 @@ pub(super) async fn find(
     let (Some(&first), Some(&last)) = (all.first(), all.last()) else {
         return absent("there is no restore point yet".to_owned());
     };
-    let range = format!("the points range from {} to {}", time(first), time(last));
+    let range = format!("the points range from {} to {}", first.time(), last.time());
     let Some(point) = points::find(&all, to_ms) else {
         return absent(format!("there is no restore point at or before that time; {range}"));
     };
@@ -32,8 +31,8 @@ pub(super) async fn find(
         Some(found) if to_ms.is_none() => Ok(found),
         Some((newest, _)) => absent(format!(
             "the restore point of {} has no topic '{name}'; the newest that has it is of {}",
-            time(point),
-            time(newest)
+            point.time(),
+            newest.time()
         )),
         None => absent(format!("no restore point has a topic '{name}'; {range}")),
     }
@@ -81,11 +80,6 @@ async fn newest_with(
         }
     }
     Ok(None)
-}
-
-fn time(point: PointId) -> String {
-    let time = DateTime::from_timestamp_millis(point.time_ms).unwrap_or_default();
-    time.to_rfc3339_opts(SecondsFormat::Millis, true)
 }
 
 #[cfg(test)]

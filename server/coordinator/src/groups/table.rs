@@ -167,7 +167,12 @@ impl Table {
     }
 
     /// Empties every group, so that none waits for the members of a restore point, and restarts the retention of its offsets.
-    pub(crate) fn after_restore(&self, now_ms: i64) -> Vec<Record> {
+    /// Deletes the offsets whose topic is not in the point.
+    pub(crate) fn after_restore(
+        &self,
+        now_ms: i64,
+        exists: impl Fn(&str, &Committed) -> bool,
+    ) -> Vec<Record> {
         let emptied = |old: &GroupValue| GroupValue {
             protocol_type: old.protocol_type.clone(),
             generation: old.generation.saturating_add(1),
@@ -185,7 +190,11 @@ impl Table {
                 group: group.clone(),
                 topic: topic.to_owned(),
                 partition,
-                value: Some(Committed { committed_ms: now_ms, expires_ms: None, ..old.clone() }),
+                value: exists(topic, old).then(|| Committed {
+                    committed_ms: now_ms,
+                    expires_ms: None,
+                    ..old.clone()
+                }),
             }));
         }
         records

@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use chrono::{DateTime, SecondsFormat};
-
 use super::plan::Plan;
 use super::{Error, Request, failed};
 use jangbu_backup::seed::Replica;
@@ -101,9 +99,5 @@ async fn choose_point(
 }
 
 fn range(points: &[PointId]) -> Option<String> {
-    let time = |point: &PointId| {
-        let time = DateTime::from_timestamp_millis(point.time_ms).unwrap_or_default();
-        time.to_rfc3339_opts(SecondsFormat::Millis, true)
-    };
-    Some(format!("(points from {} to {})", time(points.first()?), time(points.last()?)))
+    Some(format!("(points from {} to {})", points.first()?.time(), points.last()?.time()))
 }
