@@ -11,11 +11,12 @@ mod packs;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use jangbu_base::platform::spawn_blocking;
-use jangbu_base::resources::disk::{Disk, Priority};
+use jangbu_base::resources::disk::{Disk, Grant, Priority, RETRY};
 use jangbu_controller::{Topic, replica_id};
 use jangbu_coordinator::restore::epilogue;
 use jangbu_engine::{Engine, PartitionId, PartitionLog, Term};
@@ -28,6 +29,7 @@ use jangbu_remote::section::Batch;
 use jangbu_replication::partition::{Seed, SeedPlan};
 use jangbu_replication::retention;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use self::packs::Sections;
@@ -36,6 +38,8 @@ use crate::upload::chain::stored_bytes;
 const PARALLEL_MAX: usize = 64;
 /// So many large partitions share the memory.
 const SCANS: u32 = 4;
+/// How long a write waits for disk space before the restore fails.
+const ROOM_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -226,16 +230,27 @@ impl Job<'_> {
 
     async fn push(&self, mut seed: Seed, batches: Vec<Batch>) -> Result<Seed, Error> {
         let (disk, keyed) = (Arc::clone(&self.seeder.disk), self.replica.topic.settings.keyed());
-        let push = move || {
-            let bytes = batches.iter().map(|batch| disk.cost_of(&batch.stored, keyed)).sum();
-            let admitted = disk.admit(Priority::Records, bytes).or_else(|_| {
-                disk.look();
-                disk.admit(Priority::Records, bytes)
-            });
-            let _grant = admitted.map_err(|shortage| io::Error::other(shortage.to_string()))?;
-            seed.push(batches).map(|()| seed)
+        let measure = move || {
+            Ok((
+                batches.iter().map(|batch| disk.cost_of(&batch.stored, keyed)).sum::<u64>(),
+                batches,
+            ))
         };
-        self.replica.blocking(push).await
+        let (bytes, batches) = self.replica.blocking(measure).await?;
+        let _grant = self.admit(bytes).await?;
+        self.replica.blocking(move || seed.push(batches).map(|()| seed)).await
+    }
+
+    /// Waits for room, because recent writes count twice until they are flushed and measured.
+    async fn admit(&self, bytes: u64) -> Result<Grant, Error> {
+        let (disk, deadline) = (&self.seeder.disk, Instant::now() + ROOM_TIMEOUT);
+        loop {
+            match disk.admit(Priority::Records, bytes) {
+                Err(_) if Instant::now() < deadline => tokio::time::sleep(RETRY).await,
+                admitted => return admitted.map_err(|shortage| self.replica.failed(shortage)),
+            }
+            disk.look();
+        }
     }
 
     async fn finish(&self, seed: Seed) -> Result<(), Error> {
