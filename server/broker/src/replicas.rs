@@ -318,8 +318,10 @@ impl Replicas {
             return Ok(log);
         }
         let (engine, replica) = (self.engine.clone(), wanted.replica);
-        let (voters, last_term) =
-            (renewal::former_voters(&wanted.partition), self.controller.image().last_term);
+        let voters = renewal::former_voters(&wanted.partition);
+        // Clients learn this epoch from the metadata, and wait for a leader that has reached it.
+        let announced = self.controller.image().leader(log.id()).map(|(_, term)| term);
+        let last_term = self.controller.image().last_term.max(announced.unwrap_or_default());
         let resume =
             move || repaired::resume_partition((&engine, &log), replica, &voters, last_term);
         spawn_blocking(resume).await?

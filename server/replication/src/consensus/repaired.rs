@@ -21,8 +21,8 @@ use super::log_store::to_io;
 use super::types::{LogId, StoredMembership, log_id};
 use super::{ReplicaId, force, log};
 
-/// Prepares the log of a partition that is placed on `voters`, and returns the log to use. `last_term` is the term after which
-/// new groups begin.
+/// Prepares the log of a partition that is placed on `voters`, and returns the log to use. A sole replica continues after
+/// `last_term`.
 ///
 /// # Errors
 /// If the engine has failed.
