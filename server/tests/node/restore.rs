@@ -269,16 +269,15 @@ async fn a_disk_is_replaced_during_an_outage_and_the_three_nodes_are_restored_as
     let mut nodes = launch_three(|node| settings(cluster.config(node), &objects)).await;
     place(&nodes, "t", &[1, 2, 3]).await;
     set(&mut Client::connect(&nodes[0]).await, TOPIC, "t", "min.insync.replicas", "2").await;
-    let _lost = cluster.replace_disk(3);
+    let (_lost, view) = (cluster.replace_disk(3), objects.view());
     // The second start finds a directory whose settings have never passed the check.
     for fault in [Fault::Hang, Fault::Fail] {
-        let view = objects.view();
         view.set_hook(move |_, _| fault);
         nodes.remove(2).shutdown().await;
         nodes.push(started(launch(settings(cluster.config(3), &view))).await);
         in_sync(&nodes[2], "t", &[1, 2, 3]).await;
-        view.set_hook(|_, _| Fault::None);
     }
+    view.set_hook(|_, _| Fault::None);
     back_up(&objects).await;
     stop_all(nodes).await;
 
