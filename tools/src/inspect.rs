@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::bail;
 use jangbu_engine::batch::{Header, Marker};
-use jangbu_engine::inspect::{self, Loss, Repair, Report, Store};
+use jangbu_engine::inspect::{self, Forgotten, Loss, Repair, Report, Store};
 use jangbu_engine::{Entry, EntryKind, Offset, PartitionId};
 use serde_json::{Value, json};
 
@@ -77,7 +77,15 @@ fn repair(dir: &Path, json: bool) -> anyhow::Result<()> {
         let (id, start, last) = (log.id, log.log_start, log.end.0 - 1);
         output::line(&format!("  lost its topic: log {id}, offsets {start}..{last}"))?;
     }
-    if losses.is_empty() {
+    if store.forgotten()? == Some(Forgotten::All) {
+        if losses.is_empty() {
+            output::line("no records were lost from the logs that were found")?;
+        }
+        output::line(
+            "a tiered partition without other replicas may have lost its remote records: check \
+             `jangbu topic describe`, and get them back with `jangbu topic restore --to`",
+        )?;
+    } else if losses.is_empty() {
         output::line("no records were lost")?;
     }
     let dir = dir.display();
