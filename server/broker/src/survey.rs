@@ -8,6 +8,7 @@
 
 mod backup;
 mod damage;
+mod letters;
 mod links;
 mod partitions;
 mod poll;
@@ -57,6 +58,7 @@ pub struct Surveys {
     /// Held while a disk probe runs, so that a hung disk blocks only one thread.
     probe: Arc<Semaphore>,
     readiness: readiness::Readiness,
+    pub blocked_letters: letters::Blocked,
 }
 
 impl Default for Surveys {
@@ -64,6 +66,7 @@ impl Default for Surveys {
         Self {
             turns: Semaphore::new(SURVEYS_MAX),
             probe: Arc::new(Semaphore::new(1)),
+            blocked_letters: letters::Blocked::default(),
             readiness: readiness::Readiness::default(),
         }
     }

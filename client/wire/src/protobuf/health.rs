@@ -140,6 +140,26 @@ pub struct Vitals {
     /// Not set by releases without backups.
     #[prost(message, optional, tag = "17")]
     pub backup: ::core::option::Option<Backup>,
+    /// Records that this node fails to write to dead-letter topics.
+    #[prost(uint64, tag = "18")]
+    pub blocked_letter_count: u64,
+    /// Up to eight length-delimited BlockedLetters. A repeated field would break the bound on decoding a Report.
+    #[prost(bytes = "vec", tag = "19")]
+    pub blocked_letters: ::prost::alloc::vec::Vec<u8>,
+}
+/// The dead letters of one share group that wait for the same reason.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BlockedLetters {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub target: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub count: u64,
+    #[prost(string, tag = "4")]
+    pub reason: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub remedy: ::prost::alloc::string::String,
 }
 /// The backup as one node knows it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -192,5 +192,7 @@ fn vitals(broker: &Broker, sizes: Option<Vec<TopicSize>>, unreachable: Vec<i32>)
         certificate_seconds_left: expiring.map(|(_, at)| at.saturating_sub(now_ms() / 1000)),
         reload_error: broker.security.reload_error(),
         backup: Some(super::backup(broker)),
+        blocked_letter_count: broker.surveys.blocked_letters.count(),
+        blocked_letters: broker.surveys.blocked_letters.encode(),
     }
 }
