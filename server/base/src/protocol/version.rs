@@ -14,6 +14,7 @@
 //! | 7 | Relayed requests of the HTTP API, and the peer connection that carries them; detours of transaction requests |
 //! | 8 | Request ids of metadata commands; detours of all forwarded requests; routing and commit progress in health reports |
 //! | 9 | Backups, topic restores and tiered storage |
+//! | 10 | Share groups: their records in `__consumer_offsets`, their configs and their peer requests |
 //!
 //! Send a new peer request only if `Peers::version` allows it. Propose a new command, or store a new format, only if
 //! `Image::metadata_version` does.
@@ -21,7 +22,7 @@
 /// The oldest version that this release can run with.
 pub const OLDEST: u32 = 1;
 /// The newest version that this release supports.
-pub const CURRENT: u32 = 9;
+pub const CURRENT: u32 = 10;
 
 /// The first version with health reports, replica checksums, metadata rebuilds and high watermark requests.
 pub const OPERATIONS: u32 = 2;
@@ -58,6 +59,8 @@ pub const SHARED_FRAMES: u32 = 8;
 pub const CONTRACTS: u32 = 8;
 /// The first version with backups, topic restores and tiered storage.
 pub const OBJECT_STORE: u32 = 9;
+/// The first version with share groups.
+pub const SHARE_GROUPS: u32 = 10;
 
 /// The version in a protobuf field that version 1 does not set.
 pub fn decode(field: u32) -> u32 {

@@ -21,7 +21,7 @@ pub(super) struct Feature {
 }
 
 /// The features, by name, and an epoch that rises whenever a finalized level changes.
-pub(super) fn features(broker: &Broker) -> ([Feature; 4], i64) {
+pub(super) fn features(broker: &Broker) -> ([Feature; 5], i64) {
     let active = broker.controller.image().metadata_version;
     let level = |version: u32| i16::try_from(version).unwrap_or(i16::MAX);
     let features = [
@@ -34,6 +34,13 @@ pub(super) fn features(broker: &Broker) -> ([Feature; 4], i64) {
             finalized: level(active),
         },
         Feature { name: "metadata.version", min: KAFKA_4_3, max: KAFKA_4_3, finalized: KAFKA_4_3 },
+        // Level 1 enables share groups (KIP-932), and level 2 their dead-letter queues (KIP-1191).
+        Feature {
+            name: "share.version",
+            min: 0,
+            max: 2,
+            finalized: if active >= version::SHARE_GROUPS { 2 } else { 0 },
+        },
         // Level 2 makes clients use the protocol of KIP-890. Running clients notice it because the epoch rises too.
         Feature {
             name: "transaction.version",

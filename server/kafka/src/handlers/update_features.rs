@@ -57,8 +57,7 @@ fn level_of(update: &FeatureUpdateKey) -> u32 {
 }
 
 /// Features of Kafka that are off here.
-const OFF: [&str; 4] =
-    ["eligible.leader.replicas.version", "kraft.version", "share.version", "streams.version"];
+const OFF: [&str; 3] = ["eligible.leader.replicas.version", "kraft.version", "streams.version"];
 
 /// Upgrade, safe downgrade and unsafe downgrade.
 const UPGRADE_TYPES: [i8; 3] = [1, 2, 3];
