@@ -22,6 +22,10 @@ pub enum Mutation {
     ConfirmUnsynced,
     /// A restore point ends each partition on its own, without the transaction coordinator.
     CutPerPartition,
+    /// A share group's acknowledgement is confirmed before its state is stored.
+    EarlyShareAck,
+    /// A leader delivers to a share group without confirming its leadership.
+    UnconfirmedShareFetch,
 }
 
 static SELECTED: LazyLock<Option<Mutation>> = LazyLock::new(|| {
@@ -31,6 +35,8 @@ static SELECTED: LazyLock<Option<Mutation>> = LazyLock::new(|| {
         "no-aborted-after-snapshot" => Mutation::NoAbortedAfterSnapshot,
         "no-fencing" => Mutation::NoFencing,
         "cut-per-partition" => Mutation::CutPerPartition,
+        "early-share-ack" => Mutation::EarlyShareAck,
+        "unconfirmed-share-fetch" => Mutation::UnconfirmedShareFetch,
         _ => {
             jangbu_log::error!(name, "ignoring an unknown JANGBU_TEST_MUTATION");
             return None;
