@@ -5,12 +5,13 @@
 use kafka_protocol::messages::{
     AddOffsetsToTxnResponse, AddPartitionsToTxnResponse, AlterClientQuotasResponse,
     AlterConfigsResponse, AlterPartitionReassignmentsResponse, AlterReplicaLogDirsResponse,
-    AlterUserScramCredentialsResponse, ApiVersionsResponse, ConsumerGroupDescribeResponse,
-    ConsumerGroupHeartbeatResponse, CreateAclsResponse, CreatePartitionsResponse,
-    CreateTopicsResponse, DeleteAclsResponse, DeleteGroupsResponse, DeleteRecordsResponse,
-    DeleteTopicsResponse, DescribeAclsResponse, DescribeClientQuotasResponse,
-    DescribeClusterResponse, DescribeConfigsResponse, DescribeGroupsResponse,
-    DescribeLogDirsResponse, DescribeProducersResponse, DescribeQuorumResponse,
+    AlterShareGroupOffsetsResponse, AlterUserScramCredentialsResponse, ApiVersionsResponse,
+    ConsumerGroupDescribeResponse, ConsumerGroupHeartbeatResponse, CreateAclsResponse,
+    CreatePartitionsResponse, CreateTopicsResponse, DeleteAclsResponse, DeleteGroupsResponse,
+    DeleteRecordsResponse, DeleteShareGroupOffsetsResponse, DeleteTopicsResponse,
+    DescribeAclsResponse, DescribeClientQuotasResponse, DescribeClusterResponse,
+    DescribeConfigsResponse, DescribeGroupsResponse, DescribeLogDirsResponse,
+    DescribeProducersResponse, DescribeQuorumResponse, DescribeShareGroupOffsetsResponse,
     DescribeTopicPartitionsResponse, DescribeTransactionsResponse,
     DescribeUserScramCredentialsResponse, ElectLeadersResponse, EndTxnResponse, FetchResponse,
     FindCoordinatorResponse, HeartbeatResponse, IncrementalAlterConfigsResponse,
@@ -18,8 +19,9 @@ use kafka_protocol::messages::{
     ListGroupsResponse, ListOffsetsResponse, ListPartitionReassignmentsResponse,
     ListTransactionsResponse, MetadataResponse, OffsetCommitResponse, OffsetDeleteResponse,
     OffsetFetchResponse, OffsetForLeaderEpochResponse, ProduceResponse, SaslAuthenticateResponse,
-    SaslHandshakeResponse, SyncGroupResponse, TxnOffsetCommitResponse, UnregisterBrokerResponse,
-    UpdateFeaturesResponse, WriteTxnMarkersResponse,
+    SaslHandshakeResponse, ShareGroupDescribeResponse, ShareGroupHeartbeatResponse,
+    SyncGroupResponse, TxnOffsetCommitResponse, UnregisterBrokerResponse, UpdateFeaturesResponse,
+    WriteTxnMarkersResponse,
 };
 
 use crate::protocol::legacy::list_offsets::TopicV0;
@@ -113,6 +115,11 @@ codes!(DescribeAclsResponse: []);
 codes!(CreateAclsResponse: [results]);
 codes!(DeleteAclsResponse: [filter_results]);
 codes!(AlterUserScramCredentialsResponse: [results]);
+codes!(ShareGroupHeartbeatResponse: []);
+codes!(ShareGroupDescribeResponse: [groups]);
+codes!(DescribeShareGroupOffsetsResponse: [groups] [groups.topics.partitions]);
+codes!(AlterShareGroupOffsetsResponse: [] [responses.partitions]);
+codes!(DeleteShareGroupOffsetsResponse: [] [responses]);
 
 impl ErrorCodes for AddPartitionsToTxnResponse {
     fn codes(&self, tell: &mut dyn FnMut(i16)) {

@@ -8,13 +8,16 @@
 //! | `DeleteTopics` | 0 | 1 | no throttle time |
 //! | `OffsetCommit` | 1 | 2 | a time for each partition, none for all of them |
 //! | `OffsetCommit`, `OffsetFetch` | 10 | 9 | ids of topics instead of names |
+//! | `ShareFetch`, `ShareAcknowledge` | 1, 2 | own types | v2: lock renewal, the acquire mode |
+//! | `DescribeShareGroupOffsets` | 1 | 0 | the lag in the response |
 //!
-//! Bodies only: headers are of request version 1 and response version 0, from version 10 on of 2 and 1.
+//! Bodies only: headers are of request version 1 and response version 0, in flexible versions of 2 and 1.
 //! Arbitrary bytes give an error, and what is allocated is in proportion to the bytes given.
 
 pub mod list_offsets;
 pub mod offsets;
 mod reader;
+pub mod share;
 pub mod topics;
 
 use bytes::{BufMut, BytesMut};

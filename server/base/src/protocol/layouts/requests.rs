@@ -8,6 +8,7 @@
 mod admin;
 mod quotas;
 mod security;
+mod share;
 mod telemetry;
 mod transactions;
 
@@ -27,6 +28,7 @@ pub(super) fn all() -> impl Iterator<Item = &'static Request> {
     [
         REQUESTS,
         transactions::REQUESTS,
+        share::REQUESTS,
         admin::REQUESTS,
         quotas::REQUESTS,
         security::REQUESTS,

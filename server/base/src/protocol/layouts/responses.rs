@@ -160,25 +160,27 @@ mod tests {
         }
     }
 
+    macro_rules! each {
+        ($api:ident, $version:ident: $($key:ident $response:ident,)*) => {
+            match $api {
+                $(ApiKey::$key => written($version, |ms| {
+                    messages::$response::default().with_throttle_time_ms(ms)
+                }),)*
+                _ => irregular($api, $version),
+            }
+        };
+    }
+
     /// The response of an API in a version, and where the field stands in it.
     fn sample(api: ApiKey, version: i16) -> (Bytes, Option<usize>) {
-        macro_rules! each {
-            ($($key:ident $response:ident,)*) => {
-                match api {
-                    $(ApiKey::$key => written(version, |ms| {
-                        messages::$response::default().with_throttle_time_ms(ms)
-                    }),)*
-                    _ => irregular(api, version),
-                }
-            };
-        }
-        each! {
+        each! { api, version:
             AddOffsetsToTxn AddOffsetsToTxnResponse,
             AddPartitionsToTxn AddPartitionsToTxnResponse,
             AlterClientQuotas AlterClientQuotasResponse,
             AlterConfigs AlterConfigsResponse,
             AlterPartitionReassignments AlterPartitionReassignmentsResponse,
             AlterReplicaLogDirs AlterReplicaLogDirsResponse,
+            AlterShareGroupOffsets AlterShareGroupOffsetsResponse,
             AlterUserScramCredentials AlterUserScramCredentialsResponse,
             ConsumerGroupDescribe ConsumerGroupDescribeResponse,
             ConsumerGroupHeartbeat ConsumerGroupHeartbeatResponse,
@@ -188,6 +190,7 @@ mod tests {
             DeleteAcls DeleteAclsResponse,
             DeleteGroups DeleteGroupsResponse,
             DeleteRecords DeleteRecordsResponse,
+            DeleteShareGroupOffsets DeleteShareGroupOffsetsResponse,
             DeleteTopics DeleteTopicsResponse,
             DescribeAcls DescribeAclsResponse,
             DescribeClientQuotas DescribeClientQuotasResponse,
@@ -196,6 +199,7 @@ mod tests {
             DescribeGroups DescribeGroupsResponse,
             DescribeLogDirs DescribeLogDirsResponse,
             DescribeProducers DescribeProducersResponse,
+            DescribeShareGroupOffsets DescribeShareGroupOffsetsResponse,
             DescribeTopicPartitions DescribeTopicPartitionsResponse,
             DescribeTransactions DescribeTransactionsResponse,
             DescribeUserScramCredentials DescribeUserScramCredentialsResponse,
@@ -220,6 +224,10 @@ mod tests {
             OffsetFetch OffsetFetchResponse,
             OffsetForLeaderEpoch OffsetForLeaderEpochResponse,
             PushTelemetry PushTelemetryResponse,
+            ShareAcknowledge ShareAcknowledgeResponse,
+            ShareFetch ShareFetchResponse,
+            ShareGroupDescribe ShareGroupDescribeResponse,
+            ShareGroupHeartbeat ShareGroupHeartbeatResponse,
             SyncGroup SyncGroupResponse,
             TxnOffsetCommit TxnOffsetCommitResponse,
             UnregisterBroker UnregisterBrokerResponse,

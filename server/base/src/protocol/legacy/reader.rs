@@ -65,6 +65,12 @@ impl<'a> Reader<'a> {
         length.map(|length| self.utf8(length)).transpose()
     }
 
+    /// Reads bytes of the flexible format that must not be null.
+    pub(super) fn compact_bytes(&mut self) -> Result<Bytes, Error> {
+        let length = self.varint()?.checked_sub(1).ok_or(Error::Malformed("bytes"))?;
+        self.take(length)
+    }
+
     pub(super) fn uuid(&mut self) -> Result<Uuid, Error> {
         let bytes = self.rest.try_get_u128().map_err(|_| Error::Malformed("uuid"))?;
         Ok(Uuid::from_u128(bytes))

@@ -4,6 +4,7 @@ mod admin;
 mod groups;
 mod quotas;
 mod security;
+mod share;
 mod telemetry;
 mod transactions;
 
@@ -101,7 +102,7 @@ pub(super) fn bodies(key: ApiKey, version: i16) -> Vec<Bytes> {
         ApiKey::ListGroups => sample.list_groups(),
         ApiKey::DeleteGroups => sample.delete_groups(),
         ApiKey::OffsetDelete => sample.offset_delete(),
-        _ => sample.security(key),
+        _ => sample.share(key),
     }
 }
 
@@ -178,7 +179,7 @@ pub(super) fn decode(key: ApiKey, version: i16, body: &Bytes) -> Result<usize, S
         ApiKey::ListGroups => decode_as::<ListGroupsRequest>(version, body),
         ApiKey::DeleteGroups => decode_as::<DeleteGroupsRequest>(version, body),
         ApiKey::OffsetDelete => decode_as::<OffsetDeleteRequest>(version, body),
-        _ => security::decode(key, version, body),
+        _ => share::decode(key, version, body),
     }
 }
 
