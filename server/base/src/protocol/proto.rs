@@ -37,6 +37,10 @@ pub mod remote {
     include!(concat!(env!("OUT_DIR"), "/jangbu.remote.rs"));
 }
 
+pub mod share {
+    include!(concat!(env!("OUT_DIR"), "/jangbu.share.rs"));
+}
+
 /// Omits the metadata, which holds credentials.
 impl std::fmt::Debug for remote::Point {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
