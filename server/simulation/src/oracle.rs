@@ -2,6 +2,7 @@
 
 pub(crate) mod log;
 pub(crate) mod point;
+pub(crate) mod queue;
 pub(crate) mod quorums;
 pub(crate) mod register;
 pub(crate) mod schemas;

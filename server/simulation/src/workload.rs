@@ -16,6 +16,7 @@ mod lookups;
 mod metadata;
 mod offsets;
 mod produce;
+mod queues;
 mod racks;
 mod reassign;
 mod repair;
@@ -81,6 +82,9 @@ async fn phases(run: &Rc<Run>) -> Checked {
         .await??;
     if sessions::is_in(run.context.seed) {
         stage(run, "liveness/setup", sessions::start(run)).await?;
+    }
+    if queues::is_in(run.context.seed) {
+        stage(run, "liveness/setup", queues::start(run)).await?;
     }
     let scenario = Scenario::of(run.context.seed);
     if scenario != Scenario::Intact {

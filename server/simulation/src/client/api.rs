@@ -62,6 +62,13 @@ apis! {
     SyncGroupRequest, 3, 5 s, |r| [r.error_code];
     HeartbeatRequest, 3, 5 s, |r| [r.error_code];
     ConsumerGroupHeartbeatRequest, 1, 5 s, |r| [r.error_code];
+    ShareGroupHeartbeatRequest, 1, 5 s, |r| [r.error_code];
+    ShareFetchRequest, 1, 6 s, |r| r.responses.iter()
+        .flat_map(|topic| &topic.partitions)
+        .flat_map(|partition| [partition.error_code, partition.acknowledge_error_code])
+        .chain([r.error_code]);
+    ShareAcknowledgeRequest, 1, 5 s, |r| each!(r.responses, partitions).chain([r.error_code]);
+    DescribeShareGroupOffsetsRequest, 0, 5 s, |r| each!(r.groups).chain(each!(r.groups[0].topics, partitions));
     OffsetCommitRequest, 9, 5 s, |r| each!(r.topics, partitions);
     OffsetFetchRequest, 7, 5 s, |r| each!(r.topics, partitions).chain([r.error_code]);
     CreateTopicsRequest, 7, 8 s, |r| each!(r.topics);

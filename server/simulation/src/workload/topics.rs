@@ -147,18 +147,33 @@ pub(super) async fn configure_internal(run: &Rc<Run>) {
         ("transaction.state.log.replication.factor", run.draw_replicas().len()),
     ];
     configure_brokers(run, &configs).await;
-    // Any node may create the topics, so all must have applied the change.
+    // Any node may create the topics.
+    until_applied_everywhere(run).await;
+}
+
+async fn until_applied_everywhere(run: &Run) {
     tokio::time::sleep(2 * run.context.round_trip + std::time::Duration::from_millis(100)).await;
 }
 
 pub(super) async fn configure_brokers(run: &Rc<Run>, configs: &[(&str, usize)]) {
     const BROKER: i8 = 4;
-    let config = |(name, value): &(&str, usize)| {
+    configure(run, BROKER, "", configs).await;
+}
+
+pub(super) async fn configure_group(run: &Rc<Run>, group: &str, configs: &[(&str, &str)]) {
+    const GROUP: i8 = 32;
+    configure(run, GROUP, group, configs).await;
+    until_applied_everywhere(run).await;
+}
+
+async fn configure<V: ToString>(run: &Rc<Run>, kind: i8, name: &str, configs: &[(&str, V)]) {
+    let config = |(name, value): &(&str, V)| {
         AlterableConfig::default().with_name(text(name)).with_value(Some(text(&value.to_string())))
     };
     let resource = AlterConfigsResource::default()
-        .with_resource_type(BROKER)
+        .with_resource_type(kind)
+        .with_resource_name(text(name))
         .with_configs(configs.iter().map(config).collect());
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    creator(run, "broker configs").client.retry(&Route::Any, &request).await;
+    creator(run, "configs").client.retry(&Route::Any, &request).await;
 }

@@ -1,0 +1,117 @@
+//! Deliveries of one partition to one share group.
+//!
+//! A worker cannot see a lock expire or a leader change. But a confirmed acknowledgement proves that it held the record,
+//! under one leader, from the fetch response until it sent that acknowledgement.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use tokio::time::Instant;
+
+use super::{Checked, ensure};
+
+/// With Kafka's numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Ack {
+    Accept = 1,
+    Release = 2,
+    Reject = 3,
+}
+
+#[derive(Default)]
+pub(crate) struct Queue(BTreeMap<i64, History>);
+
+#[derive(Default)]
+struct History {
+    /// From the request to the response of each fetch that delivered the record.
+    fetches: Vec<Range<Instant>>,
+    holds: Vec<Range<Instant>>,
+    may_be_accepted: bool,
+    /// The final acknowledgement, and when it was confirmed.
+    finished: Option<(Ack, Instant)>,
+}
+
+impl Queue {
+    pub(crate) fn delivered(&mut self, offset: i64, fetch: Range<Instant>) -> Checked {
+        let history = self.0.entry(offset).or_default();
+        ensure!(
+            history.finished.is_none_or(|(_, at)| fetch.start < at),
+            "safety/redelivered",
+            "offset {offset} was delivered after its acknowledgement had been confirmed"
+        );
+        history.fetches.push(fetch);
+        Ok(())
+    }
+
+    pub(crate) fn sent(&mut self, offset: i64, ack: Ack) {
+        self.0.entry(offset).or_default().may_be_accepted |= ack == Ack::Accept;
+    }
+
+    pub(crate) fn confirmed(
+        &mut self,
+        offset: i64,
+        ack: Ack,
+        hold: Range<Instant>,
+        now: Instant,
+    ) -> Checked {
+        let history = self.0.entry(offset).or_default();
+        let overlaps = |other: &Range<Instant>| other.start < hold.end && hold.start < other.end;
+        let is_inside = |fetch: &Range<Instant>| hold.start < fetch.start && fetch.end < hold.end;
+        ensure!(
+            !history.holds.iter().any(overlaps) && !history.fetches.iter().any(is_inside),
+            "safety/exclusive",
+            "two workers held offset {offset} at once"
+        );
+        history.holds.push(hold);
+        if ack != Ack::Release {
+            let earlier = history.finished.replace((ack, now));
+            ensure!(earlier.is_none(), "safety/redelivered", "offset {offset} was finished twice");
+        }
+        Ok(())
+    }
+
+    /// Judges a committed record that the group's start offset has passed.
+    pub(crate) fn passed(&mut self, offset: i64, is_dead_letter: bool) -> Checked {
+        let history = self.0.entry(offset).or_default();
+        let ack = history.finished.map(|(ack, _)| ack);
+        ensure!(
+            ack.map_or(is_dead_letter || history.may_be_accepted, |ack| {
+                is_dead_letter == (ack == Ack::Reject)
+            }),
+            "safety/outcome",
+            "offset {offset} is finished after {} deliveries; confirmed: {ack:?}, dead letter: {is_dead_letter}",
+            history.fetches.len()
+        );
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn each_violation_is_found() {
+        let (mut queue, start) = (Queue::default(), Instant::now());
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let check = |checked: Checked| checked.unwrap_err().check;
+
+        queue.confirmed(0, Ack::Reject, at(1)..at(4), at(5)).unwrap();
+        queue.delivered(0, at(0)..at(9)).expect("a delayed response");
+        assert_eq!(check(queue.delivered(0, at(6)..at(7))), "safety/redelivered");
+        assert_eq!(
+            check(queue.confirmed(0, Ack::Release, at(3)..at(6), at(7))),
+            "safety/exclusive"
+        );
+        assert_eq!(check(queue.passed(0, false)), "safety/outcome");
+
+        queue.delivered(1, at(2)..at(3)).unwrap();
+        assert_eq!(check(queue.confirmed(1, Ack::Accept, at(1)..at(4), at(5))), "safety/exclusive");
+
+        assert_eq!(check(queue.passed(2, false)), "safety/outcome");
+        queue.sent(2, Ack::Accept);
+        queue.passed(2, false).expect("its confirmation was lost");
+    }
+}

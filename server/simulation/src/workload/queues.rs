@@ -1,0 +1,193 @@
+//! A `read_committed` share group with dead letters, over a plain and a transactional partition.
+
+mod worker;
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use kafka_protocol::messages::describe_share_group_offsets_request::{
+    DescribeShareGroupOffsetsRequestGroup, DescribeShareGroupOffsetsRequestTopic,
+};
+use kafka_protocol::messages::{DescribeShareGroupOffsetsRequest, ShareGroupHeartbeatRequest};
+use tokio::time::Instant;
+
+use super::actor::Actor;
+use super::run::Run;
+use super::transactions::Session;
+use super::{produce, topics};
+use crate::client::records::{Bound, Entry, Isolation, Producer, Value};
+use crate::client::{Client, Partition, Route, text};
+use crate::context::Phase;
+use crate::oracle::queue::Queue;
+use crate::oracle::{Checked, ensure};
+use crate::scenario;
+
+const GROUP: &str = "workers";
+const TOPIC: &str = "jobs";
+const DEAD_LETTERS: &str = "dlq.jobs";
+const TRANSACTIONAL_ID: &str = "submitter";
+const DELIVERY_LIMIT: i16 = 3;
+
+/// What the workers of one partition share. They compete for records, so only their joint progress is required.
+struct Team {
+    actor: Actor,
+    partition: Partition,
+    queue: RefCell<Queue>,
+    is_done: Cell<bool>,
+}
+
+/// Lower seeds keep their scenarios.
+pub(super) fn is_in(seed: u64) -> bool {
+    seed >= 3000 && !scenario::has_backup(seed)
+}
+
+fn coordinator() -> Route {
+    Route::Group(GROUP.to_owned())
+}
+
+pub(super) async fn start(run: &Rc<Run>) {
+    let partitions = topics::create(run, topics::placed(run, TOPIC, 2)).await;
+    let state = topics::coordinator_partition(run, &coordinator()).await;
+    let transactions = Route::Transaction(TRANSACTIONAL_ID.to_owned());
+    let transactions = topics::coordinator_partition(run, &transactions).await;
+    // Otherwise the dead letters must wait through all faults.
+    if run.chance(70) {
+        create_dead_letters(run).await;
+    }
+    let limit = DELIVERY_LIMIT.to_string();
+    let configs = [
+        ("share.auto.offset.reset", "earliest"),
+        ("share.isolation.level", "read_committed"),
+        ("share.record.lock.duration.ms", "15000"),
+        ("share.delivery.count.limit", &limit),
+        ("jangbu.share.redelivery.backoff.ms", if run.chance(30) { "200" } else { "0" }),
+        ("errors.deadletterqueue.topic.name", DEAD_LETTERS),
+        ("errors.deadletterqueue.copy.record.enable", "true"),
+    ];
+    topics::configure_group(run, GROUP, &configs).await;
+
+    let member = Actor::new(run, "liveness/share-heartbeat", "share member".to_owned(), [&state]);
+    run.spawn(heartbeat(member));
+    produce::attach(run, &partitions[0]);
+    let (id, needs) = (TRANSACTIONAL_ID.to_owned(), [&partitions[1], &transactions]);
+    let submitter = Actor::new(run, "liveness/transaction", id.clone(), needs);
+    run.spawn(submit(Session::new(submitter, id, true), partitions[1].clone()));
+
+    for (partition, also) in partitions.into_iter().zip([None, Some(&transactions)]) {
+        let needs = [&partition, &state].into_iter().chain(also);
+        let actor =
+            Actor::new(run, "liveness/acknowledge", format!("workers of {partition}"), needs);
+        let team =
+            Rc::new(Team { actor, partition, queue: RefCell::default(), is_done: false.into() });
+        for _ in 0..run.draw(2..5) {
+            run.spawn(worker::run(Rc::clone(&team)));
+        }
+        run.spawn(audit(team));
+    }
+}
+
+async fn create_dead_letters(run: &Rc<Run>) -> Partition {
+    let configs = vec![topics::config("errors.deadletterqueue.group.enable", "true")];
+    topics::create(run, topics::placed(run, DEAD_LETTERS, 1).with_configs(configs)).await.remove(0)
+}
+
+/// The group's only member. Partition leaders do not check membership, so the workers need none.
+async fn heartbeat(mut actor: Actor) -> Checked {
+    let mut request = ShareGroupHeartbeatRequest::default()
+        .with_group_id(text(GROUP))
+        .with_member_id(text("member"))
+        .with_subscribed_topic_names(Some(vec![text(TOPIC)]));
+    while !actor.run.is_healed() || request.member_epoch == 0 {
+        let began = Instant::now();
+        match actor.client.call(&coordinator(), &request).await {
+            Ok(response) => {
+                request.member_epoch = response.member_epoch;
+                let topics = response.assignment.map(|assignment| assignment.topic_partitions);
+                ensure!(
+                    topics.iter().flatten().all(|topic| topic.partitions.len() == 2),
+                    "safety/assignment",
+                    "the only member has {topics:?}"
+                );
+                actor.completed(began);
+                actor.run.pause(1000..3000).await;
+            }
+            Err(error) if error.is_retriable() => {}
+            Err(_) => request.member_epoch = 0,
+        }
+    }
+    Ok(())
+}
+
+async fn submit(mut session: Session, partition: Partition) -> Checked {
+    let run = Rc::clone(&session.actor.run);
+    session.restart().await;
+    while !run.is_healed() {
+        let writer = session.begin();
+        let record = (partition.clone(), Value { writer, number: 0 });
+        let has_ended =
+            session.write(&[record]).await? && session.end(writer, run.chance(75)).await?;
+        session.settle(has_ended).await;
+        run.pause(0..600).await;
+    }
+    Ok(())
+}
+
+/// Once the cluster is healed, waits until the group has finished every record, and checks what became of each.
+async fn audit(team: Rc<Team>) -> Checked {
+    let (run, partition) = (&team.actor.run, &team.partition);
+    run.until(|phase| *phase == Phase::Healed).await;
+    let target = create_dead_letters(run).await;
+    let mut actor = Actor::new(run, "liveness/audit", format!("queue audit of {partition}"), []);
+    let client = &mut actor.client;
+    let records = committed_records(client, partition).await;
+
+    let topic = DescribeShareGroupOffsetsRequestTopic::default()
+        .with_topic_name(text(TOPIC))
+        .with_partitions(vec![partition.index]);
+    let group = DescribeShareGroupOffsetsRequestGroup::default()
+        .with_group_id(text(GROUP))
+        .with_topics(Some(vec![topic]));
+    let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![group]);
+    loop {
+        let response = client.retry(&coordinator(), &request).await;
+        let start = response.groups[0].topics[0].partitions[0].start_offset;
+        client.trail.state(format!("has start offset {start}; the last is {:?}", records.last()));
+        if records.last().is_none_or(|(last, _)| start > *last) {
+            break;
+        }
+        run.pause(500..1000).await;
+    }
+    team.is_done.set(true);
+
+    // Makes the leader prove that its end offset is current.
+    let probe = Value { writer: run.unique_id(), number: 0 };
+    client.retry(&target.leader(), &Producer::NONE.request(&target, -1, &[probe])).await;
+    let letters = committed_records(client, &target).await;
+    let letters: BTreeSet<_> = letters.into_iter().map(|(_, value)| value).collect();
+    for (offset, value) in records {
+        let is_dead_letter = letters.contains(&value);
+        run.count(if is_dead_letter { "dead letters" } else { "accepted records" });
+        team.queue.borrow_mut().passed(offset, is_dead_letter)?;
+    }
+    Ok(())
+}
+
+async fn committed_records(client: &mut Client, partition: &Partition) -> Vec<(i64, Value)> {
+    let end = loop {
+        if let Ok(end) = client.bound(partition, Bound::End).await {
+            break end;
+        }
+    };
+    let (mut position, mut records) = (0, Vec::new());
+    while position < end {
+        let fetched = client.fetch(partition, position, Isolation::Committed).await;
+        for fetched in fetched.unwrap_or_default() {
+            position = fetched.offset + 1;
+            if let (Entry::Record(value), false) = (fetched.entry, fetched.aborted) {
+                records.push((fetched.offset, value));
+            }
+        }
+    }
+    records
+}

@@ -1,0 +1,152 @@
+//! A worker accepts, releases, rejects or abandons each record. After any error it opens a new session under a new member id,
+//! so a delayed request cannot pass for part of it.
+
+use std::rc::Rc;
+
+use kafka_protocol::messages::share_fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::{
+    ShareAcknowledgeRequest, ShareFetchRequest, ShareFetchResponse,
+    share_acknowledge_request as acknowledge, share_fetch_request as fetch,
+};
+use kafka_protocol::records::RecordBatchDecoder;
+use tokio::time::Instant;
+
+use super::{DELIVERY_LIMIT, GROUP, TOPIC, Team};
+use crate::client::records::Value;
+use crate::client::{Client, Route, text};
+use crate::context::Phase;
+use crate::oracle::queue::Ack;
+use crate::oracle::{Checked, ensure};
+
+struct Worker {
+    team: Rc<Team>,
+    client: Client,
+    /// The next fetch, without acknowledgements.
+    request: ShareFetchRequest,
+    /// The decisions on the records of the last fetch, and when that returned.
+    acks: Vec<(i64, Ack)>,
+    received: Instant,
+}
+
+pub(super) async fn run(team: Rc<Team>) -> Checked {
+    let run = Rc::clone(&team.actor.run);
+    let bootstrap = run.nodes().iter().map(|node| node.kafka).collect();
+    let mut client = Client::new(bootstrap, team.actor.client.trail.clone());
+    let topic_id = loop {
+        if let Ok(metadata) = client.metadata(&Route::Any, TOPIC).await {
+            break metadata.topics[0].topic_id;
+        }
+    };
+    let partition = FetchPartition::default().with_partition_index(team.partition.index);
+    let topic = FetchTopic::default().with_topic_id(topic_id).with_partitions(vec![partition]);
+    let request = ShareFetchRequest::default()
+        .with_group_id(Some(text(GROUP)))
+        .with_max_wait_ms(run.draw(200..1500))
+        .with_min_bytes(1)
+        .with_max_bytes(1 << 16)
+        .with_max_records(run.draw(3..30))
+        .with_batch_size(run.draw(1..30))
+        .with_topics(vec![topic]);
+    let mut worker = Worker { team, client, request, acks: Vec::new(), received: Instant::now() };
+    while !worker.team.is_done.get() {
+        worker.request.member_id = Some(text(&format!("worker{}", run.unique_id())));
+        worker.request.share_session_epoch = 0;
+        while !worker.team.is_done.get() && worker.exchange().await? {
+            worker.request.share_session_epoch += 1;
+            run.pause(0..300).await;
+        }
+    }
+    Ok(())
+}
+
+impl Worker {
+    /// Sends the acknowledgements, alone or with a fetch. Returns whether the session continues.
+    async fn exchange(&mut self) -> Checked<bool> {
+        let (team, acks) = (Rc::clone(&self.team), std::mem::take(&mut self.acks));
+        let (leader, sent) = (team.partition.leader(), Instant::now());
+        for (offset, ack) in &acks {
+            team.queue.borrow_mut().sent(*offset, *ack);
+        }
+        let response = if !acks.is_empty() && team.actor.run.chance(50) {
+            let request = self.acknowledge_request(&acks);
+            self.client.call(&leader, &request).await.map(|_| ShareFetchResponse::default())
+        } else {
+            let request = self.fetch_request(&acks);
+            self.client.call(&leader, &request).await
+        };
+        let Ok(response) = response else { return Ok(false) };
+        for (offset, ack) in acks {
+            team.queue.borrow_mut().confirmed(offset, ack, self.received..sent, Instant::now())?;
+            team.actor.completed(sent);
+        }
+        self.received = Instant::now();
+        for data in response.responses.into_iter().flat_map(|topic| topic.partitions) {
+            let batches = RecordBatchDecoder::decode_all(&mut data.records.unwrap_or_default())
+                .expect("brokers send valid batches");
+            let records: Vec<_> = batches.into_iter().flat_map(|batch| batch.records).collect();
+            for range in data.acquired_records {
+                for offset in range.first_offset..=range.last_offset {
+                    let record = records.iter().find(|it| it.offset == offset && !it.control);
+                    let value = record.and_then(|record| record.value.as_deref());
+                    let value = Value::parse(value.expect("every acquired offset has a record"));
+                    team.queue.borrow_mut().delivered(offset, sent..self.received)?;
+                    self.process(offset, value, range.delivery_count)?;
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    fn process(&mut self, offset: i64, value: Value, count: i16) -> Checked {
+        let (run, partition) = (&self.team.actor.run, &self.team.partition);
+        let witness = format!("delivery {count} of offset {offset} of {partition}");
+        ensure!((1..=DELIVERY_LIMIT).contains(&count), "safety/delivery-count", "{witness}");
+        run.log(partition).stored(offset, value)?;
+        run.transactions.borrow_mut().ended(value.writer, true, witness)?;
+        if count > 1 {
+            run.count("redeliveries");
+        }
+        let ack = match run.draw(0..100) {
+            0..5 if run.phase() == Phase::Faults => return Ok(()),
+            0..40 => Ack::Release,
+            40..50 => Ack::Reject,
+            _ => Ack::Accept,
+        };
+        self.acks.push((offset, ack));
+        Ok(())
+    }
+
+    fn fetch_request(&self, acks: &[(i64, Ack)]) -> ShareFetchRequest {
+        let batch = |&(offset, ack): &(i64, Ack)| {
+            fetch::AcknowledgementBatch::default()
+                .with_first_offset(offset)
+                .with_last_offset(offset)
+                .with_acknowledge_types(vec![ack as i8])
+        };
+        let mut request = self.request.clone();
+        request.topics[0].partitions[0].acknowledgement_batches = acks.iter().map(batch).collect();
+        request
+    }
+
+    fn acknowledge_request(&self, acks: &[(i64, Ack)]) -> ShareAcknowledgeRequest {
+        let batch = |run: &[(i64, Ack)]| {
+            acknowledge::AcknowledgementBatch::default()
+                .with_first_offset(run[0].0)
+                .with_last_offset(run[run.len() - 1].0)
+                .with_acknowledge_types(run.iter().map(|(_, ack)| *ack as i8).collect())
+        };
+        let partition = acknowledge::AcknowledgePartition::default()
+            .with_partition_index(self.team.partition.index)
+            .with_acknowledgement_batches(
+                acks.chunk_by(|a, b| a.0 + 1 == b.0).map(batch).collect(),
+            );
+        let topic = acknowledge::AcknowledgeTopic::default()
+            .with_topic_id(self.request.topics[0].topic_id)
+            .with_partitions(vec![partition]);
+        ShareAcknowledgeRequest::default()
+            .with_group_id(self.request.group_id.clone())
+            .with_member_id(self.request.member_id.clone())
+            .with_share_session_epoch(self.request.share_session_epoch)
+            .with_topics(vec![topic])
+    }
+}
