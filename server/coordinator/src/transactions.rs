@@ -12,7 +12,6 @@
 mod driver;
 mod machine;
 mod markers;
-mod outbox;
 mod pause;
 mod records;
 mod rules;
@@ -36,22 +35,21 @@ pub use self::driver::{Driver, find_or_create};
 use self::driver::{Job, Shared, code};
 use self::machine::Reply;
 pub use self::markers::{append_markers, serve_markers};
-use self::outbox::Outbox;
 pub use self::rules::{Operation, Outcome};
 pub use self::state::{Partitions, Producer, State, Transaction};
 pub use self::verify::Verify;
 use super::runtime::{self, Shard, Shards, partition_of};
+use crate::outbox::Outbox;
+use jangbu_base::protocol::proto::peer::TransactionMarker;
 use jangbu_base::protocol::{STRING_BYTES_MAX, version};
+use jangbu_broker::Broker;
 use jangbu_broker::topics::TRANSACTIONS_TOPIC;
-use jangbu_broker::{Broker, Leader};
 use jangbu_replication::partition::Partition;
 
 /// How long a request may take on the coordinator.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often the interval of the expiry check is read.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// How often a request to another node checks that the node still leads.
-const LEADER_CHECK_EVERY: Duration = Duration::from_millis(100);
 
 /// A transactional id and its committed state.
 pub type Listed = (Arc<str>, Arc<Transaction>);
@@ -63,7 +61,7 @@ pub struct Coordinator {
     shards: Shards<Driver>,
     /// Prepared transactions, at most one per transactional id and leader epoch. Taken by [`Self::run`].
     jobs: Mutex<Option<mpsc::UnboundedReceiver<Job>>>,
-    outbox: Arc<Outbox>,
+    outbox: Arc<Outbox<TransactionMarker>>,
 }
 
 impl Coordinator {
@@ -74,7 +72,7 @@ impl Coordinator {
         Self {
             shards: Shards::new(Arc::clone(&broker), shared),
             jobs: Mutex::new(Some(receiver)),
-            outbox: Arc::new(Outbox::new(broker.peers.clone())),
+            outbox: Outbox::new(broker.peers.clone()),
             broker,
         }
     }
@@ -211,13 +209,6 @@ impl Coordinator {
 
     fn partition(&self, id: &str) -> Option<Arc<Partition>> {
         self.broker.replicas.get(self.group(id)?)
-    }
-
-    /// Returns when `leader` no longer leads `group`. A paused node would otherwise hold a request until its timeout.
-    async fn deposed(&self, group: PartitionId, leader: Leader) {
-        while self.broker.leader_of(group) == Some(leader) {
-            tokio::time::sleep(LEADER_CHECK_EVERY).await;
-        }
     }
 
     /// Runs one task for each prepared transaction.

@@ -38,7 +38,7 @@ pub(crate) use rebuild::{EPOCH as METADATA_EPOCH, Rebuilder};
 use crate::node::error::Error;
 use jangbu_base::config::{Config, Role};
 use jangbu_base::protocol::proto::peer::{
-    Detour, Get, Got, Leading, Led, Prefer, Preferred, Relay, VerifyTransaction,
+    Detour, Get, Got, Leading, Led, Prefer, Preferred, Relay, Schemas, VerifyTransaction,
 };
 use jangbu_base::protocol::version;
 use jangbu_broker::Broker;
@@ -63,6 +63,8 @@ const DONATIONS_MAX: usize = 8;
 const LOOKUPS_ADMITTED_MAX: usize = 1024;
 /// Transaction verifications that are carried out for other nodes at the same time.
 const VERIFICATIONS_MAX: usize = 4096;
+/// Requests about share groups that are carried out for other nodes at the same time.
+const SHARES_MAX: usize = 4096;
 /// Operations of the HTTP API that are carried out for other nodes at the same time.
 const RELAYS_MAX: usize = 4096;
 
@@ -108,6 +110,7 @@ pub(crate) struct Cluster {
     schemas: Arc<Semaphore>,
     /// Separate from `requests` too. A verification may wait for markers, so those do not count here.
     verifications: Arc<Semaphore>,
+    shares: Arc<Semaphore>,
     relays: Arc<Semaphore>,
 }
 
@@ -162,6 +165,7 @@ impl Cluster {
             donations: Semaphore::new(DONATIONS_MAX),
             schemas: Arc::new(Semaphore::new(REQUESTS_MAX)),
             verifications: Arc::new(Semaphore::new(VERIFICATIONS_MAX)),
+            shares: Arc::new(Semaphore::new(SHARES_MAX)),
             relays: Arc::new(Semaphore::new(RELAYS_MAX)),
         };
         Ok((cluster, standing))
@@ -279,6 +283,21 @@ impl Cluster {
         });
     }
 
+    fn schemas(self: &Arc<Self>, incoming: Incoming, request: Schemas) {
+        self.spawn_within(&self.schemas, incoming, async move |cluster| {
+            let coordinators = cluster.status.coordinators().ok_or("the node is starting")?;
+            Ok(Response::Schemas(Arc::clone(&coordinators.schemas).serve(request).await))
+        });
+    }
+
+    fn share(self: &Arc<Self>, incoming: Incoming, request: bytes::Bytes) {
+        self.spawn_within(&self.shares, incoming, async move |cluster| {
+            let coordinators = cluster.status.coordinators().ok_or("the node is starting")?;
+            let shares = &coordinators.shares;
+            shares.store.serve(shares, request).await.map(Response::Share)
+        });
+    }
+
     fn backup(self: &Arc<Self>, incoming: Incoming, request: bytes::Bytes) {
         self.spawn(incoming, async move |cluster| {
             let backups = cluster.status.backups().ok_or("the node is starting")?;
@@ -311,6 +330,7 @@ impl Cluster {
             Request::Get(_) => &self.lookups,
             Request::Schemas(_) => &self.schemas,
             Request::VerifyTransaction(_) => &self.verifications,
+            Request::Share(_) => &self.shares,
             Request::Relay(_) => &self.relays,
             _ => &self.requests,
         };
@@ -404,19 +424,14 @@ impl Service for Answers {
             Request::ReadHighWatermarks(read) => cluster.spawn(incoming, async move |cluster| {
                 Ok(Response::HighWatermarks(cluster.broker()?.serve_high_watermarks(&read.groups)))
             }),
-            Request::Schemas(request) => {
-                cluster.spawn_within(&cluster.schemas, incoming, async move |cluster| {
-                    let coordinators =
-                        cluster.status.coordinators().ok_or("the node is starting")?;
-                    Ok(Response::Schemas(Arc::clone(&coordinators.schemas).serve(request).await))
-                });
-            }
+            Request::Schemas(request) => cluster.schemas(incoming, request),
             Request::VerifyTransaction(request) => cluster.verify_transaction(incoming, request),
             Request::WriteMarkers(request) => cluster.spawn(incoming, async move |cluster| {
                 Ok(Response::ErrorCodes(serve_markers(&*cluster.broker()?, request).await))
             }),
             Request::ReadEntries(request) => cluster.read_entries(incoming, request),
             Request::ReadCompacted(request) => cluster.read_compacted(incoming, request),
+            Request::Share(request) => cluster.share(incoming, request),
             Request::Backup(request) => cluster.backup(incoming, request),
             Request::Detour(detour) => cluster.detour(incoming, detour),
             Request::Relay(request) => cluster.relay(incoming, request),

@@ -6,7 +6,7 @@
 //! A late V1 marker would end the producer's next transaction. So every attempt carries the time of the Prepare, by which
 //! the partition recognizes a repetition.
 //!
-//! Not here: batching by node (`outbox.rs`).
+//! Not here: batching by node (`server/coordinator/src/outbox.rs`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,18 +23,35 @@ use super::Coordinator;
 use super::driver::{Driver, Job};
 use super::state::State;
 use super::verify::{decode_result, encode_results};
+use crate::outbox::{Item, Route, deposed};
 use jangbu_base::protocol::proto::peer::{ErrorCodes, TransactionMarker, WriteMarkers};
 use jangbu_broker::error_codes::partition_code;
 use jangbu_broker::{Broker, now_ms};
+use jangbu_replication::peer::{Request, Response};
 
 /// Markers of one transaction or request that are written at the same time.
 const CONCURRENT_MAX: usize = 1024;
 /// How long a leader waits for a marker to commit.
-pub(super) const APPEND_TIMEOUT: Duration = Duration::from_secs(5);
+const APPEND_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause between attempts doubles from the first to the second.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(250));
 /// A marker that keeps failing is logged once in so many attempts.
 const WARN_EVERY: u64 = 240;
+
+impl Item for TransactionMarker {
+    /// Kafka's error code.
+    type Reply = i32;
+    const TIMEOUT: Duration = APPEND_TIMEOUT.saturating_mul(2);
+
+    fn request(markers: Vec<Self>) -> Request {
+        Request::WriteMarkers(WriteMarkers { markers })
+    }
+
+    fn replies(response: Response) -> Option<Vec<i32>> {
+        let Response::ErrorCodes(results) = response else { return None };
+        Some(results.codes)
+    }
+}
 
 impl Coordinator {
     pub(super) async fn complete(self: Arc<Self>, job: Job) {
@@ -136,8 +153,8 @@ impl Coordinator {
         }
         tokio::select! {
             biased;
-            code = self.outbox.send(leader.broker, marker) => code.map_or(Err(moved), decode_result),
-            () = self.deposed(group, leader) => Err(moved),
+            code = self.outbox.send(Route::to(leader.broker), marker) => code.map_or(Err(moved), decode_result),
+            () = deposed(broker, group, leader) => Err(moved),
         }
     }
 }

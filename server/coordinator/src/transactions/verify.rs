@@ -10,6 +10,7 @@ use kafka_protocol::ResponseError;
 use tokio::time::{Instant, sleep};
 
 use super::{Coordinator, Operation, Outcome, Producer, REQUEST_TIMEOUT, check_enabled, check_id};
+use crate::outbox::deposed;
 use jangbu_base::protocol::proto::peer::{ErrorCodes, TransactionPartition, VerifyTransaction};
 use jangbu_replication::peer::{Request, Response};
 
@@ -100,7 +101,7 @@ impl Coordinator {
                 }
                 Ok(_) | Err(_) => None,
             },
-            () = self.deposed(group, leader) => None,
+            () = deposed(broker, group, leader) => None,
         }
     }
 

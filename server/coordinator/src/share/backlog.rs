@@ -1,0 +1,121 @@
+//! What the share groups coordinated here have left to do: start offset, lag and oldest record of each partition.
+//!
+//! The coordinator sends each stored state to the partition leader, which compares it with the log (`backlog/measure.rs`).
+//! So no consumer has to run, and no window is loaded.
+//!
+//! Invariant: a lookup waits at most [`TIMEOUT`] for leaders.
+
+pub(super) mod measure;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use jangbu_engine::PartitionId;
+use kafka_protocol::ResponseError;
+use tokio::time::timeout;
+use uuid::Uuid;
+
+use super::store::{Store, key_of, source_of};
+use crate::outbox::Route;
+use jangbu_base::protocol::proto::share::{self as proto, Measure, Range, State};
+use jangbu_controller::Topic;
+
+/// How long a leader may take to respond.
+pub(super) const TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// A share group's position in one partition.
+#[derive(Debug, Clone)]
+pub struct Backlog {
+    pub topic: Arc<Topic>,
+    pub index: i32,
+    pub id: PartitionId,
+    /// Every record below it is finished.
+    pub start: i64,
+    pub leader_epoch: i32,
+    /// Unfinished records, and the offsets from the first undelivered record on. `None` if the leader did not respond.
+    pub lag: Option<i64>,
+    /// The timestamp of the first unfinished record; `None` if there is none or it could not be read in time.
+    pub oldest_ms: Option<i64>,
+    /// Records that wait to be written to the dead-letter topic.
+    pub dead_letters: i64,
+}
+
+impl Backlog {
+    /// The age of the first unfinished record: 0 if there is none, `None` if it is unknown.
+    pub fn age_ms(&self, now_ms: i64) -> Option<i64> {
+        let age = self.oldest_ms.map(|oldest| now_ms.saturating_sub(oldest).max(0));
+        age.or(self.lag.filter(|lag| *lag == 0))
+    }
+}
+
+/// Splits the backlogs of one group by topic.
+pub fn by_topic(backlogs: &[Backlog]) -> impl Iterator<Item = (&Topic, &[Backlog])> {
+    backlogs.chunk_by(|a, b| a.topic.id == b.topic.id).map(|some| (&*some[0].topic, some))
+}
+
+type States = Vec<(Uuid, i32, State)>;
+
+impl Store {
+    /// One group's backlogs by topic name and partition, with every acknowledgement that was confirmed before the call.
+    ///
+    /// # Errors
+    /// `GROUP_ID_NOT_FOUND`, and those of the shard.
+    pub async fn backlogs_of(&self, group: &str) -> Result<Vec<Backlog>, ResponseError> {
+        self.groups.shard(group)?.linearize().await?;
+        Ok(self.measure_group(group, self.groups.share_states(group)?).await)
+    }
+
+    /// The backlogs of those of `groups` that are share groups and coordinated here.
+    pub async fn backlogs(&self, groups: Vec<String>) -> BTreeMap<String, Vec<Backlog>> {
+        let measured = groups.into_iter().map(|group| async move {
+            let backlogs = self.measure_group(&group, self.groups.share_states(&group).ok()?).await;
+            Some((group, backlogs))
+        });
+        join_all(measured).await.into_iter().flatten().collect()
+    }
+
+    async fn measure_group(&self, group: &str, states: States) -> Vec<Backlog> {
+        let measured =
+            states.into_iter().map(|(id, index, state)| self.measure(group, id, index, state));
+        let mut backlogs: Vec<_> = join_all(measured).await.into_iter().flatten().collect();
+        backlogs.sort_by(|a, b| (&a.topic.name, a.index).cmp(&(&b.topic.name, b.index)));
+        backlogs
+    }
+
+    /// `None` if the partition no longer exists.
+    async fn measure(&self, group: &str, topic: Uuid, index: i32, state: State) -> Option<Backlog> {
+        let key = key_of(group, topic, index);
+        let archiving = state.unfinished.iter().filter(|range| range.archiving.is_some());
+        let stored = Backlog {
+            topic: self.broker.topic_by_id(topic)?,
+            index,
+            id: source_of(&self.broker, &key)?,
+            start: state.unfinished.first().map_or(state.next, |range| range.first),
+            leader_epoch: state.leader_epoch.max(0),
+            lag: None,
+            oldest_ms: None,
+            dead_letters: archiving.map(length).fold(0, i64::saturating_add),
+        };
+        let measure = Measure { key: Some(key), state: Some(state) };
+        Some(match self.ask_leader(stored.id, measure).await {
+            Some(proto::Backlog { error_code: 0, start, lag, oldest_ms }) => {
+                Backlog { start, lag: Some(lag), oldest_ms, ..stored }
+            }
+            _ => stored,
+        })
+    }
+
+    async fn ask_leader(&self, id: PartitionId, measure: Measure) -> Option<proto::Backlog> {
+        let leader = self.broker.leader_of(id)?.broker;
+        if leader == self.broker.id() {
+            return Some(self.measurer.run(measure).await);
+        }
+        timeout(TIMEOUT, self.measures.send(Route::to(leader), measure)).await.ok()?
+    }
+}
+
+fn length(range: &Range) -> i64 {
+    range.last.saturating_sub(range.first).saturating_add(1).max(0)
+}

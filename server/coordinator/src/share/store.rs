@@ -1,0 +1,195 @@
+//! Connects partition leaders with the coordinators that store the delivery state of share groups.
+//!
+//! Invariants:
+//! - A call is one attempt. If it fails, the operation may still take effect.
+//! - Nothing is sent or stored below the metadata version of share groups.
+//!
+//! Not here: fencing and ordering of writes (`groups`), retries (the callers).
+
+mod messages;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use jangbu_engine::PartitionId;
+use kafka_protocol::ResponseError;
+use prost::Message;
+use tokio::time::{sleep, timeout};
+use uuid::Uuid;
+
+use super::Deliveries;
+use super::backlog::measure::Measurer;
+use crate::groups;
+use crate::outbox::{Outbox, Route, deposed};
+use crate::runtime::partition_of;
+use jangbu_base::protocol::proto::share::{Key, Measure, Operation, Outcome, Response, State};
+use jangbu_base::protocol::version;
+use jangbu_broker::Broker;
+use jangbu_broker::topics::OFFSETS_TOPIC;
+
+/// How long a coordinator waits for an operation to commit.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often leaders are reminded of their dead letters.
+const RESUME_EVERY: Duration = Duration::from_secs(1);
+/// The metadata version of a new cluster rises a moment after its last broker connects.
+const VERSION_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// This node's access to the stored state of all share groups.
+#[derive(Debug)]
+pub struct Store {
+    pub(super) broker: Arc<Broker>,
+    pub(super) groups: Arc<groups::Coordinator>,
+    pub(super) measurer: Measurer,
+    pub(super) measures: Arc<Outbox<Measure>>,
+    operations: Arc<Outbox<Operation>>,
+    reminders: Arc<Outbox<Key>>,
+}
+
+impl Store {
+    pub fn new(broker: Arc<Broker>, groups: Arc<groups::Coordinator>) -> Arc<Self> {
+        Arc::new(Self {
+            measurer: Measurer::new(Arc::clone(&broker)),
+            measures: Outbox::new(broker.peers.clone()),
+            operations: Outbox::new(broker.peers.clone()),
+            reminders: Outbox::new(broker.peers.clone()),
+            broker,
+            groups,
+        })
+    }
+
+    /// Runs an operation on the group's coordinator. Only a load returns a state that is not empty.
+    ///
+    /// # Errors
+    /// The coordinator's; `COORDINATOR_NOT_AVAILABLE` or `NOT_COORDINATOR` if it does not respond or is replaced.
+    pub async fn call(self: &Arc<Self>, operation: Operation) -> Result<State, ResponseError> {
+        let (broker, unavailable) = (&self.broker, ResponseError::CoordinatorNotAvailable);
+        if !is_enabled(broker) {
+            return Err(ResponseError::UnsupportedVersion);
+        }
+        let key = operation.key.as_ref().ok_or(ResponseError::InvalidRequest)?;
+        let shard = self.shard_of(&key.group).ok_or(unavailable)?;
+        let leader = broker.leader_of(shard).ok_or(unavailable)?;
+        let attempt = async {
+            if leader.broker == broker.id() {
+                return Some(self.apply(operation).await);
+            }
+            let route = Route { node: leader.broker, partition: Some(shard) };
+            self.operations.send(route, operation).await
+        };
+        let outcome = tokio::select! {
+            biased;
+            outcome = attempt => outcome.ok_or(unavailable)?,
+            () = deposed(broker, shard, leader) => return Err(ResponseError::NotCoordinator),
+        };
+        match ResponseError::try_from_code(i16::try_from(outcome.error_code).unwrap_or(-1)) {
+            Some(error) => Err(error),
+            None => Ok(outcome.state.unwrap_or_default()),
+        }
+    }
+
+    /// Serves another node's request.
+    ///
+    /// # Errors
+    /// If the request is malformed or too large.
+    pub async fn serve(&self, shares: &Arc<Deliveries>, request: Bytes) -> Result<Bytes, String> {
+        let request = messages::decode_request(&request).ok_or("malformed share group request")?;
+        for key in request.resume {
+            shares.resume(key);
+        }
+        let outcomes = join_all(request.operations.into_iter().map(|one| self.apply(one))).await;
+        let backlogs =
+            join_all(request.measure.into_iter().map(|one| self.measurer.run(one))).await;
+        Ok(Response { outcomes, backlogs }.encode_to_vec().into())
+    }
+
+    /// Has leaders write the dead letters of the groups coordinated here, even without a consumer. Runs until the node drains.
+    pub async fn run(&self, shares: &Arc<Deliveries>) {
+        let reminding = async {
+            loop {
+                sleep(RESUME_EVERY).await;
+                join_all(self.archiving().into_iter().map(|key| self.remind(shares, key))).await;
+            }
+        };
+        self.broker.draining.run_until_cancelled(reminding).await;
+    }
+
+    /// The stored states that have dead letters to write.
+    fn archiving(&self) -> Vec<Key> {
+        let mut keys = Vec::new();
+        self.groups.each_share_state(|group, topic, partition, state| {
+            if state.unfinished.iter().any(|range| range.archiving.is_some()) {
+                keys.push(key_of(group, topic, partition));
+            }
+        });
+        keys
+    }
+
+    async fn remind(&self, shares: &Arc<Deliveries>, key: Key) {
+        let broker = &self.broker;
+        let Some(leader) = source_of(broker, &key).and_then(|id| broker.leader_of(id)) else {
+            return;
+        };
+        if leader.broker == broker.id() {
+            shares.resume(key);
+        } else {
+            self.reminders.send(Route::to(leader.broker), key).await;
+        }
+    }
+
+    async fn apply(&self, operation: Operation) -> Outcome {
+        let error_code = ResponseError::CoordinatorNotAvailable.code().into();
+        let applied = timeout(COMMIT_TIMEOUT, self.groups.share_state(operation)).await;
+        applied.unwrap_or(Outcome { error_code, state: None })
+    }
+
+    fn shard_of(&self, group: &str) -> Option<PartitionId> {
+        let topic = self.broker.topic(OFFSETS_TOPIC)?;
+        Some(topic.partitions.get(partition_of(group, topic.partitions.len()))?.group)
+    }
+}
+
+pub(super) fn key_of(group: &str, topic: Uuid, partition: i32) -> Key {
+    Key { group: group.to_owned(), topic_id: topic.as_bytes().to_vec(), partition }
+}
+
+/// The partition whose records `key` is about.
+pub(super) fn source_of(broker: &Broker, key: &Key) -> Option<PartitionId> {
+    let topic = broker.topic_by_id(Uuid::from_slice(&key.topic_id).ok()?)?;
+    Some(topic.partitions.get(usize::try_from(key.partition).ok()?)?.group)
+}
+
+fn is_enabled(broker: &Broker) -> bool {
+    broker.controller.image().metadata_version >= version::SHARE_GROUPS
+}
+
+/// Checks that the metadata version allows share groups, and waits briefly if it is about to.
+///
+/// # Errors
+/// `UNSUPPORTED_VERSION` while an upgrade is unfinished or held; `COORDINATOR_NOT_AVAILABLE` if only the controller is late.
+pub async fn require_version(broker: &Broker) -> Result<(), (ResponseError, String)> {
+    if is_enabled(broker) {
+        return Ok(());
+    }
+    let needed = version::SHARE_GROUPS;
+    let mut changes = broker.controller.changes();
+    let raised = async { while !is_enabled(broker) && changes.changed().await.is_ok() {} };
+    let is_held = broker.peers.version_holder().is_some();
+    if !is_held && timeout(VERSION_TIMEOUT, raised).await.is_ok() && is_enabled(broker) {
+        return Ok(());
+    }
+    Err(match broker.lacking(needed) {
+        Some(id) => (
+            ResponseError::UnsupportedVersion,
+            format!(
+                "share groups need metadata version {needed}, but broker {id} is down, holds the version or runs an \
+                 older release; upgrade every broker, then run `jangbu cluster finalize`"
+            ),
+        ),
+        None => (
+            ResponseError::CoordinatorNotAvailable,
+            format!("share groups need metadata version {needed}, which is not in effect yet"),
+        ),
+    })
+}
