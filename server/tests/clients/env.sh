@@ -115,9 +115,9 @@ install_java_programs() {
   fi
 }
 
-# kafka_jars: Apache Kafka 4.3.0 and its tools in $KAFKA_JARS, from Maven.
+# kafka_jars: Apache Kafka 4.4.0 and its tools in $KAFKA_JARS, from Maven.
 kafka_jars() {
-  KAFKA_JARS="$CLIENTS_DIR/kafka-4.3.0"
+  KAFKA_JARS="$CLIENTS_DIR/kafka-4.4.0"
   locked install_kafka_jars
 }
 install_kafka_jars() {
@@ -134,7 +134,7 @@ toolbox() {
   local out="$CLIENTS_DIR/toolbox"
   kafka_jars && locked install_toolbox "$out" || return 1
   TOOLBOX=(java -Xmx400m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Dorg.slf4j.simpleLogger.defaultLogLevel=warn
-    -cp "$out:$KAFKA_JARS/*" Toolbox 120 "$KAFKA_JARS/kafka-tools-4.3.0.jar")
+    -cp "$out:$KAFKA_JARS/*" Toolbox 120 "$KAFKA_JARS/kafka-tools-4.4.0.jar")
 }
 install_toolbox() {
   cmp -s "$HERE/toolbox/Toolbox.java" "$1/Toolbox.java" && return

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The reference broker: Apache Kafka 4.3.0, one node or one of several. Every suite is first made green against this one.
+# The reference broker: Apache Kafka 4.4.0, one node or one of several. Every suite is first made green against this one.
 #
 #   reference/kafka.sh start DIRECTORY [KEY=VALUE...]   formats, starts, prints the bootstrap address
 #   reference/kafka.sh restart DIRECTORY                starts again on the same data and port
