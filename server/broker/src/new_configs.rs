@@ -11,7 +11,7 @@ use crate::topics::Refusal;
 use jangbu_base::protocol::version;
 
 /// The topic and broker configs that version 1 lacks, each with the version that added it.
-const ADDED: [(&str, u32); 21] = [
+const ADDED: [(&str, u32); 22] = [
     ("confluent.key.schema.validation", version::SCHEMAS),
     ("confluent.key.subject.name.strategy", version::SCHEMAS),
     ("confluent.value.schema.validation", version::SCHEMAS),
@@ -31,9 +31,14 @@ const ADDED: [(&str, u32); 21] = [
     ("max.connections", version::CLIENT_LIMITS),
     ("max.connections.per.ip", version::CLIENT_LIMITS),
     ("max.connections.per.ip.overrides", version::CLIENT_LIMITS),
+    ("max.decompressed.message.bytes", version::SHARE_GROUPS),
     ("remote.copy.lag.bytes", version::OBJECT_STORE),
     ("remote.copy.lag.ms", version::OBJECT_STORE),
 ];
+
+/// The prefixes of the group, topic and broker configs that came with share groups.
+const SHARE_PREFIXES: [&str; 4] =
+    ["errors.deadletterqueue.", "group.share.", "jangbu.share.", "share."];
 
 /// Older releases know these, but take only `false`.
 const TIERING_FLAGS: [&str; 3] =
@@ -61,7 +66,11 @@ impl Broker {
         let added = ADDED.into_iter().filter(|(name, _)| configs.contains_key(*name));
         let is_on = |name: &&str| configs.get(*name).is_some_and(|value| value == "true");
         let flags = TIERING_FLAGS.into_iter().filter(is_on).map(|it| (it, version::OBJECT_STORE));
-        for (name, needed) in added.chain(flags) {
+        let is_share = |name: &&String| SHARE_PREFIXES.iter().any(|it| name.starts_with(it));
+        let shares = configs.keys().filter(is_share).map(|it| (it.as_str(), version::SHARE_GROUPS));
+        let mut needs: Vec<(&str, u32)> = added.chain(flags).collect();
+        needs.extend(shares);
+        for (name, needed) in needs {
             if let Some(id) = self.lacking(needed) {
                 let text = format!(
                     "{name} needs metadata version {needed}, but broker {id} is down, holds the version or runs an \

@@ -17,6 +17,7 @@ use uuid::Uuid;
 
 use super::Endpoint;
 pub use super::partition::TopicPartition;
+use jangbu_base::config::kafka::share::ShareSettings;
 use jangbu_base::config::kafka::{
     BrokerConfigs, BrokerValues, ExtraSettings, FOLLOWER_RATE, TopicSettings, says_draining,
 };
@@ -143,6 +144,9 @@ pub struct Data {
     pub(super) broker_configs: BTreeMap<Option<i32>, BTreeMap<String, String>>,
     /// Configs set for groups of consumers.
     pub(super) group_configs: BTreeMap<String, BTreeMap<String, String>>,
+    /// What they resolve to on this node, and the settings of every other group.
+    share_settings: BTreeMap<String, ShareSettings>,
+    share_defaults: ShareSettings,
     /// The largest id any broker has had.
     pub(super) last_broker: i32,
     /// Brokers that have left for good.
@@ -202,6 +206,7 @@ impl Data {
             BrokerConfigs { started: holder.started.clone(), ..BrokerConfigs::default() };
         Self {
             holder: holder.broker,
+            share_defaults: ShareSettings::new(&BTreeMap::new(), &own_configs),
             own_configs,
             metadata_version: version::OLDEST,
             ..Self::default()
@@ -258,6 +263,16 @@ impl Data {
         for topic in self.topics.values_mut() {
             Arc::make_mut(topic).resolve(&self.own_configs);
         }
+        self.share_defaults = ShareSettings::new(&BTreeMap::new(), &self.own_configs);
+        for (group, configs) in &self.group_configs {
+            self.share_settings
+                .insert(group.clone(), ShareSettings::new(configs, &self.own_configs));
+        }
+    }
+
+    /// The settings of a share group on this node.
+    pub fn share_settings(&self, group: &str) -> ShareSettings {
+        self.share_settings.get(group).unwrap_or(&self.share_defaults).clone()
     }
 
     /// What is set for a group.
@@ -274,7 +289,10 @@ impl Data {
     pub(super) fn set_group_configs(&mut self, group: String, configs: BTreeMap<String, String>) {
         if configs.is_empty() {
             self.group_configs.remove(&group);
+            self.share_settings.remove(&group);
         } else {
+            self.share_settings
+                .insert(group.clone(), ShareSettings::new(&configs, &self.own_configs));
             self.group_configs.insert(group, configs);
         }
     }

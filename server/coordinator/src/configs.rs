@@ -1,6 +1,6 @@
 //! Resolves and changes the configs of topics, brokers, groups and client metrics subscriptions, for both ports.
 //!
-//! It is in this layer because group configs are checked against the group coordinator's limits.
+//! It is in this layer because its tests check every config against the coordinators' settings.
 //!
 //! Not here: which ACL a resource needs (`server/broker/src/configs.rs`), valid values (`config/kafka.rs`).
 
@@ -14,11 +14,9 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 use uuid::Uuid;
 
-use crate::groups::consumer::ConsumerLimits;
-use crate::groups::{Coordinator, Limits};
 use jangbu_base::config::kafka::{
-    ASSIGNMENT_INTERVAL, Change, DRAINING, HEARTBEAT_INTERVAL, Invalid, InvalidSubscription,
-    Rejected, SESSION_TIMEOUT, Scope, change_subscription,
+    Change, DRAINING, Invalid, InvalidSubscription, Rejected, Scope, change_subscription,
+    check_group, group_contradictions,
 };
 use jangbu_base::protocol::STRING_BYTES_MAX;
 use jangbu_base::security::acl::Operation;
@@ -48,7 +46,6 @@ pub struct Wish<'a> {
 /// Kafka's code and message for the first check that fails.
 pub async fn change(
     broker: &Broker,
-    groups: &Coordinator,
     access: &Access,
     wish: &Wish<'_>,
     validate_only: bool,
@@ -58,7 +55,7 @@ pub async fn change(
         let tried = match wish.resource_type {
             RESOURCE_TOPIC => change_topic(broker, wish, validate_only).await,
             RESOURCE_BROKER => change_broker(broker, wish, validate_only).await,
-            RESOURCE_GROUP => change_group(broker, groups, wish, validate_only).await,
+            RESOURCE_GROUP => change_group(broker, wish, validate_only).await,
             RESOURCE_CLIENT_METRICS => change_client_metrics(broker, wish, validate_only).await,
             other => return Err(no_configs(other)),
         };
@@ -166,12 +163,12 @@ fn check_limits(
     configs: &BTreeMap<String, String>,
 ) -> Result<(), Refusal> {
     let mut all = broker.controller.image().own_configs().clone();
-    let before = Limits::of(&all).contradiction();
+    let before = group_contradictions(&all);
     match id {
         Some(_) => all.own.clone_from(configs),
         None => all.every.clone_from(configs),
     }
-    match Limits::of(&all).contradiction().filter(|text| before.as_ref() != Some(text)) {
+    match group_contradictions(&all).into_iter().find(|text| !before.contains(text)) {
         Some(text) => Err(Refusal::new(ResponseError::InvalidRequest, text)),
         None => Ok(()),
     }
@@ -179,14 +176,15 @@ fn check_limits(
 
 async fn change_group(
     broker: &Broker,
-    groups: &Coordinator,
     wish: &Wish<'_>,
     validate_only: bool,
 ) -> Result<Result<(), Error>, Refusal> {
     let group = named_group(wish.name)?;
     let seen = broker.controller.image().set_for_group(group);
     let configs = wish.changed(Scope::Group, &seen)?;
-    check_group(&configs, &groups.limits().consumer)?;
+    check_group(&configs, broker.controller.image().own_configs())
+        .map_err(|text| Refusal::new(ResponseError::InvalidConfig, text))?;
+    broker.check_known_to_all(&configs)?;
     if validate_only {
         return Ok(Ok(()));
     }
@@ -253,36 +251,6 @@ pub fn named_group(name: &str) -> Result<&str, Refusal> {
         }
         name => Ok(name),
     }
-}
-
-/// Checks a group's configs against the bounds of the broker and each other, in Kafka's words.
-fn check_group(configs: &BTreeMap<String, String>, limits: &ConsumerLimits) -> Result<(), Refusal> {
-    let own = |name: &str| configs.get(name).and_then(|value| value.parse::<i32>().ok());
-    let bounded = [
-        (SESSION_TIMEOUT, limits.session_timeout_ms),
-        (HEARTBEAT_INTERVAL, limits.heartbeat_interval_ms),
-        (ASSIGNMENT_INTERVAL, limits.assignment_interval_ms),
-    ];
-    let refuse = |text: String| Err(Refusal::new(ResponseError::InvalidConfig, text));
-    for (name, bounds) in bounded {
-        let bound = |side: &str| {
-            format!("group.{}", name.replacen("consumer.", &format!("consumer.{side}."), 1))
-        };
-        match own(name) {
-            Some(value) if value < bounds.min => {
-                return refuse(format!("{name} must be greater than or equal to {}", bound("min")));
-            }
-            Some(value) if value > bounds.max => {
-                return refuse(format!("{name} must be less than or equal to {}", bound("max")));
-            }
-            _ => {}
-        }
-    }
-    let session = limits.session_timeout_ms.of(own(SESSION_TIMEOUT));
-    if session <= limits.heartbeat_interval_ms.of(own(HEARTBEAT_INTERVAL)) {
-        return refuse(format!("{SESSION_TIMEOUT} must be greater than {HEARTBEAT_INTERVAL}"));
-    }
-    Ok(())
 }
 
 impl Wish<'_> {

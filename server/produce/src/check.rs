@@ -27,6 +27,8 @@ pub(super) struct Rules<'a> {
     pub(super) settings: &'a TopicSettings,
     /// The topic's `jangbu.validate.compressed`.
     pub(super) validate_compressed: bool,
+    /// The topic's `max.decompressed.message.bytes`.
+    pub(super) record_bytes_max: Option<u64>,
     pub(super) now_ms: i64,
     /// Where it is to go.
     pub(super) topic: &'a str,
@@ -37,7 +39,16 @@ impl<'a> Rules<'a> {
     /// The rules for a request of `version` to partition `index` of `topic`.
     pub(super) fn new(version: i16, topic: &'a Topic, index: i32, now_ms: i64) -> Self {
         let (settings, validate_compressed) = (&topic.settings, topic.extra.validate_compressed);
-        Self { version, settings, validate_compressed, now_ms, topic: &topic.name, index }
+        let record_bytes_max = topic.extra.record_bytes_max;
+        Self {
+            version,
+            settings,
+            validate_compressed,
+            record_bytes_max,
+            now_ms,
+            topic: &topic.name,
+            index,
+        }
     }
 
     /// `work` with a copy of these rules, to be run on another thread.
@@ -45,18 +56,30 @@ impl<'a> Rules<'a> {
     where
         F: FnOnce(&Rules<'_>) -> T,
     {
-        let Self { version, validate_compressed, now_ms, index, .. } = self;
+        let Self { version, validate_compressed, record_bytes_max, now_ms, index, .. } = self;
         let (settings, topic) = (*self.settings, self.topic.to_owned());
         move || {
             let (settings, topic) = (&settings, topic.as_str());
-            work(&Rules { version, settings, validate_compressed, now_ms, topic, index })
+            work(&Rules {
+                version,
+                settings,
+                validate_compressed,
+                record_bytes_max,
+                now_ms,
+                topic,
+                index,
+            })
         }
     }
 
     /// Whether a batch may be stored on the word of its header, without reading its records. A key index
-    /// needs valid records, whatever `jangbu.validate.compressed` says.
+    /// and a record size limit need valid records, whatever `jangbu.validate.compressed` says.
     pub(super) fn trusts(&self, header: &Header) -> bool {
-        if header.codec() == 0 || self.validate_compressed || self.settings.keyed() {
+        if header.codec() == 0
+            || self.validate_compressed
+            || self.settings.keyed()
+            || self.record_bytes_max.is_some()
+        {
             return false;
         }
         // The base timestamp is that of the first record, so the maximum cannot be smaller.
@@ -224,6 +247,7 @@ pub(super) mod tests {
             version: 9,
             settings,
             validate_compressed: true,
+            record_bytes_max: None,
             now_ms: 1_000,
             topic: "t",
             index: 4,

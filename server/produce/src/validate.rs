@@ -58,8 +58,10 @@ pub(super) fn read(
     let valid = Valid { max_timestamp: NO_TIMESTAMP, is_sequential: true };
     let mut found =
         Findings { valid, bounds, named: Vec::new(), rejected: 0, has_bad_timestamp: false };
+    let mut largest = 0;
     records::scan(codec, body, header.record_count, bytes_max, |index, outline| {
-        let Outline { head, has_key, .. } = outline;
+        let Outline { head, has_key, bytes, .. } = outline;
+        largest = bytes.max(largest);
         let timestamp = header.base_timestamp.saturating_add(head.timestamp_delta);
         found.valid.max_timestamp = found.valid.max_timestamp.max(timestamp);
         found.valid.is_sequential &= head.offset_delta == i64::from(index);
@@ -70,7 +72,14 @@ pub(super) fn read(
         }
         ControlFlow::Continue(())
     })?;
-    Ok(found)
+    match rules.record_bytes_max {
+        Some(limit) if largest > limit && header.codec() != 0 => {
+            Err(ScanError::Malformed(format!(
+                "a record decompresses to {largest} bytes, which exceeds the topic's max.decompressed.message.bytes of {limit}"
+            )))
+        }
+        _ => Ok(found),
+    }
 }
 
 impl From<ScanError> for Rejection {

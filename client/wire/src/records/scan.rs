@@ -31,6 +31,8 @@ pub struct Outline {
     pub head: Head,
     /// Whether its key is not null.
     pub has_key: bool,
+    /// Its size, without the length field.
+    pub bytes: u64,
 }
 
 /// Why a scan failed.
@@ -145,7 +147,11 @@ fn contiguous(chunk: &[u8]) -> Option<(Outline, &[u8])> {
         name?;
         (_, rest) = nullable(value)?;
     }
-    let outline = Outline { head: Head { timestamp_delta, offset_delta }, has_key: key.is_some() };
+    let outline = Outline {
+        head: Head { timestamp_delta, offset_delta },
+        has_key: key.is_some(),
+        bytes: record.len() as u64,
+    };
     rest.is_empty().then_some((outline, after))
 }
 
@@ -159,7 +165,8 @@ struct Fields<'a, R> {
 
 impl<R: BufRead> Fields<'_, R> {
     fn record(mut self) -> Result<Outline, Fault> {
-        self.left = self.count()?;
+        let bytes = self.count()?;
+        self.left = bytes;
         self.skip(1)?;
         let timestamp_delta = self.varint(LONG_BYTES)?;
         let offset_delta = self.varint(INT_BYTES)?;
@@ -173,7 +180,7 @@ impl<R: BufRead> Fields<'_, R> {
         if self.left != 0 {
             return Err(Fault::Torn(self.index));
         }
-        Ok(Outline { head: Head { timestamp_delta, offset_delta }, has_key })
+        Ok(Outline { head: Head { timestamp_delta, offset_delta }, has_key, bytes })
     }
 
     /// A length or count, which is not negative.

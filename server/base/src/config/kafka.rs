@@ -1,6 +1,6 @@
 //! What a topic and a broker can be configured with: names, kinds, defaults, bounds, meaning.
 //!
-//! The set is that of Apache Kafka 4.3.0, so that every tool finds the names it asks for.
+//! The set is that of Apache Kafka 4.4.0, so that every tool finds the names it asks for.
 //!
 //! Invariants:
 //! - Data and pure functions: no I/O, no clock, no state.
@@ -18,6 +18,8 @@ mod effective;
 mod group;
 mod ignored;
 mod settings;
+#[doc(hidden)]
+pub mod share;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -44,7 +46,10 @@ pub use describe::{
 #[doc(hidden)]
 pub use effective::OFFSETS_PARTITIONS_MAX;
 #[doc(hidden)]
-pub use group::{ASSIGNMENT_INTERVAL, HEARTBEAT_INTERVAL, SESSION_TIMEOUT, describe_group};
+pub use group::{
+    ASSIGNMENT_INTERVAL, HEARTBEAT_INTERVAL, SESSION_TIMEOUT, check_group, describe_group,
+    group_contradictions,
+};
 pub use ignored::{ignored_reason, ignored_warning};
 pub use jangbu_engine::records::codec::Compression;
 pub use settings::{Durability, TimestampType, TopicSettings};

@@ -1,4 +1,4 @@
-//! Every topic, broker and group config of Kafka 4.3 and of jangbu is honoured, refused by name, or ignored with a warning.
+//! Every topic, broker and group config of Kafka 4.4 and of jangbu is honoured, refused by name, or ignored with a warning.
 //!
 //! Honoured means that some value changes the typed settings that the broker runs on. This is the lowest layer that
 //! sees all of them.
@@ -9,6 +9,7 @@ use std::path::Path;
 use crate::groups::{self, Limits, Machine};
 use crate::runtime::StateMachine;
 use crate::transactions::{self, Driver};
+use jangbu_base::config::kafka::share::ShareSettings;
 use jangbu_base::config::kafka::{
     Ask, BrokerConfigs, Change, Edit, ExtraSettings, Row, Scope, TopicSettings, Valid,
     broker_config, describe_broker, describe_group, describe_topic, ignored_warning, says_draining,
@@ -50,8 +51,24 @@ const CONTEXTS: [(&str, &str); 4] = [
 ];
 
 /// Every config has an allowed value among these, or among the words of its definition.
-const VALUES: [&str; 11] =
-    ["true", "false", "-1", "0", "1", "7", "0.25", "2097152", "0:1", "192.0.2.1:5", "text"];
+const VALUES: [&str; 16] = [
+    "true",
+    "false",
+    "-1",
+    "0",
+    "1",
+    "7",
+    "0.25",
+    "2097152",
+    "0:1",
+    "192.0.2.1:5",
+    "text",
+    "3",
+    "1500",
+    "3000",
+    "earliest",
+    "read_committed",
+];
 
 fn read(path: &str) -> String {
     std::fs::read_to_string(Path::new("..").join(path)).unwrap()
@@ -72,6 +89,13 @@ fn observed(scope: Scope, configs: &Configs) -> String {
         groups::check_interval(broker),
         (Machine::TOPIC.shape)(broker),
     );
+    // The brokers' bounds show in groups whose own values are extreme.
+    let extreme = |value: &str| -> Configs {
+        let rows = describe_group(&Configs::new(), broker, &Ask::default());
+        rows.iter().map(|row| (row.name.to_owned(), value.to_owned())).collect()
+    };
+    let shares = [of(Scope::Group), extreme("0"), extreme("2147483647")]
+        .map(|group| ShareSettings::new(&group, broker));
     let transactions = (transactions::Settings::of(broker), (Driver::TOPIC.shape)(broker));
     let node = (
         broker.leader_rate(),
@@ -81,7 +105,7 @@ fn observed(scope: Scope, configs: &Configs) -> String {
         broker.series_max(),
         says_draining(&broker.every),
     );
-    format!("{topics:?} {groups:?} {transactions:?} {node:?}")
+    format!("{topics:?} {groups:?} {shares:?} {transactions:?} {node:?}")
 }
 
 /// The sample values that are accepted, each with what is then stored. Asserts that the others are refused by name.
@@ -102,7 +126,7 @@ fn accepted(scope: Scope, name: &str) -> Vec<(&'static str, Configs)> {
 }
 
 fn walk(scope: Scope, kafka_names: &str, described: &[Row], may_be_ignored: &[&str]) {
-    let kafka = read(&format!("base/src/config/kafka/kafka-4.3-{kafka_names}.tsv"));
+    let kafka = read(&format!("base/src/config/kafka/kafka-4.4-{kafka_names}.tsv"));
     let kafka = kafka.lines().skip(1).map(|line| line.split('\t').next().unwrap());
     let mut names: BTreeSet<&str> = kafka.chain(described.iter().map(|row| row.name)).collect();
     names.extend(["nonsense", "listener.name.a.max.connections", "message.format.version"]);

@@ -32,41 +32,6 @@ impl Limits {
             consumer: ConsumerLimits::of(configs),
         }
     }
-
-    /// What of the configs contradicts something else, in Kafka's words (`GroupCoordinatorConfig`).
-    pub(crate) fn contradiction(&self) -> Option<String> {
-        let consumer = &self.consumer;
-        let (min, max) = self.session_timeout_ms;
-        if min > max {
-            let text = "group.max.session.timeout.ms must be greater than or equal to group.min.session.timeout.ms";
-            return Some(text.to_owned());
-        }
-        for (what, bounded) in [
-            ("heartbeat.interval.ms", consumer.heartbeat_interval_ms),
-            ("session.timeout.ms", consumer.session_timeout_ms),
-            ("assignment.interval.ms", consumer.assignment_interval_ms),
-        ] {
-            let Bounded { value, min, max } = bounded;
-            let at_least = "must be greater than or equal to";
-            if max < min {
-                return Some(format!(
-                    "group.consumer.max.{what} {at_least} group.consumer.min.{what}"
-                ));
-            }
-            if value < min {
-                return Some(format!("group.consumer.{what} {at_least} group.consumer.min.{what}"));
-            }
-            if value > max {
-                let at_most = "must be less than or equal to";
-                return Some(format!("group.consumer.{what} {at_most} group.consumer.max.{what}"));
-            }
-        }
-        let is_heard_in_time =
-            consumer.heartbeat_interval_ms.value < consumer.session_timeout_ms.value;
-        (!is_heard_in_time).then(|| {
-            "group.consumer.heartbeat.interval.ms must be less than group.consumer.session.timeout.ms".to_owned()
-        })
-    }
 }
 
 impl ConsumerLimits {
@@ -108,38 +73,5 @@ mod tests {
         assert_eq!(limits.retention_ms, 7 * 24 * 3_600_000);
         assert_eq!(limits.consumer, ConsumerLimits::default());
         assert_eq!(limits.members_max, i32::MAX.unsigned_abs() as usize);
-    }
-
-    #[test]
-    fn configs_that_contradict_each_other_are_named() {
-        let with = |configs: &[(&str, &str)]| {
-            let every = configs.iter().map(|(name, value)| (name.to_string(), value.to_string()));
-            let every = every.collect();
-            Limits::of(&BrokerConfigs { every, ..BrokerConfigs::default() }).contradiction()
-        };
-        assert_eq!(with(&[]), None);
-        for (name, value, other) in [
-            ("group.min.session.timeout.ms", "1800001", "group.max.session.timeout.ms"),
-            ("group.consumer.session.timeout.ms", "44999", "group.consumer.min.session.timeout.ms"),
-            ("group.consumer.session.timeout.ms", "60001", "group.consumer.max.session.timeout.ms"),
-            (
-                "group.consumer.min.session.timeout.ms",
-                "90000",
-                "group.consumer.max.session.timeout.ms",
-            ),
-            (
-                "group.consumer.heartbeat.interval.ms",
-                "4999",
-                "group.consumer.min.heartbeat.interval.ms",
-            ),
-        ] {
-            let text = with(&[(name, value)]).expect(name);
-            assert!(text.contains(name) && text.contains(other), "{text}");
-        }
-        let slow = [
-            ("group.consumer.heartbeat.interval.ms", "45000"),
-            ("group.consumer.max.heartbeat.interval.ms", "50000"),
-        ];
-        assert!(with(&slow).is_some_and(|text| text.contains("group.consumer.session.timeout.ms")));
     }
 }

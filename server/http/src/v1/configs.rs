@@ -234,7 +234,7 @@ async fn apply(context: &Context, wish: &Wish<'_>) -> Result<(), ApiError> {
     // Checked before `change` does, so that a denied caller does not wait for the controller.
     authorize(&context.access, AlterConfigs, wish.resource_type, wish.name)?;
     require_quorum(&context.broker).await?;
-    Ok(change(&context.broker, &context.coordinators.groups, &context.access, wish, false).await?)
+    Ok(change(&context.broker, &context.access, wish, false).await?)
 }
 
 fn own_configs(context: &Context) -> BrokerConfigs {

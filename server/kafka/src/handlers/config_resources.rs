@@ -32,7 +32,7 @@ pub(super) async fn change_all(
             let text = "Each resource must appear at most once.";
             Err(Refusal::new(ResponseError::InvalidRequest, text))
         } else {
-            change(broker, call.groups(), call.access(), wish, validate_only).await
+            change(broker, call.access(), wish, validate_only).await
         });
     }
     results

@@ -5,9 +5,9 @@ use jangbu_broker::Broker;
 
 /// jangbu's own version of the peer protocol and the metadata commands.
 pub(super) const JANGBU_VERSION: &str = "jangbu.version";
-/// Kafka's `metadata.version` level 4.3-IV0. It names the Kafka release whose client protocol is served; jangbu does not use
+/// Kafka's `metadata.version` level 4.4-IV2. It names the Kafka release whose client protocol is served; jangbu does not use
 /// Kafka's metadata records.
-const KAFKA_4_3: i16 = 30;
+const KAFKA_4_4: i16 = 33;
 
 /// A feature that this broker supports.
 #[derive(Debug, Clone, Copy)]
@@ -33,7 +33,7 @@ pub(super) fn features(broker: &Broker) -> ([Feature; 5], i64) {
             max: level(version::CURRENT),
             finalized: level(active),
         },
-        Feature { name: "metadata.version", min: KAFKA_4_3, max: KAFKA_4_3, finalized: KAFKA_4_3 },
+        Feature { name: "metadata.version", min: KAFKA_4_4, max: KAFKA_4_4, finalized: KAFKA_4_4 },
         // Level 1 enables share groups (KIP-932), and level 2 their dead-letter queues (KIP-1191).
         Feature {
             name: "share.version",

@@ -120,7 +120,7 @@ check configs-group-alter "^Completed updating config for group $GROUP" group_co
 check configs-group "consumer.session.timeout.ms=50000 .*DYNAMIC_GROUP_CONFIG:consumer.session.timeout.ms=50000, DEFAULT_CONFIG:group.consumer.session.timeout.ms=45000" \
   group_configs --describe
 check configs-group-all "consumer.assignment.interval.ms=[0-9]+ .*DEFAULT_CONFIG:group.consumer.assignment.interval.ms=" group_configs --describe --all
-check configs-group-refused "consumer.session.timeout.ms must be less than or equal to group.consumer.max.session.timeout.ms" \
+check configs-group-refused "consumer.session.timeout.ms must be in the range [0-9]+ to 60000 inclusive" \
   refused group_configs --alter --add-config consumer.session.timeout.ms=60001
 check configs-group-delete "^Completed" group_configs --alter --delete-config consumer.session.timeout.ms
 check group-describe-state "^$GROUP .* Empty +0" groups --describe --group "$GROUP" --state
@@ -241,7 +241,7 @@ check metadata-quorum-leader "^LeaderId: +1$" quorum --status
 check metadata-quorum-lag "^MaxFollowerLag: +0$" quorum --status
 check metadata-quorum-replication "^1\s+\S{22}\s+[0-9]+\s+0\s+[0-9]+\s+[0-9]+\s+Leader" quorum --replication
 features() { sub org.apache.kafka.tools.FeatureCommand "$@"; }
-check features-describe "^Feature: metadata.version .*SupportedMaxVersion: 4.3-IV0\s+FinalizedVersionLevel: 4.3-IV0" features describe
+check features-describe "^Feature: metadata.version .*SupportedMaxVersion: 4.4-IV2\s+FinalizedVersionLevel: 4.4-IV2" features describe
 check features-transaction-version "^Feature: transaction.version .*SupportedMaxVersion: 2\s+FinalizedVersionLevel: 2" features describe
 check features-upgrade-to-the-current-level "metadata.version was upgraded to 30" features upgrade --feature metadata.version=30
 check features-upgrade-too-far "only supports versions [0-9]+-30" refused features upgrade --feature metadata.version=99

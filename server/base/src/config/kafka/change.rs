@@ -1,6 +1,6 @@
 //! A change of the configs that are set on a topic or a broker: what comes out of it, or why not.
 //!
-//! The checks, their order and their words are those of Kafka 4.3 (`ConfigAdminManager`,
+//! The checks, their order and their words are those of Kafka 4.4 (`ConfigAdminManager`,
 //! `ConfigurationControlManager`). Values are stored trimmed, and lists without repeated elements, which
 //! is what Kafka reads out of them.
 //!

@@ -92,6 +92,8 @@ impl TopicSettings {
         let has = |word| elements(policy).any(|element| element == word);
         // Syncing before each acknowledgement meets every flush limit; relaxed durability does not.
         let needs_sync = of("flush.messages")? < i64::MAX || of("flush.ms")? < RELAXED_SYNC_MS;
+        // A share group forgets a record as soon as its dead letter is acknowledged.
+        let needs_sync = needs_sync || boolean(text(DEAD_LETTERS)?) == Some(true);
         Ok(Self {
             deletes_old_records: has("delete"),
             // Only a changed broker default can combine the two.
@@ -136,6 +138,10 @@ impl TopicSettings {
     }
 }
 
+const DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
+const RECORD_BYTES: &str = "max.decompressed.message.bytes";
+/// Kafka's default and maximum, which stands for no limit.
+const RECORD_BYTES_UNLIMITED: u64 = 2_147_483_639;
 const AT_REST_LEVEL: &str = "jangbu.storage.compression.level";
 
 /// Further typed settings of one topic. New settings go here: [`TopicSettings`] is public with
@@ -156,6 +162,10 @@ pub struct ExtraSettings {
     pub value_schema: Enforcement,
     /// Tiered storage.
     pub tiering: Tiering,
+    /// Whether share groups may write dead letters to the topic.
+    pub accepts_dead_letters: bool,
+    /// The largest record that a compressed batch may hold, if there is a limit.
+    pub record_bytes_max: Option<u64>,
 }
 
 /// How the keys or the values of a topic are checked against the schema registry.
@@ -219,6 +229,9 @@ impl ExtraSettings {
                 "jangbu.value.payload.validation",
                 "confluent.value.subject.name.strategy",
             ])?,
+            accepts_dead_letters: boolean(text(DEAD_LETTERS)?) == Some(true),
+            record_bytes_max: Some(number(RECORD_BYTES, text(RECORD_BYTES)?)?)
+                .filter(|bytes: &u64| *bytes < RECORD_BYTES_UNLIMITED),
             tiering: Tiering::new(topic, broker)?,
             segment_ms: number("segment.ms", text("segment.ms")?)?,
             segment_bytes: number("segment.bytes", text("segment.bytes")?)?,

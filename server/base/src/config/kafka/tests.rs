@@ -1,7 +1,7 @@
-//! The tables agree with themselves and with Apache Kafka 4.3.0.
+//! The tables agree with themselves and with Apache Kafka 4.4.0.
 //!
 //! The `.tsv` files beside this one were extracted from Kafka's own definitions and compared with
-//! what a started Kafka 4.3.0 broker answers to DescribeConfigs.
+//! what a started Kafka 4.4.0 broker answers to DescribeConfigs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,13 +16,14 @@ use super::{
     topic_configs, topic_policies, validate_topic_config, validate_topic_configs,
 };
 
-const KAFKA_TOPIC: &str = include_str!("kafka-4.3-topic-defaults.tsv");
-const KAFKA_BROKER: &str = include_str!("kafka-4.3-broker-defaults.tsv");
+const KAFKA_TOPIC: &str = include_str!("kafka-4.4-topic-defaults.tsv");
+const KAFKA_BROKER: &str = include_str!("kafka-4.4-broker-defaults.tsv");
 
-/// Kafka's default would be slower for the first, and untrue for the others: no JMX, no Java classes, no such groups.
-const BROKER_DIFFERS: [&str; 8] = [
+/// Kafka's default would be slower for the intervals, and untrue for the others: no JMX, no Java classes, no such groups.
+const BROKER_DIFFERS: [&str; 9] = [
     "group.consumer.assignment.interval.ms",
     "group.coordinator.rebalance.protocols",
+    "group.share.assignment.interval.ms",
     "log.dir",
     "metric.reporters",
     "principal.builder.class",
@@ -31,12 +32,10 @@ const BROKER_DIFFERS: [&str; 8] = [
     "sasl.oauthbearer.jwt.validator.class",
 ];
 
-/// Kafka knows the first two, and describes them only where they are set; the next two are Kafka 4.4's, the others jangbu's.
-const BROKER_MORE: [&str; 11] = [
+/// Kafka knows the first two, and describes them only where they are set; the others are jangbu's.
+const BROKER_MORE: [&str; 9] = [
     "follower.replication.throttled.rate",
     "leader.replication.throttled.rate",
-    "log.remote.copy.lag.bytes",
-    "log.remote.copy.lag.ms",
     "jangbu.draining",
     "jangbu.heal.after.ms",
     "jangbu.schema.registry.url",
@@ -61,11 +60,11 @@ fn kind_text(def: &ConfigDef) -> String {
     format!("{:?}", def.kind).to_uppercase()
 }
 
-fn map(values: &[(&str, &str)]) -> BTreeMap<String, String> {
+pub(super) fn map(values: &[(&str, &str)]) -> BTreeMap<String, String> {
     values.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
 }
 
-fn broker(values: &[(&str, &str)]) -> BrokerConfigs {
+pub(super) fn broker(values: &[(&str, &str)]) -> BrokerConfigs {
     let mut started = BrokerValues::default();
     for (name, value) in values {
         started.set(name, *value).unwrap();
@@ -84,16 +83,14 @@ fn refusal(name: &str, value: &str) -> String {
 #[test]
 fn topic_configs_are_kafkas_with_its_kinds_defaults_and_synonyms() {
     let kafka: Vec<_> = fixture(KAFKA_TOPIC).collect();
-    let is_added = |name: &str| {
-        ["jangbu.", "confluent.", "remote.copy.lag."].iter().any(|it| name.starts_with(it))
-    };
+    let is_added = |name: &str| ["jangbu.", "confluent."].iter().any(|it| name.starts_with(it));
     let own = topic_configs().iter().filter(|def| !is_added(def.name));
     let ours: Vec<_> = own
         .map(|def| {
             (def.name, kind_text(def), default_text(def), def.broker_synonym.unwrap_or_default())
         })
         .collect();
-    assert_eq!(kafka.len(), 33);
+    assert_eq!(kafka.len(), 37);
     let kafka: Vec<_> = kafka
         .into_iter()
         .map(|[name, kind, default, synonym]| (name, kind.to_owned(), default, synonym))
@@ -123,7 +120,7 @@ fn broker_defaults_are_kafkas_except_where_jangbu_differs() {
             differs.push(name);
         }
     }
-    assert_eq!((count, broker_configs().len()), (340, 340 + BROKER_MORE.len()));
+    assert_eq!((count, broker_configs().len()), (350, 350 + BROKER_MORE.len()));
     for name in BROKER_MORE {
         assert!(broker_config(name).is_some(), "{name}");
     }
@@ -316,7 +313,7 @@ fn what_a_running_broker_takes_kafka_takes_too_but_for_groups() {
     let (groups, others): (Vec<&ConfigDef>, Vec<&ConfigDef>) =
         dynamic.partition(|def| DYNAMIC.contains(&def.name));
     assert!(others.iter().all(|def| !def.read_only));
-    assert_eq!((groups.len(), others.len()), (DYNAMIC.len(), 44));
+    assert_eq!((groups.len(), others.len()), (DYNAMIC.len(), 45));
 }
 
 #[test]
@@ -324,7 +321,7 @@ fn a_broker_reports_what_it_was_started_with_and_hides_secrets() {
     let ask = Ask { synonyms: true, ..Ask::default() };
     let broker = broker(&[("node.id", "1"), ("broker.id", "1"), ("ssl.key.password", "secret")]);
     let rows = describe_broker(&broker, &ask);
-    assert_eq!(rows.len(), 351);
+    assert_eq!(rows.len(), 359);
     let changeable = rows.iter().filter(|row| !row.read_only).map(|row| row.name);
     let mut taken: BTreeSet<_> =
         topic_configs().iter().filter_map(|def| def.broker_synonym).collect();
@@ -357,7 +354,7 @@ fn keys_synonyms_and_documentation_come_only_when_asked_for() {
     let rows = describe_topic(&map(&[]), &BrokerConfigs::default(), &ask);
     assert_eq!(rows[0].documentation, topic_config("retention.ms").map(|def| def.doc));
     let all = Ask { keys: Some(&[]), ..Ask::default() };
-    assert_eq!(describe_topic(&map(&[]), &BrokerConfigs::default(), &all).len(), 46);
+    assert_eq!(describe_topic(&map(&[]), &BrokerConfigs::default(), &all).len(), 48);
 }
 
 #[test]
@@ -495,6 +492,7 @@ fn a_flush_limit_that_relaxed_durability_cannot_meet_makes_a_topic_strict() {
         TopicSettings::new(&topic, &broker(defaults)).unwrap().durability
     };
     assert_eq!(of(&[("flush.messages", "1")], &[]), Durability::Strict);
+    assert_eq!(of(&[("errors.deadletterqueue.group.enable", "true")], &[]), Durability::Strict);
     assert_eq!(of(&[("flush.ms", "49")], &[]), Durability::Strict);
     assert_eq!(of(&[], &[("log.flush.interval.ms", "0")]), Durability::Strict);
     assert_eq!(of(&[("flush.ms", "50")], &[]), Durability::Relaxed);
@@ -510,6 +508,8 @@ fn extra_settings_follow_the_topic_else_the_broker_else_the_default() {
         value_schema: Default::default(),
         validate_compressed: true,
         at_rest_level: Some(1),
+        accepts_dead_letters: false,
+        record_bytes_max: None,
     };
     assert_eq!(ExtraSettings::defaults(), kafkas);
     let topic = map(&[("segment.ms", "5"), ("jangbu.validate.compressed", "False")]);
@@ -550,6 +550,6 @@ fn settings_of_an_unreadable_stored_value_are_an_error() {
 #[test]
 fn every_config_about_groups_that_a_running_node_takes_is_known() {
     for name in DYNAMIC {
-        assert!(super::BrokerConfigs::default().number::<i64>(name).is_some(), "{name}");
+        assert!(super::BrokerConfigs::default().number::<String>(name).is_some(), "{name}");
     }
 }

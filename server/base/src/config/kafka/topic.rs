@@ -22,6 +22,7 @@ static CONFIGS: &[ConfigDef] = rows! {
     "confluent.value.schema.validation" Boolean "false" () rw "Whether each record value must have the id of a schema that is registered under its subject.";
     "confluent.value.subject.name.strategy" String "io.confluent.kafka.serializers.subject.TopicNameStrategy" (one "io.confluent.kafka.serializers.subject.TopicNameStrategy" "io.confluent.kafka.serializers.subject.RecordNameStrategy" "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy" "TopicNameStrategy" "RecordNameStrategy" "TopicRecordNameStrategy") rw "How the subject of a record value is named for schema validation.";
     "delete.retention.ms" Long "86400000" (min 0) rw "Retention time for tombstones in compacted topics, in ms." => "log.cleaner.delete.retention.ms";
+    "errors.deadletterqueue.group.enable" Boolean "false" () rw "Whether share groups may write dead letters to the topic; true overrides jangbu.durability=relaxed.";
     "file.delete.delay.ms" Long "60000" (min 0) rw "Delay before the file of a deleted segment is removed, in ms." => "log.segment.delete.delay.ms";
     "flush.messages" Long "9223372036854775807" (min 1) rw "Number of messages after which a partition is synced to disk." => "log.flush.interval.messages";
     "flush.ms" Long "9223372036854775807" (min 0) rw "Maximum time a message stays unsynced, in ms." => "log.flush.interval.ms";
@@ -38,6 +39,7 @@ static CONFIGS: &[ConfigDef] = rows! {
     "local.retention.bytes" Long "-2" (min -2) rw "Bytes retained locally when remote storage is enabled; -2 means use retention.bytes." => "log.local.retention.bytes";
     "local.retention.ms" Long "-2" (min -2) rw "Local retention time when remote storage is enabled, in ms; -2 means use retention.ms." => "log.local.retention.ms";
     "max.compaction.lag.ms" Long "9223372036854775807" (min 1) rw "Maximum time a record may stay uncompacted, in ms." => "log.cleaner.max.compaction.lag.ms";
+    "max.decompressed.message.bytes" Int "2147483639" (1, 2147483639) rw "Maximum decompressed size of one record of a compressed batch, in bytes." => "max.decompressed.message.bytes";
     "max.message.bytes" Int "1048588" (min 0) rw "Maximum record batch size, in bytes." => "message.max.bytes";
     "message.timestamp.after.max.ms" Long "3600000" (min 0) rw "Maximum time a record timestamp may be ahead of the broker's clock, in ms." => "log.message.timestamp.after.max.ms";
     "message.timestamp.before.max.ms" Long "9223372036854775807" (min 0) rw "Maximum time a record timestamp may be behind the broker's clock, in ms." => "log.message.timestamp.before.max.ms";
@@ -111,6 +113,7 @@ static POLICIES: &[Policy] = policies! {
     "confluent.value.schema.validation" Acts Accept::Any, "values without a schema id of their subject are rejected";
     "confluent.value.subject.name.strategy" Acts Accept::Any, "names the subject that values are validated against";
     "delete.retention.ms" Acts Accept::Any, "sets how long tombstones are retained in a compacted topic";
+    "errors.deadletterqueue.group.enable" Acts Accept::Any, "share groups may write dead letters to the topic";
     "file.delete.delay.ms" NoMeaning Accept::Any, "there are no segment files";
     "flush.messages" Acts Accept::Any, "a limit overrides jangbu.durability=relaxed";
     "flush.ms" Acts Accept::Any, "a limit below 50 ms overrides jangbu.durability=relaxed";
@@ -127,6 +130,7 @@ static POLICIES: &[Policy] = policies! {
     "local.retention.bytes" Acts Accept::Any, "tiered records leave the disk as long as at least this many bytes remain";
     "local.retention.ms" Acts Accept::Any, "tiered records leave the disk at this age";
     "max.compaction.lag.ms" Acts Accept::Any, "records are compacted at this age regardless of the dirty ratio";
+    "max.decompressed.message.bytes" Acts Accept::Any, "compressed batches with a larger record are rejected; stored records are not affected";
     "max.message.bytes" Acts Accept::Any, "larger batches are rejected; socket.request.max.bytes also applies";
     "message.timestamp.after.max.ms" Acts Accept::Any, "later timestamps are rejected";
     "message.timestamp.before.max.ms" Acts Accept::Any, "earlier timestamps are rejected";

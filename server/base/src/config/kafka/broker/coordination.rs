@@ -1,6 +1,6 @@
 //! Broker configs of the group, share and transaction coordinators.
 //!
-//! Names, kinds, bounds and change rules are those of Apache Kafka 4.3.0.
+//! Names, kinds, bounds and change rules are those of Apache Kafka 4.4.0.
 //!
 //! Not here: which defaults differ from Kafka, and the column meanings (`broker.rs`, `table.rs`).
 
@@ -13,6 +13,8 @@ pub(super) const PRODUCER_EXPIRATION: &str = "producer.id.expiration.ms";
 pub(super) static ROWS: &[ConfigDef] = rows! {
     "add.partitions.to.txn.retry.backoff.max.ms" Int "100" (min 0) ro "Maximum backoff before retrying AddPartitionsToTxn, in ms.";
     "add.partitions.to.txn.retry.backoff.ms" Int "20" (min 1) ro "Initial backoff before retrying AddPartitionsToTxn, in ms.";
+    "errors.deadletterqueue.auto.create.topics.enable" Boolean "false" () rw "Whether a missing dead-letter topic is created automatically.";
+    "errors.deadletterqueue.topic.name.prefix" String "dlq." () rw "Required prefix of the names of dead-letter topics; if empty, any name is allowed.";
     "group.consumer.assignment.interval.ms" Int "0" (min 0) rw "Minimum interval between assignments of a consumer group, in ms.";
     "group.consumer.assignors" List "uniform,range" () ro "Server-side assignors for consumer groups; the first is the default.";
     "group.consumer.heartbeat.interval.ms" Int "5000" (min 1) ro "Interval between heartbeats of a consumer group member, in ms.";
@@ -34,7 +36,7 @@ pub(super) static ROWS: &[ConfigDef] = rows! {
     "group.max.session.timeout.ms" Int "1800000" () ro "Maximum session timeout a classic group member may request, in ms.";
     "group.max.size" Int "2147483647" (min 1) ro "Maximum number of members of a classic group.";
     "group.min.session.timeout.ms" Int "6000" () ro "Minimum session timeout a classic group member may request, in ms.";
-    "group.share.assignment.interval.ms" Int "1000" (min 0) rw "Minimum interval between assignments of a share group, in ms.";
+    "group.share.assignment.interval.ms" Int "0" (min 0) rw "Minimum interval between assignments of a share group, in ms.";
     "group.share.assignors" List "simple" () ro "Server-side assignors of share groups.";
     "group.share.delivery.count.limit" Int "5" (2, 10) ro "Maximum number of delivery attempts for a record in a share group.";
     "group.share.heartbeat.interval.ms" Int "5000" (min 1) ro "Interval between heartbeats of a share group member, in ms.";
@@ -56,6 +58,7 @@ pub(super) static ROWS: &[ConfigDef] = rows! {
     "group.share.record.lock.duration.ms" Int "30000" (1000, 3600000) ro "Duration of a record acquisition lock in a share group, in ms.";
     "group.share.session.timeout.ms" Int "45000" (min 1) ro "Session timeout of share group members, in ms.";
     "group.streams.assignment.interval.ms" Int "1000" (min 0) rw "Minimum interval between assignments of a streams group, in ms.";
+    "group.streams.assignors" List "sticky" () ro "Server-side task assignors for streams groups; the first is the default.";
     "group.streams.heartbeat.interval.ms" Int "5000" (min 1) ro "Interval between heartbeats of a streams group member, in ms.";
     "group.streams.initial.rebalance.delay.ms" Int "3000" (min 0) ro "Time to wait for more members before the first assignment of a streams group, in ms.";
     "group.streams.max.assignment.interval.ms" Int "15000" (min 0) ro "Maximum assignment interval that a streams group may configure, in ms.";
@@ -67,7 +70,9 @@ pub(super) static ROWS: &[ConfigDef] = rows! {
     "group.streams.min.heartbeat.interval.ms" Int "5000" (min 1) ro "Minimum heartbeat interval that a streams group may configure, in ms.";
     "group.streams.min.session.timeout.ms" Int "45000" (min 1) ro "Minimum session timeout that a streams group may configure, in ms.";
     "group.streams.num.standby.replicas" Int "0" (min 0) ro "Number of standby replicas per task of a streams group.";
+    "group.streams.rack.aware.assignment.tags" List "" () ro "Client tags over which the standby tasks of a streams group are spread.";
     "group.streams.session.timeout.ms" Int "45000" (min 1) ro "Session timeout of streams group members, in ms.";
+    "group.streams.topology.description.plugin.class" Class _ () ro "Plugin that stores the topology descriptions of streams groups.";
     "offset.metadata.max.bytes" Int "4096" () ro "Maximum size of the metadata of an offset commit, in bytes.";
     "offsets.commit.timeout.ms" Int "5000" (min 1) ro "Timeout for replicating an offset commit, in ms.";
     "offsets.load.buffer.size" Int "5242880" (min 1) ro "Read buffer size for loading committed offsets, in bytes.";
@@ -104,7 +109,9 @@ pub(super) static ROWS: &[ConfigDef] = rows! {
 };
 
 /// Broker configs about groups and transactions that a running node takes.
-pub(in crate::config::kafka) const DYNAMIC: [&str; 24] = [
+pub(in crate::config::kafka) const DYNAMIC: [&str; 46] = [
+    "errors.deadletterqueue.auto.create.topics.enable",
+    "errors.deadletterqueue.topic.name.prefix",
     "group.consumer.assignment.interval.ms",
     "group.consumer.heartbeat.interval.ms",
     "group.consumer.max.assignment.interval.ms",
@@ -119,6 +126,26 @@ pub(in crate::config::kafka) const DYNAMIC: [&str; 24] = [
     "group.max.session.timeout.ms",
     "group.max.size",
     "group.min.session.timeout.ms",
+    "group.share.assignment.interval.ms",
+    "group.share.delivery.count.limit",
+    "group.share.heartbeat.interval.ms",
+    "group.share.max.assignment.interval.ms",
+    "group.share.max.delivery.count.limit",
+    "group.share.max.heartbeat.interval.ms",
+    "group.share.max.partition.max.record.locks",
+    "group.share.max.record.lock.duration.ms",
+    "group.share.max.session.timeout.ms",
+    "group.share.max.share.sessions",
+    "group.share.max.size",
+    "group.share.min.assignment.interval.ms",
+    "group.share.min.delivery.count.limit",
+    "group.share.min.heartbeat.interval.ms",
+    "group.share.min.partition.max.record.locks",
+    "group.share.min.record.lock.duration.ms",
+    "group.share.min.session.timeout.ms",
+    "group.share.partition.max.record.locks",
+    "group.share.record.lock.duration.ms",
+    "group.share.session.timeout.ms",
     "offset.metadata.max.bytes",
     "offsets.retention.check.interval.ms",
     "offsets.retention.minutes",

@@ -1,6 +1,6 @@
 //! Broker configs about listeners, sockets, TLS, SASL, tokens and plug-ins for them.
 //!
-//! Names, kinds, bounds and change rules are those of Apache Kafka 4.3.0.
+//! Names, kinds, bounds and change rules are those of Apache Kafka 4.4.0.
 //!
 //! Not here: which defaults differ from Kafka, and the column meanings (`broker.rs`, `table.rs`).
 
@@ -50,6 +50,8 @@ pub(super) static ROWS: &[ConfigDef] = rows! {
     "sasl.login.retry.backoff.ms" Long "100" () ro "Initial backoff between login attempts, in ms.";
     "sasl.mechanism.controller.protocol" String "GSSAPI" () ro "SASL mechanism for communication with controllers.";
     "sasl.mechanism.inter.broker.protocol" String "GSSAPI" () rw "SASL mechanism for inter-broker communication.";
+    "sasl.oauthbearer.allow.unverified.audience" Boolean "false" () ro "Whether tokens are accepted without checking their audience.";
+    "sasl.oauthbearer.allow.unverified.issuer" Boolean "false" () ro "Whether tokens are accepted without checking their issuer.";
     "sasl.oauthbearer.assertion.algorithm" String "RS256" (any_case "ES256" "RS256") ro "Algorithm that signs client assertions.";
     "sasl.oauthbearer.assertion.claim.aud" String _ () ro "Audience claim of client assertions.";
     "sasl.oauthbearer.assertion.claim.exp.seconds" Int "300" (0, 86400) ro "Lifetime of a client assertion, in s.";

@@ -1,6 +1,6 @@
 //! Broker configs about the node itself, its controller, quotas and requests.
 //!
-//! Names, kinds, bounds and change rules are those of Apache Kafka 4.3.0.
+//! Names, kinds, bounds and change rules are those of Apache Kafka 4.4.0.
 //!
 //! Not here: which defaults differ from Kafka, and the column meanings (`broker.rs`, `table.rs`).
 

@@ -1,6 +1,6 @@
 //! Broker configs about logs, compaction, replication and remote storage.
 //!
-//! Names, kinds, bounds and change rules are those of Apache Kafka 4.3.0.
+//! Names, kinds, bounds and change rules are those of Apache Kafka 4.4.0.
 //!
 //! Not here: which defaults differ from Kafka, and the column meanings (`broker.rs`, `table.rs`).
 
@@ -59,6 +59,7 @@ pub(super) static ROWS: &[ConfigDef] = rows! {
     "log.roll.ms" Long _ () rw "Age at which a segment is rolled, in ms.";
     "log.segment.bytes" Int "1073741824" (min 1048576) rw "Size at which a segment is rolled, in bytes.";
     "log.segment.delete.delay.ms" Long "60000" (min 0) rw "Delay before the file of a deleted segment is removed, in ms.";
+    "max.decompressed.message.bytes" Int "2147483639" (1, 2147483639) rw "Maximum decompressed size of one record of a compressed batch, in bytes.";
     "message.max.bytes" Int "1048588" (min 0) rw "Maximum record batch size, in bytes.";
     "min.insync.replicas" Int "1" (min 1) rw "Minimum number of in-sync replicas required for a write with acks=all to succeed.";
     "num.recovery.threads.per.data.dir" Int "2" (min 1) rw "Number of threads per data directory for log recovery at startup.";
