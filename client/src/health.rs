@@ -6,6 +6,7 @@ mod backup;
 mod brokers;
 mod certificates;
 mod damage;
+mod dead_letters;
 mod discard;
 mod fallback;
 mod fetch;
@@ -38,6 +39,7 @@ const VERSIONS: &str = "versions";
 const SCRUB: &str = "scrub";
 const CERTIFICATES: &str = "certificates";
 const BACKUP: &str = "backup";
+const DEAD_LETTERS: &str = "dead_letters";
 
 /// The state of a cluster at one moment.
 ///
@@ -178,6 +180,7 @@ impl ClusterHealth {
             HealthCheck { name: SCRUB, findings: brokers::scrub(view) },
             HealthCheck { name: CERTIFICATES, findings: certificates::check(view) },
             HealthCheck { name: BACKUP, findings: backup::check(view) },
+            HealthCheck { name: DEAD_LETTERS, findings: dead_letters::check(view) },
         ]
     }
 
@@ -222,6 +225,7 @@ impl HealthCheck {
         SCRUB,
         CERTIFICATES,
         BACKUP,
+        DEAD_LETTERS,
     ];
 
     /// The status of its most serious finding.

@@ -60,7 +60,9 @@ pub fn spawn_tasks(
     services: &Arc<Services>,
     tasks: &TaskTracker,
 ) {
-    tasks.spawn(session::publish::retry(Context::anonymous(broker, coordinators, services)));
+    let context = Context::anonymous(broker, coordinators, services);
+    produce::dead_letters::install(context.clone());
+    tasks.spawn(session::publish::retry(context));
     if services.settings.no_http_api {
         return;
     }

@@ -8,6 +8,7 @@
 
 pub(crate) mod append;
 pub(crate) mod batches;
+pub(super) mod dead_letters;
 mod deliver;
 pub(crate) mod encoder;
 mod input;

@@ -42,9 +42,22 @@ const MESSAGE_CHARS_MAX: usize = 300;
 /// Appends batches, which follow each other in the payload. The output has an [`Outcome`] for each.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Append {
+    /// Since version 10.
+    #[serde(default)]
+    pub(super) author: Author,
     pub(super) topic: Uuid,
     /// The partition and size of each batch. Those of one partition are adjacent and in order.
     pub(super) batches: Vec<(i32, usize)>,
+}
+
+/// Who writes, which decides how that is authorized.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Author {
+    /// Needs Write on the topic.
+    #[default]
+    Caller,
+    /// A broker, for a share group. The topic must accept dead letters.
+    DeadLetters,
 }
 
 /// The base offset of a batch, or why it has none.
@@ -138,18 +151,28 @@ impl Operation for Append {
             }
             batches.push((partition, payload.split_to(size)));
         }
-        Ok((here(context, self.topic, batches).await?, Bytes::new()))
+        Ok((here(context, self.author, self.topic, batches).await?, Bytes::new()))
     }
 }
 
 /// Appends `batches`, each with its partition, on this node.
 pub(super) async fn here(
     context: Context,
+    author: Author,
     topic: Uuid,
     batches: Vec<(i32, Bytes)>,
 ) -> Result<Vec<Outcome>, ApiError> {
     let (broker, begun) = (&context.broker, Instant::now());
-    let topic = match broker.authorized_topic_by_id(&context.access, acl::Operation::Write, topic) {
+    let found = match author {
+        Author::Caller => {
+            broker.authorized_topic_by_id(&context.access, acl::Operation::Write, topic)
+        }
+        Author::DeadLetters => {
+            let accepting = broker.topic_by_id(topic).filter(|it| it.extra.accepts_dead_letters);
+            accepting.ok_or(ResponseError::UnknownTopicId)
+        }
+    };
+    let topic = match found {
         Err(ResponseError::UnknownTopicId) => return Err(behind()),
         found => found?,
     };
@@ -236,6 +259,10 @@ impl Writer<'_> {
         // Checked first, because an abdication during the proposal leaves it in doubt.
         if partition.has_abdicated() {
             return Err(append::rejection(&partition::Error::NotLeader));
+        }
+        // The opt-in makes the topic strict, but the replica learns that a moment after the metadata.
+        if topic.extra.accepts_dead_letters {
+            partition.set_durability(topic.settings.durability);
         }
         let target = Target::new("", topic.id, index);
         let to = Destination { topic, index, partition, target, guard: None };

@@ -13,7 +13,7 @@ use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
-use super::append::{self, Append, Failure, Outcome};
+use super::append::{self, Append, Author, Failure, Outcome};
 use super::batches::Batch;
 use crate::v1::context::Context;
 use crate::v1::error::ApiError;
@@ -45,7 +45,12 @@ struct Progress<'a> {
 }
 
 /// Writes `batches`, which are sorted by partition, and returns the outcome of each.
-pub(super) async fn deliver(context: &Context, topic: Uuid, batches: &[Batch]) -> Vec<Outcome> {
+pub(super) async fn deliver(
+    context: &Context,
+    author: Author,
+    topic: Uuid,
+    batches: &[Batch],
+) -> Vec<Outcome> {
     let (broker, deadline) = (&context.broker, Instant::now() + ROUNDS_TIME);
     let mut progress = Progress::new(batches);
     loop {
@@ -56,8 +61,10 @@ pub(super) async fn deliver(context: &Context, topic: Uuid, batches: &[Batch]) -
             let placed = current.partitions.get(usize::try_from(partition).ok()?)?;
             broker.leader_of(placed.group).map(|leader| leader.broker)
         });
-        let sending: Vec<_> =
-            calls.iter().map(|(node, call)| send(context, *node, topic, batches, call)).collect();
+        let sending: Vec<_> = calls
+            .iter()
+            .map(|(node, call)| send(context, (author, topic), *node, batches, call))
+            .collect();
         let mut has_advanced = false;
         for (call, outcomes) in calls.values().zip(join_all(sending).await) {
             has_advanced |= progress.record(call, outcomes);
@@ -74,8 +81,8 @@ pub(super) async fn deliver(context: &Context, topic: Uuid, batches: &[Batch]) -
 
 async fn send(
     context: &Context,
+    (author, topic): (Author, Uuid),
     node: i32,
-    topic: Uuid,
     batches: &[Batch],
     call: &Call,
 ) -> Vec<Outcome> {
@@ -85,14 +92,15 @@ async fn send(
         .map(|at| (batches[*at].partition, batches[*at].bytes.clone()))
         .collect();
     let result = if node == context.broker.id() {
-        append::here(context.clone(), topic, chosen).await
+        append::here(context.clone(), author, topic, chosen).await
     } else {
         let sizes = chosen.iter().map(|(partition, bytes)| (*partition, bytes.len())).collect();
         let payload = match chosen.as_slice() {
             [(_, only)] => only.clone(),
             all => all.iter().map(|(_, bytes)| &bytes[..]).collect::<Vec<_>>().concat().into(),
         };
-        let (operation, timeout) = (Append { topic, batches: sizes }, append::TIMEOUT + RELAY_TIME);
+        let (operation, timeout) =
+            (Append { author, topic, batches: sizes }, append::TIMEOUT + RELAY_TIME);
         context.call(node, operation, payload, timeout).await.map(|(outcomes, _)| outcomes)
     };
     let error = match result {

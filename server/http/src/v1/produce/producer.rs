@@ -16,6 +16,7 @@ use kafka_protocol::ResponseError;
 use tokio::sync::Semaphore;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::append::Author;
 use super::batches::{ENCODED_BYTES_MAX, Packing, Staged};
 use super::deliver::deliver;
 use super::quota::Throttle;
@@ -170,7 +171,7 @@ impl Producer {
         let packing = packing(broker, &topic);
         let is_heavy = records.encoded_bytes().max(self.upload.bytes.len()) > 4 * SMALL_BYTES;
         let packed = self.compute(is_heavy, move || records.pack(packing)).await?;
-        let outcomes = deliver(&self.context, topic.id, &packed.batches).await;
+        let outcomes = deliver(&self.context, Author::Caller, topic.id, &packed.batches).await;
         Ok(Report::new(&packed, outcomes))
     }
 
