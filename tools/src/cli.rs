@@ -17,6 +17,7 @@ mod init;
 mod inspect;
 mod produce;
 mod recover;
+pub(crate) mod redrive;
 pub(crate) mod restore;
 pub(crate) mod schema;
 mod security;

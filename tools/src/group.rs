@@ -4,6 +4,7 @@
 
 mod aim;
 mod describe;
+mod redrive;
 mod reset;
 
 use anyhow::Context;
@@ -22,6 +23,7 @@ pub(crate) async fn run(command: &GroupCommand, json: bool) -> anyhow::Result<()
         GroupCommand::List(brokers) => list(brokers, json).await,
         GroupCommand::Describe(args) => describe::run(args, json).await,
         GroupCommand::Reset(args) => reset::run(args, json).await,
+        GroupCommand::Redrive(args) => redrive::run(args, json).await,
         GroupCommand::Delete(args) => delete(args, json).await,
     }
 }

@@ -26,7 +26,7 @@ mod parquet;
 mod records;
 mod source;
 mod summary;
-mod transaction;
+pub(crate) mod transaction;
 mod workbook;
 mod writer;
 

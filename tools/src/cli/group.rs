@@ -36,6 +36,9 @@ Examples:
   jangbu group delete billing
   jangbu group delete billing --topic flights      (deletes only the offsets for that topic)")]
     Delete(DeleteArgs),
+    /// Send a share group's dead letters back to the partitions they came from.
+    #[command(after_help = super::redrive::HELP)]
+    Redrive(super::redrive::RedriveArgs),
 }
 
 const RESET_HELP: &str = "\

@@ -102,7 +102,7 @@ impl Transaction {
             Err(error) => error,
             Ok(()) => match self.producer.commit().await {
                 Ok(()) => {
-                    self.await_markers().await;
+                    await_markers(&self.client, &self.id).await;
                     return (Outcome::Committed, Ok(()));
                 }
                 Err(error @ (TransactionError::Retriable(_) | TransactionError::InDoubt(_))) => {
@@ -118,7 +118,7 @@ impl Transaction {
         };
         let error = self.explain(error);
         match self.producer.abort().await {
-            Ok(()) => self.await_markers().await,
+            Ok(()) => await_markers(&self.client, &self.id).await,
             Err(TransactionError::Retriable(reason)) => output::note(&format!(
                 "warning: cannot abort now ({reason}); read-committed consumers wait until the transaction times out, or \
                  until `jangbu txn abort {}`",
@@ -154,20 +154,20 @@ impl Transaction {
             self.id
         ))
     }
+}
 
-    /// The coordinator responds before it writes the markers. Waiting for them lets the next command see the outcome.
-    async fn await_markers(&self) {
-        let waiting = async {
-            while self.client.describe_transaction(&self.id).await.is_ok_and(|it| it.is_open()) {
-                tokio::time::sleep(MARKERS_PAUSE).await;
-            }
-        };
-        let _ = tokio::time::timeout(MARKERS_WAIT, waiting).await;
-    }
+/// The coordinator responds before it writes the markers. Waiting for them lets the next command see the outcome.
+pub(crate) async fn await_markers(client: &Client, id: &str) {
+    let waiting = async {
+        while client.describe_transaction(id).await.is_ok_and(|it| it.is_open()) {
+            tokio::time::sleep(MARKERS_PAUSE).await;
+        }
+    };
+    let _ = tokio::time::timeout(MARKERS_WAIT, waiting).await;
 }
 
 /// The error that `explain.rs` knows.
-pub(super) fn cause(error: TransactionError) -> anyhow::Error {
+pub(crate) fn cause(error: TransactionError) -> anyhow::Error {
     jangbu_client::Error::from(error).into()
 }
 

@@ -1,0 +1,82 @@
+//! Finds the record to send back: a letter's copy, or else the original in the source partition.
+
+use std::collections::HashMap;
+use std::ops::Range;
+
+use jangbu_client::{
+    Client, Error, ErrorCode, Isolation, Position, Received, Record, TopicPartition,
+};
+
+use super::letter::Source;
+use super::reader::Reader;
+
+const PARTITIONS_MAX: usize = 10_000;
+/// Partitions whose last read is kept, since neighbouring records often fail together.
+const READS_MAX: usize = 16;
+
+/// A source partition that exists.
+#[derive(Clone)]
+struct Log {
+    topic_id: Option<String>,
+    offsets: Range<i64>,
+}
+
+pub(super) struct Sources {
+    client: Client,
+    reader: Reader,
+    logs: HashMap<TopicPartition, Option<Log>>,
+    reads: HashMap<TopicPartition, (Range<i64>, Vec<Received>)>,
+}
+
+impl Sources {
+    pub(super) fn new(client: &Client) -> Self {
+        // The group received the record, whatever became of its transaction.
+        let reader = Reader::new(client, Isolation::Uncommitted);
+        Self { client: client.clone(), reader, logs: HashMap::new(), reads: HashMap::new() }
+    }
+
+    /// `None` if the partition is gone, or the original is needed and gone.
+    pub(super) async fn record(
+        &mut self,
+        source: &Source,
+        copy: Option<Record>,
+    ) -> anyhow::Result<Option<Record>> {
+        let Source { place, offset, topic_id } = source;
+        let Some(log) = self.log(place).await? else { return Ok(None) };
+        let is_recreated = topic_id.is_some() && *topic_id != log.topic_id;
+        if copy.is_some() || is_recreated || !log.offsets.contains(offset) {
+            return Ok(copy);
+        }
+        if !self.reads.get(place).is_some_and(|(span, _)| span.contains(offset)) {
+            let (records, end) = self.reader.read(place, *offset..log.offsets.end).await?;
+            if self.reads.len() >= READS_MAX {
+                self.reads.clear();
+            }
+            self.reads.insert(place.clone(), (*offset..end, records));
+        }
+        let (_, records) = &self.reads[place];
+        let found = records.binary_search_by_key(offset, |received| received.offset);
+        Ok(found.ok().map(|at| records[at].record.clone()))
+    }
+
+    async fn log(&mut self, place: &TopicPartition) -> anyhow::Result<Option<Log>> {
+        if let Some(log) = self.logs.get(place) {
+            return Ok(log.clone());
+        }
+        let offset = |at| self.client.offset(&place.topic, place.partition, at);
+        let log = match self.client.topic(&place.topic).await {
+            Ok(topic) if topic.partitions.iter().any(|it| it.number == place.partition) => {
+                let offsets = offset(Position::Earliest).await?..offset(Position::Latest).await?;
+                Some(Log { topic_id: topic.id(), offsets })
+            }
+            Ok(_) | Err(Error::UnknownTopic { .. }) => None,
+            Err(error) if error.code() == Some(ErrorCode::InvalidTopicException) => None,
+            Err(error) => return Err(error.into()),
+        };
+        if self.logs.len() >= PARTITIONS_MAX {
+            self.logs.clear();
+        }
+        self.logs.insert(place.clone(), log.clone());
+        Ok(log)
+    }
+}
