@@ -12,6 +12,7 @@ mod page;
 mod process;
 mod repair;
 mod security;
+mod shares;
 mod space;
 mod topics;
 mod transactions;
@@ -30,6 +31,7 @@ use jangbu_coordinator::Coordinators;
 use jangbu_coordinator::groups::LagReport;
 use page::Page;
 use process::Process;
+use shares::Shares;
 use topics::Topics;
 use transactions::Transactions;
 
@@ -45,10 +47,11 @@ struct Sources<'a> {
     damage: Damage,
     backup: Backup,
     process: Process,
-    /// The limit on the series of each of `topics`, `lag`, `transactions` and `clients`.
+    /// The limit on the series of each of `topics`, `lag`, `shares`, `transactions` and `clients`.
     series_max: usize,
     topics: Topics,
     lag: LagReport,
+    shares: Shares,
     transactions: Transactions,
     clients: Clients,
 }
@@ -63,11 +66,14 @@ pub(crate) async fn scrape(
 ) -> Result<String, JoinError> {
     let series_max = broker.controller.image().own_configs().series_max();
     let ongoing = coordinators.as_ref().map_or((0, None), |all| all.transactions.ongoing());
-    let lag = match coordinators {
-        Some(coordinators) => coordinators.groups.lag(&broker, series_max).await,
-        None => LagReport::default(),
+    let (lag, shares) = match coordinators {
+        Some(all) => tokio::join!(
+            all.groups.lag(&broker, series_max),
+            Shares::read(&broker, &all, series_max)
+        ),
+        None => (LagReport::default(), Shares::default()),
     };
-    spawn_blocking(move || render(&broker, series_max, lag, ongoing)).await
+    spawn_blocking(move || render(&broker, series_max, lag, shares, ongoing)).await
 }
 
 /// Queries RocksDB and the file system, so it may block.
@@ -75,6 +81,7 @@ fn render(
     broker: &Broker,
     series_max: usize,
     lag: LagReport,
+    shares: Shares,
     ongoing: (usize, Option<i64>),
 ) -> String {
     let sources = Sources {
@@ -90,6 +97,7 @@ fn render(
         series_max,
         topics: Topics::read(broker, series_max),
         lag,
+        shares,
         transactions: Transactions::read(broker, series_max, ongoing),
         clients: Clients::read(broker, series_max),
     };

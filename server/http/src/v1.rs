@@ -69,5 +69,5 @@ pub fn spawn_tasks(
     let (node, state) = (Arc::clone(broker), Arc::clone(services));
     tasks.spawn(async move { jangbu_broker::throughput::run(&node, &state.throughput).await });
     let sampled = Arc::clone(coordinators);
-    tasks.spawn(async move { sampled.groups.sample_lag().await });
+    tasks.spawn(async move { sampled.groups.sample_lag(&sampled.shares.store).await });
 }

@@ -15,6 +15,8 @@ use parking_lot::Mutex;
 use uuid::Uuid;
 
 use super::{Coordinator, TopicOffsets, partition_lag};
+use crate::share::backlog::{Backlog, by_topic};
+use crate::share::store::Store;
 use jangbu_broker::now_ms;
 
 const INTERVAL: Duration = Duration::from_secs(15);
@@ -114,19 +116,35 @@ impl Lag {
         });
         Self { total: offsets.lag(ends), partitions: known.collect() }
     }
+
+    fn of_share(backlogs: &[Backlog]) -> Self {
+        Self {
+            total: backlogs.iter().try_fold(0_i64, |sum, one| Some(sum.saturating_add(one.lag?))),
+            partitions: backlogs.iter().filter_map(|one| Some((one.id, one.lag?))).collect(),
+        }
+    }
 }
 
 impl Coordinator {
     /// Samples the lag until the node drains.
-    pub async fn sample_lag(&self) {
+    pub async fn sample_lag(&self, shares: &Store) {
         let sampling = async {
             loop {
                 tokio::time::sleep(INTERVAL).await;
-                let samples = self.samples().await;
+                let mut samples = self.samples().await;
+                samples.extend(self.share_samples(shares).await);
                 self.trends.record(now_ms(), samples);
             }
         };
         self.broker().draining.run_until_cancelled(sampling).await;
+    }
+
+    async fn share_samples(&self, shares: &Store) -> Vec<Sample> {
+        let ids = self.share_groups(|_| true).into_iter().map(|group| group.id).collect();
+        let samples = shares.backlogs(ids).await.into_iter().map(|(id, backlogs)| {
+            (id, by_topic(&backlogs).map(|(topic, some)| (topic.id, Lag::of_share(some))).collect())
+        });
+        samples.collect()
     }
 
     async fn samples(&self) -> Vec<Sample> {

@@ -51,8 +51,8 @@ impl Backlog {
 }
 
 /// Splits the backlogs of one group by topic.
-pub fn by_topic(backlogs: &[Backlog]) -> impl Iterator<Item = (&Topic, &[Backlog])> {
-    backlogs.chunk_by(|a, b| a.topic.id == b.topic.id).map(|some| (&*some[0].topic, some))
+pub fn by_topic(backlogs: &[Backlog]) -> impl Iterator<Item = (&Arc<Topic>, &[Backlog])> {
+    backlogs.chunk_by(|a, b| a.topic.id == b.topic.id).map(|some| (&some[0].topic, some))
 }
 
 type States = Vec<(Uuid, i32, State)>;

@@ -223,6 +223,31 @@ fn expected_of_transactions(key: ApiKey) -> &'static [&'static [ResponseError]] 
             &[&[NotCoordinator, CoordinatorNotAvailable, TransactionalIdNotFound]]
         }
         ApiKey::ListTransactions => &[&[CoordinatorLoadInProgress, InvalidRegularExpression]],
+        _ => expected_of_share_groups(key),
+    }
+}
+
+fn expected_of_share_groups(key: ApiKey) -> &'static [&'static [ResponseError]] {
+    match key {
+        ApiKey::ShareGroupHeartbeat => &[
+            COORDINATOR,
+            &[UnknownMemberId, FencedMemberEpoch, GroupMaxSizeReached, InvalidRequest],
+        ],
+        ApiKey::ShareGroupDescribe | ApiKey::DescribeShareGroupOffsets => &[COORDINATOR],
+        ApiKey::ShareFetch | ApiKey::ShareAcknowledge => &[
+            PARTITION,
+            &[
+                UnknownTopicId,
+                InvalidRequest,
+                InvalidRecordState,
+                ShareSessionNotFound,
+                InvalidShareSessionEpoch,
+                ShareSessionLimitReached,
+            ],
+        ],
+        ApiKey::AlterShareGroupOffsets | ApiKey::DeleteShareGroupOffsets => {
+            &[COORDINATOR, &[UnknownTopicOrPartition, NonEmptyGroup]]
+        }
         _ => expected_of_security(key),
     }
 }

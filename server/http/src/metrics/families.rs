@@ -4,7 +4,8 @@
 
 use super::page::{Kind, Page, plain, seconds};
 use super::{
-    Sources, backup, clients, errors, groups, health, repair, security, space, topics, transactions,
+    Sources, backup, clients, errors, groups, health, repair, security, shares, space, topics,
+    transactions,
 };
 use jangbu_base::resources::metrics::{LookupResult, index};
 use jangbu_base::resources::quotas::Kind as Quota;
@@ -34,6 +35,7 @@ pub(super) fn all() -> impl Iterator<Item = &'static Family> {
         health::FAMILIES,
         topics::FAMILIES,
         groups::FAMILIES,
+        shares::FAMILIES,
         transactions::FAMILIES,
         clients::FAMILIES,
         security::FAMILIES,

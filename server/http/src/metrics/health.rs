@@ -79,7 +79,7 @@ pub(super) static FAMILIES: &[Family] = &[
         "Series left out of this scrape because of a limit, by kind: topic, group, partition or client.",
         |from, page| {
             page.labelled(&["topic"], from.topics.omitted);
-            page.labelled(&["group"], from.lag.omitted);
+            page.labelled(&["group"], from.lag.omitted + from.shares.omitted);
             page.labelled(&["partition"], from.transactions.omitted);
             page.labelled(&["client"], from.clients.omitted);
         },

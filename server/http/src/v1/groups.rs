@@ -1,10 +1,11 @@
-//! `/groups`: consumer groups of both protocols, with their members, offsets and lag.
+//! `/groups`: consumer groups of both protocols and share groups, with their members, offsets and lag.
 //!
 //! Coordinators compute the lag and apply the caller's ACLs, so a list takes one request per broker.
 
 pub(crate) mod detail;
 pub mod list;
 pub(crate) mod reset;
+mod share;
 
 use axum::http::StatusCode;
 use bytes::Bytes;
@@ -43,6 +44,8 @@ pub(crate) enum GroupProtocol {
     Classic,
     /// KIP-848.
     Consumer,
+    /// A share group (KIP-932).
+    Share,
 }
 
 impl GroupProtocol {
@@ -53,7 +56,7 @@ impl GroupProtocol {
 
 /// Delete a group and its offsets.
 ///
-/// Needs Delete on the group. A group with members gives 409.
+/// Needs Delete on the group. A group with members or waiting dead letters gives 409.
 #[utoipa::path(
     delete,
     path = "/groups/{group}",
@@ -81,7 +84,7 @@ impl Operation for DeleteGroup {
 
     async fn run(self, context: Context, _: Bytes) -> Result<((), Bytes), ApiError> {
         let deleted = context.coordinators.groups.delete(&context.access, &self.group).await;
-        deleted.map_err(|code| failure(code, &self.group))?;
+        deleted.map_err(|code| share::deletion_failure(&context, code, &self.group))?;
         Ok(((), Bytes::new()))
     }
 }

@@ -6,11 +6,13 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use bytes::Bytes;
 use jangbu_engine::PartitionId;
+use kafka_protocol::ResponseError;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::{
-    GroupProtocol, UNKNOWN_LAG, authorize, failure, may_describe, require_coordinators, total,
+    GroupProtocol, UNKNOWN_LAG, authorize, failure, may_describe, require_coordinators, share,
+    total,
 };
 use crate::relay::Operation;
 use crate::v1::context::Context;
@@ -19,13 +21,15 @@ use crate::v1::error::ApiError;
 use crate::v1::extract::{Json, Path};
 use jangbu_base::security::acl;
 use jangbu_broker::access::Access;
+use jangbu_broker::now_ms;
 use jangbu_broker::topics::OFFSETS_TOPIC;
 use jangbu_coordinator::groups::{Description, MemberDescription, TopicOffsets, partition_lag};
+use jangbu_coordinator::share::backlog::Backlog;
 
 const MEMBERS_WITHHELD: &str =
     "members are not shown: that needs Describe on every topic that is assigned to them";
 
-/// A consumer group.
+/// A consumer group or share group.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct Group {
     id: String,
@@ -72,14 +76,22 @@ pub(crate) struct TopicPartitions {
 pub(crate) struct GroupOffset {
     pub(super) topic: String,
     pub(super) partition: i32,
+    /// In a share group the start offset, below which every record is finished.
     #[schema(required)]
     pub(super) committed: Option<i64>,
     /// The high watermark; null if the leader did not respond.
     #[schema(required)]
     end_offset: Option<i64>,
+    /// In a share group the backlog: records that are undelivered, unacknowledged or waiting for the dead-letter topic.
     #[schema(required)]
     lag: Option<i64>,
-    /// The member that the partition is assigned to.
+    /// Only in a share group: the age of the first record of the backlog, by its timestamp. 0 without one, absent if unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    oldest_age_ms: Option<i64>,
+    /// Only in a share group: records that are not yet written to the dead-letter topic.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    waiting_dead_letters: Option<i64>,
+    /// The member that the partition is assigned to. Null in a share group, where there can be several.
     #[schema(required)]
     member_id: Option<String>,
     /// The lag at each time of the group's `trend`. Empty without samples, and in a group of more than 1,000 partitions.
@@ -140,27 +152,42 @@ impl Operation for DescribeGroup {
     async fn run(self, context: Context, _: Bytes) -> Result<(Group, Bytes), ApiError> {
         let (id, groups) = (self.group, &context.coordinators.groups);
         authorize(&context.access, acl::Operation::Describe, &id)?;
-        let mut description = groups.describe(&id).await.map_err(|code| failure(code, &id))?;
+        let found = match groups.describe(&id).await {
+            Ok(group) => Ok((GroupProtocol::of(&group.overview), (group, Vec::new()))),
+            Err(ResponseError::GroupIdNotFound) => {
+                share::describe(&context, &id).await.map(|found| (GroupProtocol::Share, found))
+            }
+            Err(code) => Err(code),
+        };
+        let (protocol, (mut description, backlogs)) = found.map_err(|code| failure(code, &id))?;
+        let backlogs: HashMap<_, _> = backlogs.into_iter().map(|one| (one.id, one)).collect();
         let mut warnings = Vec::from_iter(hide_denied(&context.access, &mut description));
         let Description { overview, assignor, members } = description;
         let rows = rows(&overview.topics, &members);
         let partitions: BTreeSet<PartitionId> = rows.iter().map(|(id, _)| *id).collect();
         let ends = context.broker.reported_high_watermarks(&partitions).await;
-        if ends.len() < partitions.len() {
+        let is_unknown = |id: &PartitionId| {
+            !ends.contains_key(id) || backlogs.get(id).is_some_and(|one| one.lag.is_none())
+        };
+        if partitions.iter().any(is_unknown) {
             warnings.push(UNKNOWN_LAG.to_owned());
         }
         let topics = overview.topics.iter().map(|offsets| offsets.topic.id);
         let mut trend = groups.trends.of(&id, topics);
-        let complete = |(id, row): (PartitionId, GroupOffset)| GroupOffset {
-            trend: trend.partitions.remove(&id).unwrap_or_default(),
-            ..row.with_end(ends.get(&id))
+        let complete = |(id, row): (PartitionId, GroupOffset)| {
+            let trend = trend.partitions.remove(&id).unwrap_or_default();
+            let row = GroupOffset { trend, ..row.with_end(ends.get(&id)) };
+            match protocol {
+                GroupProtocol::Share => row.with_backlog(backlogs.get(&id)),
+                _ => row,
+            }
         };
         let offsets: Vec<_> = rows.into_iter().map(complete).collect();
         let samples = trend.totals.into_iter().map(|(time_ms, lag)| LagSample { time_ms, lag });
         let group = Group {
             id,
             state: overview.state.to_owned(),
-            protocol: GroupProtocol::of(&overview),
+            protocol,
             assignor,
             coordinator: context.broker.id(),
             lag: total(offsets.iter().filter(|row| row.committed.is_some()).map(|row| row.lag)),
@@ -212,6 +239,8 @@ fn rows(topics: &[TopicOffsets], members: &[MemberDescription]) -> Vec<(Partitio
                     committed,
                     end_offset: None,
                     lag: None,
+                    oldest_age_ms: None,
+                    waiting_dead_letters: None,
                     member_id: owner.map(|id| (*id).to_owned()),
                     trend: Vec::new(),
                 };
@@ -226,6 +255,16 @@ impl GroupOffset {
     fn with_end(self, end: Option<&i64>) -> Self {
         let lag = self.committed.zip(end).map(|(committed, end)| partition_lag(committed, *end));
         Self { end_offset: end.copied(), lag, ..self }
+    }
+
+    fn with_backlog(self, backlog: Option<&Backlog>) -> Self {
+        Self {
+            lag: backlog.and_then(|backlog| backlog.lag),
+            oldest_age_ms: backlog.and_then(|backlog| backlog.age_ms(now_ms())),
+            waiting_dead_letters: Some(backlog.map_or(0, |backlog| backlog.dead_letters)),
+            member_id: None,
+            ..self
+        }
     }
 }
 

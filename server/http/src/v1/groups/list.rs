@@ -1,12 +1,13 @@
 //! `GET /groups`: the groups of all coordinators, with their total lag.
 
 use std::cmp::Ordering;
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::{GroupProtocol, UNKNOWN_LAG, may_describe, total};
+use super::{GroupProtocol, UNKNOWN_LAG, may_describe, share, total};
 use crate::relay::Operation;
 use crate::v1::context::Context;
 use crate::v1::coordinators::{self, Share};
@@ -14,13 +15,14 @@ use crate::v1::error::ApiError;
 use crate::v1::extract::{Json, Query};
 use crate::v1::page::{Page, Paging, matches};
 use jangbu_base::security::acl::{self, Resource};
+use jangbu_broker::access::Access;
 use jangbu_broker::topics::OFFSETS_TOPIC;
-use jangbu_coordinator::groups::{Overview, TopicOffsets, listable};
+use jangbu_coordinator::groups::{Overview, ShareDescription, TopicOffsets, listable};
 
 /// The JSON of a summary without its id and topics.
 const SUMMARY_BYTES: usize = 128;
 
-/// A consumer group in a list.
+/// A consumer group or share group in a list.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct GroupSummary {
     id: String,
@@ -124,19 +126,20 @@ pub(crate) struct ListGroups {
 }
 
 impl ListGroups {
-    /// The matching groups by id, with only the topics that the caller may see, and the number of shards read.
-    fn select(&self, context: &Context) -> (Vec<Overview>, usize) {
-        let access = &context.access;
-        let is_listable = listable(access);
+    /// The matching consumer groups, the share groups with a matching id, and the number of shards read.
+    fn select(&self, context: &Context) -> (Vec<Overview>, Vec<ShareDescription>, usize) {
+        let is_listable = listable(&context.access);
         let is_wanted = |id: &str| matches(self.q.as_deref(), id) && is_listable(id);
         let (mut groups, coordinated) = context.coordinators.groups.overviews(is_wanted);
-        groups.retain_mut(|group| {
-            let has_offsets = access.allows(acl::Operation::Describe, Resource::Group(&group.id));
-            group.topics.retain(|offsets| has_offsets && may_describe(access, &offsets.topic.name));
-            self.topic.is_none() || group.topics.iter().any(|offsets| self.covers(offsets))
-        });
-        groups.sort_unstable_by(|a, b| a.id.cmp(&b.id));
-        (groups, coordinated)
+        groups.retain_mut(|group| self.restrict(&context.access, group));
+        (groups, context.coordinators.groups.share_groups(is_wanted), coordinated)
+    }
+
+    /// Removes the topics that the caller may not see. Returns whether the group still matches.
+    fn restrict(&self, access: &Access, group: &mut Overview) -> bool {
+        let has_offsets = access.allows(acl::Operation::Describe, Resource::Group(&group.id));
+        group.topics.retain(|offsets| has_offsets && may_describe(access, &offsets.topic.name));
+        self.topic.is_none() || group.topics.iter().any(|offsets| self.covers(offsets))
     }
 
     fn covers(&self, offsets: &TopicOffsets) -> bool {
@@ -155,27 +158,49 @@ impl Operation for ListGroups {
 
     async fn run(self, context: Context, _: Bytes) -> Result<(Self::Output, Bytes), ApiError> {
         let (filter, caller) = (self.clone(), context.clone());
-        let (groups, coordinated) = coordinators::scan(move || filter.select(&caller)).await?;
+        let (groups, shared, coordinated) =
+            coordinators::scan(move || filter.select(&caller)).await?;
         let partitions = groups
             .iter()
             .flat_map(|group| self.counted(group))
             .flat_map(TopicOffsets::partitions)
             .collect();
-        let ends = context.broker.reported_high_watermarks(&partitions).await;
-        let summary = |group: Overview| GroupSummary {
+        let ids = shared.iter().map(|group| group.id.clone()).collect();
+        let (ends, mut backlogs) = tokio::join!(
+            context.broker.reported_high_watermarks(&partitions),
+            context.coordinators.shares.store.backlogs(ids)
+        );
+        let summary = |group: Overview, protocol, lag| GroupSummary {
             state: group.state.to_owned(),
-            protocol: GroupProtocol::of(&group),
+            protocol,
             members: group.members,
             topics: group.topics.iter().map(|offsets| offsets.topic.name.clone()).collect(),
-            lag: total(self.counted(&group).map(|offsets| offsets.lag(&ends))),
+            lag,
             coordinator: context.broker.id(),
             id: group.id,
         };
-        let summaries = groups.into_iter().map(summary).collect();
-        let mut share = Share::new(summaries, coordinated, GroupSummary::bytes);
-        if ends.len() < partitions.len() {
-            share.warn(UNKNOWN_LAG);
+        let (mut summaries, mut is_partial) = (Vec::new(), ends.len() < partitions.len());
+        for group in groups {
+            let lag = total(self.counted(&group).map(|offsets| offsets.lag(&ends)));
+            let protocol = GroupProtocol::of(&group);
+            summaries.push(summary(group, protocol, lag));
         }
-        Ok((share, Bytes::new()))
+        for group in shared {
+            let mut backlogs = backlogs.remove(&group.id).unwrap_or_default();
+            let mut group = share::overview(&context.broker, &group, &backlogs);
+            if self.restrict(&context.access, &mut group) {
+                let counted: BTreeSet<_> = self.counted(&group).map(|it| it.topic.id).collect();
+                backlogs.retain(|one| counted.contains(&one.topic.id));
+                is_partial |= backlogs.iter().any(|one| one.lag.is_none());
+                let lag = total(backlogs.iter().map(|one| one.lag));
+                summaries.push(summary(group, GroupProtocol::Share, lag));
+            }
+        }
+        summaries.sort_unstable_by(|a, b| a.id.cmp(&b.id));
+        let mut part = Share::new(summaries, coordinated, GroupSummary::bytes);
+        if is_partial {
+            part.warn(UNKNOWN_LAG);
+        }
+        Ok((part, Bytes::new()))
     }
 }

@@ -1,4 +1,4 @@
-//! Previews and applies a reset of a group's committed offsets.
+//! Previews and applies a reset of a group's committed offsets, or of a share group's start offsets.
 //!
 //! Invariants:
 //! - A reset commits every partition of its scope or none, and each target is within its partition's offset range.
@@ -11,7 +11,7 @@ use kafka_protocol::ResponseError;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{authorize, detail, failure};
+use super::{authorize, detail, failure, share};
 use crate::relay::Operation;
 use crate::v1::context::{Context, catch_up, require};
 use crate::v1::coordinators::{self, Coordinated};
@@ -114,7 +114,8 @@ pub(super) async fn preview_offsets(
 
 /// Reset a group's offsets.
 ///
-/// Needs Read on the group and on the topics. A group with members gives 409. With `topic` or `offsets`, a missing group is created.
+/// Needs Read on the group and on the topics. A group with members gives 409. With `topic` or `offsets`, a missing group is created
+/// as a consumer group. A share group also loses its delivery counts, and gives 409 while dead letters wait.
 #[utoipa::path(
     post,
     path = "/groups/{group}/offsets/reset",
@@ -289,8 +290,13 @@ impl Operation for CommitOffsets {
         if offsets.iter().any(|(topic, ..)| context.broker.topic(topic).is_none()) {
             catch_up(&context.broker).await;
         }
-        let reset = context.coordinators.groups.reset(&context.access, &group, offsets).await;
-        reset.map_err(|code| failure(code, &group))?;
+        let groups = &context.coordinators.groups;
+        if groups.describe_share(&group).is_ok() {
+            share::reset(&context, &group, offsets).await?;
+        } else {
+            let reset = groups.reset(&context.access, &group, offsets).await;
+            reset.map_err(|code| failure(code, &group))?;
+        }
         Ok(((), Bytes::new()))
     }
 }
