@@ -7,7 +7,7 @@ from pathlib import Path
 from brokers.sides import Side
 from host.tools import CLIENTS
 
-VERSION = "4.3.0"
+VERSION = "4.4.0"
 FSYNC = "log.flush.interval.messages=1"
 # By default, a deleted topic's files are removed a minute later, during another broker's measurement.
 PROMPT_DELETION = ("log.segment.delete.delay.ms=250", "log.initial.task.delay.ms=1000")

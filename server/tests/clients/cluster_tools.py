@@ -3,7 +3,7 @@
 
 Usage: cluster_tools.py --toolbox COMMAND [--only-admin] [--record] [--drop-one] [--keep] JANGBU|kafka
 
-The tools are run as an operator runs them. Every exit code and every line they print is compared with what Apache Kafka 4.3.0
+The tools are run as an operator runs them. Every exit code and every line they print is compared with what Apache Kafka 4.4.0
 prints at the same step: `kafka` instead of a binary asks Kafka's own nodes, and must be green too. Where the two rightly differ, the
 step says so (`either`, `DIFFERENT`). First what is administered without moving anything (cluster/admin_steps.py), then moves and
 elections (cluster/tool_steps.py).

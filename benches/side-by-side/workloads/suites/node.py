@@ -1,6 +1,6 @@
 """Benchmark single-node jangbu, Kafka and NATS with interleaved workloads.
 
-Sides: `kafka` (4.3.0 with its defaults: an acknowledged record is in memory only), `kafka-fsync` (the same with
+Sides: `kafka` (4.4.0 with its defaults: an acknowledged record is in memory only), `kafka-fsync` (the same with
 log.flush.interval.messages=1: fsync before the acknowledgement, as jangbu does), `nats` (JetStream, which syncs every two
 minutes), `nats-always` (sync_interval: always) and `jangbu`. NATS takes part where its protocol has the
 same. Every load gets a topic of its own, which is deleted afterwards. See README.md.

@@ -1,6 +1,6 @@
 """What operators ask of a cluster with Kafka's tools: records, groups of both protocols, offsets, the nodes themselves.
 
-Each step's exit code and each line are compared with those in kafka-4.3.0-tools.txt, which Apache Kafka 4.3.0 printed
+Each step's exit code and each line are compared with those in kafka-4.4.0-tools.txt, which Apache Kafka 4.4.0 printed
 (`cluster_tools.py --record kafka` writes the file anew). DIFFERENT has what jangbu rightly prints instead.
 
 Not compared: addresses, ids that somebody drew, blanks, the order of lines, and numbers that tell of times or sizes.
@@ -17,7 +17,7 @@ from cluster.tools import (CLUSTER, CONFIGS, CONSUME, CONSUMER_PERF, DELETE_RECO
                            PRODUCER_PERF, QUORUM, TOPICS, VERSIONS)
 from crash import report
 
-RECORDED = pathlib.Path(__file__).with_name("kafka-4.3.0-tools.txt")
+RECORDED = pathlib.Path(__file__).with_name("kafka-4.4.0-tools.txt")
 PROTOCOL_PAGE = pathlib.Path(__file__).parents[4] / "docs/reference/generated/api-versions.md"
 TOPIC, PERF = "admin", "perf"
 LINES = [f"k{n}:line {n}" for n in range(30)]
@@ -38,8 +38,8 @@ NUMBER = re.compile(r"(?<!\w)-?\d+(?:\.\d+)?(?:E\d+)?")
 API = re.compile(r"\t(\w+)\((\d+)\): (\d+)(?: to (\d+))?")
 DOCUMENTED = re.compile(r"^\| (\d+) \| (\w+) \| [^|]* \| (\d+)-(\d+) \|", re.M)
 
-# WriteTxnMarkers 2 is only sent between Kafka's brokers.
-OLDER_THAN_KAFKA = {27: 1}
+# The newest served version by API key, as docs/reference/protocol.md lists them.
+OLDER_THAN_KAFKA = {18: 4, 27: 1, 28: 5, 42: 2}
 
 WRONG_FEATURE = ("Could not upgrade nonsense to N. The update failed for all features since the following feature had an error: Invalid update "
                  "version N for feature nonsense. ")
@@ -88,7 +88,7 @@ class AdminSteps:
         self.group_configs()
         if self.record:
             text = "".join(f"== {name}\n" + "".join(f"{line}\n" for line in lines) for name, lines in self.printed.items())
-            RECORDED.write_text("# What Apache Kafka 4.3.0 printed at each step of admin_steps.py.\n" + text)
+            RECORDED.write_text("# What Apache Kafka 4.4.0 printed at each step of admin_steps.py.\n" + text)
         missing = set(self.expected) - set(self.printed)
         self.bad |= report("every-step-that-was-recorded-was-gone-through", f"{missing}" if missing else None)
 
@@ -250,7 +250,7 @@ class AdminSteps:
         self.bad |= report("broker-api-newest", "; ".join(older))
 
     def features(self):
-        """jangbu has three of Kafka's features; the number of changes and the oldest metadata version differ."""
+        """jangbu has four of Kafka's features; the number of changes and the oldest metadata version differ."""
         code, lines = self.tools.run(FEATURES, "describe")
         self.compare("features-describe-group-version", code, [re.sub(r"Epoch: \d+", "", line) for line in lines if "group.version" in line])
         self.compare("features-describe-metadata-version", code,

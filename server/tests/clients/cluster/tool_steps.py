@@ -1,6 +1,6 @@
 """What is done with Kafka's tools, one step after the other, and what each must print.
 
-Every expectation here was green against Apache Kafka 4.3.0 (`cluster_tools.py kafka`). Invariant: a step leaves no move under
+Every expectation here was green against Apache Kafka 4.4.0 (`cluster_tools.py kafka`). Invariant: a step leaves no move under
 way, no throttle, and all nodes running, so that the next one begins with what its expectations say.
 """
 

@@ -1,4 +1,4 @@
-// Bad input in one partition: the error code Kafka 4.3 answers, and nothing else in the request is harmed.
+// Bad input in one partition: the error code Kafka 4.4 answers, and nothing else in the request is harmed.
 package main
 
 import (
@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// badInput is one case. code is what Kafka 4.3.0 answers. Where Kafka is careless, jangbu may do better:
+// badInput is one case. code is what Kafka 4.4.0 answers. Where Kafka is careless, jangbu may do better:
 // either is a list of further codes it may answer (what Kafka lets pass or calls UNKNOWN_SERVER_ERROR), and
 // harms says that Kafka refuses the whole request, which jangbu must not.
 type badInput struct {

@@ -243,8 +243,9 @@ check metadata-quorum-replication "^1\s+\S{22}\s+[0-9]+\s+0\s+[0-9]+\s+[0-9]+\s+
 features() { sub org.apache.kafka.tools.FeatureCommand "$@"; }
 check features-describe "^Feature: metadata.version .*SupportedMaxVersion: 4.4-IV2\s+FinalizedVersionLevel: 4.4-IV2" features describe
 check features-transaction-version "^Feature: transaction.version .*SupportedMaxVersion: 2\s+FinalizedVersionLevel: 2" features describe
-check features-upgrade-to-the-current-level "metadata.version was upgraded to 30" features upgrade --feature metadata.version=30
-check features-upgrade-too-far "only supports versions [0-9]+-30" refused features upgrade --feature metadata.version=99
+check features-share-version "^Feature: share.version .*SupportedMaxVersion: 2\s+FinalizedVersionLevel: 2" features describe
+check features-upgrade-to-the-current-level "metadata.version was upgraded to 33" features upgrade --feature metadata.version=33
+check features-upgrade-too-far "only supports versions [0-9]+-33" refused features upgrade --feature metadata.version=99
 check features-upgrade-refused "Invalid update version 3 for feature nonsense" refused features upgrade --feature nonsense=3
 cluster() { tool org.apache.kafka.tools.ClusterTool "$@"; }
 check cluster-id "^Cluster ID: \S{22}$" cluster cluster-id

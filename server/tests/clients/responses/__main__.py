@@ -77,7 +77,7 @@ def main():
     args = parser.parse_args()
     if args.record and args.pattern:
         parser.error("--record takes no pattern")
-    for module in ("cluster", "configs", "groups", "records", "security", "topics", "transactions"):
+    for module in ("cluster", "configs", "groups", "records", "security", "shares", "topics", "transactions"):
         importlib.import_module(f".cases.{module}", __package__)
     apis = [api for api in sorted(SCENARIOS) if args.pattern in api]
     if not apis:

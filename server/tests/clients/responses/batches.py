@@ -1,11 +1,12 @@
 """Builds record batches, and summarizes fetched ones."""
 
+import gzip
 import struct
 
 from .codec import varint
 
 TIMESTAMP = 1_700_000_000_000
-TRANSACTIONAL, CONTROL = 0x10, 0x20
+GZIP, TRANSACTIONAL, CONTROL = 0x01, 0x10, 0x20
 
 
 def crc32c(data):
@@ -21,9 +22,11 @@ def batch(producer=None, sequence=-1, attributes=0, timestamp=TIMESTAMP, value=b
     """Two records without keys, 1 ms apart. The header claims `count`."""
     identity = (producer["ProducerId"], producer["ProducerEpoch"]) if producer else (-1, -1)
     body = struct.pack(">hiqqqhii", attributes, 1, timestamp, timestamp + 1, *identity, sequence, count)
+    records = b""
     for delta in range(2):
         record = bytes([0, 2 * delta, 2 * delta, 1]) + varint(2 * len(value)) + value + b"\0"
-        body += varint(2 * len(record)) + record
+        records += varint(2 * len(record)) + record
+    body += gzip.compress(records, mtime=0) if attributes & GZIP else records
     return struct.pack(">qiibI", 0, len(body) + 9, -1, 2, crc32c(body)) + body
 
 

@@ -6,8 +6,8 @@ Fields that are 0 or false are omitted.
 import json
 from pathlib import Path
 
-PATH = Path(__file__).with_name("kafka-4.3.0.tsv")
-HEADER = "# Written by `responses.sh --record`: API, case, versions, response of Apache Kafka 4.3.0.\n"
+PATH = Path(__file__).with_name("kafka-4.4.0.tsv")
+HEADER = "# Written by `responses.sh --record`: API, case, versions, response of Apache Kafka 4.4.0.\n"
 
 
 def agree(a, b):

@@ -1,4 +1,4 @@
-"""Authorization, compared with Kafka 4.3 in the same run."""
+"""Authorization, compared with Kafka 4.4 in the same run."""
 
 import difflib
 import subprocess

@@ -180,7 +180,7 @@ class World:
 
     @cached_property
     def kafka(self) -> str:
-        """The SASL_PLAINTEXT address of Kafka 4.3, which has the users admin and alice."""
+        """The SASL_PLAINTEXT address of Kafka 4.4, which has the users admin and alice."""
         script, home = Path(__file__).parents[1] / "reference/kafka.sh", self.home / "kafka"
         address = f"127.0.0.1:{free_port()}"
         users = f'user_admin="{ADMIN_PASSWORD}" user_alice="{PASSWORD}"'
@@ -190,6 +190,7 @@ class World:
             "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
             "super.users=User:admin;User:ANONYMOUS",
             "offsets.topic.num.partitions=1",
+            "share.coordinator.state.topic.num.partitions=1",
             "transaction.state.log.num.partitions=1",
         ]
         environment = {**os.environ, "KAFKA_LISTENER": f"SASL_PLAINTEXT://{address}", "KAFKA_HEAP": "400m"}

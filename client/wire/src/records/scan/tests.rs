@@ -77,8 +77,13 @@ fn is_malformed(result: Result<Vec<Outline>, ScanError>) -> bool {
 #[test]
 fn every_framing_yields_the_same_records() {
     let plain = body();
-    let outline =
-        |i| Outline { head: Head { timestamp_delta: i, offset_delta: i }, has_key: i % 2 == 0 };
+    let mut rest = &plain[..];
+    let outline = |i| {
+        let (record, after) = crate::records::nullable(rest).unwrap();
+        rest = after;
+        let head = Head { timestamp_delta: i, offset_delta: i };
+        Outline { head, has_key: i % 2 == 0, bytes: record.unwrap().len() as u64 }
+    };
     let expected = Ok((0..300).map(outline).collect::<Vec<_>>());
     assert_eq!(outlines(0, &plain, 300, 0), expected);
     for (name, codec, packed) in framings(&plain) {

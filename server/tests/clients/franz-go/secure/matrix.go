@@ -27,7 +27,7 @@ type scenario struct {
 }
 
 var (
-	literals  = []string{"TOPIC $T", "TOPIC $N", "GROUP $G", "GROUP $G-new", "TRANSACTIONAL_ID $X", "CLUSTER kafka-cluster"}
+	literals  = []string{"TOPIC $T", "TOPIC $N", "GROUP $G", "GROUP $G-new", "GROUP $G-share", "TRANSACTIONAL_ID $X", "CLUSTER kafka-cluster"}
 	wildcards = []string{"TOPIC *", "GROUP *", "TRANSACTIONAL_ID *", "CLUSTER kafka-cluster"}
 	prefixes  = []string{"TOPIC $P", "GROUP $P", "TRANSACTIONAL_ID $P"}
 )
@@ -82,6 +82,8 @@ func (b *broker) prepare(prefix string) {
 	b.admin.must(b.request(kmsg.FindCoordinator, 3, `{"CoordinatorType":1,"CoordinatorKey":"$X"}`))
 	b.admin.must(b.request(kmsg.OffsetCommit, 8, commit))
 	b.admin.must(b.request(kmsg.InitProducerID, 4, initialize))
+	b.admin.must(b.request(kmsg.Produce, 11, produce))
+	b.admin.must(b.request(kmsg.AlterShareGroupOffsets, 0, resetShare))
 }
 
 // grant replaces all ACLs, and waits until the broker has the new ones.

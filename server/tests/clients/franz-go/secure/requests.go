@@ -16,9 +16,13 @@ const (
 	otherACL   = `"ResourceType":"TOPIC","ResourceName":"other","ResourcePatternType":"LITERAL","Principal":"User:other","Host":"*","Operation":"READ","PermissionType":"ALLOW"`
 	commit     = `{"Group":"$G","Topics":[{"Topic":"$T","TopicID":$ID,"Partitions":[{"Offset":0,"LeaderEpoch":-1,"Timestamp":-1}]}]}`
 	fetch      = `{"MaxWaitMillis":0,"Topics":[{"Topic":"$T","TopicID":$ID,"Partitions":[{"CurrentLeaderEpoch":-1,"LastFetchedEpoch":-1,"PartitionMaxBytes":1,"HighWatermark":9223372036854775807}]}]}`
+	produce    = `{"Acks":-1,"Topics":[{"Topic":"$T","TopicID":$ID,"Partitions":[{"Records":"$BATCH"}]}]}`
 	create     = `{"Topics":[{"Topic":"$T","NumPartitions":1,"ReplicationFactor":1}]}`
+	worker     = `"GroupID":"$G-share","MemberID":"m"`
+	resetShare = `{"GroupID":"$G-share","Topics":[{"Topic":"$T","Partitions":[{}]}]}`
+	accept     = `"Topics":[{"TopicID":$ID,"Partitions":[{"AcknowledgementBatches":[{"AcknowledgeTypes":[1]}]}]}]`
 	initialize = `{"TransactionalID":"$X","TransactionTimeoutMillis":60000}`
-	resources = `"Resources":[{"ResourceType":"TOPIC","ResourceName":"$T"},{"ResourceType":"BROKER","ResourceName":"1"},` +
+	resources  = `"Resources":[{"ResourceType":"TOPIC","ResourceName":"$T"},{"ResourceType":"BROKER","ResourceName":"1"},` +
 		`{"ResourceType":"CLIENT_METRICS","ResourceName":"metrics"},{"ResourceType":"GROUP_CONFIG","ResourceName":"$G"}]`
 )
 
@@ -27,7 +31,7 @@ var probes = []probe{
 	{kmsg.Metadata, `{}`},
 	{kmsg.DescribeTopicPartitions, `{"Topics":[{"Topic":"$T"}]}`},
 	{kmsg.DescribeTopicPartitions, `{}`},
-	{kmsg.Produce, `{"Acks":-1,"Topics":[{"Topic":"$T","TopicID":$ID,"Partitions":[{"Records":"$BATCH"}]}]}`},
+	{kmsg.Produce, produce},
 	{kmsg.Produce, `{"Acks":-1,"TransactionID":"$X","Topics":[{"Topic":"$T","TopicID":$ID,"Partitions":[{"Records":"$XBATCH"}]}]}`},
 	{kmsg.Fetch, fetch},
 	{kmsg.ListOffsets, `{"Topics":[{"Topic":"$T","Partitions":[{"CurrentLeaderEpoch":-1,"Timestamp":-1,"MaxNumOffsets":1}]}]}`},
@@ -47,6 +51,16 @@ var probes = []probe{
 	{kmsg.ListGroups, `{}`},
 	{kmsg.ConsumerGroupHeartbeat, `{"Group":"$G-new","MemberID":"m","RebalanceTimeoutMillis":1000,"SubscribedTopicNames":["$T"],"Topics":[]}`},
 	{kmsg.ConsumerGroupDescribe, `{"Groups":["$G-new"],"IncludeAuthorizedOperations":true}`},
+
+	{kmsg.AlterShareGroupOffsets, resetShare},
+	{kmsg.DescribeShareGroupOffsets, `{"Groups":[{"GroupID":"$G-share",` + topicZero + `}]}`},
+	{kmsg.DescribeShareGroupOffsets, `{"Groups":[{"GroupID":"$G-share"}]}`},
+	{kmsg.ShareGroupHeartbeat, `{` + worker + `,"SubscribedTopicNames":["$T"]}`},
+	{kmsg.ShareGroupDescribe, `{"GroupIDs":["$G-share"],"IncludeAuthorizedOperations":true}`},
+	{kmsg.ShareFetch, `{` + worker + `,"MaxWaitMillis":10000,"MaxRecords":1,"BatchSize":1,"Topics":[{"TopicID":$ID,"Partitions":[{}]}]}`},
+	{kmsg.ShareAcknowledge, `{` + worker + `,"ShareSessionEpoch":-1,` + accept + `}`},
+	{kmsg.ShareGroupHeartbeat, `{` + worker + `,"MemberEpoch":-1}`},
+	{kmsg.DeleteShareGroupOffsets, `{"GroupID":"$G-share","Topics":[{"Topic":"$T"}]}`},
 
 	{kmsg.InitProducerID, `{}`},
 	{kmsg.InitProducerID, initialize},

@@ -425,7 +425,7 @@ public final class Suite extends Checks {
         }
     }
 
-    /** Every topic key of Kafka 4.3 with its default, for a fresh topic with one override. */
+    /** Every topic key of Kafka 4.4 with its default, for a fresh topic with one override. */
     static final String TOPIC_DEFAULTS = """
         cleanup.policy=delete compression.gzip.level=-1 compression.lz4.level=9 compression.type=producer
         compression.zstd.level=3 delete.retention.ms=86400000 file.delete.delay.ms=60000
@@ -436,6 +436,7 @@ public final class Suite extends Checks {
         min.cleanable.dirty.ratio=0.5 min.compaction.lag.ms=0 min.insync.replicas=1 preallocate=false
         remote.storage.enable=false retention.bytes=-1 segment.bytes=1073741824
         segment.index.bytes=10485760 segment.jitter.ms=0 segment.ms=604800000
+        errors.deadletterqueue.group.enable=false max.decompressed.message.bytes=2147483639
         unclean.leader.election.enable=false""";
 
     static void topicConfigs() throws Exception {

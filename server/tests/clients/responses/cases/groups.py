@@ -2,7 +2,7 @@
 
 import struct
 
-from ..session import GROUP, scenario
+from ..session import GROUP, scenario, until
 
 
 def joining(s, base="g", topic="t"):
@@ -32,6 +32,22 @@ def subscribing(s, topic, base="modern"):
     return dict(member, SubscribedTopicNames=[topic], TopicPartitions=[])
 
 
+def sharing(s, topic, base="share", member_id="m", configs=None):
+    """Returns a member of a share group that starts at the earliest offset, once it has an assignment."""
+    timers = {"assignment.interval": "0", "session.timeout": "60000", "record.lock.duration": "60000"}
+    defaults = {f"share.{name}.ms": value for name, value in timers.items()} | {"share.auto.offset.reset": "earliest"}
+    s.configure(GROUP, s.name(base), defaults | (configs or {}))
+    member = dict(GroupId=s.name(base), MemberId=member_id, MemberEpoch=0)
+
+    def heartbeat():
+        response = s.must("ShareGroupHeartbeat", 1, SubscribedTopicNames=[topic], **member)
+        member["MemberEpoch"] = response["MemberEpoch"]
+        return response["Assignment"]
+
+    until(heartbeat, lambda assignment: assignment and assignment["TopicPartitions"])
+    return member
+
+
 def committing(s, topic, index=0, base="g", **fields):
     partition = dict(PartitionIndex=index, CommittedOffset=5) | fields
     return dict(GroupId=s.name(base), Topics=[dict(Name=topic, TopicId=s.id(topic), Partitions=[partition])])
@@ -47,7 +63,9 @@ def every_kind(s):
     for base in ("left", "simple"):
         s.must("OffsetCommit", 8, **committing(s, topic, base=base))
     s.must("ConsumerGroupHeartbeat", 1, **subscribing(s, topic))
-    bases = ("stable", "syncing", "left", "simple", "modern", "missing")
+    sharing(s, topic)
+    s.must("ShareGroupHeartbeat", 1, **sharing(s, topic, "idle") | {"MemberEpoch": -1})
+    bases = ("stable", "syncing", "left", "simple", "modern", "share", "idle", "missing")
     return [*((base, s.name(base)) for base in bases), ("empty group id", "")]
 
 
@@ -78,6 +96,7 @@ def join_group(s):
     s.check("with member id", valid, MemberId=member)
     s.check("unknown member", valid, MemberId="nobody")
     s.check("empty group id", valid, GroupId="")
+    s.check("share group", valid, GroupId=sharing(s, s.topic())["GroupId"])
     s.check("short session", valid, SessionTimeoutMs=1)
     s.check("long session", valid, SessionTimeoutMs=1_800_001)
     s.check("other type", valid, ProtocolType="connect")
@@ -163,6 +182,7 @@ def offset_commit(s):
     s.check("valid", valid)
     s.check("null metadata", committing(s, topic, CommittedMetadata=None))
     s.check("large metadata", committing(s, topic, CommittedMetadata="m" * 5000))
+    s.check("share group", valid, GroupId=sharing(s, topic)["GroupId"])
     s.check("negative offset", committing(s, topic, CommittedOffset=-5))
     for case, name, index in s.bad_partitions(topic):
         s.check(case, committing(s, name, index))
@@ -190,6 +210,7 @@ def offset_fetch(s):
     for case, name, index in [("valid", topic, 0), ("no commit", topic, 1), *s.bad_partitions(topic)]:
         s.check(case, read(s.name("g"), name, index))
     s.check("unknown group", read(s.name("missing")))
+    s.check("share group", read(sharing(s, topic)["GroupId"]))
     s.check("empty group id", read(""))
     if s.version >= 2:
         s.check("all", read(s.name("g"), None), RequireStable=True)
@@ -225,6 +246,7 @@ def consumer_group_heartbeat(s):
     s.check("fenced instance", member, MemberId="other", InstanceId="i")
     s.check("unreleased instance", first, MemberId="other")
     s.check("empty group id", first, GroupId="")
+    s.check("share group", first, GroupId=sharing(s, topic)["GroupId"])
     s.check("empty rack", first, RackId="")
     s.check("no timeout", first, RebalanceTimeoutMs=-1)
     s.check("no subscription", first, SubscribedTopicNames=None)

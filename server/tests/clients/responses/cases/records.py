@@ -1,6 +1,6 @@
 """Writing, reading and trimming partitions."""
 
-from ..batches import CONTROL, TIMESTAMP, TRANSACTIONAL, batch
+from ..batches import CONTROL, GZIP, TIMESTAMP, TRANSACTIONAL, batch
 from ..session import TIMEOUT, scenario
 from .transactions import begin, finish
 
@@ -40,6 +40,9 @@ def produce(s):
     s.check("internal topic", s.records("__consumer_offsets", batch()))
     s.check("no key", s.records(s.topic("compacted", configs={"cleanup.policy": "compact"}), batch()))
     s.check("append time", s.records(s.topic("timed", configs={"message.timestamp.type": "LogAppendTime"}), batch()))
+    limited = s.topic("limited", configs={"max.decompressed.message.bytes": "16"})
+    for case, codec, size in [("record at the limit", GZIP, 10), ("large record", GZIP, 11), ("uncompressed", 0, 11)]:
+        s.check(case, s.records(limited, batch(attributes=codec, value=bytes(size))))
     owner = begin(s)
     request = s.records(topic, batch(owner, 0, TRANSACTIONAL))
     s.check("partition not added", request, TransactionalId=owner["TransactionalId"])
