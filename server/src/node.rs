@@ -305,7 +305,7 @@ impl Node {
         v1::spawn_tasks(broker, &coordinators, opened.status.services(), &tasks);
         let backups = Backups::start(broker, &coordinators, &tasks);
         opened.status.set_backups(&backups);
-        let services = Arc::new(Services { coordinators: Arc::clone(&coordinators), backups });
+        let services = Arc::new(Services::new(Arc::clone(&coordinators), backups));
         listener::spawn(Arc::clone(broker), services, kafka, tasks, opened.has_peers);
         self.tasks.spawn(security::complete(Arc::clone(broker), opened.address(broker.id())));
         self.tasks.spawn(topic_restore::run(Arc::clone(broker)));

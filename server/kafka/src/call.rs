@@ -13,6 +13,7 @@ use kafka_protocol::messages::{ApiKey, RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 
 use super::origin::Origin;
+use super::share_sessions::ShareSessions;
 use jangbu_backup::Backups;
 use jangbu_base::protocol::codes::ErrorCodes;
 use jangbu_base::protocol::{Key, layouts};
@@ -21,7 +22,7 @@ use jangbu_base::resources::quotas;
 use jangbu_base::security::principal::Caller;
 use jangbu_broker::Broker;
 use jangbu_broker::access::Access;
-use jangbu_coordinator::{Coordinators, groups, schemas, transactions};
+use jangbu_coordinator::{Coordinators, groups, schemas, share, transactions};
 use jangbu_produce::order::ProduceOrder;
 
 /// What most answers fit into.
@@ -52,6 +53,13 @@ pub(super) struct Format {
 pub struct Services {
     pub coordinators: Arc<Coordinators>,
     pub backups: Arc<Backups>,
+    share_sessions: ShareSessions,
+}
+
+impl Services {
+    pub fn new(coordinators: Arc<Coordinators>, backups: Arc<Backups>) -> Self {
+        Self { coordinators, backups, share_sessions: ShareSessions::default() }
+    }
 }
 
 /// One request, its header decoded.
@@ -255,6 +263,16 @@ impl Call {
         &self.services.coordinators.groups
     }
 
+    /// The share partitions that this node leads.
+    pub(crate) fn shares(&self) -> &Arc<share::Deliveries> {
+        &self.services.coordinators.shares
+    }
+
+    /// The share sessions of this node.
+    pub(crate) fn share_sessions(&self) -> &ShareSessions {
+        &self.services.share_sessions
+    }
+
     /// The schema registry of this node.
     pub fn schemas(&self) -> &Arc<schemas::Registry> {
         &self.services.coordinators.schemas
@@ -273,7 +291,8 @@ impl Call {
 
     /// Whether it may take long to be answered although nothing is wrong.
     pub(crate) fn may_wait(&self) -> bool {
-        self.key == Key::Kafka(ApiKey::Fetch) || self.waits_for_members()
+        matches!(self.key, Key::Kafka(ApiKey::Fetch | ApiKey::ShareFetch))
+            || self.waits_for_members()
     }
 
     /// Decodes the body with kafka-protocol's types, after a look at its counts and lengths.
@@ -371,7 +390,7 @@ impl Call {
         Ok(Response { chunks, format, errors, room, pause: Duration::ZERO, hangs_up: false })
     }
 
-    fn unencodable(&self, reason: impl ToString) -> Refused {
+    pub(crate) fn unencodable(&self, reason: impl ToString) -> Refused {
         Refused::Answer { key: self.key, version: self.version, reason: reason.to_string() }
     }
 

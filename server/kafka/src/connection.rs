@@ -64,6 +64,7 @@ const FENCE_TIME: Duration = Duration::from_secs(1);
 const STALE_METADATA_MAX: u8 = 3;
 const METADATA: Key = Key::Kafka(ApiKey::Metadata);
 const PRODUCE: Key = Key::Kafka(ApiKey::Produce);
+const SHARE_FETCH: Key = Key::Kafka(ApiKey::ShareFetch);
 
 /// Why a connection ended before its client closed it.
 #[derive(Debug, thiserror::Error)]
@@ -314,6 +315,8 @@ impl Connection {
         ticket: &mut Ticket,
     ) -> Result<Option<Result<Answer, Refused>>, Error> {
         let may_wait = call.may_wait();
+        // Other members wait for the records of a share session that has lost its connection.
+        let grace = if call.key == SHARE_FETCH { Duration::ZERO } else { FINISH_MAX };
         let mut handler = dispatch::begin(&self.broker, call);
         let mut handling = poll_fn(|context| {
             ticket.metered.add_time(&mut ticket.spent, || handler.as_mut().poll(context))
@@ -325,7 +328,7 @@ impl Connection {
             tokio::select! {
                 biased;
                 answer = handling => Some(answer),
-                () = self.frames.lost(FINISH_MAX), if may_wait => None,
+                () = self.frames.lost(grace), if may_wait => None,
             }
         });
         let answered = self.responses.beside(&self.broker, answering.as_mut()).await;

@@ -191,6 +191,18 @@ pub static APIS: &[Api] = &[
     api!(PushTelemetry, 0..=0, Open => handlers::push_telemetry::handle),
     api!(DescribeTopicPartitions, 0..=0, Handler("Describe on each topic")
         => handlers::describe_topic_partitions::handle),
+    api!(ShareGroupHeartbeat, 1..=1, Group(Read) => handlers::share_group_heartbeat::handle),
+    api!(ShareGroupDescribe, 1..=1, Handler("Describe on each group and on its topics")
+        => handlers::share_group_describe::handle),
+    api!(ShareFetch, 1..=2, Handler("Read on the group and on each topic")
+        => raw handlers::share_fetch::handle),
+    api!(ShareAcknowledge, 1..=2, Handler("Read on the group and on each topic")
+        => raw handlers::share_acknowledge::handle),
+    api!(DescribeShareGroupOffsets, 0..=1, Handler("Describe on each group and topic")
+        => raw handlers::describe_share_group_offsets::handle),
+    api!(AlterShareGroupOffsets, 0..=0, Group(Read) => handlers::alter_share_group_offsets::handle),
+    api!(DeleteShareGroupOffsets, 0..=0, Group(Delete)
+        => handlers::delete_share_group_offsets::handle),
     api!(own GetKeys, 0..=0, Handler("Read on the topic") => raw handlers::get_keys::handle),
     api!(own DescribeHealth, 0..=0, Handler("Describe on the cluster")
         => raw handlers::describe_health::handle),

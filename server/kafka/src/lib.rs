@@ -14,6 +14,7 @@ pub mod dispatch;
 pub(crate) mod handlers;
 pub mod listener;
 mod origin;
+mod share_sessions;
 pub mod starting;
 
 pub use call::Services;

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, OnceLock};
 
+use crate::share_sessions::Lease;
 use jangbu_base::resources::metrics::bounded_label;
 use jangbu_base::security::Listener;
 use jangbu_base::security::principal::Principal;
@@ -20,6 +21,8 @@ pub(crate) struct Origin {
     pub(crate) principal: Principal,
     /// Consecutive fetches that its quota has refused.
     pub(crate) refused_fetches: AtomicU32,
+    /// Ends the share sessions of the connection together with it.
+    pub(crate) share_lease: OnceLock<Arc<Lease>>,
     software: OnceLock<(String, String)>,
 }
 
@@ -30,6 +33,7 @@ impl Origin {
             listener,
             principal,
             refused_fetches: AtomicU32::new(0),
+            share_lease: OnceLock::new(),
             software: OnceLock::new(),
         }
     }
@@ -42,6 +46,7 @@ impl Origin {
             listener,
             principal,
             refused_fetches: AtomicU32::new(0),
+            share_lease: self.share_lease.clone(),
             software,
         }
     }

@@ -129,6 +129,13 @@ async fn groups_and_transactions(probe: &mut Probe<'_>) {
         ALL => OffsetDeleteRequest { group_id = t(); topics { name = t(); partitions {} } },
         ALL => ConsumerGroupHeartbeatRequest { group_id = t(); },
         ALL => ConsumerGroupDescribeRequest { group_ids = vec![t()]; },
+        ALL => ShareGroupHeartbeatRequest { group_id = t(); },
+        ALL => ShareGroupDescribeRequest { group_ids = vec![t()]; },
+        ALL => ShareFetchRequest { group_id = Some(t()); },
+        ALL => ShareAcknowledgeRequest { group_id = Some(t()); },
+        ALL => DescribeShareGroupOffsetsRequest { groups { group_id = t(); } },
+        ALL => AlterShareGroupOffsetsRequest { group_id = t(); },
+        ALL => DeleteShareGroupOffsetsRequest { group_id = t(); },
     }
     denied! { probe, TRANSACTION_DENIED:
         ALL => InitProducerIdRequest { transactional_id = Some(t()); transaction_timeout_ms = 1000; },

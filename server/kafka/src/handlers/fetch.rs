@@ -18,7 +18,6 @@ mod window;
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use kafka_protocol::messages::fetch_response::NodeEndpoint;
@@ -27,16 +26,17 @@ use kafka_protocol::protocol::StrBytes;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::fetch_quota::FetchQuota;
 use super::leaders::Leaders;
 use super::metadata::rack;
 use crate::call::{Answer, Call, Refused};
 use encode::{Body, Row};
-use jangbu_base::resources::quotas::{Account, Kind, as_number, at_most};
 use jangbu_base::security::acl::Operation;
 use jangbu_broker::access::Access;
 use jangbu_broker::fetch_sessions::{Outcome, PartitionFetch, Topic};
 use jangbu_broker::isolation::Isolation;
 use jangbu_broker::{Broker, now_ms};
+pub(super) use read::response_bytes_max;
 use read::{Read, read_all};
 use source::{Notice, Source};
 
@@ -49,13 +49,8 @@ const REPAIR_WAIT: Duration = Duration::from_millis(500);
 /// [`Refused`] when the request does not decode.
 pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Refused> {
     let mut request: FetchRequest = call.decode()?;
-    let quota = broker.quota(Kind::Fetch, call.quota_client());
-    let refusals = call.origin.refused_fetches.load(Ordering::Relaxed);
-    let quota = quota.map(|quota| quota.after_refusals(refusals));
-    let allowance = quota.as_ref().map(Account::allowance).transpose();
-    if let Ok(Some(bytes)) = allowance {
-        request.max_bytes = at_most(request.max_bytes, bytes.max(1.0));
-    }
+    let quota = FetchQuota::of(&broker, &call);
+    request.max_bytes = quota.limit(request.max_bytes);
     let plan =
         match broker.sessions.begin(&call.caller().principal, &request, call.version, now_ms()) {
             Ok(plan) => plan,
@@ -63,11 +58,11 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
         };
     let mut sources = find_sources(&broker, call.access(), plan.partitions(), &request);
     let pressed = broker.admission.wanted_of(call.bytes);
-    let mut read = if allowance.is_ok() {
-        read_or_wait(&broker, &request, &mut sources, pressed).await
-    } else {
+    let mut read = if quota.is_overdrawn() {
         sources.iter_mut().for_each(Source::inspect);
         Read::default().with_notices(&sources)
+    } else {
+        read_or_wait(&broker, &request, &mut sources, pressed).await
     };
     let changed = broker.access_if_changed(call.access());
     if (read.failed && read.waited) || changed.is_some() {
@@ -77,14 +72,10 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
         drop(read);
         read = inspect_and_read(&broker, &request, &mut sources).await;
     }
-    // Clients that share the quota may have used it up during the read.
-    let charge = |quota: Account<'_>| quota.try_charge(as_number(read.bytes));
-    let charged = allowance.and_then(|_| quota.map_or(Ok(Duration::ZERO), charge));
+    let charged = quota.charge(read.bytes);
     if charged.is_err() {
         read = Read::default().with_notices(&sources);
     }
-    let refusals = charged.map_or(refusals.saturating_add(1), |_| 0);
-    call.origin.refused_fetches.store(refusals, Ordering::Relaxed);
     let (Ok(pause) | Err(pause)) = charged;
     ahead::read_ahead(&read, &sources, request.session_epoch >= 0);
     let outcomes =

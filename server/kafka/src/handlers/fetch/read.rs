@@ -68,14 +68,19 @@ pub(super) struct Read {
     pub(super) largest_batch: usize,
 }
 
+/// How many bytes of records a response may hold now.
+pub(crate) fn response_bytes_max(broker: &Broker, max_bytes: i32) -> usize {
+    let most = RESPONSE_BYTES_MAX.min(broker.answers.share_bytes());
+    usize::try_from(max_bytes).unwrap_or(0).min(most)
+}
+
 /// Reads the partitions that had records when they were last inspected, in their order, window by window.
 pub(super) async fn read_all(
     broker: &Broker,
     request: &FetchRequest,
     sources: &mut [Source<'_>],
 ) -> Read {
-    let most = RESPONSE_BYTES_MAX.min(broker.answers.share_bytes());
-    let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).min(most);
+    let bytes_max = response_bytes_max(broker, request.max_bytes);
     let mut read = Read { bytes_max, ..Read::default() };
     let mut ready: Vec<_> =
         sources.iter_mut().enumerate().filter(|(_, source)| source.is_ready()).collect();
