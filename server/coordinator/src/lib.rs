@@ -13,9 +13,11 @@
 pub mod auto_create;
 pub mod configs;
 pub mod groups;
+mod outbox;
 pub mod restore;
 pub mod runtime;
 pub mod schemas;
+pub mod share;
 pub mod transactions;
 
 use std::sync::Arc;
@@ -26,15 +28,18 @@ use jangbu_broker::Broker;
 /// The coordinators of a node. The node owns them, and handlers reach them through their call.
 #[derive(Debug)]
 pub struct Coordinators {
-    pub groups: groups::Coordinator,
+    pub groups: Arc<groups::Coordinator>,
     pub schemas: Arc<schemas::Registry>,
+    pub shares: Arc<share::Deliveries>,
     pub transactions: Arc<transactions::Coordinator>,
 }
 
 impl Coordinators {
     pub fn new(broker: &Arc<Broker>, sizes: &Sizes) -> Self {
+        let groups = Arc::new(groups::Coordinator::new(Arc::clone(broker), sizes.members));
         Self {
-            groups: groups::Coordinator::new(Arc::clone(broker), sizes.members),
+            shares: Arc::new(share::Deliveries::new(broker, &groups, sizes)),
+            groups,
             schemas: Arc::new(schemas::Registry::new(Arc::clone(broker))),
             transactions: Arc::new(transactions::Coordinator::new(
                 Arc::clone(broker),
@@ -45,6 +50,11 @@ impl Coordinators {
 
     /// Runs until the node drains.
     pub async fn run(&self) {
-        tokio::join!(self.groups.run(), self.schemas.run(), self.transactions.run());
+        tokio::join!(
+            self.groups.run(),
+            self.schemas.run(),
+            self.shares.run(),
+            self.transactions.run()
+        );
     }
 }
