@@ -124,6 +124,12 @@ mod schema_registry;
 mod schema_replication;
 #[path = "node/scrub.rs"]
 mod scrub;
+#[path = "node/share_client.rs"]
+mod share_client;
+#[path = "node/share_fetch.rs"]
+mod share_fetch;
+#[path = "node/share_sessions.rs"]
+mod share_sessions;
 #[path = "node/tiering.rs"]
 mod tiering;
 #[path = "node/time.rs"]
