@@ -6,7 +6,7 @@
 //! ```text
 //!  handlers ─ coordinator ─ shard (one a partition) ─ runtime ─ driver ─ machine: groups and offsets, pure
 //!                                                                        ├─ group, join, rebalance, sync (classic)
-//!                                                                        └─ consumer (KIP-848)
+//!                                                                        └─ consumer (KIP-848), share (KIP-932)
 //! ```
 //!
 //! Invariants:
@@ -37,6 +37,7 @@ mod records;
 pub mod replies;
 mod settings;
 mod shard;
+mod share;
 mod sync;
 mod table;
 #[cfg(test)]
@@ -56,6 +57,7 @@ pub use member::{Member, Protocol};
 pub use offsets::Committed;
 pub(crate) use settings::check_interval;
 pub use shard::Shard;
+pub use share::{DEAD_LETTERS_WAIT, SHARE_ASSIGNOR, ShareBeat, ShareDescription, ShareMember};
 pub use sync::{Caller, Sync};
 pub use table::Table;
 

@@ -37,7 +37,10 @@ pub fn epilogue(
         let exists = |topic: &str, offset: &groups::Committed| {
             image.topic(topic).is_some_and(|topic| offset.is_of(topic.id))
         };
-        derive::<groups::Machine>(log, now_ms, |table| table.after_restore(now_ms, exists))
+        let has_topic = |id| image.topic_by_id(id).is_some();
+        derive::<groups::Machine>(log, now_ms, |table| {
+            table.after_restore(now_ms, exists, has_topic)
+        })
     } else if topic == transactions::Driver::TOPIC.name {
         derive::<transactions::Driver>(log, now_ms, |table| table.after_restore(now_ms))
     } else if topic == schemas::Machine::TOPIC.name {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::consumer::{Catalog, Overrides, TopicFacts};
+use super::share::Rules;
 use crate::runtime::WriteLimit;
 use jangbu_base::config::kafka::{ASSIGNMENT_INTERVAL, HEARTBEAT_INTERVAL, SESSION_TIMEOUT};
 use jangbu_base::resources::journal::Cursor;
@@ -59,6 +60,10 @@ impl Catalogs {
             let mut catalog = read(image, &mut newest);
             catalog.is_restricted = self.is_restricted;
             catalog.write_limit = WriteLimit::of(image, OFFSETS_TOPIC);
+            let rules = |group: &String| (group.clone(), Rules::from(image.share_settings(group)));
+            catalog.share_overrides = image.group_configs().keys().map(rules).collect();
+            // No group has an empty id.
+            catalog.share_defaults = image.share_settings("").into();
             newest.catalog = Arc::new(catalog);
         }
         Arc::clone(&newest.catalog)

@@ -37,6 +37,9 @@ impl Machine {
         now: Now,
         fx: &mut Effects,
     ) -> Result<(), ResponseError> {
+        if self.shares.contains_key(id) {
+            return Err(ResponseError::GroupIdNotFound);
+        }
         let is_full = self.is_full();
         if let Some(group) = self.consumers.get(id) {
             group.may_commit(&commit)?;
@@ -109,6 +112,9 @@ impl Machine {
         token: Token,
         fx: &mut Effects,
     ) -> Result<(), ResponseError> {
+        if self.shares.contains_key(id) {
+            return Err(ResponseError::GroupIdNotFound);
+        }
         match (self.consumers.get(id), self.groups.get(id)) {
             (Some(group), _) => check_consumer(group, &commit)?,
             (None, Some(group)) => check_classic(group, &commit.caller)?,

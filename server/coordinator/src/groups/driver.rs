@@ -47,9 +47,9 @@ impl Shared {
         if newest { self.catalogs.of(&image) } else { self.catalogs.last(&image) }
     }
 
-    /// Tells groups what the metadata says: where one follows the consumer protocol, the newest.
+    /// Tells groups what the metadata says: the newest, unless all of them are classic groups.
     pub(super) fn tell_topics(&self, machine: &mut Machine) {
-        let newest = machine.consumers().next().is_some();
+        let newest = !machine.consumers.is_empty() || !machine.shares.is_empty();
         machine.learn(self.catalog(newest));
     }
 }

@@ -12,6 +12,7 @@ use super::consumer::{Heard, Refusal};
 use super::group::Group;
 use super::member::Member;
 use super::records::Record;
+use super::share;
 use crate::runtime::{self, Transactional};
 
 /// A member of a group, as its leader is told.
@@ -76,8 +77,9 @@ pub enum Reply {
 }
 
 impl Reply {
-    /// The same to a request that is refused.
-    pub(super) fn refused(self, code: ResponseError) -> Self {
+    /// This reply, or the error of the write that it waited for.
+    pub(super) fn unless_failed(self, result: Result<(), ResponseError>) -> Self {
+        let Err(code) = result else { return self };
         match self {
             Self::Joined(joined) => Self::Joined(Joined::refused(&joined.member_id, code)),
             Self::Synced(_) => Self::Synced(Synced::refused(code)),
@@ -106,15 +108,19 @@ pub enum Then {
     Kept { group: String },
     /// The consumer group of this name becomes this classic one.
     Turned { classic: Box<Group> },
+    /// A share group learns whether these keys are stored, and a request may be answered.
+    Share { group: String, keys: Vec<share::Key>, reply: Option<Box<(Token, Reply)>> },
     /// Nothing.
     Nothing,
 }
 
 impl Then {
-    /// The consumer group whose later writes count on this one.
+    /// The group whose later writes count on this one.
     pub(super) fn chain(&self) -> Option<&str> {
         match self {
-            Self::Told { group, .. } | Self::Kept { group } => Some(group),
+            Self::Told { group, .. } | Self::Kept { group } | Self::Share { group, .. } => {
+                Some(group)
+            }
             Self::Turned { classic } => Some(&classic.id),
             _ => None,
         }

@@ -15,6 +15,8 @@ use super::{Limits, Now};
 
 /// Tombstones that are stored together.
 const TOGETHER_MAX: usize = 1_000;
+/// The groups that hold the progress of `jangbu group redrive`. If it expired, the next run would repeat every record.
+const REDRIVE_PREFIX: &str = "jangbu-redrive-";
 
 impl Machine {
     /// Forgets offsets whose time is over, offsets of topics that are no more, and groups for which nothing else is left. The
@@ -29,6 +31,7 @@ impl Machine {
         let ids: Vec<String> = self.groups.keys().cloned().collect();
         let topics = Arc::clone(&self.topics);
         self.expire_consumer_offsets(table, now, limits, fx);
+        self.remove_deleted_share_topics(fx);
         for id in ids {
             let (Some(group), stored) = (self.groups.get(&id), table.get(&id)) else { continue };
             let expired = |topic: &str, partition: i32, offset: &Committed| {
@@ -59,6 +62,7 @@ impl Group {
     /// the group may still need it.
     fn has_expired(&self, topic: &str, offset: &Committed, now: Now, limits: &Limits) -> bool {
         let base = match (&self.protocol_type, self.state) {
+            (None, _) if self.id.starts_with(REDRIVE_PREFIX) => return false,
             (None, _) => offset.committed_ms,
             (Some(_), State::Empty) if self.since_ms >= 0 => self.since_ms,
             (Some(_), State::Empty) => offset.committed_ms,

@@ -44,13 +44,18 @@ impl Kept {
         if said.is_empty() {
             return Ok(Bytes::new());
         }
+        Ok(Bytes::from_owner(Held { bytes: said.into(), _room: self.reserve(said.len())? }))
+    }
+
+    /// Takes `bytes` from the budget until the permit is dropped. Fails like [`Self::copy`].
+    pub(super) fn reserve(&self, bytes: usize) -> Result<OwnedSemaphorePermit, ResponseError> {
         let full = ResponseError::CoordinatorNotAvailable;
-        let length = u32::try_from(said.len()).map_err(|_| full)?;
+        let length = u32::try_from(bytes).map_err(|_| full)?;
         let room = Arc::clone(&self.room).try_acquire_many_owned(length).map_err(|_| full)?;
-        if said.len() > SMALL_BYTES && self.room.available_permits() < self.reserve {
+        if bytes > SMALL_BYTES && self.room.available_permits() < self.reserve {
             return Err(full);
         }
-        Ok(Bytes::from_owner(Held { bytes: said.into(), _room: room }))
+        Ok(room)
     }
 }
 

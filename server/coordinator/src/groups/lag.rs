@@ -64,7 +64,7 @@ impl Coordinator {
         let (mut report, mut room) = (LagReport::default(), series_max);
         for shard in self.shards() {
             shard.0.inspect(|table| {
-                for (name, stored) in table.iter() {
+                for (name, stored) in table.iter().filter(|(_, stored)| stored.share.is_none()) {
                     let series = 1 + SERIES_PER_TOPIC * stored.offsets.topics().len();
                     if let Some(left) = room.checked_sub(series) {
                         room = left;

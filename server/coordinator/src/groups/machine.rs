@@ -4,7 +4,7 @@
 //! [`Machine::stored`] once it is committed; what offsets are committed is the [`Table`]'s to say.
 //!
 //! Invariants:
-//! - Every group of the table has its group here, either as a classic one or as one of the consumer protocol.
+//! - Every group of the table has its group here, as a classic, consumer or share group.
 //! - A group that consists of nothing, and for which nothing is stored, is forgotten.
 //!
 //! Not here: one group's rules (`group.rs` and those it names, `consumer.rs`), requests to consumer groups (`consumer/machine.rs`,
@@ -15,14 +15,14 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 
-use super::consumer::Catalog;
 use super::consumer::group::{Context, Group as ConsumerGroup};
+use super::consumer::{Catalog, Refusal};
 use super::effects::{Effects, Joined, Synced, Then};
 use super::expiry::{clear_remains, tombstones, write_all};
 use super::group::{CONSUMER, Group, State};
 use super::records::Record;
 use super::table::{Stored, Table};
-use super::{Caller, Join, Limits, Now, Sync, Token};
+use super::{Caller, Join, Limits, Now, Sync, Token, share};
 
 /// Groups of one partition. A million clients with a group each would need 50 partitions of this size half full.
 const GROUPS_MAX: usize = 40_000;
@@ -33,6 +33,7 @@ pub struct Machine {
     /// Classic groups.
     pub(super) groups: BTreeMap<String, Group>,
     pub(super) consumers: BTreeMap<String, ConsumerGroup>,
+    pub(super) shares: BTreeMap<String, share::Group>,
     /// What is known of topics.
     pub(super) topics: Arc<Catalog>,
     /// When to look at which group. An entry may be early, never late.
@@ -57,7 +58,9 @@ impl Machine {
 
     /// Begins to coordinate a group of which this is stored.
     fn take_up(&mut self, id: &str, stored: &Stored, now: Now, limits: &Limits, fx: &mut Effects) {
-        if let Some(pieces) = stored.consumer.as_deref().filter(|pieces| pieces.is_group()) {
+        if let Some(pieces) = &stored.share {
+            self.shares.insert(id.to_owned(), share::Group::load(id, pieces, &self.topics, now));
+        } else if let Some(pieces) = stored.consumer.as_deref().filter(|pieces| pieces.is_group()) {
             let context = Context { topics: &self.topics, now, limits };
             let mut group = ConsumerGroup::load(id, pieces, &context);
             if stored.group.is_some() {
@@ -87,9 +90,25 @@ impl Machine {
         }
     }
 
-    /// Creates an empty classic group unless a group of either protocol has this id.
+    /// Whether a group of any type has this id.
+    pub(super) fn contains(&self, id: &str) -> bool {
+        self.groups.contains_key(id)
+            || self.consumers.contains_key(id)
+            || self.shares.contains_key(id)
+    }
+
+    /// The error for a request that found no group of type `kind` with this id.
+    pub fn not_found(&self, id: &str, kind: &str) -> Refusal {
+        let text = match self.contains(id) {
+            true => format!("Group {id} is not a {kind} group."),
+            false => format!("Group {id} not found."),
+        };
+        Refusal::new(ResponseError::GroupIdNotFound, text)
+    }
+
+    /// Creates an empty classic group unless a group of any type has this id.
     pub(super) fn ensure_group(&mut self, id: &str) {
-        if !self.groups.contains_key(id) && !self.consumers.contains_key(id) {
+        if !self.contains(id) {
             self.groups.insert(id.to_owned(), Group::new(id.to_owned()));
         }
     }
@@ -138,7 +157,7 @@ impl Machine {
 
     /// Whether there is no room for another group.
     pub(super) fn is_full(&self) -> bool {
-        self.groups.len() + self.consumers.len() >= GROUPS_MAX
+        self.groups.len() + self.consumers.len() + self.shares.len() >= GROUPS_MAX
     }
 
     /// When [`Machine::tick`] has something to do.
@@ -155,6 +174,8 @@ impl Machine {
                 group.looked_at = None;
                 group.expire(now, limits, fx);
                 self.settle(&id, table);
+            } else if self.shares.contains_key(&id) {
+                self.tick_share(&id, now, fx);
             } else {
                 self.expire_consumers(&id, table, now, limits, fx);
             }
@@ -166,6 +187,8 @@ impl Machine {
         let (next, looked_at) = if let Some(group) = self.groups.get_mut(id) {
             (group.next_deadline(), &mut group.looked_at)
         } else if let Some(group) = self.consumers.get_mut(id) {
+            (group.next_deadline(), &mut group.looked_at)
+        } else if let Some(group) = self.shares.get_mut(id) {
             (group.next_deadline(), &mut group.looked_at)
         } else {
             return;
@@ -192,7 +215,8 @@ impl Machine {
     pub(super) fn forget(&mut self, id: &str) {
         let classic = self.groups.remove(id).and_then(|group| group.looked_at);
         let consumer = self.consumers.remove(id).and_then(|group| group.looked_at);
-        for at in classic.into_iter().chain(consumer) {
+        let share = self.shares.remove(id).and_then(|group| group.looked_at);
+        for at in classic.into_iter().chain(consumer).chain(share) {
             self.timers.remove(&(at, id.to_owned()));
         }
     }
@@ -208,6 +232,10 @@ impl Machine {
         fx: &mut Effects,
     ) {
         let id = ask.group.clone();
+        if self.shares.contains_key(&id) {
+            fx.joined(token, Joined::refused("", ResponseError::InconsistentGroupProtocol));
+            return;
+        }
         if self.consumers.get(&id).is_some_and(|group| !group.members.is_empty()) {
             self.join_consumers(&ask, token, table, now, limits, fx);
             return;
@@ -312,6 +340,9 @@ impl Machine {
         token: Token,
         fx: &mut Effects,
     ) -> Result<(), ResponseError> {
+        if self.shares.contains_key(id) {
+            return self.delete_share(id, token, fx);
+        }
         if self.consumers.contains_key(id) {
             return self.delete_consumers(id, table, token, fx);
         }
@@ -388,7 +419,7 @@ impl Machine {
             Then::Nothing => {}
             Then::Answer(token) => fx.stored(token, result),
             Then::Deleted { group: id, token } => {
-                let is_known = self.groups.contains_key(&id) || self.consumers.contains_key(&id);
+                let is_known = self.contains(&id);
                 if let Some(stored) = table.get(&id).filter(|_| result.is_err() && !is_known) {
                     self.take_up(&id, stored, now, limits, fx);
                 }
@@ -414,11 +445,19 @@ impl Machine {
                 // What came before may not be stored; the member asks again.
                 let lost =
                     if is_kept { Ok(()) } else { Err(ResponseError::CoordinatorNotAvailable) };
-                let reply = match result.and(lost) {
-                    Ok(()) => *reply,
-                    Err(code) => reply.refused(code),
-                };
-                fx.reply(token, reply);
+                fx.reply(token, reply.unless_failed(result.and(lost)));
+            }
+            Then::Share { group: id, keys, reply } => {
+                self.share_written(&id, keys, result.is_ok(), now);
+                // An offset commit that timed out before the share group was created may outlive it.
+                if !self.contains(&id)
+                    && let Some(stored) = table.get(&id)
+                {
+                    self.take_up(&id, stored, now, limits, fx);
+                }
+                if let Some((token, reply)) = reply.map(|boxed| *boxed) {
+                    fx.reply(token, reply.unless_failed(result));
+                }
             }
             Then::Turned { classic } => self.turned(*classic, result, table, now, limits, fx),
             Then::Kept { group: id } => {

@@ -3,7 +3,7 @@
 //! Written as Kafka 4.3 writes them: offsets in version 4, or 1 where the client has said when the offset expires; groups in
 //! version 3. Read in every version that Kafka ever wrote. A key without a value is a tombstone.
 //!
-//! Not here: groups of the consumer protocol (`consumer/records.rs`). Keys of other protocols are passed over.
+//! Not here: groups of the consumer protocol (`consumer/records.rs`), share groups (`share/records.rs`). Other keys are skipped.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;
@@ -12,6 +12,7 @@ use super::Now;
 use super::consumer::records::{KEYS, Piece};
 use super::member::{Member, Protocol};
 use super::offsets::Committed;
+use super::share;
 use crate::runtime::wire::{Reader, put_bytes, put_compact, put_nullable, put_string, put_varint};
 
 /// A record, decoded.
@@ -23,6 +24,8 @@ pub enum Record {
     Group { group: String, value: Option<GroupValue> },
     /// A part of a group of the consumer protocol.
     Consumer { group: String, piece: Piece },
+    /// A part of a share group.
+    Share { group: String, piece: share::Piece },
     /// Something this version does not know.
     Unknown,
 }
@@ -127,6 +130,7 @@ impl Record {
                 (key.freeze(), value.as_ref().map(encode_group))
             }
             Self::Consumer { group, piece } => piece.encode(group),
+            Self::Share { group, piece } => piece.encode(group),
             Self::Unknown => (Bytes::new(), None),
         }
     }
@@ -154,6 +158,11 @@ impl Record {
             kind if KEYS.contains(&kind) => {
                 let (group, piece) = Piece::decode(kind, key, value)?;
                 Ok(Self::Consumer { group, piece })
+            }
+            kind if share::KEYS.contains(&kind) => {
+                let (group, piece) =
+                    share::Piece::decode(kind, key, value).ok_or("share group record")?;
+                Ok(Self::Share { group, piece })
             }
             _ => Ok(Self::Unknown),
         }

@@ -36,6 +36,14 @@ impl Shard {
         &self,
         work: impl FnOnce(Ask<'_>) -> Result<(), ResponseError>,
     ) -> Result<oneshot::Receiver<Reply>, ResponseError> {
+        self.try_ask(work)
+    }
+
+    /// As [`Self::ask`], for work with its own error type.
+    pub(super) fn try_ask<E: From<ResponseError>>(
+        &self,
+        work: impl FnOnce(Ask<'_>) -> Result<(), E>,
+    ) -> Result<oneshot::Receiver<Reply>, E> {
         self.0.ask(|request| run(request, work)).map_err(code)?
     }
 
@@ -45,6 +53,11 @@ impl Shard {
     /// `NOT_COORDINATOR`, `COORDINATOR_LOAD_IN_PROGRESS`.
     pub fn act<R>(&self, work: impl FnOnce(Ask<'_>) -> R) -> Result<R, ResponseError> {
         self.0.act(|request| run(request, work)).map_err(code)
+    }
+
+    /// Whether this node coordinates a share group of this shard.
+    pub(super) fn has_share_groups(&self) -> bool {
+        self.0.act(|request| !request.machine.shares.is_empty()).unwrap_or(false)
     }
 
     /// See [`runtime::Shard::verification`].

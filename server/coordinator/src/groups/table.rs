@@ -8,10 +8,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::consumer;
+use jangbu_base::protocol::proto::share::State;
+use uuid::Uuid;
+
 use super::offsets::{Committed, Offsets};
 use super::pending::{self, Pending};
 use super::records::{GroupValue, Record};
+use super::{consumer, share};
 
 /// Memory for the pending offsets of one partition: about 50,000 offsets without metadata. Writes in the runtime's
 /// queue come on top.
@@ -24,11 +27,18 @@ pub struct Stored {
     pub group: Option<GroupValue>,
     /// As a group of the consumer protocol.
     pub consumer: Option<Box<consumer::stored::Stored>>,
+    /// As a share group.
+    pub share: Option<Box<share::Stored>>,
     pub offsets: Offsets,
     pub pending: Pending,
 }
 
 impl Stored {
+    /// The delivery states of a share group, by topic id and partition.
+    pub(super) fn share_states(&self) -> impl Iterator<Item = (Uuid, i32, &State)> {
+        self.share.iter().flat_map(|share| share.states())
+    }
+
     /// Each partition that has a committed or a pending offset.
     pub(super) fn partitions(&self) -> impl Iterator<Item = (&str, i32)> {
         let committed = self.offsets.iter().map(|(topic, partition, _)| (topic, partition));
@@ -85,6 +95,13 @@ impl Table {
                     stored.consumer = None;
                 }
                 self.forget_nothing(&group);
+            }
+            Record::Share { group, piece } => {
+                let stored = self.groups.entry(group.clone()).or_default();
+                stored.share.get_or_insert_default().apply(piece);
+                if stored.share.take_if(|pieces| pieces.is_empty()).is_some() {
+                    self.forget_nothing(&group);
+                }
             }
             Record::Unknown => {}
         }
@@ -167,11 +184,12 @@ impl Table {
     }
 
     /// Empties every group, so that none waits for the members of a restore point, and restarts the retention of its offsets.
-    /// Deletes the offsets whose topic is not in the point.
+    /// Deletes the offsets and delivery states whose topic is not in the point.
     pub(crate) fn after_restore(
         &self,
         now_ms: i64,
         exists: impl Fn(&str, &Committed) -> bool,
+        has_topic: impl Fn(Uuid) -> bool,
     ) -> Vec<Record> {
         let emptied = |old: &GroupValue| GroupValue {
             protocol_type: old.protocol_type.clone(),
@@ -186,6 +204,8 @@ impl Table {
             records.extend(stored.group.iter().map(|old| Record::group(group, Some(emptied(old)))));
             let pieces = stored.consumer.iter().flat_map(|pieces| pieces.emptying());
             records.extend(pieces.map(|piece| Record::Consumer { group: group.clone(), piece }));
+            let pieces = stored.share.iter().flat_map(|pieces| pieces.after_restore(&has_topic));
+            records.extend(pieces.map(|piece| Record::Share { group: group.clone(), piece }));
             records.extend(stored.offsets.iter().map(|(topic, partition, old)| Record::Offset {
                 group: group.clone(),
                 topic: topic.to_owned(),

@@ -8,6 +8,8 @@ mod migration;
 mod migration_model;
 mod mixed;
 mod model;
+mod share;
+mod share_model;
 mod transactions;
 mod transactions_model;
 mod visibility;

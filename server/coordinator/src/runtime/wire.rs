@@ -4,7 +4,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 pub(crate) use jangbu_wire::varint::put_varint;
-use jangbu_wire::varint::unsigned_varint;
+use jangbu_wire::varint::{unsigned_varint, zigzag_varint};
 use uuid::Uuid;
 
 use jangbu_base::protocol::STRING_BYTES_MAX;
@@ -48,6 +48,12 @@ impl<'a> Reader<'a> {
         let (value, rest) = unsigned_varint(self.0, 5)?;
         self.0 = rest;
         u32::try_from(value).ok()
+    }
+
+    pub(crate) fn zigzag(&mut self) -> Option<i64> {
+        let (value, rest) = zigzag_varint(self.0, 10)?;
+        self.0 = rest;
+        Some(value)
     }
 
     /// A string that may be null; `compact` is how flexible versions write it (KIP-482).

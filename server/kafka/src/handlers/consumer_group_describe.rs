@@ -4,7 +4,6 @@
 
 use std::collections::BTreeSet;
 
-use kafka_protocol::ResponseError;
 use kafka_protocol::messages::consumer_group_describe_response::{
     Assignment as ToldAssignment, DescribedGroup, Member as DescribedMember, TopicPartitions,
 };
@@ -70,14 +69,8 @@ fn describe(call: &Call, id: &str) -> Result<DescribedGroup, Refusal> {
     let version = call.version;
     let shard = shard(call, id)?;
     shard.act(|ask| {
-        let not_found = |text| Refusal::new(ResponseError::GroupIdNotFound, text);
-        let group = match (ask.machine.consumer(id), ask.machine.get(id)) {
-            (Some(group), _) => group,
-            (None, Some(_)) => {
-                return Err(not_found(format!("Group {id} is not a consumer group.")));
-            }
-            (None, None) => return Err(not_found(format!("Group {id} not found."))),
-        };
+        let group =
+            ask.machine.consumer(id).ok_or_else(|| ask.machine.not_found(id, "consumer"))?;
         let topics = ask.machine.catalog();
         let members = group.members.values().map(|m| member(group, m, topics, version));
         Ok(DescribedGroup::default()

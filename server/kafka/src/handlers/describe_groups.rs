@@ -1,7 +1,6 @@
-//! DescribeGroups (15), versions 0 to 6: a classic group's state and members. Groups of the consumer protocol do not exist here,
+//! DescribeGroups (15), versions 0 to 6: a classic group's state and members. Groups of other types do not exist here,
 //! as in Kafka: tools ask ConsumerGroupDescribe first. Needs Describe on the group.
 
-use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use kafka_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse, GroupId};
 
@@ -37,20 +36,19 @@ fn describe(call: &Call, group: &str) -> DescribedGroup {
     let version = call.version;
     let allowed = call.access().check(Operation::Describe, Resource::Group(group));
     let described = allowed.and_then(|()| call.groups().shard(group)).and_then(|shard| {
-        shard.act(|ask| (ask.machine.get(group).map(entry), ask.machine.consumer(group).is_some()))
+        shard.act(|ask| {
+            ask.machine.get(group).map(entry).ok_or_else(|| ask.machine.not_found(group, "classic"))
+        })
     });
     match described {
-        Ok((Some(entry), _)) => entry,
-        Ok((None, _)) if version < VERSION_NOT_FOUND => {
+        Ok(Ok(entry)) => entry,
+        Ok(Err(_)) if version < VERSION_NOT_FOUND => {
             DescribedGroup::default().with_group_state(text("Dead"))
         }
-        Ok((None, is_consumer)) => {
-            let why = if is_consumer { "is not a classic group" } else { "not found" };
-            DescribedGroup::default()
-                .with_error_code(ResponseError::GroupIdNotFound.code())
-                .with_error_message(Some(text(format!("Group {group} {why}."))))
-                .with_group_state(text("Dead"))
-        }
+        Ok(Err(refusal)) => DescribedGroup::default()
+            .with_error_code(refusal.code.code())
+            .with_error_message(Some(text(refusal.message)))
+            .with_group_state(text("Dead")),
         Err(refused) => DescribedGroup::default().with_error_code(refused.code()),
     }
 }

@@ -1,7 +1,8 @@
 //! FindCoordinator (10), versions 0 to 6: which node coordinates a group or a transactional id, several at a time from
 //! version 4 on.
 //!
-//! The first request creates the coordinator's topic. Share groups are refused with an error that clients do not retry.
+//! The first request creates the coordinator's topic. Share groups use the group key type; the share key type, which
+//! only Kafka's brokers send, is refused.
 //! Needs Describe on the group or the transactional id.
 
 use kafka_protocol::ResponseError;
@@ -94,7 +95,12 @@ async fn find(
             let why = "the transaction state topic cannot be created yet; retry";
             transactions::find_or_create(broker).await.map_err(|code| (code, why))?
         }
-        _ => return Err((ResponseError::InvalidRequest, "share groups are not supported")),
+        _ => {
+            return Err((
+                ResponseError::InvalidRequest,
+                "the key type must be 0 (group) or 1 (transaction)",
+            ));
+        }
     };
     let leader = topic.partitions.get(partition_of(key, topic.partitions.len()));
     let leader = leader.and_then(|placed| broker.leader_of(placed.group));

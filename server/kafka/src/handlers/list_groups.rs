@@ -18,6 +18,7 @@ use jangbu_coordinator::groups::listable;
 /// The types of groups.
 const CLASSIC_TYPE: &str = "classic";
 const CONSUMER_TYPE: &str = "consumer";
+const SHARE_TYPE: &str = "share";
 
 pub(crate) async fn handle(
     _broker: &Broker,
@@ -44,9 +45,15 @@ pub(crate) async fn handle(
                 state: group.state().name(),
                 kind: CONSUMER_TYPE,
             });
+            let share = ask.machine.shares().map(|group| Entry {
+                id: &group.id,
+                protocol_type: SHARE_TYPE,
+                state: group.state(),
+                kind: SHARE_TYPE,
+            });
             let chosen =
                 |entry: &Entry<'_>| is_asked(&types, entry.kind) && is_asked(&states, entry.state);
-            let groups = classic.chain(consumer).filter(chosen);
+            let groups = classic.chain(consumer).chain(share).filter(chosen);
             groups.map(|entry| entry.told(call.version)).collect::<Vec<_>>()
         });
         match listed {

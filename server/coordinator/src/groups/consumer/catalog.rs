@@ -8,6 +8,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::shared_map::SharedMap;
+use crate::groups::share::Rules;
 use crate::runtime::WriteLimit;
 
 /// A topic as assignors see it.
@@ -47,6 +48,9 @@ pub struct Catalog {
     topics: SharedMap<String, Arc<TopicFacts>>,
     names: SharedMap<Uuid, String>,
     pub(crate) overrides: BTreeMap<String, Overrides>,
+    /// For the share groups that have configs of their own.
+    pub(crate) share_overrides: BTreeMap<String, Rules>,
+    pub(crate) share_defaults: Rules,
 }
 
 impl Catalog {
@@ -69,6 +73,10 @@ impl Catalog {
         if let Some(name) = self.names.remove(&id) {
             self.topics.remove(&name);
         }
+    }
+
+    pub(in crate::groups) fn get(&self, name: &str) -> Option<&TopicFacts> {
+        self.topics.get(name).map(Arc::as_ref)
     }
 
     pub(super) fn by_id(&self, id: Uuid) -> Option<&TopicFacts> {
@@ -95,6 +103,10 @@ impl Catalog {
         self.overrides.get(group).copied().unwrap_or_default()
     }
 
+    pub(in crate::groups) fn share_rules(&self, group: &str) -> Rules {
+        self.share_overrides.get(group).copied().unwrap_or(self.share_defaults)
+    }
+
     /// The ids of those topics that exist.
     pub(super) fn ids<'a>(&self, names: impl Iterator<Item = &'a str>) -> BTreeSet<Uuid> {
         names.filter_map(|name| self.topics.get(name)).map(|facts| facts.id).collect()
@@ -102,7 +114,7 @@ impl Catalog {
 
     /// A number that differs when any of these topics does: whether it exists, its id, its partitions, their racks. It is
     /// the same on every node, and 0 when there is none of them.
-    pub(super) fn hash<'a>(&self, names: impl Iterator<Item = &'a str>) -> i64 {
+    pub(in crate::groups) fn hash<'a>(&self, names: impl Iterator<Item = &'a str>) -> i64 {
         let mut hash = Fnv::default();
         let mut known = false;
         for (name, facts) in names.filter_map(|name| Some((name, self.topics.get(name)?))) {

@@ -66,16 +66,14 @@ impl Machine {
         context: &Context<'_>,
         fx: &mut Effects,
     ) -> Result<Heard, Refusal> {
-        let not_found = |text: String| Err(Refusal::new(ResponseError::GroupIdNotFound, text));
+        if beat.epoch != 0 || self.shares.contains_key(id) {
+            return Err(self.not_found(id, "consumer"));
+        }
         let classic = self.groups.get(id);
         match classic {
-            Some(_) if beat.epoch != 0 => {
-                return not_found(format!("Group {id} is not a consumer group."));
-            }
             Some(group) if group.state != State::Empty => {
                 return self.upgrade(id, beat, context, fx);
             }
-            None if beat.epoch != 0 => return not_found(format!("Group {id} not found.")),
             None if self.is_full() => {
                 let text = "The coordinator has reached its maximum number of groups.";
                 return Err(Refusal::new(ResponseError::GroupMaxSizeReached, text));

@@ -119,16 +119,7 @@ impl Piece {
             Self::Topics(_) => return None,
             Self::Member(_, value) => put_subscription(&mut to, value.as_ref()?),
             Self::TargetEpoch(value) => put_target_epoch(&mut to, (*value)?),
-            Self::Target(_, value) => {
-                let value = value.as_ref()?;
-                put_varint(&mut to, value.len() as u64 + 1);
-                for (topic, parts) in value {
-                    to.put_slice(topic.as_bytes());
-                    put_numbers(&mut to, parts.len(), parts.iter());
-                    put_varint(&mut to, 0);
-                }
-                put_varint(&mut to, 0);
-            }
+            Self::Target(_, value) => put_target(&mut to, value.as_ref()?),
             Self::Current(_, value) => put_current(&mut to, value.as_ref()?),
             Self::Regex(_, value) => {
                 let value = value.as_ref()?;
@@ -171,7 +162,7 @@ impl Piece {
 
 /// Reads a value of version 0, if there is one.
 #[expect(clippy::option_option, reason = "whether it decodes, and whether it is there")]
-fn read<T>(
+pub(in crate::groups) fn read<T>(
     value: Option<&[u8]>,
     decode: impl FnOnce(&mut Reader<'_>) -> Option<T>,
 ) -> Option<Option<T>> {
@@ -181,6 +172,16 @@ fn read<T>(
         0 => decode(&mut from).map(Some),
         _ => None,
     }
+}
+
+pub(in crate::groups) fn put_target(to: &mut BytesMut, value: &Assignment) {
+    put_varint(to, value.len() as u64 + 1);
+    for (topic, parts) in value {
+        to.put_slice(topic.as_bytes());
+        put_numbers(to, parts.len(), parts.iter());
+        put_varint(to, 0);
+    }
+    put_varint(to, 0);
 }
 
 fn put_epoch(to: &mut BytesMut, value: EpochValue) {
@@ -203,14 +204,14 @@ fn put_tagged_long(to: &mut BytesMut, value: i64) {
     }
 }
 
-fn put_nullable(to: &mut BytesMut, text: Option<&str>) {
+pub(in crate::groups) fn put_nullable(to: &mut BytesMut, text: Option<&str>) {
     match text {
         Some(text) => put_compact(to, text),
         None => put_varint(to, 0),
     }
 }
 
-fn put_strings(to: &mut BytesMut, texts: &BTreeSet<String>) {
+pub(in crate::groups) fn put_strings(to: &mut BytesMut, texts: &BTreeSet<String>) {
     put_varint(to, texts.len() as u64 + 1);
     texts.iter().for_each(|text| put_compact(to, text));
 }
@@ -292,7 +293,7 @@ fn target_epoch(from: &mut Reader<'_>) -> Option<TargetValue> {
     Some(TargetValue { epoch: from.i32()?, made_ms: tagged_long(from)? })
 }
 
-fn strings(from: &mut Reader<'_>) -> Option<BTreeSet<String>> {
+pub(in crate::groups) fn strings(from: &mut Reader<'_>) -> Option<BTreeSet<String>> {
     let count = from.count(true)?;
     (0..count).map(|_| from.string(true)).collect()
 }
@@ -338,7 +339,7 @@ fn classic_side(from: &mut Reader<'_>) -> Option<ClassicSide> {
     Some(ClassicSide { session_timeout_ms, protocols })
 }
 
-fn target(from: &mut Reader<'_>) -> Option<Assignment> {
+pub(in crate::groups) fn target(from: &mut Reader<'_>) -> Option<Assignment> {
     let count = from.count(true)?;
     let mut value = Assignment::new();
     for _ in 0..count {

@@ -20,7 +20,7 @@ pub struct Stored {
     pub(super) regexes: BTreeMap<String, RegexValue>,
 }
 
-fn set<V>(map: &mut BTreeMap<String, V>, key: String, value: Option<V>) {
+pub(in crate::groups) fn set<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: Option<V>) {
     match value {
         Some(value) => {
             map.insert(key, value);

@@ -9,6 +9,7 @@ use kafka_protocol::ResponseError;
 use super::super::consumer::{Beat, Catalog, ConsumerLimits, Heard, Overrides, TopicFacts};
 use super::super::effects::{Effects, Joined, Reply, Write};
 use super::super::group::State;
+use super::super::records::Record;
 use super::super::{
     Caller, Commit, Committed, Join, Limits, Machine, Now, Protocol, Sync, Table, Token,
 };
@@ -380,7 +381,7 @@ impl World {
             let transaction = write.then.transaction();
             for record in write.records {
                 let (key, value) = record.encode();
-                let read = super::super::records::Record::decode(&key, value.as_deref());
+                let read = Record::decode(&key, value.as_deref());
                 let (machine, table) = (&mut self.machine, &mut self.table);
                 match transaction {
                     Some(open) => machine.apply_pending(open.producer_id, read.unwrap(), table),
@@ -401,6 +402,10 @@ impl World {
         }
         self.take(fx);
         true
+    }
+
+    pub(super) fn queued_records(&self) -> impl Iterator<Item = &Record> {
+        self.writes.iter().flat_map(|write| &write.records)
     }
 
     pub(super) fn store_all(&mut self) {

@@ -1,0 +1,197 @@
+//! The stored delivery state of a group's partitions: who may write it, resets and deletions.
+//!
+//! Invariants:
+//! - Only the owner of the latest load can write, and never with an older sequence. A reset or deletion leaves no owner.
+//! - Every successful load or write appends a record, so a deposed coordinator confirms none.
+//!
+//! A partition leader must not send two loads with one owner: a late one would let its late writes in again.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use jangbu_base::protocol::proto::share::{Cause, Load, State};
+use kafka_protocol::ResponseError;
+use uuid::Uuid;
+
+use super::records::StateValue;
+use super::{DEAD_LETTERS_WAIT, Group, Key, Piece};
+use crate::groups::consumer::{Catalog, Refusal};
+
+/// More than a partition can have record locks, and few enough for the smallest write limit.
+const RANGES_MAX: usize = 20_000;
+
+impl Group {
+    fn set_state(&mut self, (topic, index): (Uuid, i32), state: State) {
+        self.change(Piece::State(topic, index, Some(StateValue(Arc::new(state)))));
+    }
+
+    /// Makes the sender the owner of a partition's state, which is created if needed.
+    pub(super) fn load_state(
+        &mut self,
+        partition: (Uuid, i32),
+        load: &Load,
+        topics: &Catalog,
+    ) -> Result<State, ResponseError> {
+        let mut state = match self.data.states.get(&partition) {
+            Some(state) => State::clone(&state.0),
+            None => State { next: self.first_offset(partition, load, topics)?, ..State::default() },
+        };
+        if load.owner == 0 || state.next < 0 {
+            return Err(ResponseError::InvalidRequest);
+        }
+        if load.leader_epoch < state.leader_epoch {
+            return Err(ResponseError::FencedLeaderEpoch);
+        }
+        if state.owner != load.owner {
+            (state.owner, state.sequence) = (load.owner, 0);
+        }
+        state.leader_epoch = load.leader_epoch;
+        self.set_state(partition, state.clone());
+        Ok(state)
+    }
+
+    fn first_offset(
+        &self,
+        (topic, index): (Uuid, i32),
+        load: &Load,
+        topics: &Catalog,
+    ) -> Result<i64, ResponseError> {
+        let name = topics.name(topic).ok_or(ResponseError::UnknownTopicId)?;
+        match self.data.origins.get(name) {
+            Some(origin) if index >= origin.first_added(topic) => Ok(load.log_start),
+            _ => load.start.ok_or(ResponseError::OffsetNotAvailable),
+        }
+    }
+
+    /// The partitions without a state that will start at their log start.
+    pub(in crate::groups) fn unstarted(&self, topics: &Catalog) -> Vec<(Uuid, i32)> {
+        let known =
+            self.data.origins.iter().filter_map(|(name, origin)| Some((topics.get(name)?, origin)));
+        let added = known.flat_map(|(topic, origin)| {
+            (origin.first_added(topic.id)..topic.partitions).map(move |index| (topic.id, index))
+        });
+        added.filter(|partition| !self.data.states.contains_key(partition)).collect()
+    }
+
+    /// The state of a partition, if `owner` still owns it.
+    pub(super) fn owned_state(
+        &self,
+        partition: (Uuid, i32),
+        owner: u64,
+    ) -> Result<&State, ResponseError> {
+        let state = self.data.states.get(&partition).map(|state| &*state.0);
+        state
+            .filter(|state| owner != 0 && state.owner == owner)
+            .ok_or(ResponseError::FencedStateEpoch)
+    }
+
+    pub(super) fn write_state(
+        &mut self,
+        partition: (Uuid, i32),
+        state: State,
+    ) -> Result<(), ResponseError> {
+        let known = self.owned_state(partition, state.owner)?;
+        if !is_well_formed(&state) {
+            return Err(ResponseError::InvalidRequest);
+        }
+        let newest = match state.sequence > known.sequence {
+            true => State { leader_epoch: known.leader_epoch, ..state },
+            false => known.clone(),
+        };
+        self.set_state(partition, newest);
+        Ok(())
+    }
+
+    /// Refuses to discard the chosen states while the group has members or they hold dead letters.
+    fn check_unused(
+        &self,
+        topics: &Catalog,
+        is_chosen: impl Fn(Uuid, i32) -> bool,
+    ) -> Result<(), Refusal> {
+        if !self.data.members.is_empty() {
+            return Err(Refusal::new(ResponseError::NonEmptyGroup, "The group is not empty."));
+        }
+        let waits = |(topic, index, state): (Uuid, i32, &State)| {
+            is_chosen(topic, index) && topics.name(topic).is_some() && has_dead_letters(state)
+        };
+        if topics.share_rules(&self.id).has_dead_letter_topic && self.data.states().any(waits) {
+            return Err(Refusal::new(ResponseError::NonEmptyGroup, DEAD_LETTERS_WAIT));
+        }
+        Ok(())
+    }
+
+    pub(super) fn reset(
+        &mut self,
+        offsets: &[(Uuid, i32, i64)],
+        topics: &Catalog,
+    ) -> Result<(), Refusal> {
+        let chosen: BTreeSet<_> = offsets.iter().map(|&(topic, index, _)| (topic, index)).collect();
+        self.check_unused(topics, |topic, index| chosen.contains(&(topic, index)))?;
+        for &(topic, index, next) in offsets {
+            let known = self.data.states.get(&(topic, index));
+            let leader_epoch = known.map_or(0, |state| state.0.leader_epoch);
+            match next {
+                0.. => {
+                    self.set_state((topic, index), State { next, leader_epoch, ..State::default() })
+                }
+                // Kafka's "not initialized".
+                _ => self.change(Piece::State(topic, index, None)),
+            }
+        }
+        self.bump_epoch(topics);
+        Ok(())
+    }
+
+    /// Afterwards the group treats these topics as if it had never subscribed to them.
+    pub(super) fn delete_offsets(
+        &mut self,
+        chosen: &BTreeSet<Uuid>,
+        topics: &Catalog,
+    ) -> Result<(), Refusal> {
+        self.check_unused(topics, |topic, _| chosen.contains(&topic))?;
+        self.remove(|key| match key {
+            Key::State(topic, _) => chosen.contains(topic),
+            Key::Origin(name) => topics.id(name).is_some_and(|topic| chosen.contains(&topic)),
+            _ => false,
+        });
+        self.bump_epoch(topics);
+        Ok(())
+    }
+
+    pub(super) fn delete(&mut self, topics: &Catalog) -> Result<(), Refusal> {
+        self.check_unused(topics, |_, _| true)?;
+        self.remove(|_| true);
+        self.sessions.clear();
+        self.target_epoch = None;
+        Ok(())
+    }
+
+    /// Removes the records of topics that do not exist, except the origins of subscribed names.
+    pub(super) fn remove_deleted_topics(&mut self, topics: &Catalog) {
+        for (topic_id, partition, state) in self.data.states() {
+            if topics.name(topic_id).is_none() && has_dead_letters(state) {
+                let group = self.id.as_str();
+                jangbu_log::warn!(group, %topic_id, partition, "discarding the pending dead letters of a deleted topic");
+            }
+        }
+        let subscribed: BTreeSet<String> =
+            self.subscribed().into_iter().map(str::to_owned).collect();
+        self.remove(|key| match key {
+            Key::State(topic, _) => topics.name(*topic).is_none(),
+            Key::Origin(name) => topics.id(name).is_none() && !subscribed.contains(name),
+            _ => false,
+        });
+    }
+}
+
+fn has_dead_letters(state: &State) -> bool {
+    state.unfinished.iter().any(|range| range.archiving.is_some())
+}
+
+fn is_well_formed(state: &State) -> bool {
+    let last = state.unfinished.iter().try_fold(-1, |previous, range| {
+        let is_known = range.archiving.is_none_or(|cause| Cause::try_from(cause).is_ok());
+        (is_known && previous < range.first && range.first <= range.last).then_some(range.last)
+    });
+    state.unfinished.len() <= RANGES_MAX && last.is_some_and(|last| last < state.next)
+}

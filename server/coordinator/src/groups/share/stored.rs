@@ -1,0 +1,75 @@
+//! The newest record of each key of one share group.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use jangbu_base::protocol::proto::share::State;
+use uuid::Uuid;
+
+use super::records::{Current, Key, Origin, Piece, StateValue, Subscription};
+use crate::groups::consumer::records::EpochValue;
+use crate::groups::consumer::stored::set;
+
+/// A group exists as long as any of its records does.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Stored {
+    pub(super) epoch: Option<EpochValue>,
+    pub(super) members: BTreeMap<String, Subscription>,
+    pub(super) currents: BTreeMap<String, Current>,
+    pub(super) origins: BTreeMap<String, Origin>,
+    pub(super) states: BTreeMap<(Uuid, i32), StateValue>,
+}
+
+impl Stored {
+    pub(in crate::groups) fn apply(&mut self, piece: Piece) {
+        match piece {
+            Piece::Origin(name, value) => set(&mut self.origins, name, value),
+            Piece::State(topic, index, value) => set(&mut self.states, (topic, index), value),
+            Piece::Member(id, value) => set(&mut self.members, id, value),
+            Piece::Current(id, value) => set(&mut self.currents, id, value),
+            Piece::Epoch(value) => self.epoch = value,
+        }
+    }
+
+    /// The record of a key, or its tombstone.
+    pub(super) fn piece(&self, key: &Key) -> Piece {
+        match key {
+            Key::Origin(name) => Piece::Origin(name.clone(), self.origins.get(name).copied()),
+            &Key::State(topic, index) => {
+                Piece::State(topic, index, self.states.get(&(topic, index)).cloned())
+            }
+            Key::Member(id) => Piece::Member(id.clone(), self.members.get(id).cloned()),
+            Key::Current(id) => Piece::Current(id.clone(), self.currents.get(id).cloned()),
+            Key::Epoch => Piece::Epoch(self.epoch),
+        }
+    }
+
+    pub(super) fn keys(&self) -> impl Iterator<Item = Key> {
+        let states = self.states.keys().map(|&(topic, index)| Key::State(topic, index));
+        let origins = self.origins.keys().cloned().map(Key::Origin);
+        states.chain(origins).chain(self.member_keys()).chain(self.epoch.map(|_| Key::Epoch))
+    }
+
+    fn member_keys(&self) -> impl Iterator<Item = Key> {
+        let members = self.members.keys().cloned().map(Key::Member);
+        members.chain(self.currents.keys().cloned().map(Key::Current))
+    }
+
+    pub(in crate::groups) fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// The delivery states, by topic id and partition.
+    pub(in crate::groups) fn states(&self) -> impl Iterator<Item = (Uuid, i32, &State)> {
+        self.states.iter().map(|(&(topic, index), state)| (topic, index, &*state.0))
+    }
+
+    /// Removes the members and the states of missing topics. Clears the leader epochs, which a restored log may not reach.
+    pub(in crate::groups) fn after_restore(&self, has_topic: impl Fn(Uuid) -> bool) -> Vec<Piece> {
+        let states = self.states().map(|(topic, index, old)| {
+            let state = State { leader_epoch: 0, owner: 0, sequence: 0, ..old.clone() };
+            Piece::State(topic, index, has_topic(topic).then(|| StateValue(Arc::new(state))))
+        });
+        self.member_keys().map(Key::tombstone).chain(states).collect()
+    }
+}
