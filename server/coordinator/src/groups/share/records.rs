@@ -226,6 +226,7 @@ fn put_state(to: &mut BytesMut, state: &State) {
     put_zigzag(to, state.sequence.cast_signed());
     put_zigzag(to, state.leader_epoch.into());
     put_zigzag(to, state.next);
+    put_zigzag(to, state.written_epoch.into());
     put_varint(to, state.unfinished.len() as u64 + 1);
     let (mut offset, mut time_ms) = (state.next, 0);
     for range in &state.unfinished {
@@ -241,6 +242,7 @@ fn put_state(to: &mut BytesMut, state: &State) {
 fn state(from: &mut Reader<'_>) -> Option<StateValue> {
     let (owner, sequence) = (from.i64()?.cast_unsigned(), from.zigzag()?.cast_unsigned());
     let (leader_epoch, next) = (from.zigzag()?.try_into().ok()?, from.zigzag()?);
+    let written_epoch = from.zigzag()?.try_into().ok()?;
     let (mut last, mut not_before_ms, mut unfinished) = (next, 0_i64, Vec::new());
     for _ in 0..from.count(true)? {
         let first = last.wrapping_add(from.zigzag()?);
@@ -250,7 +252,14 @@ fn state(from: &mut Reader<'_>) -> Option<StateValue> {
         let archiving = Some(i32::try_from(from.zigzag()?).ok()?).filter(|cause| *cause >= 0);
         unfinished.push(Range { first, last, delivery_count, not_before_ms, archiving });
     }
-    Some(StateValue(Arc::new(State { next, unfinished, leader_epoch, owner, sequence })))
+    Some(StateValue(Arc::new(State {
+        next,
+        unfinished,
+        leader_epoch,
+        owner,
+        sequence,
+        written_epoch,
+    })))
 }
 
 fn origin(from: &mut Reader<'_>) -> Option<Origin> {

@@ -59,6 +59,8 @@ impl Group {
         let name = topics.name(topic).ok_or(ResponseError::UnknownTopicId)?;
         match self.data.origins.get(name) {
             Some(origin) if index >= origin.first_added(topic) => Ok(load.log_start),
+            // A fetch that outlives its member must not bring deleted offsets back.
+            None if self.data.members.is_empty() => Err(ResponseError::OffsetNotAvailable),
             _ => load.start.ok_or(ResponseError::OffsetNotAvailable),
         }
     }

@@ -67,7 +67,8 @@ impl Stored {
     /// Removes the members and the states of missing topics. Clears the leader epochs, which a restored log may not reach.
     pub(in crate::groups) fn after_restore(&self, has_topic: impl Fn(Uuid) -> bool) -> Vec<Piece> {
         let states = self.states().map(|(topic, index, old)| {
-            let state = State { leader_epoch: 0, owner: 0, sequence: 0, ..old.clone() };
+            let state =
+                State { leader_epoch: 0, written_epoch: 0, owner: 0, sequence: 0, ..old.clone() };
             Piece::State(topic, index, has_topic(topic).then(|| StateValue(Arc::new(state))))
         });
         self.member_keys().map(Key::tombstone).chain(states).collect()

@@ -235,6 +235,7 @@ fn partitions_created_after_the_subscription_start_at_the_log_start() {
     assert_eq!(world.ask_load(0, load(1, 1)).unwrap().1.next, 100);
     assert_eq!(world.ask_load(1, unset).unwrap().1.next, 7);
     world.ask_delete_offsets().unwrap();
+    assert_eq!(world.ask_load(1, load(1, 3)), Err(ResponseError::OffsetNotAvailable));
     world.share_beat("a", 0, &["t"]).unwrap();
     assert_eq!(world.ask_load(1, load(1, 2)).unwrap().1.next, 100);
     world.topic("t", 0);
@@ -287,7 +288,12 @@ fn a_state_is_compact_and_bounded() {
         not_before_ms: (1 << 41) - at,
         archiving: [None, Some(0), Some(1)][usize::try_from(at % 3).unwrap()],
     };
-    let with = |unfinished| State { unfinished, leader_epoch: 5, ..state(1, 1, 2 * base) };
+    let with = |unfinished| State {
+        unfinished,
+        leader_epoch: 5,
+        written_epoch: 4,
+        ..state(1, 1, 2 * base)
+    };
     for bad in [vec![range(1), range(0)], vec![range(base)], (0..20_001).map(range).collect()] {
         assert_eq!(world.ask_write(with(bad)), Err(ResponseError::InvalidRequest));
     }
