@@ -128,6 +128,8 @@ mod scrub;
 mod share_client;
 #[path = "node/share_fetch.rs"]
 mod share_fetch;
+#[path = "node/share_members.rs"]
+mod share_members;
 #[path = "node/share_sessions.rs"]
 mod share_sessions;
 #[path = "node/tiering.rs"]

@@ -16,7 +16,8 @@ use kafka_protocol::messages::{
     ConsumerGroupHeartbeatResponse, DeleteGroupsRequest, DescribeGroupsRequest,
     DescribeTransactionsRequest, FindCoordinatorRequest, InitProducerIdRequest,
     InitProducerIdResponse, ListGroupsRequest, ListTransactionsRequest, OffsetCommitRequest,
-    OffsetDeleteRequest, OffsetFetchRequest, TransactionalId, TxnOffsetCommitRequest,
+    OffsetDeleteRequest, OffsetFetchRequest, ShareGroupDescribeRequest, TransactionalId,
+    TxnOffsetCommitRequest,
 };
 use uuid::Uuid;
 
@@ -26,6 +27,7 @@ use super::authorization_admin::{
 use super::consumer_groups::{beats, group, joins};
 use super::harness::{Client, topic_name};
 use super::replication::until;
+use super::share_members;
 
 const TRANSACTIONAL_ID_DENIED: i16 = 53;
 const NOT_ATTEMPTED: i16 = 55;
@@ -222,6 +224,25 @@ async fn subscribing_and_describing_a_consumer_group_need_describe_on_its_topics
     let codes = async |alice: &mut Client| {
         let described = alice.ask(&describe, 1).await.groups.remove(0);
         let joined = beat(alice, &joins("g", "alice")).await;
+        (described.error_code, described.members.len(), joined.error_code)
+    };
+    assert_eq!(codes(&mut node.alice).await, (GROUP_DENIED, 0, GROUP_DENIED));
+    node.allow(Op::Read, On::Group("g")).await;
+    assert_eq!(codes(&mut node.alice).await, (TOPIC_DENIED, 0, TOPIC_DENIED));
+    node.allow(Op::Describe, On::Topic("t")).await;
+    assert_eq!(codes(&mut node.alice).await, (0, 1, 0));
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn share_members_and_their_description_need_describe_on_the_topics() {
+    let mut node = start().await;
+    let join = share_members::heartbeat("a", 0);
+    assert_eq!(share_members::send(&mut node.admin, &join).await.error_code, 0);
+    let describe = ShareGroupDescribeRequest::default().with_group_ids(vec![group("g")]);
+    let codes = async |alice: &mut Client| {
+        let described = alice.ask(&describe, 1).await.groups.remove(0);
+        let joined = share_members::send(alice, &join).await;
         (described.error_code, described.members.len(), joined.error_code)
     };
     assert_eq!(codes(&mut node.alice).await, (GROUP_DENIED, 0, GROUP_DENIED));
