@@ -278,6 +278,15 @@ tests:
       - expr: count by (group) (ALERTS{alertname="JangbuConsumerGroupFallingBehind", alertstate="firing"})
         eval_time: 30m
         exp_samples: [{ labels: '{group="bad"}', value: 1 }]
+  - name: JangbuDeadLettersBlocked
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_share_blocked_dead_letters{job="jangbu", instance="ok"}', values: '0+0x27 4+0x3 0+0x28' }
+      - { series: 'jangbu_share_blocked_dead_letters{job="jangbu", instance="bad"}', values: '1+0x60' }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JangbuDeadLettersBlocked", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
   - name: JangbuLastStableOffsetStuck
     interval: 1m
     input_series:

@@ -221,6 +221,14 @@ groups:
         annotations:
           summary: "Group {{ $labels.group }} is {{ $value }} records behind on {{ $labels.topic }}, and the lag is growing."
           description: "Add consumers or speed them up before retention deletes unread records."
+      - alert: JangbuDeadLettersBlocked
+        expr: jangbu_share_blocked_dead_letters > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot write {{ $value }} records to dead-letter topics."
+          description: "Run `jangbu cluster health` for the group and the reason. Delivery stops once they reach the lock limit."
       - alert: JangbuLastStableOffsetStuck
         expr: |
           max by (job, topic, partition) (jangbu_partition_last_stable_offset)

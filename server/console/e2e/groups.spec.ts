@@ -95,6 +95,26 @@ test('a group with a member shows it and its trend, and cannot be reset', async 
   await expect(page.getByRole('dialog').locator('[type=submit]')).toBeDisabled();
 });
 
+test('a share group shows its backlog, and is reset and deleted', async ({ page, cluster }) => {
+  await seed(cluster, 'jobs', 'job-audit');
+  await cluster.cli('consume', 'jobs', '--share', '--group', 'workers', '--from-beginning', '--count', '20');
+  await cluster.produce('jobs', [{ partition: 1, timestamp: Date.now() - 86_400_000 }]);
+  await page.goto('/ui/topics/jobs/consumers');
+  await expect(rows(page, 'Consumer groups')).toHaveText([/job-audit/, /workers.*Share01$/]);
+  await page.getByRole('link', { name: 'workers' }).click();
+  await expect(page.locator('td .lag')).toHaveText(['0', '1']);
+  await expect(page.locator('.stat', { hasText: 'Oldest record' })).toContainText('1 d');
+  await checkPage(page, 'share-group');
+
+  await button(page, 'Reset offsets').click();
+  await expect(rows(page, 'Preview')).toHaveText([/Rewinds 10/, /Rewinds 10/]);
+  await confirmByName(page, 'workers');
+  await expect(totalLag(page)).toHaveText('21');
+  await page.getByRole('button', { name: 'Delete', exact: true }).click();
+  await confirmByName(page, 'workers');
+  await expect(page).toHaveURL('/ui/groups');
+});
+
 test('a group with markup, a slash and a bidi override in its id is deleted', async ({
   page,
   cluster,

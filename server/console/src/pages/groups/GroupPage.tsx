@@ -18,7 +18,7 @@ import {
   Visible,
   Warnings,
 } from '../../components';
-import { formatCompact, formatLabel, formatNumber, plural } from '../../lib/format';
+import { formatCompact, formatDuration, formatLabel, formatNumber, plural } from '../../lib/format';
 import { links, useName } from '../../lib/url';
 import { GroupState } from './GroupTable';
 import { MembersCard } from './MembersCard';
@@ -27,15 +27,30 @@ import { ResetDialog } from './ResetDialog';
 import { describeTrend } from './trend';
 import './groups.css';
 
+function ShareStats({ offsets }: Pick<Group, 'offsets'>) {
+  const ages = offsets.flatMap((row) => (row.lag ? (row.oldest_age_ms ?? []) : []));
+  const oldest = ages.length > 0 ? ages.reduce((a, b) => Math.max(a, b)) : null;
+  const waiting = offsets.reduce((sum, row) => sum + (row.waiting_dead_letters ?? 0), 0);
+  return (
+    <>
+      <Stat label="Oldest record" value={formatDuration(oldest)} />
+      <Stat label="Waiting dead letters" value={formatNumber(waiting)} tone={waiting > 0 ? 'warning' : undefined} />
+    </>
+  );
+}
+
 function GroupDetails({ group }: { group: Group }) {
   const { trend, offsets, members } = group;
   const topics = new Set(offsets.map(({ topic }) => topic)).size;
+  const isShare = group.protocol === 'share';
+  const total = isShare ? 'Backlog' : 'Total lag';
   return (
     <>
       <Warnings warnings={group.warnings} />
       <Stats>
-        <Stat label="Total lag" value={formatNumber(group.lag)} hint={describeTrend(trend)} />
-        <Stat label="Members" value={formatNumber(members.length)} />
+        <Stat label={total} value={formatNumber(group.lag)} hint={describeTrend(trend)} />
+{isShare && <ShareStats offsets={offsets} />}
+<Stat label="Members" value={formatNumber(members.length)} />
         <Stat
           label="Partitions"
           value={formatNumber(offsets.length)}
@@ -48,11 +63,11 @@ function GroupDetails({ group }: { group: Group }) {
         />
         <Stat label="Coordinator" value={`Broker ${group.coordinator}`} />
       </Stats>
-      <Card title="Lag trend">
+      <Card title={isShare ? 'Backlog trend' : 'Lag trend'}>
         <Chart
-          label="Total lag"
+          label={total}
           times={trend.map(({ time_ms }) => time_ms)}
-          lines={[{ name: 'Total lag', values: trend.map(({ lag }) => lag) }]}
+          lines={[{ name: total, values: trend.map(({ lag }) => lag) }]}
           format={formatCompact}
         />
       </Card>
@@ -64,6 +79,7 @@ function GroupDetails({ group }: { group: Group }) {
 
 function DeleteDialog({ group, onClose }: { group: Group; onClose: () => void }) {
   const navigate = useNavigate();
+  const isShare = group.protocol === 'share';
   const isActive = group.members.length > 0;
   return (
     <ConfirmByName
@@ -77,8 +93,8 @@ function DeleteDialog({ group, onClose }: { group: Group; onClose: () => void })
       onClose={onClose}
     >
       <p>
-        This deletes the committed offsets. A consumer that joins later starts where its{' '}
-        <code>auto.offset.reset</code> says.
+        This deletes the {isShare ? 'delivery state' : 'committed offsets'}. A consumer that joins later starts where its{' '}
+        <code>{isShare && 'share.'}auto.offset.reset</code> says.
       </p>
       {isActive && <Alert tone="warning">Stop the consumers of this group first.</Alert>}
     </ConfirmByName>

@@ -1,4 +1,4 @@
-// The committed offset, lag and trend of each partition of a group.
+// The committed offset, lag and trend of each partition of a group. A share group has a start offset and a backlog.
 import { Link } from 'react-router';
 import type { Group, GroupOffset } from '../../api/types';
 import {
@@ -11,14 +11,40 @@ import {
   Visible,
   type Column,
 } from '../../components';
-import { formatNumber, NONE } from '../../lib/format';
+import { formatDuration, formatNumber, NONE } from '../../lib/format';
 import { escapeHidden } from '../../lib/hidden';
 import { links, useListView, useUrlState } from '../../lib/url';
 
-function offsetColumns({ offsets, members, trend }: Group): Column<GroupOffset>[] {
+const SHARE_COLUMNS: Column<GroupOffset>[] = [
+  {
+    header: 'Oldest record', sort: 'age', numeric: true, optional: true,
+    value: (row) => row.oldest_age_ms ?? null,
+    cell: (row) => (row.lag ? formatDuration(row.oldest_age_ms) : NONE),
+  },
+  {
+    header: 'Waiting dead letters', sort: 'letters', numeric: true, optional: true,
+    value: (row) => row.waiting_dead_letters ?? null,
+    cell: (row) => formatNumber(row.waiting_dead_letters),
+  },
+];
+
+function offsetColumns({ offsets, members, trend, protocol }: Group): Column<GroupOffset>[] {
   const largest = offsets.reduce((most, { lag }) => Math.max(most, lag ?? 0), 1);
   const clients = new Map(members.map(({ id, client_id }) => [id, client_id || id]));
   const times = trend.map(({ time_ms }) => time_ms);
+  const isShare = protocol === 'share';
+  const consumer: Column<GroupOffset> = {
+      header: 'Consumer',
+      optional: true,
+      cell: ({ member_id: id }) =>
+        id === null ? (
+          NONE
+        ) : (
+          <span className="exact" title={escapeHidden(id)}>
+            <Visible text={clients.get(id) ?? id} />
+          </span>
+        ),
+    };
   return [
     {
       header: 'Topic',
@@ -37,20 +63,9 @@ function offsetColumns({ offsets, members, trend }: Group): Column<GroupOffset>[
       value: (row) => row.partition,
       cell: (row) => row.partition,
     },
+    ...(isShare ? [] : [consumer]),
     {
-      header: 'Consumer',
-      optional: true,
-      cell: ({ member_id: id }) =>
-        id === null ? (
-          NONE
-        ) : (
-          <span className="exact" title={escapeHidden(id)}>
-            <Visible text={clients.get(id) ?? id} />
-          </span>
-        ),
-    },
-    {
-      header: 'Committed',
+      header: isShare ? 'Start offset' : 'Committed',
       sort: 'committed',
       numeric: true,
       optional: true,
@@ -76,7 +91,7 @@ function offsetColumns({ offsets, members, trend }: Group): Column<GroupOffset>[
       cell: ({ end_offset }) => formatNumber(end_offset),
     },
     {
-      header: 'Lag',
+      header: isShare ? 'Backlog' : 'Lag',
       sort: 'lag',
       numeric: true,
       value: ({ lag }) => lag,
@@ -89,6 +104,7 @@ function offsetColumns({ offsets, members, trend }: Group): Column<GroupOffset>[
         </span>
       ),
     },
+    ...(isShare ? SHARE_COLUMNS : []),
     {
       header: 'Trend',
       className: 'lag-trend',
