@@ -14,6 +14,7 @@ pub(crate) mod offsets;
 mod partitions;
 pub(crate) mod producers;
 pub(crate) mod quotas;
+pub(crate) mod share;
 pub(crate) mod transactions;
 mod upgrade;
 pub(crate) mod users;

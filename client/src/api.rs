@@ -6,23 +6,27 @@
 
 use kafka_protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, AlterClientQuotasRequest,
-    AlterPartitionReassignmentsRequest, AlterUserScramCredentialsRequest, ApiVersionsRequest,
-    ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, CreateAclsRequest,
-    CreatePartitionsRequest, CreateTopicsRequest, DeleteAclsRequest, DeleteGroupsRequest,
-    DeleteRecordsRequest, DeleteTopicsRequest, DescribeAclsRequest, DescribeClientQuotasRequest,
-    DescribeClusterRequest, DescribeConfigsRequest, DescribeGroupsRequest, DescribeLogDirsRequest,
-    DescribeProducersRequest, DescribeQuorumRequest, DescribeTransactionsRequest,
-    DescribeUserScramCredentialsRequest, ElectLeadersRequest, EndTxnRequest, FetchRequest,
-    FindCoordinatorRequest, HeartbeatRequest, IncrementalAlterConfigsRequest,
-    InitProducerIdRequest, JoinGroupRequest, LeaveGroupRequest, ListConfigResourcesRequest,
-    ListGroupsRequest, ListOffsetsRequest, ListPartitionReassignmentsRequest,
-    ListTransactionsRequest, MetadataRequest, OffsetCommitRequest, OffsetDeleteRequest,
-    OffsetFetchRequest, ProduceRequest, SaslAuthenticateRequest, SaslHandshakeRequest,
-    SyncGroupRequest, TxnOffsetCommitRequest, UnregisterBrokerRequest, UpdateFeaturesRequest,
-    WriteTxnMarkersRequest,
+    AlterPartitionReassignmentsRequest, AlterShareGroupOffsetsRequest,
+    AlterUserScramCredentialsRequest, ApiVersionsRequest, ConsumerGroupDescribeRequest,
+    ConsumerGroupHeartbeatRequest, CreateAclsRequest, CreatePartitionsRequest, CreateTopicsRequest,
+    DeleteAclsRequest, DeleteGroupsRequest, DeleteRecordsRequest, DeleteShareGroupOffsetsRequest,
+    DeleteTopicsRequest, DescribeAclsRequest, DescribeClientQuotasRequest, DescribeClusterRequest,
+    DescribeConfigsRequest, DescribeGroupsRequest, DescribeLogDirsRequest,
+    DescribeProducersRequest, DescribeQuorumRequest, DescribeShareGroupOffsetsRequest,
+    DescribeTransactionsRequest, DescribeUserScramCredentialsRequest, ElectLeadersRequest,
+    EndTxnRequest, FetchRequest, FindCoordinatorRequest, HeartbeatRequest,
+    IncrementalAlterConfigsRequest, InitProducerIdRequest, JoinGroupRequest, LeaveGroupRequest,
+    ListConfigResourcesRequest, ListGroupsRequest, ListOffsetsRequest,
+    ListPartitionReassignmentsRequest, ListTransactionsRequest, MetadataRequest,
+    OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, ProduceRequest,
+    SaslAuthenticateRequest, SaslHandshakeRequest, ShareAcknowledgeRequest, ShareFetchRequest,
+    ShareGroupDescribeRequest, ShareGroupHeartbeatRequest, SyncGroupRequest,
+    TxnOffsetCommitRequest, UnregisterBrokerRequest, UpdateFeaturesRequest, WriteTxnMarkersRequest,
 };
 
-use crate::claims::layouts::{self, Response, admin_security, groups, members, transactions};
+use crate::claims::layouts::{
+    self, Response, admin_security, groups, members, share, transactions,
+};
 use crate::connection::Api;
 
 macro_rules! apis {
@@ -71,6 +75,13 @@ apis! {
     HeartbeatRequest, "Heartbeat", 4, members::HEARTBEAT;
     LeaveGroupRequest, "LeaveGroup", 5, members::LEAVE_GROUP;
     ConsumerGroupHeartbeatRequest, "ConsumerGroupHeartbeat", 1, members::CONSUMER_GROUP_HEARTBEAT;
+    ShareGroupHeartbeatRequest, "ShareGroupHeartbeat", 1, members::CONSUMER_GROUP_HEARTBEAT;
+    ShareGroupDescribeRequest, "ShareGroupDescribe", 1, share::DESCRIBE;
+    ShareFetchRequest, "ShareFetch", 2, share::FETCH;
+    ShareAcknowledgeRequest, "ShareAcknowledge", 2, share::ACKNOWLEDGE;
+    DescribeShareGroupOffsetsRequest, "DescribeShareGroupOffsets", 1, share::DESCRIBE_OFFSETS;
+    AlterShareGroupOffsetsRequest, "AlterShareGroupOffsets", 0, share::ALTER_OFFSETS;
+    DeleteShareGroupOffsetsRequest, "DeleteShareGroupOffsets", 0, share::DELETE_OFFSETS;
     AddPartitionsToTxnRequest, "AddPartitionsToTxn", 3, transactions::ADD_PARTITIONS_TO_TXN;
     AddOffsetsToTxnRequest, "AddOffsetsToTxn", 4, transactions::ADD_OFFSETS_TO_TXN;
     TxnOffsetCommitRequest, "TxnOffsetCommit", 5, transactions::TXN_OFFSET_COMMIT;

@@ -272,6 +272,14 @@ impl Connection {
         Ok(best)
     }
 
+    /// The same, including a version that kafka-protocol lacks and the caller encodes.
+    pub(crate) fn extended_version<R: Api>(&self) -> Result<i16> {
+        match self.versions.get(&R::KEY) {
+            Some((low, high)) if (*low..=*high).contains(&R::MAX) => Ok(R::MAX),
+            _ => self.version::<R>(),
+        }
+    }
+
     /// Whether the broker knows a request's version 0, the only one of jangbu's own.
     pub(crate) fn lists(&self, key: i16) -> bool {
         self.versions.get(&key).is_some_and(|(low, _)| *low == 0)
@@ -498,7 +506,14 @@ impl<R: Api> Pending<R> {
     ///
     /// # Errors
     /// [`Error::Disconnected`], [`Error::Timeout`] (and the connection is given up), [`Error::Malformed`].
-    pub(crate) async fn answer(mut self) -> Result<R::Response> {
+    pub(crate) async fn answer(self) -> Result<R::Response> {
+        let (version, what) = (self.version, self.what);
+        let answer = R::Response::decode(&mut self.body().await?, version);
+        answer.map_err(|error| Error::malformed("a response", format!("{what}: {error:#}")))
+    }
+
+    /// The same without decoding: the bytes after the header, checked against the layout.
+    pub(crate) async fn body(mut self) -> Result<Bytes> {
         let (version, what) = (self.version, self.what);
         let span =
             tracing::debug_span!("request", api = what, version, broker = %self.shared.broker);
@@ -507,8 +522,7 @@ impl<R: Api> Pending<R> {
             .map_err(|error| Error::malformed("a response", format!("{what}: {error}")))?;
         self.shared.throttle(throttle_time_ms);
         decode_header(&mut bytes, R::Response::header_version(version))?;
-        let answer = R::Response::decode(&mut bytes, version);
-        answer.map_err(|error| Error::malformed("a response", format!("{what}: {error:#}")))
+        Ok(bytes)
     }
 }
 

@@ -35,6 +35,7 @@ use crate::{Client, Error, Position, Received, Result};
 
 pub use batch::{RecordBatch, TopicPartition};
 use fetch::Fetched;
+pub(crate) use group::coordinator::Coordinator;
 pub use group::{
     Assignor, Committer, GroupConfig, GroupMetadata, GroupProtocol, ListenerFuture,
     RebalanceListener,

@@ -47,6 +47,8 @@
 //!
 //! A group's members share the partitions as one of them decides, or as the broker does ([`GroupProtocol`]).
 //!
+//! [`ShareConsumer`] reads a topic as a queue, and acknowledges records one by one.
+//!
 //! [`TransactionalProducer`] writes records and consumed offsets atomically.
 //!
 //! [`Client::connect_with`] takes a [`Security`] for TLS, SASL or both.
@@ -87,6 +89,7 @@ mod record;
 pub mod schema;
 mod security;
 mod setters;
+mod share;
 mod sizes;
 mod transaction;
 
@@ -98,6 +101,7 @@ pub use admin::groups::{GroupDescription, GroupListing, GroupMember};
 pub use admin::offsets::Committed;
 pub use admin::producers::{OpenTransaction, ProducerState};
 pub use admin::quotas::{QuotaChanges, QuotaEntity};
+pub use admin::share::ShareOffset;
 pub use admin::transactions::{TransactionDescription, TransactionListing};
 pub use admin::users::{ScramCredential, ScramMechanism, UserDescription};
 pub use admin::{Broker, ClusterDescription, Move, Moving};
@@ -126,6 +130,7 @@ pub use producer::{
 };
 pub use record::{Header, Received, Record};
 pub use security::{Sasl, Security, TlsConfig};
+pub use share::{Acknowledgement, Acquired, CommitReport, ShareConfig, ShareConsumer, Unconfirmed};
 pub use sizes::{LogDirectory, ReplicaSize, TopicSize, TopicStorage};
 pub use transaction::{
     TransactionConfig, TransactionError, TransactionProtocol, TransactionResult,

@@ -24,7 +24,7 @@ pub enum ConfigResource {
     Broker(BrokerId),
     /// All brokers that have no value of their own.
     EveryBroker,
-    /// A consumer group, by name (KIP-848). Kafka 4.0 or newer, or jangbu.
+    /// A consumer or share group, by name. Kafka 4.0 or newer, or jangbu.
     Group(String),
 }
 

@@ -1,7 +1,8 @@
-//! Consumer groups: which there are, who is in one, and removing it.
+//! Consumer and share groups: which there are, who is in one, and removing it.
 //!
 //! A group of the consumer protocol (KIP-848) is described by ConsumerGroupDescribe, one of the classic protocol by
 //! DescribeGroups. Which one it is only its coordinator knows, so the newer request is tried first, as Kafka's own tools do.
+//! A group that neither finds may be a share group.
 //!
 //! Not here: what a group has committed (`offsets.rs`).
 
@@ -9,9 +10,10 @@ use std::sync::Arc;
 
 use kafka_protocol::messages::consumer_group_describe_response as consumer;
 use kafka_protocol::messages::describe_groups_response as classic;
+use kafka_protocol::messages::share_group_describe_response as share;
 use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, DeleteGroupsRequest, DescribeGroupsRequest,
-    FindCoordinatorRequest, GroupId, ListGroupsRequest,
+    FindCoordinatorRequest, GroupId, ListGroupsRequest, ShareGroupDescribeRequest,
 };
 use kafka_protocol::protocol::StrBytes;
 
@@ -27,7 +29,7 @@ use crate::{Client, Error, ErrorCode, Result};
 pub struct GroupListing {
     /// Its name.
     pub id: String,
-    /// `classic` or `consumer`; `None` from brokers before Kafka 3.8.
+    /// `classic`, `consumer` or `share`; `None` from brokers before Kafka 3.8.
     pub kind: Option<String>,
     /// `Stable`, `Empty` and so on; `None` from brokers before Kafka 2.6.
     pub state: Option<String>,
@@ -42,13 +44,13 @@ pub struct GroupListing {
 pub struct GroupDescription {
     /// Its name.
     pub id: String,
-    /// `classic` or `consumer`.
+    /// `classic`, `consumer` or `share`.
     pub kind: &'static str,
     /// `Stable`, `Empty` and so on. A group that there is not is `Dead`.
     pub state: String,
     /// How partitions are shared out; empty while that is not settled.
     pub assignor: String,
-    /// Its epoch, of groups of the consumer protocol.
+    /// Its epoch, unless it is a classic group.
     pub epoch: Option<i32>,
     /// The broker that coordinates it.
     pub coordinator: BrokerId,
@@ -75,6 +77,11 @@ impl GroupDescription {
     /// Whether somebody is in it, so that its offsets are not to be changed from outside.
     pub fn is_live(&self) -> bool {
         !matches!(self.state.as_str(), "Empty" | "Dead")
+    }
+
+    /// Whether it is a share group, which has [`Client::share_offsets`] instead of committed offsets.
+    pub fn is_share(&self) -> bool {
+        self.kind == "share"
     }
 
     /// Whether there is no such group.
@@ -131,7 +138,11 @@ impl Client {
             if let Some(found) = describe_consumer(&connection, broker, group).await? {
                 return Ok(found);
             }
-            describe_classic(&connection, broker, group).await
+            let classic = describe_classic(&connection, broker, group).await?;
+            if !classic.is_missing() {
+                return Ok(classic);
+            }
+            Ok(describe_share(&connection, broker, group).await?.unwrap_or(classic))
         })
         .await
     }
@@ -182,8 +193,7 @@ async fn describe_consumer(
         other => other?,
     };
     let Some(found) = answer.groups.into_iter().next() else { return Ok(None) };
-    let code = ErrorCode::try_from_code(found.error_code);
-    if matches!(code, Some(ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion)) {
+    if is_absent(found.error_code) {
         return Ok(None);
     }
     let message = found.error_message.as_deref();
@@ -212,6 +222,53 @@ fn consumer_member(member: &consumer::Member) -> GroupMember {
         host: member.client_host.trim_start_matches('/').to_owned(),
         assigned: assigned.collect(),
     }
+}
+
+/// The group if the coordinator knows it as a share group.
+async fn describe_share(
+    connection: &Connection,
+    broker: BrokerId,
+    group: &str,
+) -> Result<Option<GroupDescription>> {
+    let request = ShareGroupDescribeRequest::default().with_group_ids(vec![group_id(group)]);
+    let response = match connection.call(&request).await {
+        Err(Error::Unsupported { .. }) => return Ok(None),
+        other => other?,
+    };
+    let found = response.groups.into_iter().find(|found| !is_absent(found.error_code));
+    let Some(found) = found else { return Ok(None) };
+    Error::check(found.error_code, found.error_message.as_deref(), || about_group(group))?;
+    Ok(Some(GroupDescription {
+        id: group.to_owned(),
+        kind: "share",
+        state: found.group_state.to_string(),
+        assignor: found.assignor_name.to_string(),
+        epoch: Some(found.group_epoch),
+        coordinator: broker,
+        members: by_name(found.members.iter().map(share_member)),
+    }))
+}
+
+fn share_member(member: &share::Member) -> GroupMember {
+    let assigned = member.assignment.topic_partitions.iter().flat_map(|topic| {
+        topic
+            .partitions
+            .iter()
+            .map(|number| TopicPartition::new(topic.topic_name.as_str(), *number))
+    });
+    GroupMember {
+        id: member.member_id.to_string(),
+        instance: None,
+        client_id: member.client_id.to_string(),
+        host: member.client_host.trim_start_matches('/').to_owned(),
+        assigned: assigned.collect(),
+    }
+}
+
+/// Whether an error code says that there is no such group of the type that was asked for.
+fn is_absent(code: i16) -> bool {
+    let code = ErrorCode::try_from_code(code);
+    matches!(code, Some(ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion))
 }
 
 async fn describe_classic(

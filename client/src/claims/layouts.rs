@@ -10,6 +10,7 @@ pub(crate) mod groups;
 pub(crate) mod members;
 pub(crate) mod quotas;
 pub(crate) mod sasl;
+pub(crate) mod share;
 pub(crate) mod transactions;
 
 // Every string and array counts as nullable: kafka-protocol refuses a misplaced null itself.

@@ -45,6 +45,11 @@ impl Cluster {
         }))
     }
 
+    /// An unshared connection to a broker.
+    pub(crate) async fn open_broker(&self, broker: BrokerId) -> Result<Connection> {
+        self.open(&self.address(broker)?).await
+    }
+
     /// An unshared connection to the coordinator that a FindCoordinator response names.
     pub(crate) async fn open_coordinator(
         &self,

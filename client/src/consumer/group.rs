@@ -17,7 +17,7 @@
 mod assignors;
 mod commits;
 mod config;
-mod coordinator;
+pub(super) mod coordinator;
 mod heartbeat;
 mod member;
 mod metadata;

@@ -10,6 +10,7 @@ mod consumer_groups;
 mod examples;
 mod groups;
 mod produce;
+mod share;
 mod telemetry;
 mod transactional_producer;
 mod transactions;

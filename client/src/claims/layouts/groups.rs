@@ -89,7 +89,8 @@ static CONSUMER_MEMBER: Layout = layout(&[
     field("member_type", INT8).since(1),
 ]);
 
-static ASSIGNMENT: Layout = layout(&[field("topic_partitions", Array(&Struct(&ASSIGNED_TOPIC)))]);
+pub(super) static ASSIGNMENT: Layout =
+    layout(&[field("topic_partitions", Array(&Struct(&ASSIGNED_TOPIC)))]);
 
 static ASSIGNED_TOPIC: Layout = layout(&[
     field("topic_id", UUID),

@@ -12,6 +12,8 @@ mod group;
 mod produce;
 #[path = "../../../../client/examples/transform.rs"]
 mod transform;
+#[path = "../../../../client/examples/worker.rs"]
+mod worker;
 
 use super::{Broker, PATIENCE};
 
@@ -23,6 +25,13 @@ async fn the_examples_write_read_share_and_transform_a_topic() {
     assert_eq!(produce::run(&broker.address, &topic).await.unwrap(), 1001);
     assert_eq!(consume::run(&broker.address, &topic).await.unwrap(), 1001);
     group::run(&broker.address, &topic, &broker.name, 500).await.unwrap();
+    let workers = format!("{topic}-workers");
+    tokio::time::timeout(PATIENCE, worker::run(&broker.address, &topic, &workers, 3))
+        .await
+        .unwrap()
+        .unwrap();
+    let offsets = client.share_offsets(&workers).await.unwrap();
+    assert_eq!(offsets.values().map(|offset| offset.start).sum::<i64>(), 3);
     let group = format!("{topic}-shouters");
     let name = jangbu_client::NewTopic { name: loud.clone(), ..Default::default() };
     client.create_topic(&name).await.unwrap();
