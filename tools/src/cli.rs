@@ -115,7 +115,7 @@ pub(crate) enum Command {
     Backup(backup::BackupCommand),
     /// Build a new cluster from a backup.
     Restore(Box<restore::RestoreArgs>),
-    /// List, describe and delete consumer groups, and reset their offsets.
+    /// List, describe and delete consumer and share groups, and reset their offsets.
     #[command(subcommand)]
     Group(group::GroupCommand),
     /// List, describe and abort transactions.

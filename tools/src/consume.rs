@@ -5,6 +5,7 @@ mod export;
 mod group;
 pub(crate) mod print;
 mod search;
+mod share;
 pub(crate) mod template;
 pub(crate) mod terminal;
 
@@ -106,7 +107,11 @@ pub(crate) async fn run(args: &ConsumeArgs, json: bool) -> anyhow::Result<()> {
     let mut decoder =
         Decoder::new(args.decode.then_some(&args.registry), &args.brokers, json).await?;
     if let Some(group) = &args.group {
-        return group::run(&client, args, group, Printer::new(args, json), decoder).await;
+        let printer = Printer::new(args, json);
+        if args.share {
+            return share::run(&client, args, group, printer, decoder).await;
+        }
+        return group::run(&client, args, group, printer, decoder).await;
     }
     if let Some(filter) = &args.filter {
         return search::run(&client, args, filter, decoder, json).await;

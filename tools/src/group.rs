@@ -1,4 +1,4 @@
-//! `jangbu group`: how far consumer groups are, and changing that.
+//! `jangbu group`: how far consumer and share groups are, and changing that.
 //!
 //! Not here: the arguments (`cli/group.rs`); where a reset goes (`group/aim.rs`, which asks nobody).
 
@@ -7,13 +7,15 @@ mod describe;
 mod redrive;
 mod reset;
 
-use anyhow::Context;
-use jangbu_client::{Client, ErrorCode, TopicPartition};
+use std::collections::BTreeMap;
+
+use anyhow::{Context, ensure};
+use jangbu_client::{Client, ErrorCode, GroupDescription, GroupMember, TopicPartition};
 use serde_json::json;
 
 use crate::cli::Brokers;
 use crate::cli::group::{DeleteArgs, GroupCommand, Partitions};
-use crate::explain::{self, NotFound};
+use crate::explain::{self, BadUsage, NotFound};
 use crate::output;
 use crate::topic::connect;
 
@@ -26,6 +28,61 @@ pub(crate) async fn run(command: &GroupCommand, json: bool) -> anyhow::Result<()
         GroupCommand::Redrive(args) => redrive::run(args, json).await,
         GroupCommand::Delete(args) => delete(args, json).await,
     }
+}
+
+/// How far a group is in each partition.
+#[derive(Debug, Default)]
+pub(crate) struct Offsets {
+    /// The committed offsets, or a share group's start offsets.
+    pub(crate) committed: BTreeMap<TopicPartition, i64>,
+    /// A share group's lags, which exclude the finished records after the start offset.
+    pub(crate) lags: BTreeMap<TopicPartition, i64>,
+}
+
+impl Offsets {
+    pub(crate) async fn of(
+        client: &Client,
+        group: &GroupDescription,
+    ) -> jangbu_client::Result<Self> {
+        let mut offsets = Self::default();
+        if group.is_share() {
+            for (at, offset) in client.share_offsets(&group.id).await? {
+                offsets.lags.extend(offset.lag.map(|lag| (at.clone(), lag)));
+                offsets.committed.insert(at, offset.start);
+            }
+        } else {
+            let committed = client.committed(&group.id).await?;
+            offsets.committed.extend(committed.into_iter().map(|(at, it)| (at, it.offset)));
+        }
+        Ok(offsets)
+    }
+
+    /// Offsets that are left before `end`, transaction markers included; negative if more are committed than there are.
+    pub(crate) fn lag(&self, at: &TopicPartition, end: Option<i64>) -> Option<i64> {
+        self.lags.get(at).copied().or_else(|| Some(end?.saturating_sub(*self.committed.get(at)?)))
+    }
+}
+
+/// The members that each partition is assigned to.
+pub(crate) fn readers(group: &GroupDescription) -> BTreeMap<&TopicPartition, Vec<&GroupMember>> {
+    let mut readers = BTreeMap::<_, Vec<_>>::new();
+    for member in &group.members {
+        for at in &member.assigned {
+            readers.entry(at).or_default().push(member);
+        }
+    }
+    readers
+}
+
+/// Refuses `--share` for an existing group of another type.
+pub(crate) fn ensure_share(group: &GroupDescription) -> anyhow::Result<()> {
+    ensure!(
+        group.is_share() || group.is_missing(),
+        "group {} is a {} group, not a share group; omit --share or use another name",
+        group.id,
+        group.kind
+    );
+    Ok(())
 }
 
 /// A text that may be missing or empty, as a cell of a table.
@@ -80,11 +137,21 @@ async fn delete_one(
     json: bool,
 ) -> anyhow::Result<()> {
     let text = if args.topics.is_empty() {
-        client.delete_group(group).await.map_err(|error| explained(error, group))?;
+        explain_refusal(client, group, client.delete_group(group).await).await?;
         format!("deleted {group}")
     } else {
-        let done = client.delete_offsets(group, partitions).await;
-        done.map_err(|error| explained(error, group))?;
+        let done = if client.describe_group(group).await?.is_share() {
+            ensure!(
+                args.topics.iter().all(|topic| topic.only.is_none()),
+                BadUsage("a share group's offsets are deleted by topic; omit the partitions")
+            );
+            let mut topics: Vec<&str> = partitions.iter().map(|at| &*at.topic).collect();
+            topics.dedup();
+            client.delete_share_offsets(group, &topics).await
+        } else {
+            client.delete_offsets(group, partitions).await
+        };
+        explain_refusal(client, group, done).await?;
         format!("deleted the offsets of group {group} for {} partitions", partitions.len())
     };
     if json {
@@ -97,8 +164,18 @@ async fn delete_one(
 }
 
 /// What the codes of groups mean for whoever typed the command.
-fn explained(error: jangbu_client::Error, group: &str) -> anyhow::Error {
+async fn explain_refusal(
+    client: &Client,
+    group: &str,
+    done: jangbu_client::Result<()>,
+) -> anyhow::Result<()> {
+    let Err(error) = done else { return Ok(()) };
+    let has_dead_letters = error.code() == Some(ErrorCode::NonEmptyGroup)
+        && client.describe_group(group).await.is_ok_and(|it| it.is_share() && !it.is_live());
     let context = match error.code() {
+        _ if has_dead_letters => format!(
+            "share group {group} has dead letters that are not written yet; `jangbu cluster health` says why"
+        ),
         Some(ErrorCode::NonEmptyGroup | ErrorCode::UnknownMemberId) => format!(
             "group {group} has active members; stop them first (`jangbu group describe {group}` lists them)"
         ),
@@ -106,9 +183,9 @@ fn explained(error: jangbu_client::Error, group: &str) -> anyhow::Error {
         Some(ErrorCode::GroupSubscribedToTopic) => {
             format!("a member of group {group} is subscribed to the topic; stop it first")
         }
-        _ => return error.into(),
+        _ => return Err(error.into()),
     };
-    anyhow::Error::from(error).context(context)
+    Err(error).context(context)
 }
 
 /// The list may have one of that name: Kafka has groups of other kinds, too.

@@ -24,7 +24,8 @@ Examples:
 Examples:
   jangbu config set topic flights retention.ms=86400000 compression.type=zstd
   jangbu config set broker every leader.replication.throttled.rate=10000000
-  jangbu config set group billing consumer.session.timeout.ms=60000")]
+  jangbu config set group billing consumer.session.timeout.ms=60000
+  jangbu config set group workers share.delivery.count.limit=3")]
     Set(SetArgs),
     /// Remove config overrides, reverting to the broker's value or the default.
     #[command(after_help = "\
@@ -50,7 +51,7 @@ pub(crate) enum Kind {
     Topic,
     /// A broker, or the cluster-wide broker default.
     Broker,
-    /// A consumer group.
+    /// A consumer or share group.
     Group,
 }
 

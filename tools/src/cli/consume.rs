@@ -14,6 +14,9 @@ const CONSUME_EXAMPLES: &str = "\
 Without --follow, the command stops at the end offsets the topic had when it started. With --isolation
 read-committed it skips aborted records, and stops where the oldest open transaction of each partition begins.
 
+With --share, each record goes to one member of the group and is accepted once it is written out. A new group starts at
+the end, or with --from-beginning at the earliest offset; after that it continues where it was.
+
 Formats:
   value      value, newline
   raw        value only, without a separator
@@ -57,7 +60,8 @@ Examples:
   jangbu consume flights --from-beginning --decode --to flights.parquet
   jangbu consume flights --from-beginning --where 'value.origin == \"ICN\" && value.delay > 30'
   jangbu consume flights --group billing --follow
-  jangbu consume flights --group billing --group-protocol consumer --follow";
+  jangbu consume flights --group billing --group-protocol consumer --follow
+  jangbu consume jobs --group workers --share --from-beginning --count 10";
 
 /// Consume records to standard output or a file.
 #[derive(Debug, Args)]
@@ -81,6 +85,14 @@ pub(crate) struct ConsumeArgs {
     /// committed offset; without one, at the end or as --from-beginning specifies
     #[arg(long, value_name = "GROUP", conflicts_with_all = ["offset", "timestamp", "partitions"])]
     pub group: Option<String>,
+    /// Join --group as a share group, whose members take records from the same partitions as from a queue. The
+    /// isolation level is the group config share.isolation.level
+    #[arg(
+        long,
+        requires = "group",
+        conflicts_with_all = ["group_protocol", "isolation", "offset", "timestamp", "partitions", "filter", "to", "resume"]
+    )]
+    pub share: bool,
     /// Group protocol: client-side assignment (classic) or broker-side assignment (consumer, KIP-848)
     #[arg(long, value_enum, value_name = "PROTOCOL", default_value_t, requires = "group")]
     pub group_protocol: MemberProtocol,

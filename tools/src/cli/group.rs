@@ -7,7 +7,7 @@ use clap::{ArgGroup, Args, Subcommand};
 use super::Brokers;
 use crate::timestamp::Timestamp;
 
-/// List, describe and delete consumer groups, and reset their offsets.
+/// List, describe and delete consumer and share groups, and reset their offsets.
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 Examples:
@@ -19,7 +19,7 @@ pub(crate) enum GroupCommand {
     /// List all groups.
     #[command(after_help = "Examples:\n  jangbu group list\n  jangbu group list --json")]
     List(Brokers),
-    /// Show committed offsets, lag and partition assignments.
+    /// Show committed offsets (a share group's start offsets), lag and partition assignments.
     #[command(after_help = "\
 Examples:
   jangbu group describe billing
@@ -44,6 +44,7 @@ Examples:
 const RESET_HELP: &str = "\
 The group must be empty: stop its members first. A group that does not exist is created. Offsets outside a partition's
 range are clamped to its earliest or end offset. --dry-run shows the changes without applying them.
+A share group delivers every record from the new start offset on, including those that it had finished.
 
 Examples:
   jangbu group reset billing --topic flights --to-earliest --dry-run
@@ -51,7 +52,8 @@ Examples:
   jangbu group reset billing --topic flights:0,2 --to-offset 1000
   jangbu group reset billing --topic flights --topic delays --shift-by -100
   jangbu group reset billing --all-topics --to-datetime 2026-01-31T12:00:00Z
-  jangbu group reset billing --all-topics --by-duration 2h";
+  jangbu group reset billing --all-topics --by-duration 2h
+  jangbu group reset workers --share --topic jobs --to-earliest";
 
 /// Which groups to show.
 #[derive(Debug, Args)]
@@ -103,6 +105,9 @@ pub(crate) struct ResetArgs {
     /// Shift the committed offset by this many records; negative values move it back
     #[arg(long, group = "to", value_name = "RECORDS", allow_negative_numbers = true)]
     pub shift_by: Option<i64>,
+    /// Create the group as a share group if it does not exist
+    #[arg(long)]
+    pub share: bool,
     /// Show the changes without applying them
     #[arg(long)]
     pub dry_run: bool,

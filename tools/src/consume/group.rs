@@ -32,6 +32,9 @@ pub(super) async fn run(
     decoder: Decoder,
 ) -> anyhow::Result<()> {
     let topic = client.topic(&args.topic).await?;
+    // Joining reports any error.
+    let is_share = client.describe_group(group).await.is_ok_and(|found| found.is_share());
+    anyhow::ensure!(!is_share, "group {group} is a share group; add --share");
     let ahead = if args.follow { Spans::new() } else { spans(client, args, &topic).await? };
     let reset = if args.from_beginning { OffsetReset::Earliest } else { OffsetReset::Latest };
     let protocol = match args.group_protocol {

@@ -2,7 +2,7 @@
 
 use std::io::{self, BufWriter, Stdout, Write};
 
-use jangbu_client::Received;
+use jangbu_client::{Acquired, Received};
 use jangbu_server::bytes_in_json::text_or_base64;
 use serde::Serializer;
 use serde::ser::SerializeMap;
@@ -40,6 +40,24 @@ impl Printer {
     /// # Errors
     /// When standard output is closed.
     pub(crate) fn print(&mut self, received: &Received, decoded: &Decoded) -> io::Result<()> {
+        self.print_with(received, decoded, None)
+    }
+
+    /// The same for a record of a share group, whose JSON has its delivery count.
+    pub(super) fn print_acquired(
+        &mut self,
+        record: &Acquired,
+        decoded: &Decoded,
+    ) -> io::Result<()> {
+        self.print_with(&record.received, decoded, Some(record.delivery_count))
+    }
+
+    fn print_with(
+        &mut self,
+        received: &Received,
+        decoded: &Decoded,
+        delivery_count: Option<u16>,
+    ) -> io::Result<()> {
         let shown = decoded.apply(received);
         let record = &shown.record;
         let format = match &self.how {
@@ -63,7 +81,13 @@ impl Printer {
                 self.out.write_all(b"\t")?;
                 self.out.write_all(record.value.as_deref().unwrap_or_default())?;
             }
-            OutputFormat::Json => write_json(&mut self.out, received, decoded)?,
+            OutputFormat::Json => {
+                let mut stored = to_json(received);
+                if let Some(count) = delivery_count {
+                    stored["delivery_count"] = count.into();
+                }
+                write_object(&mut self.out, &stored, decoded)?;
+            }
         }
         self.out.write_all(b"\n")
     }
@@ -93,7 +117,10 @@ pub(crate) fn write_json(
     received: &Received,
     decoded: &Decoded,
 ) -> io::Result<()> {
-    let stored = to_json(received);
+    write_object(out, &to_json(received), decoded)
+}
+
+fn write_object(out: &mut impl Write, stored: &Value, decoded: &Decoded) -> io::Result<()> {
     let mut serializer = serde_json::Serializer::new(out);
     let mut object = serializer.serialize_map(None)?;
     for (name, value) in stored.as_object().into_iter().flatten() {

@@ -1,12 +1,12 @@
 //! `jangbu group describe`: what groups have committed, how far that is from the ends, and who reads what.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use jangbu_client::{Client, GroupDescription, GroupMember, Position, TopicPartition};
 use serde_json::{Value, json};
 
-use super::{cell, missing};
+use super::{Offsets, cell, missing, readers};
 use crate::cli::group::DescribeArgs;
 use crate::topic::connect;
 use crate::{explain, output};
@@ -19,14 +19,9 @@ struct Row<'a> {
     end: Option<i64>,
     /// The last stable offset.
     stable: Option<i64>,
-    member: Option<&'a GroupMember>,
-}
-
-impl Row<'_> {
-    /// Offsets that are not read yet, transaction markers included; negative when there are fewer than are committed.
-    fn lag(&self) -> Option<i64> {
-        Some(self.end? - self.committed?)
-    }
+    lag: Option<i64>,
+    /// Several only in a share group.
+    members: Vec<&'a GroupMember>,
 }
 
 pub(super) async fn run(args: &DescribeArgs, json: bool) -> anyhow::Result<()> {
@@ -69,27 +64,25 @@ async fn show_all(client: &Client, named: &[String], json: bool) -> anyhow::Resu
 
 async fn show(client: &Client, group: &GroupDescription, json: bool) -> anyhow::Result<()> {
     let rows = rows(client, group).await?;
-    let lag = rows.iter().filter_map(Row::lag).map(|lag| lag.max(0)).sum();
+    let lag = rows.iter().filter_map(|row| row.lag).map(|lag| lag.max(0)).sum();
     if json { show_json(group, &rows, lag) } else { show_text(group, &rows, lag) }
 }
 
 async fn rows<'a>(client: &Client, group: &'a GroupDescription) -> anyhow::Result<Vec<Row<'a>>> {
-    let committed = client.committed(&group.id).await?;
-    let readers: BTreeMap<&TopicPartition, &GroupMember> = group
-        .members
-        .iter()
-        .flat_map(|member| member.assigned.iter().map(move |at| (at, member)))
-        .collect();
-    let all: BTreeSet<&TopicPartition> = committed.keys().chain(readers.keys().copied()).collect();
+    let offsets = Offsets::of(client, group).await?;
+    let readers = readers(group);
+    let all: BTreeSet<&TopicPartition> =
+        offsets.committed.keys().chain(readers.keys().copied()).collect();
     let all: Vec<TopicPartition> = all.into_iter().cloned().collect();
     let ends = client.offsets(&all, Position::Latest).await?;
     // Second, so that it is below the end only because of an open transaction.
     let stables = client.stable_offsets(&all).await?;
     let row = |at: TopicPartition| Row {
         stable: stables.get(&at).zip(ends.get(&at)).map(|(stable, end)| *stable.min(end)),
-        committed: committed.get(&at).map(|committed| committed.offset),
+        committed: offsets.committed.get(&at).copied(),
+        lag: offsets.lag(&at, ends.get(&at).copied()),
         end: ends.get(&at).copied(),
-        member: readers.get(&at).copied(),
+        members: readers.get(&at).cloned().unwrap_or_default(),
         at,
     };
     Ok(all.into_iter().map(row).collect())
@@ -118,8 +111,9 @@ fn show_json(group: &GroupDescription, rows: &[Row<'_>], lag: i64) -> anyhow::Re
                 "committed": row.committed,
                 "end": row.end,
                 "last_stable": row.stable,
-                "lag": row.lag(),
-                "member": row.member.map(|member| &member.id),
+                "lag": row.lag,
+                "member": row.members.last().map(|member| &member.id),
+                "members": Vec::from_iter(row.members.iter().map(|member| &member.id)),
             })
         })
         .collect();
@@ -155,20 +149,29 @@ fn show_text(group: &GroupDescription, rows: &[Row<'_>], lag: i64) -> anyhow::Re
     let table: Vec<_> = rows
         .iter()
         .map(|row| {
-            vec![
+            let mut cells = vec![
                 row.at.topic.to_string(),
                 row.at.partition.to_string(),
                 number(row.committed),
                 number(row.end),
-                number(row.lag()),
-                cell(row.member.map(|member| &*member.id)),
-                cell(row.member.map(|member| &*member.host)),
-            ]
+                number(row.lag),
+            ];
+            if group.is_share() {
+                cells.push(row.members.len().to_string());
+            } else {
+                cells.push(cell(row.members.last().map(|member| &*member.id)));
+                cells.push(cell(row.members.last().map(|member| &*member.host)));
+            }
+            cells
         })
         .collect();
     if !table.is_empty() {
-        let header = ["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER", "HOST"];
-        output::table(&header, &table)?;
+        let header: &[&str] = if group.is_share() {
+            &["TOPIC", "PARTITION", "START", "END", "LAG", "MEMBERS"]
+        } else {
+            &["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER", "HOST"]
+        };
+        output::table(header, &table)?;
     }
     for row in rows {
         if let Some(stable) = row.stable.filter(|stable| Some(*stable) < row.end) {
@@ -177,6 +180,23 @@ fn show_text(group: &GroupDescription, rows: &[Row<'_>], lag: i64) -> anyhow::Re
                 "{place}: an open transaction holds read-committed consumers at offset {stable}"
             ))?;
         }
+    }
+    show_members(group)
+}
+
+/// The members that the table of partitions does not name.
+fn show_members(group: &GroupDescription) -> anyhow::Result<()> {
+    if group.is_share() && !group.members.is_empty() {
+        let row = |it: &GroupMember| {
+            vec![
+                it.id.clone(),
+                cell(Some(&it.client_id)),
+                it.host.clone(),
+                it.assigned.len().to_string(),
+            ]
+        };
+        let rows: Vec<_> = group.members.iter().map(row).collect();
+        return Ok(output::table(&["MEMBER", "CLIENT", "HOST", "PARTITIONS"], &rows)?);
     }
     for member in group.members.iter().filter(|member| member.assigned.is_empty()) {
         let member_id = output::visible(&member.id);

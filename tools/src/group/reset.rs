@@ -1,4 +1,4 @@
-//! `jangbu group reset`: sets what a group has committed.
+//! `jangbu group reset`: sets what a group has committed, or a share group's start offsets.
 //!
 //! Invariant: nothing is committed unless an offset is known for every partition that was asked for.
 
@@ -10,7 +10,7 @@ use jangbu_client::{Client, Position, TopicPartition};
 use serde_json::json;
 
 use super::aim::{Aim, Extent};
-use super::{explained, named};
+use super::{Offsets, ensure_share, explain_refusal, named};
 use crate::cli::group::ResetArgs;
 use crate::output;
 use crate::topic::connect;
@@ -25,6 +25,9 @@ struct Change {
 pub(super) async fn run(args: &ResetArgs, json: bool) -> anyhow::Result<()> {
     let client = connect(&args.brokers).await?;
     let group = client.describe_group(&args.group).await?;
+    if args.share {
+        ensure_share(&group)?;
+    }
     if group.is_live() {
         bail!(
             "group {} is {} and has {} members; stop them first (`jangbu group describe {}` lists them)",
@@ -34,20 +37,27 @@ pub(super) async fn run(args: &ResetArgs, json: bool) -> anyhow::Result<()> {
             args.group
         );
     }
-    let changes = plan(&client, args).await?;
+    let changes = plan(&client, args, &Offsets::of(&client, &group).await?.committed).await?;
     if changes.is_empty() {
         bail!("group {} has no committed offsets; specify topics with --topic", args.group);
     }
     if !args.dry_run {
         let offsets = changes.iter().map(|change| (change.at.clone(), change.after)).collect();
-        let done = client.commit_offsets(&args.group, &offsets).await;
-        done.map_err(|error| explained(error, &args.group))?;
+        let done = if args.share || group.is_share() {
+            client.reset_share_offsets(&args.group, &offsets).await
+        } else {
+            client.commit_offsets(&args.group, &offsets).await
+        };
+        explain_refusal(&client, &args.group, done).await?;
     }
     show(args, &changes, json)
 }
 
-async fn plan(client: &Client, args: &ResetArgs) -> anyhow::Result<Vec<Change>> {
-    let committed = client.committed(&args.group).await?;
+async fn plan(
+    client: &Client,
+    args: &ResetArgs,
+    committed: &BTreeMap<TopicPartition, i64>,
+) -> anyhow::Result<Vec<Change>> {
     let partitions: Vec<TopicPartition> = match args.all_topics {
         true => committed.keys().cloned().collect(),
         false => named(client, &args.topics).await?,
@@ -71,7 +81,7 @@ async fn plan(client: &Client, args: &ResetArgs) -> anyhow::Result<Vec<Change>> 
     };
     let mut changes = Vec::with_capacity(partitions.len());
     for at in partitions {
-        let before = committed.get(&at).map(|committed| committed.offset);
+        let before = committed.get(&at).copied();
         let extent = Extent { earliest: offset(&earliest, &at)?, end: offset(&end, &at)? };
         let after = aim.offset(before, offset(&found, &at)?, extent).with_context(|| {
             format!("group {} has no committed offset for {at} to reset from", args.group)

@@ -11,15 +11,16 @@ use jangbu_client::{
 };
 
 use super::syncs::{Endpoint, Syncs};
+use crate::group::Offsets;
 
 /// Groups that are asked about at once: a coordinator answers one after the other, but the way there counts once.
 const GROUPS_AT_ONCE: usize = 32;
 
-/// A consumer group and what it has committed.
+/// A group and its offsets.
 #[derive(Debug)]
 pub(super) struct Group {
     pub(super) described: GroupDescription,
-    pub(super) committed: BTreeMap<TopicPartition, i64>,
+    pub(super) offsets: Offsets,
 }
 
 /// The cluster at one moment.
@@ -78,10 +79,8 @@ impl Look {
 
 /// A group, unless it cannot be described.
 async fn group(client: &Client, id: String) -> Option<Group> {
-    let (described, committed) = tokio::join!(client.describe_group(&id), client.committed(&id));
-    let described = described.ok().filter(|described| !described.is_missing())?;
-    let committed = committed.ok()?.into_iter().map(|(at, committed)| (at, committed.offset));
-    Some(Group { described, committed: committed.collect() })
+    let described = client.describe_group(&id).await.ok().filter(|it| !it.is_missing())?;
+    Some(Group { offsets: Offsets::of(client, &described).await.ok()?, described })
 }
 
 /// The partitions of a topic that have a leader.

@@ -159,12 +159,12 @@ impl Seen {
 
     /// Records of a partition that a group has not read.
     pub(super) fn partition_lag(&self, at: &TopicPartition, group: &Group) -> Option<i64> {
-        Some(self.look.ends.get(at)?.saturating_sub(*group.committed.get(at)?).max(0))
+        Some(group.offsets.lag(at, self.look.ends.get(at).copied())?.max(0))
     }
 
     /// Records that a group has not read; `None` when it has committed nothing that is there.
     pub(super) fn lag(&self, group: &Group) -> Option<i64> {
-        let lags = group.committed.keys().filter_map(|at| self.partition_lag(at, group));
+        let lags = group.offsets.committed.keys().filter_map(|at| self.partition_lag(at, group));
         lags.fold(None, |sum, lag| Some(sum.unwrap_or(0_i64).saturating_add(lag)))
     }
 

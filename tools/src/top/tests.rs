@@ -66,7 +66,13 @@ fn look(at: Instant, quiet: i64, busy: i64) -> Look {
         topics,
         ends,
         bytes: BTreeMap::from([(BrokerId(1), 2_500_000)]),
-        groups: vec![Group { described, committed: BTreeMap::from([(busy_0, 10)]) }],
+        groups: vec![Group {
+            described,
+            offsets: crate::group::Offsets {
+                committed: BTreeMap::from([(busy_0, 10)]),
+                lags: BTreeMap::new(),
+            },
+        }],
         syncs: vec![("node1:9600".into(), Err("not reachable".into()))],
     }
 }

@@ -333,24 +333,25 @@ fn of_group(seen: &Seen, group: &str) -> Vec<Row> {
     let Some(group) = seen.look.groups.iter().find(|known| known.described.id == group) else {
         return Vec::new();
     };
-    let members = group.described.members.iter();
-    let readers: BTreeMap<&TopicPartition, &GroupMember> =
-        members.flat_map(|member| member.assigned.iter().map(move |at| (at, member))).collect();
+    let readers = crate::group::readers(&group.described);
     let all: BTreeSet<&TopicPartition> =
-        group.committed.keys().chain(readers.keys().copied()).collect();
+        group.offsets.committed.keys().chain(readers.keys().copied()).collect();
     let row = |at: &TopicPartition| {
-        let reader = readers.get(at);
-        let text = |text: Option<&String>| Cell::Text(text.cloned().unwrap_or_default());
+        let text = |field: fn(&GroupMember) -> &str| {
+            let distinct: BTreeSet<&str> =
+                readers.get(at).into_iter().flatten().map(|member| field(member)).collect();
+            Cell::Text(Vec::from_iter(distinct).join(","))
+        };
         Row {
             key: at.to_string(),
             cells: vec![
                 Cell::Text(at.topic.to_string()),
                 Cell::Count(at.partition.into()),
-                offset(group.committed.get(at).copied()),
+                offset(group.offsets.committed.get(at).copied()),
                 offset(seen.look.ends.get(at).copied()),
                 offset(seen.partition_lag(at, group)),
-                text(reader.map(|member| &member.client_id)),
-                text(reader.map(|member| &member.host)),
+                text(|member| &member.client_id),
+                text(|member| &member.host),
             ],
         }
     };

@@ -1,6 +1,7 @@
 //! Three processes that are one cluster, and what is left when some of them are killed: everything acknowledged.
 
 mod health;
+mod share;
 
 use std::sync::mpsc;
 

@@ -15,6 +15,7 @@ mod import_files;
 mod json_files;
 mod records;
 mod settings;
+mod share;
 mod topics;
 mod transactions;
 
