@@ -126,6 +126,10 @@ mod schema_replication;
 mod scrub;
 #[path = "node/share_client.rs"]
 mod share_client;
+#[path = "node/share_delivery.rs"]
+mod share_delivery;
+#[path = "node/share_failover.rs"]
+mod share_failover;
 #[path = "node/share_fetch.rs"]
 mod share_fetch;
 #[path = "node/share_members.rs"]

@@ -28,7 +28,7 @@ use crate::{acls, groups, quotas};
 const PRODUCER_FENCED: i16 = 90;
 const GROUP: i8 = 32;
 
-fn store(objects: &Memory) -> ObjectStoreConfig {
+pub(crate) fn store(objects: &Memory) -> ObjectStoreConfig {
     let mut store = ObjectStoreConfig::default();
     (store.object_store, store.backup_interval_ms) = (Some(objects.register()), 150);
     store
@@ -50,7 +50,7 @@ async fn launch_three(settings: impl Fn(usize) -> Settings) -> Vec<Node> {
 }
 
 /// A node with the topic `t`.
-async fn original(objects: &Memory) -> (TempDir, Vec<Node>) {
+pub(crate) async fn original(objects: &Memory) -> (TempDir, Vec<Node>) {
     let dir = tempdir().unwrap();
     let node = started(launch(settings(config(dir.path()), objects))).await;
     Client::connect(&node).await.create_topic("t", 1).await;
@@ -58,13 +58,13 @@ async fn original(objects: &Memory) -> (TempDir, Vec<Node>) {
 }
 
 /// Waits for a point whose cut begins after the call.
-async fn back_up(objects: &Memory) {
+pub(crate) async fn back_up(objects: &Memory) {
     let count = || objects.names().iter().filter(|name| name.contains("/points/")).count();
     let wanted = count() + 2;
     until("a restore point", async || (count() >= wanted).then_some(())).await;
 }
 
-async fn restore(request: &Request) -> Result<(), Error> {
+pub(crate) async fn restore(request: &Request) -> Result<(), Error> {
     Restore::prepare(request.clone()).await?.run().await
 }
 

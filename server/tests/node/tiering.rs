@@ -35,7 +35,7 @@ use crate::transaction_client::{
 const BOTH: [&str; 2] = ["t", "twin"];
 const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
-const EARLIEST_LOCAL: i64 = -4;
+pub(crate) const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 const INVALID_CONFIG: i16 = 40;
 const KAFKA_STORAGE_ERROR: i16 = 56;
@@ -58,7 +58,7 @@ fn now_ms() -> i64 {
     SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis().try_into().unwrap()
 }
 
-async fn start<const N: usize>(configs: [Config; N], store: Option<&str>) -> Vec<Node> {
+pub(crate) async fn start<const N: usize>(configs: [Config; N], store: Option<&str>) -> Vec<Node> {
     let starting = configs.map(|config| {
         let mut settings = Settings::default();
         settings.node = Config { retention_check_ms: 200, ..config };
@@ -92,7 +92,7 @@ async fn alter(nodes: &[Node], name: &str, configs: &str) {
     }
 }
 
-async fn create_both(nodes: &[Node]) {
+pub(crate) async fn create_both(nodes: &[Node]) {
     for name in BOTH {
         assert_eq!(create(&nodes[0], topic(name, 1, 1)).await.0, 0);
         alter(nodes, name, "retention.ms=-1").await;
@@ -120,7 +120,7 @@ async fn offset(nodes: &[Node], name: &str, timestamp: i64) -> i64 {
     .await
 }
 
-async fn reaches(nodes: &[Node], position: i64, expected: i64) {
+pub(crate) async fn reaches(nodes: &[Node], position: i64, expected: i64) {
     let what = format!("position {position} is at offset {expected}");
     until(&what, async || (offset(nodes, "t", position).await == expected).then_some(())).await;
 }
