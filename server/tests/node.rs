@@ -134,6 +134,8 @@ mod share_failover;
 mod share_fetch;
 #[path = "node/share_members.rs"]
 mod share_members;
+#[path = "node/share_offsets.rs"]
+mod share_offsets;
 #[path = "node/share_sessions.rs"]
 mod share_sessions;
 #[path = "node/tiering.rs"]

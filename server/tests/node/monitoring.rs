@@ -42,7 +42,7 @@ async fn commit(nodes: &[Node], name: &str, topic: &str, offsets: &[i64]) {
 }
 
 /// Waits until all nodes together export exactly these series that begin with `prefix`.
-async fn export(nodes: &[Node], prefix: &str, expected: &[&str]) {
+pub(crate) async fn export(nodes: &[Node], prefix: &str, expected: &[&str]) {
     let expected: Vec<String> = expected.iter().map(|rest| format!("{prefix}{rest}")).collect();
     until(&format!("{prefix}: {expected:?}"), async || {
         let mut found = Vec::new();

@@ -318,6 +318,9 @@ async fn a_node_that_loses_its_disk_in_a_held_upgrade_rejoins_when_that_is_final
     };
     let mut nodes = launch_three(|node| held(cluster.config(node))).await;
     place(&nodes, "u", &[1, 2, 3]).await;
+    let share =
+        Client::connect(&nodes[0]).await.ask(&super::share_offsets::alteration(&[0]), 0).await;
+    assert!(share.error_message.unwrap().contains("share groups need metadata version 10"));
 
     nodes.remove(2).shutdown().await;
     cluster.replace_disk(3);

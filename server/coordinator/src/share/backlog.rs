@@ -7,7 +7,7 @@
 
 pub(super) mod measure;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -64,16 +64,30 @@ impl Store {
     /// `GROUP_ID_NOT_FOUND`, and those of the shard.
     pub async fn backlogs_of(&self, group: &str) -> Result<Vec<Backlog>, ResponseError> {
         self.groups.shard(group)?.linearize().await?;
-        Ok(self.measure_group(group, self.groups.share_states(group)?).await)
+        Ok(self.measure_group(group, self.states(group)?).await)
     }
 
     /// The backlogs of those of `groups` that are share groups and coordinated here.
     pub async fn backlogs(&self, groups: Vec<String>) -> BTreeMap<String, Vec<Backlog>> {
         let measured = groups.into_iter().map(|group| async move {
-            let backlogs = self.measure_group(&group, self.groups.share_states(&group).ok()?).await;
+            let backlogs = self.measure_group(&group, self.states(&group).ok()?).await;
             Some((group, backlogs))
         });
         join_all(measured).await.into_iter().flatten().collect()
+    }
+
+    /// A group's stored states, and an empty one for each partition that it will consume from the log start.
+    ///
+    /// # Errors
+    /// `GROUP_ID_NOT_FOUND`, and those of the shard.
+    pub fn states(&self, group: &str) -> Result<States, ResponseError> {
+        let mut unstarted = BTreeSet::from_iter(self.groups.share_unstarted(group));
+        let mut states = self.groups.share_states(group)?;
+        for (topic, index, _) in &states {
+            unstarted.remove(&(*topic, *index));
+        }
+        states.extend(unstarted.into_iter().map(|(topic, index)| (topic, index, State::default())));
+        Ok(states)
     }
 
     async fn measure_group(&self, group: &str, states: States) -> Vec<Backlog> {

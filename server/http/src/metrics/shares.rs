@@ -154,20 +154,16 @@ impl Shares {
 
     /// The member counts of the groups that fit into the limit.
     fn select_groups(&mut self, all: &Coordinators, mut room: usize) -> BTreeMap<String, usize> {
-        let groups = all.groups.share_groups(|_| true).into_iter();
-        let mut groups: BTreeMap<_, _> =
-            groups.map(|it| (it.id, (it.members.len(), BTreeSet::new()))).collect();
-        all.groups.each_share_state(|group, topic, _, _| {
-            if let Some((_, topics)) = groups.get_mut(group) {
-                topics.insert(topic);
-            }
-        });
+        let mut groups = all.groups.share_groups(|_| true);
+        groups.sort_unstable_by(|a, b| a.id.cmp(&b.id));
         let mut selected = BTreeMap::new();
-        for (id, (members, topics)) in groups {
+        for group in groups {
+            let states = all.shares.store.states(&group.id).unwrap_or_default();
+            let topics: BTreeSet<_> = states.into_iter().map(|(topic, ..)| topic).collect();
             let series = 1 + SERIES_PER_TOPIC * topics.len();
             if let Some(left) = room.checked_sub(series) {
                 room = left;
-                selected.insert(id, members);
+                selected.insert(group.id, group.members.len());
             } else {
                 self.omitted += series;
             }

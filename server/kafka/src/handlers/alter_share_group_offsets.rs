@@ -1,6 +1,7 @@
 //! AlterShareGroupOffsets (91), version 0: sets start offsets of a share group without members, which is created if needed.
 //!
 //! Dispatch checks Read on the group. Each topic needs Read. The valid partitions are reset together or not at all.
+//! After the offset -1, `share.auto.offset.reset` applies again.
 
 use std::collections::BTreeMap;
 
@@ -66,8 +67,8 @@ fn check(
             (ResponseError::TopicAuthorizationFailed, "the request needs Read on the topic")
         } else if !usize::try_from(index).is_ok_and(|index| index < count) {
             (ResponseError::UnknownTopicOrPartition, "the partition does not exist")
-        } else if partition.start_offset < 0 {
-            (ResponseError::InvalidRequest, "a start offset must not be negative")
+        } else if partition.start_offset < -1 {
+            (ResponseError::InvalidRequest, "a start offset must be at least -1")
         } else {
             offsets.insert((id, index), partition.start_offset);
             return response;

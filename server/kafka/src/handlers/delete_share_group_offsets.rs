@@ -9,7 +9,7 @@ use kafka_protocol::messages::delete_share_group_offsets_response::DeleteShareGr
 use kafka_protocol::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse};
 use uuid::Uuid;
 
-use super::groups::{shard, text};
+use super::groups::text;
 use super::topics::each_once;
 use crate::call::Call;
 use jangbu_base::security::acl::Operation;
@@ -70,8 +70,7 @@ async fn delete(
 }
 
 fn stored_topics(call: &Call, group: &str) -> Result<BTreeSet<Uuid>, ResponseError> {
-    shard(call, group)?;
-    match call.groups().share_states(group) {
+    match call.shares().store.states(group) {
         // The deletion says whether the group is missing or of another type.
         Err(ResponseError::GroupIdNotFound) => Ok(BTreeSet::new()),
         states => Ok(states?.into_iter().map(|(topic, ..)| topic).collect()),

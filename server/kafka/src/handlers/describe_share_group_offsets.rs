@@ -81,7 +81,7 @@ async fn look_up(
         .map_err(|error| (error, None))?;
     enabled.clone().map_err(|(error, message)| (error, Some(message)))?;
     match call.shares().store.backlogs_of(group).await {
-        Err(ResponseError::GroupIdNotFound) => Ok(Vec::new()),
+        Err(ResponseError::GroupIdNotFound | ResponseError::InvalidGroupId) => Ok(Vec::new()),
         found => found.map_err(|error| (error, None)),
     }
 }

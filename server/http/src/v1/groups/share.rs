@@ -10,7 +10,8 @@ use crate::v1::error::ApiError;
 use jangbu_base::security::acl::Operation;
 use jangbu_broker::Broker;
 use jangbu_coordinator::groups::{
-    Description, Overview, PartitionOffset, SHARE_ASSIGNOR, ShareDescription, TopicOffsets,
+    DEAD_LETTERS_WAIT, Description, Overview, PartitionOffset, SHARE_ASSIGNOR, ShareDescription,
+    TopicOffsets,
 };
 use jangbu_coordinator::share::backlog::{Backlog, by_topic};
 
@@ -77,9 +78,5 @@ pub(super) fn deletion_failure(context: &Context, code: ResponseError, group: &s
     if code != ResponseError::NonEmptyGroup || !is_idle() {
         return failure(code, group);
     }
-    let message = format!(
-        "group '{group:.249}' has dead letters that are not written yet; fix its dead-letter topic, or unset \
-         errors.deadletterqueue.topic.name to discard them"
-    );
-    ApiError::kafka(code, message)
+    ApiError::kafka(code, DEAD_LETTERS_WAIT)
 }
