@@ -10,6 +10,7 @@ use kafka_protocol::messages::{ShareFetchRequest, ShareFetchResponse};
 use kafka_protocol::records::Compression;
 use tempfile::{TempDir, tempdir};
 
+use crate::compaction::look_often;
 use crate::configs::{TOPIC, set};
 use crate::forming::{PATIENCE, stop_all};
 use crate::groups;
@@ -236,6 +237,7 @@ async fn compacted_offsets_take_no_locks() {
     {
         set(client, TOPIC, "t", name, value).await;
     }
+    look_often(&nodes[0]).await;
     until("compaction", async || {
         (records(&client.fetch("t", 0, 1, Duration::ZERO).await).len() == 3).then_some(())
     })

@@ -80,9 +80,10 @@ impl SharePartition {
                     self.upkeep_due.notify_one();
                     return Ok(state.sequence);
                 }
-                Err(ResponseError::OffsetNotAvailable) if start.is_none() => {
-                    if self.inner.lock().demand != Demand::Fetch {
-                        return Err(ResponseError::NotLeaderOrFollower);
+                Err(ResponseError::OffsetNotAvailable) => {
+                    // With a start, the group has no members.
+                    if start.is_some() || self.inner.lock().demand != Demand::Fetch {
+                        return Err(ResponseError::UnknownTopicOrPartition);
                     }
                     start = self.first_offset(latest).await;
                     if start.is_some() {
