@@ -18,6 +18,7 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::ops::RangeInclusive;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -37,6 +38,8 @@ use jangbu_broker::topics::Refusal;
 use jangbu_replication::partition::Partition;
 
 const ATTEMPTS_MAX: usize = 16;
+/// How long a write looks for a letter that the topic takes.
+const SEARCH_TIME: Duration = Duration::from_secs(1);
 
 /// The produce path, which is in a higher layer.
 pub trait Writer: Debug + Send + Sync {
@@ -86,8 +89,7 @@ impl DeadLetters {
     ) -> Vec<RangeInclusive<i64>> {
         let settings = self.broker.controller.image().share_settings(&key.group);
         let Some(name) = &settings.dead_letter_topic else {
-            self.forget(key);
-            return letters.iter().map(|range| range.first..=range.last).collect();
+            return self.discard(key, letters).await;
         };
         let topic = Uuid::from_slice(&key.topic_id).ok().and_then(|id| self.broker.topic_by_id(id));
         let (Some(topic), Some(writer)) = (topic, self.writer.get()) else { return Vec::new() };
@@ -97,9 +99,7 @@ impl DeadLetters {
         let (written, blocked) = match Target::find(&self.broker, &settings, name, &origin).await {
             Ok(target) => {
                 let attempt = Attempt { writer: &**writer, source, origin: origin.into(), target };
-                let fresh = self.attempt(&attempt, refused.fresh(&wanted)).await;
-                let retried = self.attempt(&attempt, refused.due(&wanted, Instant::now())).await;
-                (refused.record(fresh, retried, Instant::now()), refused.summary())
+                (self.advance(&attempt, &wanted, &mut refused).await, refused.summary())
             }
             Err(obstacle) => (Vec::new(), Some((wanted.len(), Arc::new(obstacle)))),
         };
@@ -115,6 +115,38 @@ impl DeadLetters {
         let mut refused = self.refused.lock();
         if refused.remove(&id(key)).is_some() {
             self.broker.surveys.blocked_letters.clear(key);
+        }
+    }
+
+    /// Finishes `letters` unwritten, once it is certain that this node's metadata does not merely lag behind the config.
+    async fn discard(&self, key: &Key, letters: &[Range]) -> Vec<RangeInclusive<i64>> {
+        let controller = &self.broker.controller;
+        let is_current = controller.linearize().await.is_ok();
+        if !is_current || controller.image().share_settings(&key.group).dead_letter_topic.is_some()
+        {
+            return Vec::new();
+        }
+        jangbu_log::warn!(group = ?key.group, "discarding dead letters: the group has no topic for them");
+        self.forget(key);
+        letters.iter().map(|range| range.first..=range.last).collect()
+    }
+
+    /// Returns the written offsets. Continues past letters that fail, because the caller pauses if there are none.
+    async fn advance(
+        &self,
+        attempt: &Attempt<'_>,
+        wanted: &[Wanted],
+        refused: &mut Refused,
+    ) -> Vec<i64> {
+        let deadline = Instant::now() + SEARCH_TIME;
+        loop {
+            let fresh = self.attempt(attempt, refused.fresh(wanted)).await;
+            let retried = self.attempt(attempt, refused.due(wanted, Instant::now())).await;
+            let is_over = fresh.is_empty() || Instant::now() >= deadline;
+            let written = refused.record(fresh, retried, Instant::now());
+            if is_over || !written.is_empty() {
+                return written;
+            }
         }
     }
 
