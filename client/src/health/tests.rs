@@ -380,3 +380,22 @@ fn the_backup_is_judged_by_the_newest_point_that_any_broker_knows() {
         assert_eq!(obstacles(&snapshot, 0), NONE);
     }
 }
+
+#[test]
+fn blocked_dead_letters_are_summed_over_brokers_and_name_at_most_eight_groups() {
+    use jangbu_wire::protobuf::health::BlockedLetters;
+    let mut snapshot = cluster(3, 3);
+    let encode = |group: u8| {
+        let letters = BlockedLetters { group: group.to_string(), count: 2, ..Default::default() };
+        prost::Message::encode_length_delimited_to_vec(&letters)
+    };
+    for broker in 0..2 {
+        vitals(&mut snapshot, broker).blocked_letters = (0..9).flat_map(encode).collect();
+        vitals(&mut snapshot, broker).blocked_letter_count = 18;
+    }
+    vitals(&mut snapshot, 2).blocked_letters = vec![0xff; 3];
+    let findings = dead_letters::check(&health(&snapshot).view);
+    assert_eq!((findings.len(), findings[0].brokers.len()), (9, 2));
+    assert!(findings[0].reason.starts_with("4 dead letters of group 0 "));
+    assert!(findings[8].reason.ends_with(": 4"));
+}

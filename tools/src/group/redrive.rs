@@ -130,10 +130,11 @@ impl Redrive<'_> {
                     }
                     continue;
                 }
-                let after = received.offset + 1;
-                self.take(received, &mut seen).await?;
+                let offset = received.offset;
+                let at = || format!("at offset {offset} of {}-{}", place.topic, place.partition);
+                self.take(received, &mut seen).await.with_context(at)?;
                 if self.writer.is_due() {
-                    self.writer.commit(place, after).await?;
+                    self.writer.commit(place, offset + 1).await?;
                 }
             }
             done = done.max(next);

@@ -17,6 +17,7 @@ mod cluster;
 mod compare;
 mod consume_where;
 mod credentials;
+mod dead_letters;
 mod everyday;
 mod full_disk;
 mod healing;

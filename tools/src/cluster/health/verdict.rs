@@ -131,7 +131,7 @@ fn details(finding: &HealthFinding) -> Vec<String> {
         lines.push(format!("  partitions: {}{more}", visible(&finding.partitions.join(", "))));
     }
     if !finding.remedy.is_empty() {
-        lines.push(format!("  remedy: {}", finding.remedy));
+        lines.push(format!("  remedy: {}", visible(&finding.remedy)));
     }
     lines
 }

@@ -1,0 +1,100 @@
+//! `jangbu group redrive` sends each of a group's dead letters back once, to where the broker said it came from.
+
+use jangbu_client::Position;
+use serde_json::{Value, json};
+
+use super::{Queue, context, job, record};
+use crate::nodes::until;
+
+fn redrive(queue: &Queue, args: &str) -> Value {
+    serde_json::from_str(&queue.ok(&format!("group redrive --json {args}"))).unwrap()
+}
+
+fn counts(summary: &Value) -> [u64; 4] {
+    ["redriven", "duplicates", "other_records", "source_gone"]
+        .map(|it| summary[it].as_u64().unwrap())
+}
+
+#[test]
+fn each_group_gets_its_own_records_back_unchanged_and_once() {
+    let queue = Queue::start(1, &[]);
+    queue.create_target(2);
+    queue.add_group("bare", false);
+    let forged = [("__dlq.errors.partition", "1"), ("__dlq.errors.group", "bare")];
+    let jobs = [job("a"), record(Some("k"), None, &forged), record(None, None, &[])];
+    queue.produce("jobs", 2, &jobs);
+    queue.reject("g", 3);
+    let letters = queue.read("dlq.jobs", 0, 3);
+    queue.produce("dlq.jobs", 0, &[letters[0].clone(), job("not a letter")]);
+    queue.reject("bare", 3);
+    queue.read("dlq.jobs", 0, 8);
+
+    let plan = redrive(&queue, "g --dry-run");
+    assert_eq!(counts(&plan), [3, 1, 4, 0]);
+    assert_eq!(plan["partitions"], json!([{ "topic": "jobs", "partition": 2, "records": 3 }]));
+    assert_eq!(counts(&redrive(&queue, "g --limit 1")), [1, 0, 0, 0]);
+    assert_eq!(counts(&redrive(&queue, "g")), [2, 1, 4, 0]);
+    assert_eq!(counts(&redrive(&queue, "g")), [0; 4]);
+    assert_eq!(counts(&redrive(&queue, "bare")), [3, 0, 5, 0]);
+    assert_eq!(queue.read("jobs", 2, 9), [&jobs[..]; 3].concat());
+    assert_eq!(queue.cluster.run(&["group", "redrive", "unknown"]).status.code(), Some(5));
+}
+
+#[test]
+fn a_letter_outlives_its_source_and_is_never_mistaken_for_a_later_record() {
+    let queue = Queue::start(1, &[]);
+    queue.produce("jobs", 0, &[job("expired")]);
+    queue.reject("g", 1);
+    queue.expire(1);
+    queue.create_target(1);
+    let letter = &queue.read("dlq.jobs", 0, 1)[0];
+    assert_eq!((&letter.value, context(letter, "offset")), (&None, "0"));
+    let text = queue.ok("group redrive g --dry-run");
+    assert!(text.contains("skipped 1: the source is gone\n  jobs-0 offset 0"), "{text}");
+    queue.runtime.block_on(queue.client.delete_topic("jobs")).unwrap();
+    assert_eq!(counts(&redrive(&queue, "g --dry-run")), [0, 0, 0, 1]);
+    queue.ok("topic create jobs --partitions 3");
+    queue.produce("jobs", 0, &[job("unrelated")]);
+    assert_eq!(counts(&redrive(&queue, "g")), [0, 0, 0, 1]);
+}
+
+#[test]
+fn a_refused_or_killed_run_is_continued_without_repeats_or_gaps() {
+    const JOBS: usize = 5000;
+    let queue = Queue::start(1, &[]);
+    queue.create_target(1);
+    let jobs: Vec<_> = (0..JOBS).map(|number| job(&number.to_string())).collect();
+    queue.produce("jobs", 0, &jobs);
+    queue.reject("g", JOBS);
+    queue.read("dlq.jobs", 0, JOBS);
+    queue.ok("config set topic jobs confluent.value.schema.validation=true");
+    let refused = queue.cluster.run(&["group", "redrive", "g"]);
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("after 0 records"), "{refused:?}");
+    queue.ok("config delete topic jobs confluent.value.schema.validation");
+
+    let end = || queue.runtime.block_on(queue.client.offset("jobs", 0, Position::Latest)).unwrap();
+    let (before, mut run) = (end(), queue.cluster.spawn_client(&["group", "redrive", "g"]));
+    until("the first records", || (end() > before).then_some(()));
+    run.kill().unwrap();
+    run.wait().unwrap();
+    redrive(&queue, "g");
+    assert!(queue.read("jobs", 0, 2 * JOBS)[JOBS..] == jobs);
+}
+
+#[test]
+fn letters_that_arrive_during_a_run_are_left_for_the_next() {
+    let queue = Queue::start(1, &[]);
+    queue.create_target(1);
+    // Sending this one back appends another letter to the same partition.
+    let headers = ["7", "8"].map(|offset| {
+        [
+            ("__dlq.errors.group", "g"),
+            ("__dlq.errors.topic", "dlq.jobs"),
+            ("__dlq.errors.partition", "0"),
+            ("__dlq.errors.offset", offset),
+        ]
+    });
+    queue.produce("dlq.jobs", 0, &[record(None, Some("a"), &headers.concat())]);
+    let runs = [(); 3].map(|()| counts(&redrive(&queue, "g")));
+    assert_eq!(runs, [[1, 0, 0, 0], [1, 0, 0, 0], [0, 0, 1, 0]]);
+}
