@@ -114,6 +114,10 @@ fn apply(
         return Ok(None);
     }
     let share = call.shares().get(&member.group, id, index)?;
+    // Kafka lets a range begin at the last offset of the one before, and then finds that record acknowledged.
+    if batches.windows(2).any(|pair| pair[0].last == pair[1].first) {
+        return Err(ResponseError::InvalidRecordState);
+    }
     let ticket = share.acknowledge(&member.id, batches)?;
     Ok(Some((share, ticket)))
 }

@@ -30,8 +30,8 @@ const TURN: Duration = Duration::from_millis(100);
 const READ_WAIT: Duration = Duration::from_secs(5);
 /// The delay of an error that the session has had before: share consumers retry without a backoff.
 const ERROR_WAIT: Duration = Duration::from_millis(20);
-/// How often a fetch looks again while there are records, but fewer than `min_bytes`.
-const MIN_BYTES_POLL: Duration = Duration::from_millis(25);
+/// How often a fetch looks again after finding fewer than `min_bytes`, or after a slow read without records.
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 /// One request for records.
 pub(super) struct Fetch<'a> {
@@ -52,13 +52,8 @@ impl Fetch<'_> {
         if self.limits.max_records <= 0 || sources.is_empty() {
             return;
         }
-        let stop = async {
-            tokio::select! {
-                biased;
-                () = self.broker.draining.cancelled() => {}
-                () = self.broker.admission.wanted_of(self.call.bytes) => {}
-            }
-        };
+        let pressed = self.broker.admission.wanted_of(self.call.bytes);
+        let stop = self.broker.draining.run_until_cancelled(pressed);
         let (mut stop, notify) = (pin!(stop), Arc::new(Notify::new()));
         let (mut waiters, mut attempts) = (Vec::new(), FuturesUnordered::new());
         let (mut finished, mut is_stopped) = (None, false);
@@ -77,7 +72,12 @@ impl Fetch<'_> {
                 else {
                     continue;
                 };
-                attempts.push(attempt(position, Arc::clone(share), &self.member.id, left));
+                attempts.push(attempt(
+                    position,
+                    Arc::clone(share),
+                    Arc::clone(&self.member.id),
+                    left,
+                ));
                 sources[position].is_acquiring = true;
                 while let Ok(Some(attempt)) = timeout(TURN, attempts.next()).await
                     && settle(sources, &mut left, attempt) != position
@@ -91,7 +91,7 @@ impl Fetch<'_> {
             let has_records = !left.is_first;
             let mut until = self.deadline(sources, !has_records && !attempts.is_empty());
             if is_stopped || Instant::now() >= until || self.has_enough(&wanted, &left) {
-                return;
+                return detach(attempts);
             }
             if has_records {
                 // Fetches that stayed registered would wake each other by returning the same records.
@@ -110,12 +110,12 @@ impl Fetch<'_> {
                 }
             }
             if has_records || skipped.is_some() {
-                until = until.min(Instant::now() + MIN_BYTES_POLL);
+                until = until.min(Instant::now() + POLL_INTERVAL);
             }
             tokio::select! {
                 biased;
                 Some(attempt) = attempts.next() => finished = Some(attempt),
-                () = &mut stop => is_stopped = true,
+                _ = &mut stop => is_stopped = true,
                 () = notify.notified() => {}
                 () = sleep_until(until) => {}
             }
@@ -155,10 +155,17 @@ impl Fetch<'_> {
 async fn attempt(
     position: usize,
     share: Arc<SharePartition>,
-    member: &Arc<str>,
+    member: Arc<str>,
     wanted: Wanted,
 ) -> Attempt {
-    (position, share.acquire(member, wanted).await)
+    (position, share.acquire(&member, wanted).await)
+}
+
+/// Lets slow reads finish, so that a later fetch finds their batches cached. Otherwise busy partitions could starve a slow one.
+fn detach(attempts: FuturesUnordered<impl Future<Output = Attempt> + Send + 'static>) {
+    if !attempts.is_empty() {
+        tokio::spawn(timeout(READ_WAIT, attempts.count()));
+    }
 }
 
 fn is_full(left: &Wanted) -> bool {
