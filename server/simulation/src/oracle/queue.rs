@@ -1,7 +1,7 @@
 //! Deliveries of one partition to one share group.
 //!
-//! A worker cannot see a lock expire or a leader change. But a confirmed acknowledgement proves that it held the record,
-//! under one leader, from the fetch response until it sent that acknowledgement.
+//! A confirmed acknowledgement proves that the worker held the record from the fetch response until it sent that
+//! acknowledgement, unless the lock may have ended: a late acknowledgement of a finished record succeeds too, as in Kafka.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -27,15 +27,17 @@ struct History {
     fetches: Vec<Range<Instant>>,
     holds: Vec<Range<Instant>>,
     may_be_accepted: bool,
-    /// The final acknowledgement, and when it was confirmed.
-    finished: Option<(Ack, Instant)>,
+    /// When an accept or reject was first confirmed.
+    finished: Option<Instant>,
+    /// The one that is known to have taken effect.
+    outcome: Option<Ack>,
 }
 
 impl Queue {
     pub(crate) fn delivered(&mut self, offset: i64, fetch: Range<Instant>) -> Checked {
         let history = self.0.entry(offset).or_default();
         ensure!(
-            history.finished.is_none_or(|(_, at)| fetch.start < at),
+            history.finished.is_none_or(|at| fetch.start < at),
             "safety/redelivered",
             "offset {offset} was delivered after its acknowledgement had been confirmed"
         );
@@ -47,13 +49,14 @@ impl Queue {
         self.0.entry(offset).or_default().may_be_accepted |= ack == Ack::Accept;
     }
 
-    pub(crate) fn confirmed(
-        &mut self,
-        offset: i64,
-        ack: Ack,
-        hold: Range<Instant>,
-        now: Instant,
-    ) -> Checked {
+    pub(crate) fn confirmed(&mut self, offset: i64, ack: Ack, now: Instant) {
+        if ack != Ack::Release {
+            self.0.entry(offset).or_default().finished.get_or_insert(now);
+        }
+    }
+
+    /// Records a confirmed acknowledgement whose lock neither a timeout nor a new leader can have ended.
+    pub(crate) fn held(&mut self, offset: i64, ack: Ack, hold: Range<Instant>) -> Checked {
         let history = self.0.entry(offset).or_default();
         let overlaps = |other: &Range<Instant>| other.start < hold.end && hold.start < other.end;
         let is_inside = |fetch: &Range<Instant>| hold.start < fetch.start && fetch.end < hold.end;
@@ -64,7 +67,7 @@ impl Queue {
         );
         history.holds.push(hold);
         if ack != Ack::Release {
-            let earlier = history.finished.replace((ack, now));
+            let earlier = history.outcome.replace(ack);
             ensure!(earlier.is_none(), "safety/redelivered", "offset {offset} was finished twice");
         }
         Ok(())
@@ -73,7 +76,7 @@ impl Queue {
     /// Judges a committed record that the group's start offset has passed.
     pub(crate) fn passed(&mut self, offset: i64, is_dead_letter: bool) -> Checked {
         let history = self.0.entry(offset).or_default();
-        let ack = history.finished.map(|(ack, _)| ack);
+        let ack = history.outcome;
         ensure!(
             ack.map_or(is_dead_letter || history.may_be_accepted, |ack| {
                 is_dead_letter == (ack == Ack::Reject)
@@ -98,17 +101,15 @@ mod tests {
         let at = |seconds| start + Duration::from_secs(seconds);
         let check = |checked: Checked| checked.unwrap_err().check;
 
-        queue.confirmed(0, Ack::Reject, at(1)..at(4), at(5)).unwrap();
+        queue.held(0, Ack::Reject, at(1)..at(4)).unwrap();
+        queue.confirmed(0, Ack::Reject, at(5));
         queue.delivered(0, at(0)..at(9)).expect("a delayed response");
         assert_eq!(check(queue.delivered(0, at(6)..at(7))), "safety/redelivered");
-        assert_eq!(
-            check(queue.confirmed(0, Ack::Release, at(3)..at(6), at(7))),
-            "safety/exclusive"
-        );
+        assert_eq!(check(queue.held(0, Ack::Release, at(3)..at(6))), "safety/exclusive");
         assert_eq!(check(queue.passed(0, false)), "safety/outcome");
 
         queue.delivered(1, at(2)..at(3)).unwrap();
-        assert_eq!(check(queue.confirmed(1, Ack::Accept, at(1)..at(4), at(5))), "safety/exclusive");
+        assert_eq!(check(queue.held(1, Ack::Accept, at(1)..at(4))), "safety/exclusive");
 
         assert_eq!(check(queue.passed(2, false)), "safety/outcome");
         queue.sent(2, Ack::Accept);

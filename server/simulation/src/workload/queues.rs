@@ -5,6 +5,7 @@ mod worker;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
+use std::time::Duration;
 
 use kafka_protocol::messages::describe_share_group_offsets_request::{
     DescribeShareGroupOffsetsRequestGroup, DescribeShareGroupOffsetsRequestTopic,
@@ -28,6 +29,7 @@ const TOPIC: &str = "jobs";
 const DEAD_LETTERS: &str = "dlq.jobs";
 const TRANSACTIONAL_ID: &str = "submitter";
 const DELIVERY_LIMIT: i16 = 3;
+const LOCK: Duration = Duration::from_secs(15);
 
 /// What the workers of one partition share. They compete for records, so only their joint progress is required.
 struct Team {
@@ -55,11 +57,11 @@ pub(super) async fn start(run: &Rc<Run>) {
     if run.chance(70) {
         create_dead_letters(run).await;
     }
-    let limit = DELIVERY_LIMIT.to_string();
+    let (limit, lock_ms) = (DELIVERY_LIMIT.to_string(), LOCK.as_millis().to_string());
     let configs = [
         ("share.auto.offset.reset", "earliest"),
         ("share.isolation.level", "read_committed"),
-        ("share.record.lock.duration.ms", "15000"),
+        ("share.record.lock.duration.ms", &lock_ms),
         ("share.delivery.count.limit", &limit),
         ("jangbu.share.redelivery.backoff.ms", if run.chance(30) { "200" } else { "0" }),
         ("errors.deadletterqueue.topic.name", DEAD_LETTERS),
@@ -68,7 +70,7 @@ pub(super) async fn start(run: &Rc<Run>) {
     topics::configure_group(run, GROUP, &configs).await;
 
     let member = Actor::new(run, "liveness/share-heartbeat", "share member".to_owned(), [&state]);
-    run.spawn(heartbeat(member));
+    let mut teams = Vec::new();
     produce::attach(run, &partitions[0]);
     let (id, needs) = (TRANSACTIONAL_ID.to_owned(), [&partitions[1], &transactions]);
     let submitter = Actor::new(run, "liveness/transaction", id.clone(), needs);
@@ -83,8 +85,10 @@ pub(super) async fn start(run: &Rc<Run>) {
         for _ in 0..run.draw(2..5) {
             run.spawn(worker::run(Rc::clone(&team)));
         }
+        teams.push(Rc::clone(&team));
         run.spawn(audit(team));
     }
+    run.spawn(heartbeat(member, teams));
 }
 
 async fn create_dead_letters(run: &Rc<Run>) -> Partition {
@@ -93,12 +97,12 @@ async fn create_dead_letters(run: &Rc<Run>) -> Partition {
 }
 
 /// The group's only member. Partition leaders do not check membership, so the workers need none.
-async fn heartbeat(mut actor: Actor) -> Checked {
+async fn heartbeat(mut actor: Actor, teams: Vec<Rc<Team>>) -> Checked {
     let mut request = ShareGroupHeartbeatRequest::default()
         .with_group_id(text(GROUP))
         .with_member_id(text("member"))
         .with_subscribed_topic_names(Some(vec![text(TOPIC)]));
-    while !actor.run.is_healed() || request.member_epoch == 0 {
+    while teams.iter().any(|team| !team.is_done.get()) {
         let began = Instant::now();
         match actor.client.call(&coordinator(), &request).await {
             Ok(response) => {

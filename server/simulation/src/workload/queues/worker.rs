@@ -1,6 +1,7 @@
 //! A worker accepts, releases, rejects or abandons each record. After any error it opens a new session under a new member id,
 //! so a delayed request cannot pass for part of it.
 
+use std::ops::Range;
 use std::rc::Rc;
 
 use kafka_protocol::messages::share_fetch_request::{FetchPartition, FetchTopic};
@@ -11,21 +12,24 @@ use kafka_protocol::messages::{
 use kafka_protocol::records::RecordBatchDecoder;
 use tokio::time::Instant;
 
-use super::{DELIVERY_LIMIT, GROUP, TOPIC, Team};
+use super::{DELIVERY_LIMIT, GROUP, LOCK, TOPIC, Team};
 use crate::client::records::Value;
 use crate::client::{Client, Route, text};
 use crate::context::Phase;
 use crate::oracle::queue::Ack;
 use crate::oracle::{Checked, ensure};
+use crate::world;
 
 struct Worker {
     team: Rc<Team>,
     client: Client,
     /// The next fetch, without acknowledgements.
     request: ShareFetchRequest,
-    /// The decisions on the records of the last fetch, and when that returned.
+    /// The decisions on the records of the last fetch, and when that was sent and returned.
     acks: Vec<(i64, Ack)>,
-    received: Instant,
+    fetch: Range<Instant>,
+    /// The terms of the partition's replicas before that fetch.
+    terms: Vec<u64>,
 }
 
 pub(super) async fn run(team: Rc<Team>) -> Checked {
@@ -47,7 +51,8 @@ pub(super) async fn run(team: Rc<Team>) -> Checked {
         .with_max_records(run.draw(3..30))
         .with_batch_size(run.draw(1..30))
         .with_topics(vec![topic]);
-    let mut worker = Worker { team, client, request, acks: Vec::new(), received: Instant::now() };
+    let fetch = Instant::now()..Instant::now();
+    let mut worker = Worker { team, client, request, acks: Vec::new(), fetch, terms: Vec::new() };
     while !worker.team.is_done.get() {
         worker.request.member_id = Some(text(&format!("worker{}", run.unique_id())));
         worker.request.share_session_epoch = 0;
@@ -63,7 +68,7 @@ impl Worker {
     /// Sends the acknowledgements, alone or with a fetch. Returns whether the session continues.
     async fn exchange(&mut self) -> Checked<bool> {
         let (team, acks) = (Rc::clone(&self.team), std::mem::take(&mut self.acks));
-        let (leader, sent) = (team.partition.leader(), Instant::now());
+        let (leader, sent, terms) = (team.partition.leader(), Instant::now(), self.current_terms());
         for (offset, ack) in &acks {
             team.queue.borrow_mut().sent(*offset, *ack);
         }
@@ -75,11 +80,15 @@ impl Worker {
             self.client.call(&leader, &request).await
         };
         let Ok(response) = response else { return Ok(false) };
+        let has_lock = self.terms == self.current_terms() && self.fetch.start.elapsed() < LOCK;
         for (offset, ack) in acks {
-            team.queue.borrow_mut().confirmed(offset, ack, self.received..sent, Instant::now())?;
+            team.queue.borrow_mut().confirmed(offset, ack, Instant::now());
+            if has_lock {
+                team.queue.borrow_mut().held(offset, ack, self.fetch.end..sent)?;
+            }
             team.actor.completed(sent);
         }
-        self.received = Instant::now();
+        (self.fetch, self.terms) = (sent..Instant::now(), terms);
         for data in response.responses.into_iter().flat_map(|topic| topic.partitions) {
             let batches = RecordBatchDecoder::decode_all(&mut data.records.unwrap_or_default())
                 .expect("brokers send valid batches");
@@ -89,12 +98,19 @@ impl Worker {
                     let record = records.iter().find(|it| it.offset == offset && !it.control);
                     let value = record.and_then(|record| record.value.as_deref());
                     let value = Value::parse(value.expect("every acquired offset has a record"));
-                    team.queue.borrow_mut().delivered(offset, sent..self.received)?;
+                    team.queue.borrow_mut().delivered(offset, self.fetch.clone())?;
                     self.process(offset, value, range.delivery_count)?;
                 }
             }
         }
         Ok(true)
+    }
+
+    fn current_terms(&self) -> Vec<u64> {
+        let name = Some((TOPIC.to_owned(), self.team.partition.index));
+        let replicas =
+            self.team.actor.run.context.nodes.iter().flat_map(|node| world::replicas(node.id));
+        replicas.filter(|replica| replica.partition == name).map(|replica| replica.term).collect()
     }
 
     fn process(&mut self, offset: i64, value: Value, count: i16) -> Checked {
