@@ -165,6 +165,7 @@ def list_groups(s):
         s.check("unknown state", StatesFilter=["nonsense"], own="Groups")
     if s.version >= 5:
         s.check("type", TypesFilter=["Consumer"], own="Groups")
+        s.check("share type", TypesFilter=["share"], own="Groups")
         s.check("unknown type", TypesFilter=["nonsense"], own="Groups")
 
 
