@@ -19,8 +19,9 @@ mod upkeep;
 mod window;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use jangbu_base::config::memory::Sizes;
 use jangbu_base::protocol::proto::share::Key;
@@ -30,6 +31,7 @@ use jangbu_replication::partition::Partition;
 use kafka_protocol::ResponseError;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
@@ -47,6 +49,8 @@ pub use window::Acknowledgement;
 const MEMORY_PER_PARTITION: usize = 32 << 10;
 /// Windows may take this part of the node's memory, and so may the batches that are kept between fetches.
 const MEMORY_PART: usize = 16;
+/// How long a new session waits for the newest group configs. Short, since the controller may have failed with the old leader.
+const CONFIG_WAIT: Duration = Duration::from_millis(50);
 
 /// Topic id, partition and group.
 type Name = (Uuid, i32, String);
@@ -65,6 +69,10 @@ pub struct Deliveries {
     window_bytes_max: usize,
     /// One permit for each byte that is kept between fetches.
     chunk_bytes: Arc<Semaphore>,
+    /// Random in the upper half and counting in the lower, so that a coordinator can tell a late load of this node.
+    next_owner: AtomicU64,
+    /// When the latest sync with the controller began. Held during one, so that share partitions share it.
+    metadata_synced: tokio::sync::Mutex<Instant>,
     totals: Mutex<Stats>,
     tasks: TaskTracker,
 }
@@ -91,6 +99,8 @@ impl Deliveries {
             window_bytes: AtomicUsize::new(0),
             window_bytes_max: sizes.memory / MEMORY_PART,
             chunk_bytes: Arc::new(Semaphore::new(sizes.memory / MEMORY_PART)),
+            next_owner: AtomicU64::new((Uuid::new_v4().as_u64_pair().1 << 32) + 1),
+            metadata_synced: tokio::sync::Mutex::new(Instant::now()),
             totals: Mutex::default(),
             tasks: TaskTracker::new(),
         }
@@ -118,7 +128,7 @@ impl Deliveries {
         let (share, is_new) =
             self.find_or_start((topic, partition, group.to_owned()), Demand::Fetch)?;
         if verify || is_new {
-            share.verify().await?;
+            tokio::join!(share.verify(), share.sync_configs(CONFIG_WAIT)).0?;
         }
         Ok(share)
     }

@@ -5,9 +5,9 @@
 //! - A fenced window is dropped. It is loaded again only on demand, or offsets that were deleted would come back.
 //! - A dead letter is written only after its record is stored as archiving.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use jangbu_base::config::kafka::Durability;
 use jangbu_base::config::kafka::share::OffsetReset;
 use jangbu_base::protocol::proto::share::operation::Kind;
 use jangbu_base::protocol::proto::share::{Load, Operation, State};
@@ -15,7 +15,6 @@ use jangbu_broker::isolation::Isolation;
 use jangbu_broker::{now_ms, offsets};
 use kafka_protocol::ResponseError;
 use tokio::time::{Instant, sleep, timeout};
-use uuid::Uuid;
 
 use super::partition::{Demand, Inner, SharePartition, Ticket};
 use super::window::Window;
@@ -24,6 +23,8 @@ const RETRY_PAUSE_MIN: Duration = Duration::from_millis(5);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// How often a window that is fetched but does not change is checked for a reset.
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
+/// How long the choice of a start offset waits for the newest group configs.
+const CONFIG_WAIT: Duration = Duration::from_secs(2);
 /// Between attempts at dead letters that were all refused.
 const LETTER_PAUSE: Duration = Duration::from_secs(1);
 
@@ -63,8 +64,8 @@ impl SharePartition {
         let (since, mut start) = (Instant::now(), None);
         loop {
             let (begun, check) = (Instant::now(), self.inner.lock().checks.requested);
-            // New for each attempt, or a late load could let an old write through. Never 0.
-            let owner = Uuid::new_v4().as_u64_pair().1;
+            // New for each attempt, or a late load could let an old write through.
+            let owner = self.node.next_owner.fetch_add(1, Ordering::Relaxed);
             let log_start = self.log.bounds().log_start.0;
             let load = Load { leader_epoch: self.epoch, owner, start, log_start };
             match self.call(Kind::Load(load)).await {
@@ -105,21 +106,16 @@ impl SharePartition {
         }
     }
 
-    /// The end of the records that the writer of `state` saw and that are still in the log. With relaxed durability, a later
-    /// epoch may have reused the offsets of lost records (as in KIP-320).
+    /// The end of the records that the writer of `state` saw and that are still in the log. After a recovery, a repair or a
+    /// crash with relaxed durability, a later epoch may have reused the offsets of lost records (as in KIP-320).
     fn surviving_end(&self, state: &State) -> i64 {
-        let topic = self.node.broker.topic_by_id(self.topic);
-        let is_relaxed =
-            topic.is_some_and(|topic| topic.settings.durability == Durability::Relaxed);
-        let epoch = self
-            .log
-            .epoch_end(state.written_epoch)
-            .filter(|_| is_relaxed && state.written_epoch > 0);
+        let epoch = self.log.epoch_end(state.written_epoch).filter(|_| state.written_epoch > 0);
         epoch.map_or(self.log.bounds().high_watermark, |epoch| epoch.end_offset).0
     }
 
     /// Where a new group starts, by `share.auto.offset.reset`. `None` if the log cannot be searched now.
     async fn first_offset(&self, latest: i64) -> Option<i64> {
+        self.sync_configs(CONFIG_WAIT).await;
         let age = match self.inner.lock().settings.offset_reset {
             OffsetReset::Latest => return Some(latest),
             OffsetReset::Earliest => return Some(self.log.bounds().log_start.0),

@@ -82,6 +82,20 @@ impl SharePartition {
         if Arc::ptr_eq(&led, &self.log) { Ok(()) } else { Err(ResponseError::NotLeaderOrFollower) }
     }
 
+    /// Applies configs that were set through other nodes, if the controller responds within `wait`.
+    pub(super) async fn sync_configs(&self, wait: Duration) {
+        let asked = Instant::now();
+        let syncing = async {
+            let mut synced = self.node.metadata_synced.lock().await;
+            let begun = Instant::now();
+            if *synced <= asked && self.node.broker.controller.linearize().await.is_ok() {
+                *synced = begun;
+            }
+        };
+        let _ = timeout(wait, Box::pin(syncing)).await;
+        self.follow_metadata();
+    }
+
     /// Applies the group's configs if the metadata has changed.
     pub(super) fn follow_metadata(&self) {
         let mut metadata = self.metadata.lock();

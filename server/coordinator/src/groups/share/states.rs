@@ -42,6 +42,13 @@ impl Group {
         if load.leader_epoch < state.leader_epoch {
             return Err(ResponseError::FencedLeaderEpoch);
         }
+        // One process counts its attempts in the lower half. An abandoned one must not fence the window of a later one.
+        if load.owner >> 32 == state.owner >> 32
+            && load.owner < state.owner
+            && load.leader_epoch == state.leader_epoch
+        {
+            return Err(ResponseError::FencedStateEpoch);
+        }
         if state.owner != load.owner {
             (state.owner, state.sequence) = (load.owner, 0);
         }

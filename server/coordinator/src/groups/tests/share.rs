@@ -356,3 +356,13 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_late_load_does_not_fence_a_later_one_of_the_same_process() {
+    let mut world = loaded();
+    world.ask_load(0, load(5, 3)).unwrap();
+    assert_eq!(world.ask_load(0, load(5, 2)), Err(ResponseError::FencedStateEpoch));
+    for restarted in [2 << 32, 1 << 32] {
+        world.ask_load(0, load(5, restarted)).unwrap();
+    }
+}

@@ -27,7 +27,8 @@ impl Window {
             }
         }
         let unfinished = spans.iter().map(|span| length(&span.offsets)).sum();
-        let version = u64::from(next != state.next);
+        // A new or reset state is written once, so that it has an epoch by which lost records can be told.
+        let version = u64::from(next != state.next || state.written_epoch == 0);
         Self { rules, spans, next, unfinished, version, stats: Stats::default() }
     }
 
