@@ -75,7 +75,7 @@ REPAIR = [
 ]
 BACKUP = [
     Option("--parts", some_of(backup.PARTS), ",".join(backup.PARTS), "comma-separated parts"),
-    Option("--store-data", directory, None, "parent directory for SeaweedFS, such as /dev/shm (default: as --data)"),
+    Option("--store-data", directory, None, "parent directory for the stores, such as /dev/shm (default: as --data)"),
     Option("--megabytes", count, 1000, "the size of a topic", 10),
     Option("--rounds", count, 2, "runs of which the median is reported", 1),
     Option("--seconds", positive, 12, "load: the duration of a run", 1),

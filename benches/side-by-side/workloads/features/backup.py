@@ -1,4 +1,4 @@
-"""Benchmark backup, restore and tiered storage on one node and a SeaweedFS server, in under six minutes.
+"""Benchmark backup, restore and tiered storage on one node and a SeaweedFS server.
 
 load     p99 of produce and of transactions at half of the peak rate, with a point every 5 s and without backup
 read     a remote scan and a restore against parallel downloads, also with 30 ms added to each request
@@ -24,7 +24,7 @@ from brokers.jangbu import Jangbu
 from brokers.launch import running
 from generators import programs
 from host.tools import progress
-from method.rounds import alternate
+from method.rounds import Loads, alternate
 from reports.markdown import markdown
 from reports.stats import Row, Sample, digits, medians
 
@@ -48,10 +48,10 @@ class Bench:
         self.records = options.megabytes * 1_000_000 // RECORD_BYTES
         Path(work, "node.toml").write_text("retention_check_ms = 1000")
 
-    def node(self, name: str, interval: str | None = "1d") -> Jangbu:
+    def node(self, name: str, interval: str | None = "1d", url: str = "") -> Jangbu:
         node = Jangbu(name, f"{self.work}/{name}", self.options.jangbu, "--config", f"{self.work}/node.toml")
         if interval:
-            node.flags += ["--object-store", self.proxy.url(name), "--backup-interval", interval]
+            node.flags += ["--object-store", url or self.proxy.url(name), "--backup-interval", interval]
         node.environment = self.proxy.environment()
         return node
 
@@ -86,8 +86,8 @@ class Bench:
             self.client("create", node, "data", PARTITIONS)
             rate = max(10, int(self.fill(node, self.records)["records_per_s"] / 2))
 
-        def once(interval: str | None) -> Sample:
-            with running(self.node("loaded", interval)) as node, ThreadPoolExecutor() as pool:
+        def once(interval: str | None, url: str = "") -> Sample:
+            with running(self.node("loaded", interval, url)) as node, ThreadPoolExecutor() as pool:
                 self.client("create", node, "data", PARTITIONS)
                 transactions("create", node, "small", 2)
                 transactions("commit", node, "small", 1, 300)
@@ -96,12 +96,19 @@ class Bench:
                 lag_s = self.back_up(node) if interval else 0
                 return {"Produce": produced["p99_ms"], "Transaction": commits.result()["p99_ms"], "lag_s": lag_s}
 
-        loads = {"on": partial(once, f"{INTERVAL_S}s"), "off": partial(once, None)}
-        on, off = map(medians, alternate(self.options.rounds, loads).values())
-        at = f"at {rate * RECORD_BYTES / 1e6:.0f} MB/s"
-        yield row(f"Upload of the backlog after a run {at}, s", on["lag_s"], INTERVAL_S, "Backup interval")
-        for name in ("Produce", "Transaction"):
-            yield row(f"{name} p99 {at}, ms", on[name], off[name], "Without backup")
+        def to_directory() -> Sample:
+            """Shows the node's own cost, where SeaweedFS cannot accept the rate."""
+            with tempfile.TemporaryDirectory(dir=self.options.store_data or self.work) as folder:
+                return once(f"{INTERVAL_S}s", Path(folder).resolve().as_uri())
+
+        loads: Loads = {"S3": partial(once, f"{INTERVAL_S}s"), "directory": to_directory, "off": partial(once, None)}
+        stores = {name: medians(each) for name, each in alternate(self.options.rounds, loads).items()}
+        off = stores.pop("off")
+        for store, on in stores.items():
+            at = f"at {rate * RECORD_BYTES / 1e6:.0f} MB/s, {store}"
+            yield row(f"Upload of the backlog after a run {at}, s", on["lag_s"], INTERVAL_S, "Backup interval")
+            for name in ("Produce", "Transaction"):
+                yield row(f"{name} p99 {at}, ms", on[name], off[name], "Without backup")
 
     def download(self, prefix: str, keeps: bool) -> Sample:
         """Discards the objects, or `keeps` them in synced files, as a restore must."""
@@ -159,9 +166,9 @@ class Bench:
             self.client("create", node, "data", partitions)
             self.back_up(node)
             before = node.metric(PUTS)
-            for _ in range(points):
+            for point in range(1, points + 1):
                 self.client("produce", node, "data", partitions, 100, partitions, BATCH_BYTES)
-                self.back_up(node)
+                progress(f"  point {point}: {self.back_up(node):.1f} s, {node.metric(PUTS) - before:.0f} PUTs so far")
             puts = (node.metric(PUTS) - before) / points * POINTS_PER_DAY
         what = f"PUTs per day, extrapolated, plus a daily segment for each of {partitions:,} partitions"
         yield row(what, puts + partitions, PUTS_PER_DAY_MAX, "Budget")
