@@ -97,7 +97,16 @@ test('a group with a member shows it and its trend, and cannot be reset', async 
 
 test('a share group shows its backlog, and is reset and deleted', async ({ page, cluster }) => {
   await seed(cluster, 'jobs', 'job-audit');
-  await cluster.cli('consume', 'jobs', '--share', '--group', 'workers', '--from-beginning', '--count', '20');
+  await cluster.cli(
+    'consume',
+    'jobs',
+    '--share',
+    '--group',
+    'workers',
+    '--from-beginning',
+    '--count',
+    '20',
+  );
   await cluster.produce('jobs', [{ partition: 1, timestamp: Date.now() - 86_400_000 }]);
   await page.goto('/ui/topics/jobs/consumers');
   await expect(rows(page, 'Consumer groups')).toHaveText([/job-audit/, /workers.*Share01$/]);

@@ -34,7 +34,11 @@ function ShareStats({ offsets }: Pick<Group, 'offsets'>) {
   return (
     <>
       <Stat label="Oldest record" value={formatDuration(oldest)} />
-      <Stat label="Waiting dead letters" value={formatNumber(waiting)} tone={waiting > 0 ? 'warning' : undefined} />
+      <Stat
+        label="Waiting dead letters"
+        value={formatNumber(waiting)}
+        tone={waiting > 0 ? 'warning' : undefined}
+      />
     </>
   );
 }
@@ -49,8 +53,8 @@ function GroupDetails({ group }: { group: Group }) {
       <Warnings warnings={group.warnings} />
       <Stats>
         <Stat label={total} value={formatNumber(group.lag)} hint={describeTrend(trend)} />
-{isShare && <ShareStats offsets={offsets} />}
-<Stat label="Members" value={formatNumber(members.length)} />
+        {isShare && <ShareStats offsets={offsets} />}
+        <Stat label="Members" value={formatNumber(members.length)} />
         <Stat
           label="Partitions"
           value={formatNumber(offsets.length)}
@@ -93,8 +97,8 @@ function DeleteDialog({ group, onClose }: { group: Group; onClose: () => void })
       onClose={onClose}
     >
       <p>
-        This deletes the {isShare ? 'delivery state' : 'committed offsets'}. A consumer that joins later starts where its{' '}
-        <code>{isShare && 'share.'}auto.offset.reset</code> says.
+        This deletes the {isShare ? 'delivery state' : 'committed offsets'}. A consumer that joins
+        later starts where its <code>{isShare && 'share.'}auto.offset.reset</code> says.
       </p>
       {isActive && <Alert tone="warning">Stop the consumers of this group first.</Alert>}
     </ConfirmByName>

@@ -17,12 +17,18 @@ import { links, useListView, useUrlState } from '../../lib/url';
 
 const SHARE_COLUMNS: Column<GroupOffset>[] = [
   {
-    header: 'Oldest record', sort: 'age', numeric: true, optional: true,
+    header: 'Oldest record',
+    sort: 'age',
+    numeric: true,
+    optional: true,
     value: (row) => row.oldest_age_ms ?? null,
     cell: (row) => (row.lag ? formatDuration(row.oldest_age_ms) : NONE),
   },
   {
-    header: 'Waiting dead letters', sort: 'letters', numeric: true, optional: true,
+    header: 'Waiting dead letters',
+    sort: 'letters',
+    numeric: true,
+    optional: true,
     value: (row) => row.waiting_dead_letters ?? null,
     cell: (row) => formatNumber(row.waiting_dead_letters),
   },
@@ -34,17 +40,17 @@ function offsetColumns({ offsets, members, trend, protocol }: Group): Column<Gro
   const times = trend.map(({ time_ms }) => time_ms);
   const isShare = protocol === 'share';
   const consumer: Column<GroupOffset> = {
-      header: 'Consumer',
-      optional: true,
-      cell: ({ member_id: id }) =>
-        id === null ? (
-          NONE
-        ) : (
-          <span className="exact" title={escapeHidden(id)}>
-            <Visible text={clients.get(id) ?? id} />
-          </span>
-        ),
-    };
+    header: 'Consumer',
+    optional: true,
+    cell: ({ member_id: id }) =>
+      id === null ? (
+        NONE
+      ) : (
+        <span className="exact" title={escapeHidden(id)}>
+          <Visible text={clients.get(id) ?? id} />
+        </span>
+      ),
+  };
   return [
     {
       header: 'Topic',

@@ -117,7 +117,11 @@ export function ResetDialog({ group, onClose }: { group: Group; onClose: () => v
       {isActive && (
         <Alert tone="warning">Stop the consumers of this group before you reset its offsets.</Alert>
       )}
-{group.protocol === 'share' && (<p>Every record from the new start offset on is delivered again, even if it was acknowledged.</p>)}
+      {group.protocol === 'share' && (
+        <p>
+          Every record from the new start offset on is delivered again, even if it was acknowledged.
+        </p>
+      )}
       <div className="fields">
         <Field label="Topic">
           <select
