@@ -17,12 +17,11 @@ mod requests;
 mod states;
 mod stored;
 
-pub use group::Group;
+pub(super) use group::Group;
 pub use membership::ShareBeat;
-pub(super) use records::KEYS;
-pub use records::{Key, Piece};
+pub(super) use records::{KEYS, Key, Piece};
 pub use requests::{ShareDescription, ShareMember};
-pub use stored::Stored;
+pub(super) use stored::Stored;
 
 use jangbu_base::config::kafka::share::ShareSettings;
 
