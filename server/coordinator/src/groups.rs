@@ -48,7 +48,9 @@ pub use admin::listable;
 pub use commit::Commit;
 pub use coordinator::Coordinator;
 pub use driver::find_or_create;
-pub use inspect::{Description, MemberDescription, Overview, TopicOffsets, partition_lag};
+pub use inspect::{
+    Description, MemberDescription, Overview, PartitionOffset, TopicOffsets, partition_lag,
+};
 pub use join::Join;
 pub use kept::Kept;
 pub use lag::{LagReport, TopicLag};
