@@ -230,6 +230,31 @@ check transactions-force-terminate "^[0-9]+\s+[1-9]\s.*None" terminate
 check transactions-perf-test "^500 records sent" transactional_perf
 check transactions-read-committed "^[A-Z]$" first_committed
 check transactions-stored "\"transactionalId\":\"$TXN\".*\"transactionTimeoutMs\":600000,\"transactionStatus\":1," stored_transactions
+SHARE="share-$TOPIC"
+shares() { tool org.apache.kafka.tools.consumer.group.ShareGroupCommand "$@"; }
+share_reset() { shares --reset-offsets --group "$SHARE" --topic "$SHARE" --execute "$@"; }
+share_consume() { tool org.apache.kafka.tools.consumer.ConsoleShareConsumer --topic "$SHARE" --group "$SHARE" --timeout-ms 30000 "$@"; }
+share_prepare() {
+  topics --create --topic "$SHARE" && TOPIC="$SHARE" console_produce &&
+    topics --create --topic "dlq.$SHARE" --config errors.deadletterqueue.group.enable=true &&
+    alter --entity-type groups --entity-name "$SHARE" --add-config \
+      "share.auto.offset.reset=earliest,errors.deadletterqueue.topic.name=dlq.$SHARE,errors.deadletterqueue.copy.record.enable=true"
+}
+dead_letter() { TOPIC="dlq.$SHARE" console_consume --offset earliest --max-messages 1 --formatter-property print.headers=true; }
+check share-configs "^Completed updating config for group" share_prepare
+check share-consume "^line 30\$" share_consume --max-messages 30
+check share-list "^$SHARE +Empty" shares --list --state
+check share-list-all-types "^$SHARE +Share +share" tool org.apache.kafka.tools.GroupsCommand --list
+check share-describe "^$SHARE +$SHARE +0 +30 +70" shares --describe --group "$SHARE"
+check share-describe-state "^$SHARE .* Empty +0" shares --describe --group "$SHARE" --state
+check share-reset-latest "^$SHARE +$SHARE +0 +100" share_reset --to-latest
+check share-reset-did "^$SHARE +$SHARE +0 +100 +0" shares --describe --group "$SHARE"
+check share-reset-earliest "^$SHARE +$SHARE +0 +0" share_reset --to-earliest
+check share-consume-after-reset "^Delivery:1\sline 1\$" share_consume --max-messages 1 --formatter-property print.delivery=true
+check share-delete-offsets "^$SHARE +Successful" shares --delete-offsets --group "$SHARE" --topic "$SHARE"
+check share-delete "was successful" shares --delete --group "$SHARE"
+check share-reject "^line 1\$" share_consume --max-messages 1 --reject
+check share-dead-letter "__dlq.errors.offset:0.*\sline 1\$" dead_letter
 consumer_perf() { tool org.apache.kafka.tools.ConsumerPerformance --topic "$TOPIC" --num-records 10000; }
 check consumer-perf-test "^[0-9]{4}-.*, [0-9.]+, [0-9.]+, [0-9]+, " consumer_perf
 check topics-alter "^\$|." topics --alter --topic "$TOPIC" --partitions 3

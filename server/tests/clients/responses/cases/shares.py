@@ -192,7 +192,8 @@ def describe_offsets(s):
         s.check(f"all of {case}", read(group, None))
     group, topic = consumed(s)
     for case, name, index in [("valid", topic, 0), ("all", None, 0), ("no topics", [], 0), *s.bad_partitions(topic)]:
-        s.check(case, read(group, name, index))
+        if case != "unknown partition":  # Kafka retries that internally for over 30 s.
+            s.check(case, read(group, name, index))
     s.must("AlterShareGroupOffsets", 0, **altering(group, topic))
     s.check("after a reset", read(group, topic))
     s.must("DeleteShareGroupOffsets", 0, GroupId=group, Topics=[dict(TopicName=topic)])

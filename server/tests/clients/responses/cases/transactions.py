@@ -105,9 +105,10 @@ def txn_offset_commit(s):
     s.check("stale epoch", commit(), ProducerEpoch=0)
     s.check("wrong producer", commit(), ProducerId=1 << 40)
     member = commit() | stable(s)
+    member["GenerationIdOrMemberEpoch"] = member.pop("GenerationId")
     s.check("member", member)
     s.check("unknown member", member, MemberId="nobody")
-    s.check("wrong generation", member, GenerationId=9)
+    s.check("wrong generation", member, GenerationIdOrMemberEpoch=9)
 
 
 @scenario("WriteTxnMarkers")
