@@ -43,7 +43,7 @@ check() { # check NAME PATTERN COMMAND...: succeeds and prints PATTERN
 
 topics() { tool org.apache.kafka.tools.TopicCommand "$@"; }
 offsets() { tool org.apache.kafka.tools.GetOffsetShell --topic "$TOPIC" "$@"; }
-configs() { tool kafka.admin.ConfigCommand "$@"; }
+configs() { tool org.apache.kafka.tools.ConfigCommand "$@"; }
 seq 1 100 | sed 's/.*/k&:line &/' >"$WORK/keyed"
 console_produce() {
   ask "$WORK/keyed" org.apache.kafka.tools.ConsoleProducer --bootstrap-server "$BROKER" --topic "$TOPIC" \
