@@ -229,7 +229,7 @@ export interface paths {
         post?: never;
         /**
          * Delete a group and its offsets.
-         * @description Needs Delete on the group. A group with members gives 409.
+         * @description Needs Delete on the group. A group with members or waiting dead letters gives 409.
          */
         delete: operations["delete_group"];
         options?: never;
@@ -268,7 +268,8 @@ export interface paths {
         put?: never;
         /**
          * Reset a group's offsets.
-         * @description Needs Read on the group and on the topics. A group with members gives 409. With `topic` or `offsets`, a missing group is created.
+         * @description Needs Read on the group and on the topics. A group with members gives 409. With `topic` or `offsets`, a missing group is created
+         *     as a consumer group. A share group also loses its delivery counts, and gives 409 while dead letters wait.
          */
         post: operations["reset_offsets"];
         delete?: never;
@@ -849,7 +850,7 @@ export interface components {
             /** @description An explanation for people; its wording may change. */
             message: string;
         };
-        /** @description A consumer group. */
+        /** @description A consumer group or share group. */
         Group: {
             assignor: string | null;
             /**
@@ -876,29 +877,45 @@ export interface components {
         };
         /** @description A group's position in one partition. */
         GroupOffset: {
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description In a share group the start offset, below which every record is finished.
+             */
             committed: number | null;
             /**
              * Format: int64
              * @description The high watermark; null if the leader did not respond.
              */
             end_offset: number | null;
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description In a share group the backlog: records that are undelivered, unacknowledged or waiting for the dead-letter topic.
+             */
             lag: number | null;
-            /** @description The member that the partition is assigned to. */
+            /** @description The member that the partition is assigned to. Null in a share group, where there can be several. */
             member_id: string | null;
+            /**
+             * Format: int64
+             * @description Only in a share group: the age of the first record of the backlog, by its timestamp. 0 without one, absent if unknown.
+             */
+            oldest_age_ms?: number | null;
             /** Format: int32 */
             partition: number;
             topic: string;
             /** @description The lag at each time of the group's `trend`. Empty without samples, and in a group of more than 1,000 partitions. */
             trend: (number | null)[];
+            /**
+             * Format: int64
+             * @description Only in a share group: records that are not yet written to the dead-letter topic.
+             */
+            waiting_dead_letters?: number | null;
         };
         /**
          * @description How a group's members agree on their partitions.
          * @enum {string}
          */
-        GroupProtocol: "classic" | "consumer";
-        /** @description A consumer group in a list. */
+        GroupProtocol: "classic" | "consumer" | "share";
+        /** @description A consumer group or share group in a list. */
         GroupSummary: {
             /**
              * Format: int32
