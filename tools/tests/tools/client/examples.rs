@@ -26,12 +26,14 @@ async fn the_examples_write_read_share_and_transform_a_topic() {
     assert_eq!(consume::run(&broker.address, &topic).await.unwrap(), 1001);
     group::run(&broker.address, &topic, &broker.name, 500).await.unwrap();
     let workers = format!("{topic}-workers");
+    // Kafka stores no offset for a partition in which nothing was acknowledged.
+    broker.ok(&["group", "reset", &workers, "--share", "--topic", &topic, "--to-earliest"]);
     tokio::time::timeout(PATIENCE, worker::run(&broker.address, &topic, &workers, 3))
         .await
         .unwrap()
         .unwrap();
     let offsets = client.share_offsets(&workers).await.unwrap();
-    assert_eq!(offsets.values().map(|offset| offset.start).sum::<i64>(), 3);
+    assert_eq!(offsets.values().filter_map(|offset| offset.lag).sum::<i64>(), 998);
     let group = format!("{topic}-shouters");
     let name = jangbu_client::NewTopic { name: loud.clone(), ..Default::default() };
     client.create_topic(&name).await.unwrap();
