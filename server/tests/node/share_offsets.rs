@@ -17,8 +17,8 @@ use tempfile::tempdir;
 use super::configs::{BROKER, set};
 use super::consumer_groups::{coordinator, group};
 use super::forming::{Plan, stop_all};
-use super::harness::{Client, NO_SEQUENCE, batch, start, topic_name};
-use super::http_api::client::Http;
+use super::harness::{Client, NO_SEQUENCE, batch, start, start_with, topic_name};
+use super::http_api::client::{Http, add_users, allow, secured};
 use super::metrics::series;
 use super::monitoring::export;
 use super::replication::{create, produce, topic, until};
@@ -100,6 +100,28 @@ async fn offsets_are_altered_and_deleted_only_without_members() {
     assert_eq!(client.ask(&deletion, 0).await.error_code, NON_EMPTY_GROUP);
     reset().await.expect(409);
     assert_eq!(start_offsets(&mut client).await, [2]);
+    stop_all(nodes).await;
+}
+
+#[tokio::test]
+async fn the_http_api_applies_the_acls_of_the_topic() {
+    let dir = tempdir().unwrap();
+    let nodes = vec![start_with(dir.path(), secured()).await];
+    add_users(&nodes, &["root", "alice"]).await;
+    Client::connect(&nodes[0]).await.create_topic("t", 1).await;
+    alter(&nodes, &[0]).await;
+    let (alice, reset) =
+        (Http::new(&nodes[0]).user("alice"), json!({"to": "latest", "topic": "t"}));
+    for (operation, kind, name, lag, status) in [
+        ("read", "group", "g", json!(null), 403),
+        ("describe", "topic", "t", json!(0), 403),
+        ("read", "topic", "t", json!(0), 200),
+    ] {
+        allow(&nodes, "alice", operation, kind, name).await;
+        assert_eq!(alice.get("/api/v1/groups").await.expect(200)["items"][0]["lag"], lag);
+        assert_eq!(alice.get("/api/v1/groups/g").await.expect(200)["offsets"][0]["lag"], lag);
+        alice.post("/api/v1/groups/g/offsets/reset", &reset).await.expect(status);
+    }
     stop_all(nodes).await;
 }
 

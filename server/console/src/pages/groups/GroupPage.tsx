@@ -55,11 +55,13 @@ function GroupDetails({ group }: { group: Group }) {
         <Stat label={total} value={formatNumber(group.lag)} hint={describeTrend(trend)} />
         {isShare && <ShareStats offsets={offsets} />}
         <Stat label="Members" value={formatNumber(members.length)} />
-        <Stat
-          label="Partitions"
-          value={formatNumber(offsets.length)}
-          hint={plural(topics, 'topic')}
-        />
+        {!isShare && (
+          <Stat
+            label="Partitions"
+            value={formatNumber(offsets.length)}
+            hint={plural(topics, 'topic')}
+          />
+        )}
         <Stat
           label="Protocol"
           value={formatLabel(group.protocol)}
