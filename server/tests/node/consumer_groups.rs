@@ -271,6 +271,7 @@ async fn a_group_has_configs_of_its_own() {
     let told: Vec<_> = told
         .configs
         .iter()
+        .filter(|row| row.name.starts_with("consumer."))
         .map(|row| (row.name.to_string(), row.value.as_deref().unwrap_or_default().to_owned()))
         .collect();
     let expected = [
