@@ -29,6 +29,9 @@ use jangbu_coordinator::auto_create::auto_create_missing;
 
 /// The first version that has the error LISTENER_NOT_FOUND.
 const VERSION_LISTENER_ERROR: i16 = 6;
+/// Its share consumer keeps fetching from a failed leader for as long as that broker is listed, whoever leads now. Other
+/// clients recover sooner if it stays listed ([`Broker::listed_brokers`]).
+const JAVA_CLIENT: &str = "apache-kafka-java";
 
 pub(crate) async fn handle(
     broker: &Broker,
@@ -69,12 +72,19 @@ pub(crate) async fn handle(
     };
     let mut topics: Vec<_> = topics.into_iter().map(with_operations).collect();
     hide_unreachable(broker, call, &mut topics);
-    let brokers = broker.on_listener(&call.origin.listener, broker.listed_brokers());
+    let mut brokers = broker.on_listener(&call.origin.listener, broker.listed_brokers());
+    let mut controller = broker.controller_on(&call.origin.listener);
+    if call.origin.software().0 == JAVA_CLIENT {
+        brokers.retain(|listed| !is_replaced(broker, listed.id, &topics));
+        if brokers.iter().all(|listed| listed.id != controller) {
+            controller = broker.id();
+        }
+    }
     let cluster_id = broker.controller.image().cluster_id.clone();
     let response = MetadataResponse::default()
         .with_brokers(brokers.iter().map(broker_entry).collect())
         .with_cluster_id(Some(StrBytes::from_string(cluster_id)))
-        .with_controller_id(broker.controller_on(&call.origin.listener).into())
+        .with_controller_id(controller.into())
         .with_topics(topics);
     if request.include_cluster_authorized_operations {
         let may_describe = access.check(Operation::Describe, Resource::Cluster).is_ok();
@@ -83,6 +93,14 @@ pub(crate) async fn handle(
     } else {
         response
     }
+}
+
+/// Whether this node has lost contact with broker `id`, which leads none of `topics`.
+fn is_replaced(broker: &Broker, id: i32, topics: &[MetadataResponseTopic]) -> bool {
+    let states = broker.peers.states();
+    // Incarnation 0: this node has just started and has not connected to the peer yet.
+    let is_lost = states.borrow().get(&id).is_some_and(|peer| !peer.alive && peer.incarnation != 0);
+    is_lost && topics.iter().flat_map(|topic| &topic.partitions).all(|each| each.leader_id.0 != id)
 }
 
 /// Reports the replicas on brokers that lack the caller's listener as offline, and their partitions as leaderless.
