@@ -53,7 +53,7 @@ pub(crate) async fn three() -> (Plan, Vec<Node>) {
     (plan, nodes)
 }
 
-async fn lose_disk(plan: &mut Plan, nodes: &mut Vec<Node>, id: usize) {
+pub(crate) async fn lose_disk(plan: &mut Plan, nodes: &mut Vec<Node>, id: usize) {
     nodes.remove(id - 1).shutdown().await;
     plan.replace_disk(id);
     nodes.insert(id - 1, started(plan.start(id)).await);

@@ -21,6 +21,7 @@ use crate::configs::{TOPIC, set};
 use crate::consumer_groups::group;
 use crate::forming::{Plan, stop_all, tells};
 use crate::harness::{Client, NO_SEQUENCE, config, start, timed_batch, topic_name};
+use crate::rejoin::lose_disk;
 use crate::replication::{create, topic};
 use crate::restore::{back_up, original, restore, store};
 use crate::share_client::{ACCEPT, REJECT, RELEASE, Worker};
@@ -176,5 +177,17 @@ async fn an_outage_of_the_object_store_skips_no_tiered_record() {
     assert_eq!(a.take(3).await, [(3, 1)]);
     assert_eq!(a.acknowledge(&[(1, 1, &[RELEASE])]).await, 0);
     assert_eq!(a.take(3).await, [(1, 2)]);
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn records_that_reuse_the_offsets_of_a_lost_disk_are_delivered() {
+    let mut plan = Plan::new();
+    let mut nodes = cluster(&plan, 1).await;
+    acknowledge_some(&nodes).await;
+    let leader = leader_node(&nodes, "t", 0).await.id();
+    lose_disk(&mut plan, &mut nodes, leader.try_into().unwrap()).await;
+    produce(&nodes, &[8]).await;
+    assert_eq!(worker(&nodes, "b").await.take(500).await, counted(0..8, 1));
     stop_all(nodes).await;
 }
