@@ -67,7 +67,7 @@ def alter_configs(s):
         "share isolation": change(GROUP, group, "share.isolation.level", "READ_COMMITTED"),
         "dead-letter topic": change(GROUP, group, "errors.deadletterqueue.topic.name", "missing"),
         "internal dead-letter topic": change(GROUP, group, "errors.deadletterqueue.topic.name", "__t"),
-        "dead-letter prefix": change(BROKER, "", "errors.deadletterqueue.topic.name.prefix", ""),
+        "dead-letter prefix": change(BROKER, "1", "errors.deadletterqueue.topic.name.prefix", ""),
         "streams group": change(GROUP, group, "streams.num.standby.replicas", "1"),
         "subscription": change(METRICS, "s", "interval.ms", "1000"),
         "subscription bound": change(METRICS, "s", "interval.ms", "1"),
