@@ -66,7 +66,7 @@ suite_spring() {
     java -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Dorg.slf4j.simpleLogger.defaultLogLevel=error \
       -cp "$out/classes:$out/jars/*" Spring "$BROKER"
 }
-suite_connect() { jars connect && python3 "$HERE/connect/suite_connect.py" "$CLIENTS_DIR/connect/jars" "$BROKER"; }
+suite_connect() { java_class connect AppInfoParser && python3 "$HERE/connect/suite_connect.py" "$CLIENTS_DIR/connect/jars" "$BROKER"; }
 
 for suite in "${ALL[@]}"; do
   start=$SECONDS

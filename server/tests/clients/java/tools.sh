@@ -229,7 +229,7 @@ check transactions-open-again "^ok ok ok ok [0-9]+$" leave_open terminated
 check transactions-force-terminate "^[0-9]+\s+[1-9]\s.*None" terminate
 check transactions-perf-test "^500 records sent" transactional_perf
 check transactions-read-committed "^[A-Z]$" first_committed
-check transactions-stored "\"transactionalId\":\"$TXN\".*\"transactionTimeoutMs\":600000,\"transactionStatus\":1," stored_transactions
+check transactions-stored "\"transactionalId\":\"$TXN\".*\"transactionTimeoutMs\":600000,\"transactionStatus\":\"Ongoing\"," stored_transactions
 SHARE="share-$TOPIC"
 shares() { tool org.apache.kafka.tools.consumer.group.ShareGroupCommand "$@"; }
 share_reset() { shares --reset-offsets --group "$SHARE" --topic "$SHARE" --execute "$@"; }
