@@ -28,7 +28,9 @@ const RETRY: Duration = Duration::from_secs(1);
 const STALL: Duration = Duration::from_secs(5);
 const QUEUED_MAX: usize = 4096;
 /// No load starts while this many values are loading.
-const LOADS_MAX: usize = 128;
+const LOADS_MAX: usize = 256;
+/// Nor does a run that is read ahead. A miss that had to queue behind runs would suspend all read-ahead.
+const AHEAD_LOADS_MAX: usize = 192;
 /// The bookkeeping of one value.
 const SLOT_BYTES: usize = 512;
 
@@ -198,7 +200,8 @@ impl<V: Send + Sync + 'static> Cache<V> {
         let missing: Vec<_> =
             missing.map(|(key, bytes)| (key, bytes.saturating_add(SLOT_BYTES))).collect();
         let bytes = missing.iter().map(|slot| slot.1).fold(0, usize::saturating_add);
-        if state.queued > 0 || !state.admit(bytes, self.limit(Need::Ahead)) {
+        let is_busy = state.queued > 0 || state.loads >= AHEAD_LOADS_MAX;
+        if is_busy || !state.admit(bytes, self.limit(Need::Ahead)) {
             return;
         }
         state.loads += missing.len() - 1;
