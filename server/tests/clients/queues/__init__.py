@@ -1,0 +1,1 @@
+"""Share groups under the Java, librdkafka and franz-go share consumers."""
