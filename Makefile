@@ -21,7 +21,7 @@ RAW = docs/charts/raw.jsonl
 # Options of `make sim`, `make scale` and the benchmarks.
 OPTIONS =
 
-.PHONY: help demo cluster-demo check test-one test test-clients sim scale soak build console fmt lint docs reference bench bench-short bench-schemas bench-transactions bench-security bench-http bench-space bench-repair bench-backup bench-page bench-micro deb
+.PHONY: help demo cluster-demo check test-one test test-clients sim scale soak build console fmt lint docs reference bench bench-short bench-schemas bench-transactions bench-queues bench-security bench-http bench-space bench-repair bench-backup bench-page bench-micro deb
 
 help: ## List the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1|\2/p' Makefile | awk -F '|' '{ printf "%-25s %s\n", $$1, $$2 }'
@@ -87,6 +87,9 @@ bench-schemas: build ## Measure schema enforcement and the registry in under fou
 
 bench-transactions: build ## Measure transactions against idempotent produce and against Kafka in under six minutes
 	@$(BENCH) transactions $(OPTIONS)
+
+bench-queues: build ## Measure share groups against Kafka in about five minutes; OPTIONS=--help
+	@$(BENCH) queues $(OPTIONS)
 
 bench-security: build ## Measure TLS and ACLs, against plaintext and against Kafka, in under six minutes
 	@$(BENCH) security $(OPTIONS)

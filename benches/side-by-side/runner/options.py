@@ -11,7 +11,7 @@ from host.tools import ROOT
 from method.harness import DEFAULT_SECONDS
 from runner import publish, suites
 from runner.values import count, directory, executable, limit, output_file, pattern, positive, some_of
-from workloads.features import aborts, backup, http_api, repair, schemas, security, space, transactions
+from workloads.features import aborts, backup, http_api, queues, repair, schemas, security, space, transactions
 
 ABOUT = """Benchmark jangbu on this machine, alone and against Apache Kafka and NATS.
 
@@ -82,6 +82,14 @@ BACKUP = [
     Option("--partitions", count, 10_000, "trickle: the number of partitions", 20),
     Option("--points", count, 17, "trickle: the number of restore points; sections merge after 16", 2),
 ]
+QUEUES = [
+    Option("--parts", some_of(queues.PARTS), ",".join(queues.PARTS), "comma-separated parts"),
+    Option("--sides", some_of(queues.SIDES), "jangbu,kafka", f"comma-separated: {', '.join(queues.SIDES)}", "jangbu"),
+    Option("--records", count, 10_000_000, "the size of the backlog", 500_000),
+    Option("--rounds", count, 3, "runs of which the median is reported; `other` has twice as many", 1),
+    Option("--seconds", positive, 3, "rate, latency: the duration of a run", 0.5),
+    Option("--baseline", executable, None, "other: a second jangbu binary to compare with"),
+]
 SUITES_EXAMPLES = [
     "--short",
     "--list",
@@ -93,6 +101,7 @@ COMMANDS = {
     "schemas": Command(schemas, COMMON),
     "transactions": Command(transactions, COMMON),
     "aborts": Command(aborts, COMMON),
+    "queues": Command(queues, COMMON + QUEUES, ["", "--parts other --baseline old/jangbu"]),
     "security": Command(security, COMMON),
     "http": Command(http_api, COMMON),
     "space": Command(space, COMMON + SPACE, ["--parts written", "--parts scale --buckets 1000 --partitions 5000"]),
