@@ -88,7 +88,7 @@ bench-schemas: build ## Measure schema enforcement and the registry in under fou
 bench-transactions: build ## Measure transactions against idempotent produce and against Kafka in under six minutes
 	@$(BENCH) transactions $(OPTIONS)
 
-bench-queues: build ## Measure share groups against Kafka in about five minutes; OPTIONS=--help
+bench-queues: build ## Measure share groups against Kafka in about seven minutes; OPTIONS=--help
 	@$(BENCH) queues $(OPTIONS)
 
 bench-security: build ## Measure TLS and ACLs, against plaintext and against Kafka, in under six minutes

@@ -87,7 +87,8 @@ QUEUES = [
     Option("--sides", some_of(queues.SIDES), "jangbu,kafka", f"comma-separated: {', '.join(queues.SIDES)}", "jangbu"),
     Option("--records", count, 10_000_000, "the size of the backlog", 500_000),
     Option("--rounds", count, 3, "runs of which the median is reported; `other` has twice as many", 1),
-    Option("--seconds", positive, 3, "rate, latency: the duration of a run", 0.5),
+    Option("--seconds", positive, 2, "rate, latency: the duration of a run", 0.5),
+    Option("--wait-ms", count, 10, "the longest wait of a fetch; Kafka is much slower with Java's default of 500"),
     Option("--baseline", executable, None, "other: a second jangbu binary to compare with"),
 ]
 SUITES_EXAMPLES = [

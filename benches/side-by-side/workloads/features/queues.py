@@ -1,4 +1,4 @@
-"""Benchmark share groups on one node and one partition, in about five minutes.
+"""Benchmark share groups on one node and one partition, in about seven minutes.
 
 rate     acknowledged records per second and broker CPU while workers drain a backlog, against Kafka
 latency  from produce to delivery, at a half and a tenth of the slowest broker's rate with 16 workers
@@ -32,7 +32,9 @@ SIDES = ("jangbu", "kafka", "kafka-fsync")
 WORKERS, SOME_WORKERS = (1, 16, 200), 16
 # Kafka assigns nothing before a member's second heartbeat, which by default would add 5 s to every run.
 HEARTBEATS = ("group.share.min.heartbeat.interval.ms=1000", "group.share.heartbeat.interval.ms=1000")
-WARM_UP_S = 40
+WARM_UP_S = 20
+# While the JVM compiles, Kafka's rate rises slowly enough to look steady.
+JVM_WARM_UP_S = 60
 UNLIMITED_MS = 600_000
 OTHER_PARTITIONS, OTHER_BYTES, OTHER_BATCH = 4, 1024, 16384
 
@@ -40,7 +42,8 @@ OTHER_PARTITIONS, OTHER_BYTES, OTHER_BATCH = 4, 1024, 16384
 class Bench:
     def __init__(self, options: argparse.Namespace, work: str) -> None:
         self.options, self.work, self.duration_ms = options, work, int(options.seconds * 1000)
-        self.queues, self.load = programs.go("queues", work), programs.librdkafka(work)
+        self.queues = programs.Program(programs.go("queues", work).path, (str(options.wait_ms),))
+        self.load = programs.librdkafka(work)
 
     def start(self, name: str, stack: ExitStack) -> Side:
         if name != "jangbu":
@@ -66,6 +69,9 @@ class Bench:
         def one_pass(workers: int) -> warmup.Rates:
             return [self.drain(side, workers)["per_s"]]
 
+        deadline = time.monotonic() + JVM_WARM_UP_S
+        while isinstance(side, Kafka) and not self.options.smoke and time.monotonic() < deadline:
+            self.queues("drain", side, "backlog", 1, 15_000, self.options.records, side.pid)
         passes = {f"{count} workers": partial(one_pass, count) for count in (SOME_WORKERS, 1)}
         outcome = warmup.until_steady(passes, 0 if self.options.smoke else WARM_UP_S)
         progress(f"warm-up of {side.name}: {outcome}")
@@ -111,7 +117,7 @@ class Bench:
             return {"idle_mb": idle, "peak_mb": peak}
 
     def other(self) -> Row:
-        topics, records = (f"other-{number}" for number in itertools.count()), self.options.records // 50
+        topics, records = (f"other-{number}" for number in itertools.count()), self.options.records // 200
 
         def once(side: Side) -> Sample:
             self.load("create", side, topic := next(topics), OTHER_PARTITIONS)

@@ -4,6 +4,7 @@
 //	queues drain BOOTSTRAP TOPIC WORKERS DURATION_MS RECORDS BROKER_PID   ends at the duration or the record count
 //	queues live  BOOTSTRAP TOPIC WORKERS DURATION_MS PER_SECOND           produce-to-delivery latency
 //
+// One more argument follows: the longest wait of a fetch, in ms.
 // A worker has one fetch in flight, which accepts the records of the previous one, as Java's share consumer does.
 package main
 
@@ -32,6 +33,10 @@ const (
 	leadIn      = 300 * time.Millisecond
 	// The latency of one in so many records is kept.
 	sampling = 16
+	// Three heartbeats, after which every worker has its assignment.
+	joinWait = 3 * time.Second
+	// Enough for the 500 records of a fetch. Kafka is slower on a backlog with the default of 50 MiB.
+	fetchBytes = 128 << 10
 )
 
 type result map[string]float64
@@ -92,17 +97,19 @@ func newGroup(reset string) string {
 	return group
 }
 
-// startWorkers returns once each worker has received records. It counts confirmed acknowledgements until `stop`.
+// startWorkers returns once each worker has received records, or joinWait after the first.
+// It counts confirmed acknowledgements until `stop`.
 func startWorkers(count int, reset string, each func(*kgo.Record)) (confirmed *atomic.Int64, stop func()) {
 	var joined, ended sync.WaitGroup
-	group := newGroup(reset)
+	group, fetchWait := newGroup(reset), time.Duration(cli.Number(os.Args[len(os.Args)-1]))*time.Millisecond
 	running, cancel := context.WithCancel(ctx)
+	starting, start := context.WithCancel(ctx)
 	confirmed = new(atomic.Int64)
 	joined.Add(count)
 	for range count {
 		var pending atomic.Int64
-		client := connect(kgo.ShareGroup(group), kgo.ConsumeTopics(topic), kgo.MaxConcurrentFetches(0), kgo.FetchMaxWait(500*time.Millisecond),
-			kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) {
+		client := connect(kgo.ShareGroup(group), kgo.ConsumeTopics(topic), kgo.MaxConcurrentFetches(0), kgo.FetchMaxWait(fetchWait),
+			kgo.FetchMaxBytes(fetchBytes), kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) {
 				if !results.Ok() && running.Err() == nil {
 					check(fmt.Errorf("an acknowledgement failed: %v", results))
 				}
@@ -122,12 +129,14 @@ func startWorkers(count int, reset string, each func(*kgo.Record)) (confirmed *a
 					client.MarkAcks(kgo.AckAccept)
 					check(client.FlushAcks(ctx))
 					joined.Done()
-					joined.Wait()
+					time.AfterFunc(joinWait, start)
+					<-starting.Done()
 				}
 			}
 		})
 	}
-	joined.Wait()
+	go func() { joined.Wait(); start() }()
+	<-starting.Done()
 	return confirmed, func() { cancel(); ended.Wait() }
 }
 
