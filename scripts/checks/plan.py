@@ -35,7 +35,7 @@ SLOW = {
         "large_records::",
         "replication::",
     ],
-    "server/simulation/replay": ["backup_seeds", "same_trace"],
+    "server/simulation/replay": ["backup_seeds", "queue_seeds", "same_trace"],
     "tools/tools": ["bench::", "client::", "cluster::", "full_disk::", "healing::", "top::", "transactions::"],
 }
 QUICK_REPETITIONS = {"PROPTEST_CASES": "8", "JANGBU_SIM_SEEDS": "20"}

@@ -1,4 +1,4 @@
-//! A seed gives the same run in every process, the runner reports what did not pass, and the checks of backups can fail.
+//! A seed gives the same run in every process, the runner reports what did not pass, and the checks of backups and queues can fail.
 
 use std::process::Command;
 
@@ -66,6 +66,15 @@ fn backup_seeds_fail_if_each_partition_is_cut_on_its_own() {
     let is_caught = backup_seeds().any(|seed| {
         let (_, runs) = simulate_mutant("cut-per-partition", &[&seed]);
         runs[0]["failure"].as_str().is_some_and(|text| text.starts_with("restore/atomicity"))
+    });
+    assert!(is_caught);
+}
+
+#[test]
+fn queue_seeds_fail_if_an_acknowledgement_is_confirmed_before_it_is_stored() {
+    let is_caught = (3001..).step_by(4).take(100).any(|seed: u64| {
+        let (_, runs) = simulate_mutant("early-share-ack", &[&seed.to_string()]);
+        runs[0]["failure"].as_str().is_some_and(|text| text.starts_with("safety/redelivered"))
     });
     assert!(is_caught);
 }

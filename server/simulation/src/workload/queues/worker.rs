@@ -58,7 +58,9 @@ pub(super) async fn run(team: Rc<Team>) -> Checked {
         worker.request.share_session_epoch = 0;
         while !worker.team.is_done.get() && worker.exchange().await? {
             worker.request.share_session_epoch += 1;
-            run.pause(0..300).await;
+            // A slow worker returns to a leader that may have been replaced meanwhile.
+            let is_slow = run.phase() == Phase::Faults && run.chance(15);
+            run.pause(if is_slow { 1000..5000 } else { 0..300 }).await;
         }
     }
     Ok(())
