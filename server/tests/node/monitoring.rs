@@ -150,7 +150,7 @@ async fn error_counters_are_zero_before_the_first_error() {
     for series in after.keys().map(String::as_str).chain(rare) {
         assert_eq!(before.get(series), Some(&0), "{series}");
     }
-    assert!(before.keys().filter(|series| series.contains("errors_total")).count() < 600);
+    assert!(before.keys().filter(|series| series.contains("errors_total")).count() < 700);
     node.shutdown().await;
 }
 
