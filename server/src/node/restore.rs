@@ -178,7 +178,7 @@ impl Restore {
         let target = Store::open(&request.object_store)?;
         if begun.is_none() {
             for root in target.iter().chain([&source.root]) {
-                check_unused(root, &plan.cluster_id).await?;
+                check_unused(root, &plan.cluster_id, request.node_id()).await?;
             }
         }
         let paused_until_ms = plan.started_ms.saturating_add_unsigned(request.pause_retention_ms);
@@ -302,14 +302,14 @@ fn open(config: &Config) -> Result<(Engine, Disk), Error> {
     Ok((engine, disk))
 }
 
-/// Using a plan twice would give two clusters the same objects.
-async fn check_unused(root: &Store, id: &str) -> Result<(), Error> {
+/// Using a plan twice would give two clusters the same objects. The plan's other nodes may have started already.
+async fn check_unused(root: &Store, id: &str, node: i32) -> Result<(), Error> {
     // A store that does not exist yet cannot be listed. Any other failure shows at its next use.
     let exists = root.clusters().await.is_ok_and(|ids| ids.iter().any(|found| found == id));
-    let store = root.for_cluster(id);
+    let (store, claim) = (root.for_cluster(id), super::store::claim_name(node));
     if exists
-        && !(store.list(names::RESTORED).await?.is_empty()
-            && catalog::sequences(&store).await?.is_empty())
+        && (store.list(names::RESTORED).await?.iter().any(|object| object.name == claim)
+            || !catalog::sequences(&store).await?.is_empty())
     {
         return Err(failed(format!(
             "cluster {id} of this plan has already run; start this node with an empty directory \

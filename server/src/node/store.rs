@@ -110,11 +110,15 @@ async fn check_when_available(engine: &Engine, root: &Store) -> Result<(), Error
     Ok(engine.set_node_value(FINGERPRINT, &root.fingerprint().to_be_bytes())?)
 }
 
+pub(super) fn claim_name(node: i32) -> String {
+    format!("{}/{node}", names::RESTORED)
+}
+
 /// Of the directories that one plan has restored for a node, only the first may use the cluster's objects.
 async fn claim(opened: &Opened, store: &Store) -> Result<(), Error> {
     let Some(id) = opened.engine.node_value(RESTORE_ID)? else { return Ok(()) };
     let node = opened.cluster.peers.identity().node;
-    match store.create(&format!("{}/{node}", names::RESTORED), id).await {
+    match store.create(&claim_name(node), id).await {
         Err(Exists { .. }) => Err(Error::Start(format!(
             "another directory that was restored with the same --plan has already run as node \
              {node} of {}; restore again without --plan",
