@@ -73,9 +73,9 @@ async fn send(
     cookie: &str,
     body: Option<&Json>,
 ) -> String {
-    let mut turn = actor.run.draw(0..3_usize);
+    let (nodes, mut turn) = (actor.run.nodes(), 0);
     loop {
-        let (began, nodes) = (Instant::now(), actor.run.nodes());
+        let began = Instant::now();
         let node = nodes[turn % nodes.len()].http;
         let response = actor.client.http_as(node, method, path, cookie, body).await;
         if let Some(response) = response.filter(|response| response.status < 300) {
