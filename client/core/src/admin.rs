@@ -14,9 +14,11 @@ pub(crate) mod offsets;
 mod partitions;
 pub(crate) mod producers;
 pub(crate) mod quotas;
+#[cfg(feature = "share")]
 pub(crate) mod share;
 pub(crate) mod transactions;
 mod upgrade;
+#[cfg(feature = "sasl")]
 pub(crate) mod users;
 
 use kafka_protocol::messages::alter_partition_reassignments_request::{
@@ -33,11 +35,11 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Request, StrBytes};
 
+use crate::api::GET_KEYS;
 use crate::client::{millis, topic_name};
 use crate::cluster::BrokerId;
 use crate::connection::Connection;
 use crate::error::About;
-use crate::keys::GET_KEYS;
 use crate::{Client, Error, Result};
 
 /// A broker as the cluster describes it.

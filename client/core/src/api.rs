@@ -4,6 +4,9 @@
 //! and OffsetFetch at 7, because later ones ask about several groups at a time. AddPartitionsToTxn stops at 3, because later
 //! ones are for brokers.
 
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
 use kafka_protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, AlterClientQuotasRequest,
     AlterPartitionReassignmentsRequest, AlterShareGroupOffsetsRequest,
@@ -24,10 +27,14 @@ use kafka_protocol::messages::{
     TxnOffsetCommitRequest, UnregisterBrokerRequest, UpdateFeaturesRequest, WriteTxnMarkersRequest,
 };
 
+use crate::Result;
 use crate::claims::layouts::{
     self, Response, admin_security, groups, members, share, transactions,
 };
-use crate::connection::Api;
+use crate::connection::{Api, Call, Connection};
+
+/// The API's number and name. Only jangbu lists it.
+pub(crate) const GET_KEYS: i16 = 10_000;
 
 macro_rules! apis {
     ($($request:ty, $name:literal, $max:literal, $layout:path;)*) => {
@@ -99,3 +106,66 @@ apis! {
     DescribeUserScramCredentialsRequest, "DescribeUserScramCredentials", 0, admin_security::DESCRIBE_USERS;
     AlterUserScramCredentialsRequest, "AlterUserScramCredentials", 0, admin_security::ALTER_USERS;
 }
+
+macro_rules! calls {
+    ($($request:ty),* $(,)?) => {
+        $(impl Call for $request {
+            fn call<'a>(&'a self, connection: &'a Connection) -> BoxFuture<'a, Result<Self::Response>> {
+                Box::pin(async move { connection.submit(self, Duration::ZERO)?.answer().await })
+            }
+        })*
+    };
+}
+
+calls!(
+    MetadataRequest,
+    SaslHandshakeRequest,
+    ListOffsetsRequest,
+    InitProducerIdRequest,
+    CreateTopicsRequest,
+    DeleteTopicsRequest,
+    FindCoordinatorRequest
+);
+
+#[cfg(feature = "admin")]
+calls!(
+    ApiVersionsRequest,
+    CreatePartitionsRequest,
+    DeleteRecordsRequest,
+    DescribeConfigsRequest,
+    DescribeLogDirsRequest,
+    DescribeClusterRequest,
+    DescribeQuorumRequest,
+    AlterPartitionReassignmentsRequest,
+    ListPartitionReassignmentsRequest,
+    IncrementalAlterConfigsRequest,
+    ElectLeadersRequest,
+    UnregisterBrokerRequest,
+    UpdateFeaturesRequest,
+    ListGroupsRequest,
+    DescribeGroupsRequest,
+    ConsumerGroupDescribeRequest,
+    DeleteGroupsRequest,
+    OffsetFetchRequest,
+    OffsetCommitRequest,
+    OffsetDeleteRequest,
+    ShareGroupDescribeRequest,
+    DescribeShareGroupOffsetsRequest,
+    AlterShareGroupOffsetsRequest,
+    DeleteShareGroupOffsetsRequest,
+    WriteTxnMarkersRequest,
+    ListTransactionsRequest,
+    DescribeTransactionsRequest,
+    DescribeProducersRequest,
+    DescribeClientQuotasRequest,
+    AlterClientQuotasRequest,
+    ListConfigResourcesRequest,
+    DescribeAclsRequest,
+    CreateAclsRequest,
+    DeleteAclsRequest,
+    DescribeUserScramCredentialsRequest,
+    AlterUserScramCredentialsRequest
+);
+
+#[cfg(feature = "share")]
+calls!(ShareAcknowledgeRequest);

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use futures_util::future::BoxFuture;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{
@@ -16,7 +17,7 @@ use crate::config::Config;
 use crate::error::About;
 use crate::{
     Consumer, ConsumerConfig, Error, ErrorCode, Isolation, Producer, ProducerConfig, Result,
-    Security, TopicPartition,
+    Security, TopicPartition, logging,
 };
 
 /// A client of one cluster. Clones share its connections.
@@ -153,20 +154,26 @@ impl Client {
     }
 
     /// A new topic or partition takes a moment to reach every broker, in which it looks unknown or has no leader.
-    pub(crate) async fn await_leaders(&self, name: &str, count: usize) -> Result<()> {
-        let about = || About::of("wait for leaders of", name, None);
-        let not_yet = || Error::refused(about(), ErrorCode::LeaderNotAvailable);
-        self.retry(about, async || {
-            match self.cluster.refresh(Scope::Existing(name)).await {
-                Err(Error::UnknownTopic { .. }) => return Err(not_yet()),
-                other => other?,
-            }
-            let topic = self.cluster.cached(name).ok_or_else(not_yet)?;
-            let led = topic.partitions.len() >= count
-                && topic.partitions.iter().all(|partition| partition.leader.is_some());
-            if led { Ok(()) } else { Err(not_yet()) }
+    pub(crate) fn await_leaders<'a>(
+        &'a self,
+        name: &'a str,
+        count: usize,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let about = || About::of("wait for leaders of", name, None);
+            let not_yet = || Error::refused(about(), ErrorCode::LeaderNotAvailable);
+            self.retry(about, async || {
+                match self.cluster.refresh(Scope::Existing(name)).await {
+                    Err(Error::UnknownTopic { .. }) => return Err(not_yet()),
+                    other => other?,
+                }
+                let topic = self.cluster.cached(name).ok_or_else(not_yet)?;
+                let led = topic.partitions.len() >= count
+                    && topic.partitions.iter().all(|partition| partition.leader.is_some());
+                if led { Ok(()) } else { Err(not_yet()) }
+            })
+            .await
         })
-        .await
     }
 
     /// Deletes a topic and all its records.
@@ -222,23 +229,25 @@ impl Client {
     }
 
     /// The offset at a position for a reader of that isolation, for whom the end is where the first open transaction begins.
-    pub(crate) async fn offset_for(
-        &self,
-        place: &TopicPartition,
+    pub(crate) fn offset_for<'a>(
+        &'a self,
+        place: &'a TopicPartition,
         at: Position,
         isolation: Isolation,
-    ) -> Result<i64> {
-        let ask = async |at| {
-            let about = || offsets_of(place);
-            self.retry(about, async || self.offset_once(place, at, isolation).await).await
-        };
-        if !matches!(at, Position::Timestamp(_)) {
-            return ask(at).await;
-        }
-        // Asked for first: what is written between the two may be of that time.
-        let end = ask(Position::Latest).await?;
-        let found = ask(at).await?;
-        Ok(if found < 0 { end } else { found })
+    ) -> BoxFuture<'a, Result<i64>> {
+        Box::pin(async move {
+            let ask = async |at| {
+                let about = || offsets_of(place);
+                self.retry(about, async || self.offset_once(place, at, isolation).await).await
+            };
+            if !matches!(at, Position::Timestamp(_)) {
+                return ask(at).await;
+            }
+            // Asked for first: what is written between the two may be of that time.
+            let end = ask(Position::Latest).await?;
+            let found = ask(at).await?;
+            Ok(if found < 0 { end } else { found })
+        })
     }
 
     async fn offset_once(
@@ -271,19 +280,11 @@ impl Client {
     where
         F: Future<Output = Result<T>>,
     {
-        let config = &self.cluster.config;
-        let deadline = Instant::now() + config.request_timeout;
+        let deadline = Instant::now() + self.cluster.config.request_timeout;
         for failures in 1.. {
             match attempt().await {
                 Err(error) if error.is_retriable() => {
-                    let pause = config.backoff(failures);
-                    if Instant::now() + pause >= deadline {
-                        return Err(error.asking(about));
-                    }
-                    tracing::debug!(%error, ?pause, "request failed; retrying");
-                    tokio::time::sleep(pause).await;
-                    // Another broker may have taken over from one that is gone; without any there is no hope.
-                    if let Err(Error::Unreachable { .. }) = self.cluster.refresh(Scope::All).await {
+                    if !self.prepare_retry(&error, failures, deadline).await {
                         return Err(error.asking(about));
                     }
                 }
@@ -291,6 +292,25 @@ impl Client {
             }
         }
         unreachable!("the loop ends by returning")
+    }
+
+    /// Backs off and refreshes the metadata. False if another attempt is pointless.
+    fn prepare_retry<'a>(
+        &'a self,
+        error: &'a Error,
+        failures: u32,
+        deadline: Instant,
+    ) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            let pause = self.cluster.config.backoff(failures);
+            if Instant::now() + pause >= deadline {
+                return false;
+            }
+            logging::debug!(%error, ?pause, "request failed; retrying");
+            tokio::time::sleep(pause).await;
+            // Another broker may have taken over from one that is gone; without any there is no hope.
+            !matches!(self.cluster.refresh(Scope::All).await, Err(Error::Unreachable { .. }))
+        })
     }
 }
 

@@ -13,6 +13,7 @@ mod lag;
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use futures_util::future::BoxFuture;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{MetadataRequest, MetadataResponse, TopicName};
@@ -229,31 +230,34 @@ impl Cluster {
     ///
     /// # Errors
     /// Those of the connection, and the error code of the one topic asked for.
-    pub(crate) async fn refresh(&self, scope: Scope<'_>) -> Result<()> {
-        self.refresh_from(&*self.any().await?, scope, 0).await
+    pub(crate) fn refresh<'a>(&'a self, scope: Scope<'a>) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move { self.refresh_from(&*self.any().await?, scope, 0).await })
     }
 
     /// The same, from a particular broker. Others are asked too if the one topic is unknown or has fewer than
     /// `partitions`.
-    pub(crate) async fn refresh_from(
-        &self,
-        connection: &Connection,
-        scope: Scope<'_>,
+    pub(crate) fn refresh_from<'a>(
+        &'a self,
+        connection: &'a Connection,
+        scope: Scope<'a>,
         partitions: usize,
-    ) -> Result<()> {
-        let is_first = self.state().addresses.is_empty();
-        match connection.call(&metadata_request(scope)).await {
-            Ok(mut answer) => {
-                if let Scope::OrCreate(topic) | Scope::Existing(topic) = scope {
-                    answer = self.verify(answer, connection, Wanted { topic, partitions }).await;
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let is_first = self.state().addresses.is_empty();
+            match connection.call(&metadata_request(scope)).await {
+                Ok(mut answer) => {
+                    if let Scope::OrCreate(topic) | Scope::Existing(topic) = scope {
+                        answer =
+                            self.verify(answer, connection, Wanted { topic, partitions }).await;
+                    }
+                    self.remember(answer, scope)
                 }
-                self.remember(answer, scope)
+                Err(error) if is_first => {
+                    Err(connection.diagnose(error, &self.config, &self.security).await)
+                }
+                Err(error) => Err(error),
             }
-            Err(error) if is_first => {
-                Err(connection.diagnose(error, &self.config, &self.security).await)
-            }
-            Err(error) => Err(error),
-        }
+        })
     }
 
     fn remember(&self, answer: MetadataResponse, scope: Scope<'_>) -> Result<()> {

@@ -6,12 +6,16 @@
 //! - Once anything went wrong the connection is dead for good: every waiter and every later caller is
 //!   told the same reason. A request that timed out kills it too, since answers behind it are stuck.
 //!
-//! Not here: which broker to ask and when to try again (`cluster.rs`); TLS (`stream.rs`), SASL (`login.rs`) and quotas (`throttle.rs`).
+//! Not here: which broker to ask and when to try again (`cluster.rs`); TLS (`tls.rs`), SASL (`login.rs`) and quotas (`throttle.rs`).
 
 mod dial;
+#[cfg(feature = "sasl")]
 mod login;
+mod refusal;
 mod stream;
 mod throttle;
+#[cfg(feature = "tls")]
+mod tls;
 mod writer;
 
 use std::collections::HashMap;
@@ -20,6 +24,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use futures_util::future::BoxFuture;
 use kafka_protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader,
 };
@@ -28,7 +33,6 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout_at;
 use tracing::Instrument;
 
-use self::login::Session;
 use self::stream::{ReadHalf, WriteHalf};
 use self::writer::Writer;
 use crate::claims::{self, layouts};
@@ -36,7 +40,7 @@ use crate::config::{Config, LONGEST};
 use crate::frame::Frames;
 use crate::in_process::InProcess;
 use crate::metrics::{Count, Metrics};
-use crate::{Error, Result, Security};
+use crate::{Error, Result, Security, logging};
 
 /// A request this client sends, with the versions it was written for.
 ///
@@ -48,6 +52,15 @@ pub(crate) trait Api: Request {
     const MAX: i16;
     /// What its response looks like.
     const RESPONSE: &'static layouts::Response;
+}
+
+/// A request for [`Connection::call`].
+///
+/// The body of an `async fn`, and all that it instantiates, is compiled again in each crate that awaits it. A non-generic
+/// function that returns a boxed future is compiled once, here. This trait and the other boxed futures off the hot path
+/// keep the codecs, TLS and the group protocol out of the application's build.
+pub(crate) trait Call: Api {
+    fn call<'a>(&'a self, connection: &'a Connection) -> BoxFuture<'a, Result<Self::Response>>;
 }
 
 /// A connection after version negotiation and login.
@@ -115,23 +128,28 @@ impl Connection {
     ///
     /// # Errors
     /// [`Error::Unreachable`], [`Error::Timeout`], or whatever the broker answers.
-    pub(crate) async fn open(address: &str, config: &Config, security: &Security) -> Result<Self> {
-        let opened = Self::connect(address, config, security).await;
-        let what = if opened.is_ok() { Count::Connections } else { Count::ConnectionsFailed };
-        config.metrics.count(what, 1);
-        opened
+    pub(crate) fn open<'a>(
+        address: &'a str,
+        config: &'a Config,
+        security: &'a Security,
+    ) -> BoxFuture<'a, Result<Self>> {
+        Box::pin(async move {
+            let opened = Self::connect(address, config, security).await;
+            let what = if opened.is_ok() { Count::Connections } else { Count::ConnectionsFailed };
+            config.metrics.count(what, 1);
+            opened
+        })
     }
 
     async fn connect(address: &str, config: &Config, security: &Security) -> Result<Self> {
         if let Some(node) = &security.in_process {
-            return Box::pin(Self::connect_in_process(&**node, address, config)).await;
+            return Self::connect_in_process(&**node, address, config).await;
         }
         // Not within the connect timeout: glibc takes 5 s to pass over a name server that is down.
         let limit = config.request_timeout.max(config.connect_timeout);
         let resolved = dial::resolve(address, limit).await;
         let resolved = resolved.map_err(|error| Error::unreachable(address, error))?;
-        // Boxed, so that the handshakes do not enlarge the future of every request.
-        Box::pin(Self::connect_to(address, resolved, config, security)).await
+        Self::connect_to(address, resolved, config, security).await
     }
 
     async fn connect_in_process(
@@ -142,7 +160,7 @@ impl Connection {
         let halves = node.connect().await.map_err(|error| Error::unreachable(address, error))?;
         let (mut connection, mut writer) = Self::start(halves, address, config);
         connection.negotiate(&mut writer).await?;
-        connection.tasks.push(tokio::spawn(writer.run(None)).abort_handle());
+        connection.tasks.push(tokio::spawn(writer.run()).abort_handle());
         Ok(connection)
     }
 
@@ -155,13 +173,15 @@ impl Connection {
     ) -> Result<Self> {
         let attempts: Vec<_> =
             resolved.into_iter().map(|at| Self::greet(address, at, config, security)).collect();
+        #[cfg_attr(not(feature = "sasl"), expect(unused, reason = "there is no login"))]
         let (mut connection, mut writer, deadline) = dial::first(address, attempts).await?;
-        let mut session = None;
+        #[cfg(feature = "sasl")]
         if let Some(sasl) = &security.sasl {
-            let login = timeout_at(deadline, Session::open(&connection, &mut writer, sasl)).await;
-            session = Some(login.map_err(|_| no_response(address, config))??);
+            let login = login::Session::open(&connection, &mut writer, sasl);
+            let login = timeout_at(deadline, login).await;
+            writer.session = Some(login.map_err(|_| no_response(address, config))??);
         }
-        connection.tasks.push(tokio::spawn(writer.run(session)).abort_handle());
+        connection.tasks.push(tokio::spawn(writer.run()).abort_handle());
         Ok(connection)
     }
 
@@ -197,7 +217,7 @@ impl Connection {
         let resolved = resolved.map_err(|error| Error::unreachable(address, error))?;
         let halves = stream::open(address, resolved, security).await?;
         let (mut connection, writer) = Self::start(halves, address, config);
-        connection.tasks.push(tokio::spawn(writer.run(None)).abort_handle());
+        connection.tasks.push(tokio::spawn(writer.run()).abort_handle());
         connection.versions.insert(key, (0, 0));
         Ok(connection)
     }
@@ -225,7 +245,14 @@ impl Connection {
         });
         let reading = read_answers(reader, Arc::clone(&shared), config.frame_bytes_max);
         let timeout = config.request_timeout;
-        let writer = Writer { stream, requests, shared: Arc::clone(&shared), timeout };
+        let writer = Writer {
+            stream,
+            requests,
+            shared: Arc::clone(&shared),
+            timeout,
+            #[cfg(feature = "sasl")]
+            session: None,
+        };
         let connection = Self {
             shared,
             versions: HashMap::new(),
@@ -323,8 +350,8 @@ impl Connection {
     }
 
     /// Sends a request and waits for its answer.
-    pub(crate) async fn call<R: Api>(&self, request: &R) -> Result<R::Response> {
-        self.submit(request, Duration::ZERO)?.answer().await
+    pub(crate) async fn call<R: Call>(&self, request: &R) -> Result<R::Response> {
+        request.call(self).await
     }
 
     /// The `host:port` that it was opened for.
@@ -341,34 +368,36 @@ impl Connection {
     ///
     /// # Errors
     /// [`Error::Unsupported`] when the broker does not know it, and as [`Connection::call`].
-    pub(crate) async fn call_own(
-        &self,
+    pub(crate) fn call_own<'a>(
+        &'a self,
         key: i16,
         name: &'static str,
-        body: &[u8],
-    ) -> Result<Bytes> {
-        if !self.lists(key) {
-            return Err(self.unsupported(name));
-        }
-        let client_id = &self.shared.client_id;
-        let answer =
-            self.enqueue(|id| encode_own(key, id, client_id, body).map(|all| vec![all]))?;
-        let shared = Arc::clone(&self.shared);
-        let mut pending: Pending<()> = Pending {
-            answer,
-            shared,
-            version: 0,
-            what: name,
-            sent: Instant::now(),
-            timeout: self.request_timeout,
-            request: std::marker::PhantomData,
-        };
-        let bytes = pending.bytes().await?;
-        // Behind the correlation id stand the tagged fields, of which there are none.
-        match bytes.get(4) {
-            Some(0) => Ok(bytes.slice(5..)),
-            _ => Err(Error::malformed("a response header", "unexpected tagged fields")),
-        }
+        body: &'a [u8],
+    ) -> BoxFuture<'a, Result<Bytes>> {
+        Box::pin(async move {
+            if !self.lists(key) {
+                return Err(self.unsupported(name));
+            }
+            let client_id = &self.shared.client_id;
+            let answer =
+                self.enqueue(|id| encode_own(key, id, client_id, body).map(|all| vec![all]))?;
+            let shared = Arc::clone(&self.shared);
+            let mut pending: Pending<()> = Pending {
+                answer,
+                shared,
+                version: 0,
+                what: name,
+                sent: Instant::now(),
+                timeout: self.request_timeout,
+                request: std::marker::PhantomData,
+            };
+            let bytes = pending.bytes().await?;
+            // Behind the correlation id stand the tagged fields, of which there are none.
+            match bytes.get(4) {
+                Some(0) => Ok(bytes.slice(5..)),
+                _ => Err(Error::malformed("a response header", "unexpected tagged fields")),
+            }
+        })
     }
 
     fn submit_version<R: Request>(
@@ -516,7 +545,7 @@ impl<R: Api> Pending<R> {
     pub(crate) async fn body(mut self) -> Result<Bytes> {
         let (version, what) = (self.version, self.what);
         let span =
-            tracing::debug_span!("request", api = what, version, broker = %self.shared.broker);
+            logging::debug_span!("request", api = what, version, broker = %self.shared.broker);
         let mut bytes = self.bytes().instrument(span).await?;
         let throttle_time_ms = claims::check(R::RESPONSE, version, &bytes)
             .map_err(|error| Error::malformed("a response", format!("{what}: {error}")))?;
@@ -576,7 +605,7 @@ async fn read_answers(reader: ReadHalf, shared: Arc<Shared>, frame_bytes_max: us
             Err(error) => break error.to_string(),
         }
     };
-    tracing::debug!(broker = shared.broker, reason, "connection lost");
+    logging::debug!(broker = shared.broker, reason, "connection lost");
     shared.lose(&reason);
 }
 

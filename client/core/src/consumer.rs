@@ -35,12 +35,14 @@ use crate::{Client, Error, Position, Received, Result};
 
 pub use batch::{RecordBatch, TopicPartition};
 use fetch::Fetched;
+#[cfg(feature = "share")]
 pub(crate) use group::coordinator::Coordinator;
 pub use group::{
     Assignor, Committer, GroupConfig, GroupMetadata, GroupProtocol, ListenerFuture,
     RebalanceListener,
 };
 use group::{Joined, Membership};
+#[cfg(feature = "admin")]
 pub(crate) use group::{decode_assignment, flat};
 pub use isolation::Isolation;
 

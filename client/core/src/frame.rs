@@ -7,7 +7,6 @@ use std::collections::VecDeque;
 use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-use crate::security::tls;
 use crate::{Error, Result};
 
 /// Memory set aside before the first byte of a frame has arrived.
@@ -104,10 +103,11 @@ impl<R: AsyncRead + Unpin> Frames<R> {
 }
 
 fn lost(error: std::io::Error) -> Error {
-    match tls::rejection(&error) {
-        Some(reason) => Error::tls("the broker", reason),
-        None => Error::malformed("a response frame", error),
+    #[cfg(feature = "tls")]
+    if let Some(reason) = crate::security::tls::rejection(&error) {
+        return Error::tls("the broker", reason);
     }
+    Error::malformed("a response frame", error)
 }
 
 #[cfg(test)]

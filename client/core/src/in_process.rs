@@ -35,5 +35,11 @@ pub trait InProcess: Send + Sync {
 
 /// The settings with which a client or a registry client reaches `node`.
 pub fn security(node: Arc<dyn InProcess>) -> Security {
-    Security { in_process: Some(node), ..Security::default() }
+    Security {
+        #[cfg(feature = "tls")]
+        tls: None,
+        #[cfg(feature = "sasl")]
+        sasl: None,
+        in_process: Some(node),
+    }
 }

@@ -9,18 +9,18 @@ mod wire;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use prost::Message;
 
+use crate::api::GET_KEYS;
 use crate::cluster::{Partition, Scope};
 use crate::error::About;
 use crate::partitioner::Partitioner;
-use crate::{Client, Error, ErrorCode, Header, Received, Record, Result};
+use crate::{Client, Error, ErrorCode, Header, Received, Record, Result, logging};
 pub use search::KeySearch;
 use search::OnUnavailable;
 use wire::{GetRequest, KeyRecord, Wanted};
 
-/// The API's number and name. Only jangbu lists it.
-pub(crate) const GET_KEYS: i16 = 10_000;
 const NAME: &str = "GetKeys";
 
 /// What is asked about a key, or about all keys with the same beginning.
@@ -202,7 +202,7 @@ impl Client {
     pub async fn look_up(&self, topic: &str, query: &KeyQuery) -> Result<KeyAnswer> {
         let found = self.find(topic, query, OnUnavailable::Fail).await?;
         if let Some(warning) = found.warning() {
-            tracing::warn!(topic, "{warning}");
+            logging::warn!(topic, "{warning}");
         }
         Ok(found.answer)
     }
@@ -217,22 +217,24 @@ impl Client {
         self.find(topic, query, OnUnavailable::Report).await
     }
 
-    async fn find(
-        &self,
-        topic: &str,
-        query: &KeyQuery,
+    fn find<'a>(
+        &'a self,
+        topic: &'a str,
+        query: &'a KeyQuery,
         on_unavailable: OnUnavailable,
-    ) -> Result<KeySearch> {
-        if query.is_prefix && query.partition.is_none() {
-            let text = "a prefix query requires a partition";
-            return Err(Error::Invalid(text.into()));
-        }
-        if query.partition.is_none() && query.partitioner.is_none() {
-            return self.search_all(topic, query, on_unavailable).await;
-        }
-        let answer =
-            self.retry(|| about(topic, query.partition), || self.look_up_once(topic, query));
-        answer.await.map(KeySearch::of_one_partition)
+    ) -> BoxFuture<'a, Result<KeySearch>> {
+        Box::pin(async move {
+            if query.is_prefix && query.partition.is_none() {
+                let text = "a prefix query requires a partition";
+                return Err(Error::Invalid(text.into()));
+            }
+            if query.partition.is_none() && query.partitioner.is_none() {
+                return self.search_all(topic, query, on_unavailable).await;
+            }
+            let answer =
+                self.retry(|| about(topic, query.partition), || self.look_up_once(topic, query));
+            answer.await.map(KeySearch::of_one_partition)
+        })
     }
 
     /// Asks the one partition that the query names, directly or by its partitioner.

@@ -1,65 +1,37 @@
-//! A Kafka client for Rust: producer, consumer, groups of both protocols and administration, with typed errors.
+//! A small Kafka client for Rust: producer, consumer, groups of both protocols, and transactions.
 //!
-//! It speaks the Kafka protocol, so it works with jangbu and with Apache Kafka; only asking for keys
-//! ([`Client::get`]) is jangbu's own.
+//! `jangbu-client` re-exports this crate with its features turned on, and has the guide. The examples here use its name;
+//! write `jangbu_client_core` instead. Log targets start with `jangbu_client` in both.
 //!
-//! ```no_run
-//! use jangbu_client::{Client, Config, Position, ProducerConfig, ConsumerConfig, Record};
+//! No feature is on by default:
 //!
-//! # async fn example() -> jangbu_client::Result<()> {
-//! let client = Client::connect(Config::for_brokers("127.0.0.1:9092")).await?;
-//! let producer = client.producer(ProducerConfig::default());
-//! let delivery = producer.send("greetings", Record::new(Some("en"), "hello")).await?;
-//! let written = delivery.await?;
-//! println!("in partition {} at offset {:?}", written.partition, written.offset);
-//!
-//! let mut consumer = client.consumer(ConsumerConfig::default());
-//! consumer.assign_at("greetings", written.partition, Position::Earliest).await?;
-//! for received in consumer.poll(std::time::Duration::from_secs(1)).await? {
-//!     println!("{}: {:?}", received.offset, received.record.value);
-//! }
-//! # Ok(())
-//! # }
-//! ```
-//!
-//! Rust 1.95 or newer. `examples/` shows how to produce, consume, share a topic in a group, transform, and administrate.
-//!
-//! Every configuration is plain data with defaults, and has a method for each field:
-//!
-//! ```
-//! use std::time::Duration;
-//!
-//! use jangbu_client::{Compression, Config, ConsumerConfig, GroupConfig, GroupProtocol, ProducerConfig};
-//!
-//! let config = Config::for_brokers("a:9092,b:9092").with_client_id("billing");
-//! let producing = ProducerConfig::default()
-//!     .with_linger(Duration::from_millis(20))
-//!     .with_compression(Compression::Zstd)
-//!     .with_compression_level(3);
-//! let group = GroupConfig::new("billing").with_protocol(GroupProtocol::Consumer);
-//! let consuming = ConsumerConfig::default().with_group(group).with_rack("east");
-//! assert_eq!((config.bootstrap.len(), producing.compression_level), (2, Some(3)));
-//! assert_eq!(consuming.rack.as_deref(), Some("east"));
-//! ```
-//!
-//! What the client does is told to [`Metrics`], and by spans of `tracing` at the debug level: `request`, `fetch`, `seal`,
-//! `join`, `resolve` and `adopt`.
-//!
-//! A group's members share the partitions as one of them decides, or as the broker does ([`GroupProtocol`]).
-//!
-//! [`ShareConsumer`] reads a topic as a queue, and acknowledges records one by one.
-//!
-//! [`TransactionalProducer`] writes records and consumed offsets atomically.
-//!
-//! [`Client::connect_with`] takes a [`Security`] for TLS, SASL or both.
+//! | Feature | Adds |
+//! |---|---|
+//! | `tls` | `Security::with_tls`, with certificates and unencrypted keys in PEM or DER |
+//! | `keystore` | `tls`, PKCS#12 and encrypted keys |
+//! | `sasl` | `Security::with_sasl`: PLAIN, SCRAM and OAUTHBEARER |
+//! | `share` | `ShareConsumer` |
+//! | `key-lookup` | `Client::get`, `look_up` and `search` |
+//! | `admin` | Admin calls other than listing, creating and deleting a topic. Users also need `sasl`, and share offsets `share` |
+//! | `health` | `admin` and `ClusterHealth` |
+//! | `schema` | `tls`, `sasl` and the module `schema` |
 
-/// Compiles the examples in the docs. `doctests/` has symbolic links to pages outside the crate, which `cargo package` copies.
-#[cfg(doctest)]
-#[doc = include_str!("../README.md")]
-#[doc = include_str!("../doctests/key-lookups")]
-#[doc = include_str!("../doctests/readme")]
-struct Pages;
+#![cfg_attr(
+    not(all(
+        feature = "health",
+        feature = "key-lookup",
+        feature = "sasl",
+        feature = "share",
+        feature = "tls"
+    )),
+    allow(
+        dead_code,
+        rustdoc::broken_intra_doc_links,
+        reason = "shared code serves features that are off; a build with all of them checks both"
+    )
+)]
 
+#[cfg(feature = "admin")]
 mod admin;
 mod api;
 mod batch;
@@ -74,10 +46,13 @@ mod error;
 #[cfg(test)]
 mod faults;
 mod frame;
+#[cfg(feature = "health")]
 mod health;
 #[doc(hidden)]
 pub mod in_process;
+#[cfg(feature = "key-lookup")]
 mod keys;
+mod logging;
 mod metrics;
 #[cfg(test)]
 mod mock;
@@ -89,21 +64,35 @@ mod record;
 pub mod schema;
 mod security;
 mod setters;
+#[cfg(feature = "share")]
 mod share;
+#[cfg(feature = "admin")]
 mod sizes;
 mod transaction;
 
+#[cfg(feature = "admin")]
 pub use admin::acls::model::{Acl, AclFilter, AclResource};
+#[cfg(feature = "admin")]
 pub use admin::backup::{BackupProgress, BackupVerification, RestorePoint, RestoredTopic};
+#[cfg(feature = "admin")]
 pub use admin::batch::Execution;
+#[cfg(feature = "admin")]
 pub use admin::configs::{ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
+#[cfg(feature = "admin")]
 pub use admin::groups::{GroupDescription, GroupListing, GroupMember};
+#[cfg(feature = "admin")]
 pub use admin::offsets::Committed;
+#[cfg(feature = "admin")]
 pub use admin::producers::{OpenTransaction, ProducerState};
+#[cfg(feature = "admin")]
 pub use admin::quotas::{QuotaChanges, QuotaEntity};
+#[cfg(all(feature = "admin", feature = "share"))]
 pub use admin::share::ShareOffset;
+#[cfg(feature = "admin")]
 pub use admin::transactions::{TransactionDescription, TransactionListing};
+#[cfg(all(feature = "admin", feature = "sasl"))]
 pub use admin::users::{ScramCredential, ScramMechanism, UserDescription};
+#[cfg(feature = "admin")]
 pub use admin::{Broker, ClusterDescription, Move, Moving};
 pub use client::{Client, NewTopic, Position};
 pub use cluster::{BrokerId, Partition, Topic};
@@ -114,6 +103,7 @@ pub use consumer::{
     Isolation, ListenerFuture, OffsetReset, RebalanceListener, RecordBatch, TopicPartition,
 };
 pub use error::{About, Error, ErrorCode, Result, SecurityFailure};
+#[cfg(feature = "health")]
 pub use health::{
     BackupStatus, BrokerDisk, BrokerSpace, ClusterHealth, DamagedRange, HealthCheck, HealthFinding,
     HealthStatus,
@@ -122,6 +112,7 @@ pub use health::{
 pub use jangbu_wire::acl::{AclOperation, AclPattern, AclPermission, AclResourceType};
 #[doc(inline)]
 pub use jangbu_wire::partitioner::{murmur2, partition_for_key};
+#[cfg(feature = "key-lookup")]
 pub use keys::{KeyAnswer, KeyQuery, KeySearch};
 pub use metrics::{Count, Metrics};
 pub use partitioner::Partitioner;
@@ -129,8 +120,14 @@ pub use producer::{
     Acks, BatchDelivery, Delivered, Delivery, Producer, ProducerConfig, Stats, Written,
 };
 pub use record::{Header, Received, Record};
-pub use security::{Sasl, Security, TlsConfig};
+#[cfg(feature = "sasl")]
+pub use security::Sasl;
+pub use security::Security;
+#[cfg(feature = "tls")]
+pub use security::TlsConfig;
+#[cfg(feature = "share")]
 pub use share::{Acknowledgement, Acquired, CommitReport, ShareConfig, ShareConsumer, Unconfirmed};
+#[cfg(feature = "admin")]
 pub use sizes::{LogDirectory, ReplicaSize, TopicSize, TopicStorage};
 pub use transaction::{
     TransactionConfig, TransactionError, TransactionProtocol, TransactionResult,

@@ -2,18 +2,21 @@
 //!
 //! Invariant: no password, token or private key appears in an error or in `Debug` output.
 //!
-//! Not here: the exchanges on a connection (`connection/stream.rs`, `connection/login.rs`).
+//! Not here: the exchanges on a connection (`connection/tls.rs`, `connection/login.rs`).
 
+#[cfg(feature = "sasl")]
 pub(crate) mod sasl;
+#[cfg(feature = "sasl")]
 pub(crate) mod scram;
+#[cfg(feature = "tls")]
 pub(crate) mod tls;
 
 use std::fmt;
 use std::sync::Arc;
 
-use crate::Result;
-
+#[cfg(feature = "sasl")]
 pub use sasl::Sasl;
+#[cfg(feature = "tls")]
 pub use tls::TlsConfig;
 
 /// The TLS and SASL settings of a client. The default is neither, which Kafka calls `PLAINTEXT`. Clones are cheap.
@@ -31,7 +34,9 @@ pub use tls::TlsConfig;
 /// ```
 #[derive(Clone, Default)]
 pub struct Security {
+    #[cfg(feature = "tls")]
     pub(crate) tls: Option<Arc<rustls::ClientConfig>>,
+    #[cfg(feature = "sasl")]
     pub(crate) sasl: Option<Sasl>,
     pub(crate) in_process: Option<Arc<dyn crate::in_process::InProcess>>,
 }
@@ -41,13 +46,15 @@ impl Security {
     ///
     /// # Errors
     /// [`crate::Error::Invalid`] if a file cannot be read or decrypted, or the key does not match the certificate.
-    pub fn with_tls(mut self, config: &TlsConfig) -> Result<Self> {
+    #[cfg(feature = "tls")]
+    pub fn with_tls(mut self, config: &TlsConfig) -> crate::Result<Self> {
         self.tls = Some(Arc::new(config.load()?));
         Ok(self)
     }
 
     /// The same with a SASL login on every connection, which is repeated before the broker's session expires (KIP-368).
     #[must_use]
+    #[cfg(feature = "sasl")]
     pub fn with_sasl(mut self, sasl: Sasl) -> Self {
         self.sasl = Some(sasl);
         self
@@ -55,14 +62,25 @@ impl Security {
 
     /// Whether connections use TLS.
     pub fn uses_tls(&self) -> bool {
-        self.tls.is_some()
+        cfg_select! {
+            feature = "tls" => self.tls.is_some(),
+            _ => false,
+        }
+    }
+
+    pub(crate) fn uses_sasl(&self) -> bool {
+        cfg_select! {
+            feature = "sasl" => self.sasl.is_some(),
+            _ => false,
+        }
     }
 
     /// The SASL credentials as the value of an HTTP `Authorization` header: `Basic` for a password, `Bearer` for a token.
     ///
     /// # Errors
     /// [`crate::Error::Invalid`] if the token callback fails, or the user name contains a colon.
-    pub async fn http_authorization(&self) -> Result<Option<String>> {
+    #[cfg(feature = "sasl")]
+    pub async fn http_authorization(&self) -> crate::Result<Option<String>> {
         match &self.sasl {
             Some(sasl) => sasl.http_authorization().await.map(Some).map_err(crate::Error::Invalid),
             None => Ok(None),
@@ -72,6 +90,10 @@ impl Security {
 
 impl fmt::Debug for Security {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Security").field("tls", &self.uses_tls()).field("sasl", &self.sasl).finish()
+        let mut fields = f.debug_struct("Security");
+        fields.field("tls", &self.uses_tls());
+        #[cfg(feature = "sasl")]
+        fields.field("sasl", &self.sasl);
+        fields.finish()
     }
 }

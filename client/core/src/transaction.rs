@@ -17,6 +17,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
+
 use crate::batch::Identity;
 use crate::{
     BatchDelivery, Client, Delivery, Error, ErrorCode, GroupMetadata, Producer, Record, Result,
@@ -195,29 +197,31 @@ impl TransactionalProducer {
         })
     }
 
-    async fn write_offsets(
-        &mut self,
-        offsets: &BTreeMap<TopicPartition, i64>,
-        metadata: &GroupMetadata,
-    ) -> Result<()> {
-        if let Some(other) = self.group.take_if(|known| known.key.as_str() != metadata.group) {
-            self.needs_bump |= other.take_unanswered();
-        }
-        let cluster = &self.coordinator.cluster;
-        let group =
-            self.group.get_or_insert_with(|| Coordinator::of_group(cluster, &metadata.group));
-        if metadata.is_lost {
-            // Without a generation, the coordinator would accept the offsets unchecked.
-            let about = group.about("commit offsets for");
-            return Err(Error::refused(about, ErrorCode::UnknownMemberId));
-        }
-        self.has_offsets = true;
-        if self.protocol == TransactionProtocol::V1 {
-            self.coordinator.add_offsets(self.identity, group).await?;
-        }
-        let id = self.coordinator.transactional_id();
-        let request = requests::offsets_request(id, self.identity, offsets, metadata);
-        group.commit_offsets(&request, self.protocol).await
+    fn write_offsets<'a>(
+        &'a mut self,
+        offsets: &'a BTreeMap<TopicPartition, i64>,
+        metadata: &'a GroupMetadata,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            if let Some(other) = self.group.take_if(|known| known.key.as_str() != metadata.group) {
+                self.needs_bump |= other.take_unanswered();
+            }
+            let cluster = &self.coordinator.cluster;
+            let group =
+                self.group.get_or_insert_with(|| Coordinator::of_group(cluster, &metadata.group));
+            if metadata.is_lost {
+                // Without a generation, the coordinator would accept the offsets unchecked.
+                let about = group.about("commit offsets for");
+                return Err(Error::refused(about, ErrorCode::UnknownMemberId));
+            }
+            self.has_offsets = true;
+            if self.protocol == TransactionProtocol::V1 {
+                self.coordinator.add_offsets(self.identity, group).await?;
+            }
+            let id = self.coordinator.transactional_id();
+            let request = requests::offsets_request(id, self.identity, offsets, metadata);
+            group.commit_offsets(&request, self.protocol).await
+        })
     }
 
     /// Waits until every record sent so far is acknowledged or has failed.
@@ -289,25 +293,27 @@ impl TransactionalProducer {
     }
 
     /// Sends EndTxn until it succeeds, is refused, or the request timeout has passed.
-    async fn end(&mut self, is_commit: bool) -> Result<Option<Identity>> {
-        if !self.is_started() {
-            return Ok(None);
-        }
-        let coordinator = Arc::clone(&self.coordinator);
-        let mut retries = Retries::new(&coordinator.cluster.config);
-        loop {
-            let was_in_doubt = matches!(self.state, State::Committing { in_doubt: true });
-            self.set_doubt(true);
-            let error = match coordinator.end(self.identity, is_commit, self.protocol).await {
-                Ok(next) => {
-                    self.needs_bump |= self.protocol == TransactionProtocol::V2;
-                    return Ok(next);
-                }
-                Err(error) => error,
-            };
-            self.set_doubt(was_in_doubt || may_have_applied(&error));
-            retries.pause(error).await?;
-        }
+    fn end(&mut self, is_commit: bool) -> BoxFuture<'_, Result<Option<Identity>>> {
+        Box::pin(async move {
+            if !self.is_started() {
+                return Ok(None);
+            }
+            let coordinator = Arc::clone(&self.coordinator);
+            let mut retries = Retries::new(&coordinator.cluster.config);
+            loop {
+                let was_in_doubt = matches!(self.state, State::Committing { in_doubt: true });
+                self.set_doubt(true);
+                let error = match coordinator.end(self.identity, is_commit, self.protocol).await {
+                    Ok(next) => {
+                        self.needs_bump |= self.protocol == TransactionProtocol::V2;
+                        return Ok(next);
+                    }
+                    Err(error) => error,
+                };
+                self.set_doubt(was_in_doubt || may_have_applied(&error));
+                retries.pause(error).await?;
+            }
+        })
     }
 
     fn set_doubt(&mut self, is_in_doubt: bool) {

@@ -7,17 +7,24 @@
 //! Not here: whether a certificate is valid or trusted, which rustls decides.
 
 mod asn1;
+#[cfg(not(feature = "keystore"))]
+mod disabled;
+#[cfg(feature = "keystore")]
 mod encryption;
+#[cfg(feature = "keystore")]
 mod kdf;
 mod names;
 mod pem;
+#[cfg(feature = "keystore")]
 mod pkcs12;
-#[cfg(test)]
+#[cfg(all(test, feature = "keystore"))]
 mod tests;
 
 use x509_cert::der::{Encode, Tag, Tagged};
 use zeroize::Zeroizing;
 
+#[cfg(not(feature = "keystore"))]
+use self::disabled::{self as encryption, self as kdf, self as pkcs12};
 use self::kdf::Password;
 pub use self::names::{common_name, hosts};
 

@@ -1,6 +1,6 @@
 //! Kafka's formats and rules that jangbu's client, engine and server share.
 //!
-//! Applications use `jangbu-client` or `jangbu-engine`. Only the items that those re-export are stable.
+//! Applications use `jangbu-client`, `jangbu-client-core` or `jangbu-engine`. Only the items that those re-export are stable.
 //!
 //! Invariants:
 //! - No I/O, async runtime, RocksDB or C++; `scripts/check-wire` checks the dependencies.
@@ -10,7 +10,7 @@ pub mod acl;
 #[cfg(feature = "records")]
 pub mod batch;
 pub mod key_search;
-#[cfg(feature = "keystore")]
+#[cfg(feature = "certificates")]
 pub mod keystore;
 pub mod layout;
 mod offset;

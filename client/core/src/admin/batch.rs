@@ -15,7 +15,7 @@ use kafka_protocol::messages::{
 use super::configs::{GROUP, entry};
 use crate::client::{create_request, millis, topic_name};
 use crate::cluster::Scope;
-use crate::connection::Api;
+use crate::connection::{Api, Call};
 use crate::error::About;
 use crate::{
     Client, ConfigChange, ConfigEntry, ConfigResource, Error, ErrorCode, NewTopic, Result,
@@ -186,7 +186,7 @@ impl Client {
     }
 
     /// Sends `items` to the controller. `read` finds an item's result in a response, whose order Kafka does not keep.
-    pub(super) async fn batch<I, T, R: Api + Clone>(
+    pub(super) async fn batch<I, T, R: Call + Clone>(
         &self,
         items: &[I],
         request: impl Fn(&[&I]) -> R,
@@ -196,7 +196,7 @@ impl Client {
     }
 
     /// Fails once no item has completed for the request timeout, so that a mutation quota only slows it down.
-    async fn batch_by<I, T, R: Api + Clone>(
+    async fn batch_by<I, T, R: Call + Clone>(
         &self,
         size: usize,
         items: &[I],

@@ -2,12 +2,17 @@
 
 use kafka_protocol::messages::DescribeClusterRequest;
 
+#[cfg(feature = "sasl")]
 use crate::connection::Connection;
+#[cfg(feature = "sasl")]
 use crate::security::sasl::Mechanism;
-use crate::{AclOperation, Client, Error, ErrorCode, Result, Sasl, ScramMechanism};
+use crate::{AclOperation, Client, Error, Result};
+#[cfg(feature = "sasl")]
+use crate::{ErrorCode, Sasl, ScramMechanism};
 
 impl Client {
     /// The user name of its PLAIN or SCRAM login.
+    #[cfg(feature = "sasl")]
     pub fn login_name(&self) -> Option<&str> {
         match &self.cluster().security.sasl.as_ref()?.0 {
             Mechanism::Plain(login) | Mechanism::Scram(_, login) => Some(&login.user),
@@ -36,6 +41,7 @@ impl Client {
     ///
     /// # Errors
     /// Those of the connection.
+    #[cfg(feature = "sasl")]
     pub async fn verify_password(
         &self,
         user: &str,

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use kafka_protocol::messages::FindCoordinatorResponse;
 
 use super::{BrokerId, Cluster, Lane, Scope, format_address};
@@ -59,15 +60,18 @@ impl Cluster {
     }
 
     /// The same, or the broker's shared connection if the metadata has the same address.
-    pub(crate) async fn coordinator(
-        &self,
-        found: &FindCoordinatorResponse,
-    ) -> Result<Arc<Connection>> {
-        let (broker, address) = (BrokerId(found.node_id.0), self.coordinator_address(found).await?);
-        if self.address(broker).is_ok_and(|listed| listed == address) {
-            return self.connection(broker).await;
-        }
-        Ok(Arc::new(self.open(&address).await?))
+    pub(crate) fn coordinator<'a>(
+        &'a self,
+        found: &'a FindCoordinatorResponse,
+    ) -> BoxFuture<'a, Result<Arc<Connection>>> {
+        Box::pin(async move {
+            let (broker, address) =
+                (BrokerId(found.node_id.0), self.coordinator_address(found).await?);
+            if self.address(broker).is_ok_and(|listed| listed == address) {
+                return self.connection(broker).await;
+            }
+            Ok(Arc::new(self.open(&address).await?))
+        })
     }
 
     /// The address in the response, which is newer than the metadata. Without one, that of the metadata.
@@ -91,25 +95,29 @@ impl Cluster {
     }
 
     /// A connection to the broker that changes topics, or to any if none is named.
-    pub(crate) async fn controller(&self) -> Result<Arc<Connection>> {
-        let controller = self.state().controller;
-        match controller.filter(|broker| broker.0 >= 0) {
-            Some(broker) => self.connection(broker).await,
-            None => self.any().await,
-        }
+    pub(crate) fn controller(&self) -> BoxFuture<'_, Result<Arc<Connection>>> {
+        Box::pin(async move {
+            let controller = self.state().controller;
+            match controller.filter(|broker| broker.0 >= 0) {
+                Some(broker) => self.connection(broker).await,
+                None => self.any().await,
+            }
+        })
     }
 
     /// A connection to any broker: an open one, else a known one, else one of the bootstrap list.
-    pub(crate) async fn any(&self) -> Result<Arc<Connection>> {
-        if let Some(open) = self.any_open() {
-            return Ok(open);
-        }
-        let known: Vec<_> =
-            self.state().addresses.keys().map(|broker| self.connection(*broker)).collect();
-        if let Ok(connection) = race(known, STAGGER).await {
-            return Ok(connection);
-        }
-        self.bootstrap().await
+    pub(crate) fn any(&self) -> BoxFuture<'_, Result<Arc<Connection>>> {
+        Box::pin(async move {
+            if let Some(open) = self.any_open() {
+                return Ok(open);
+            }
+            let known: Vec<_> =
+                self.state().addresses.keys().map(|broker| self.connection(*broker)).collect();
+            if let Ok(connection) = race(known, STAGGER).await {
+                return Ok(connection);
+            }
+            self.bootstrap().await
+        })
     }
 
     /// The open connections in turn, since one broker's metadata may stay stale. Throttled ones are a last resort.

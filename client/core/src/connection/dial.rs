@@ -4,6 +4,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 
@@ -16,11 +17,13 @@ const STAGGER: Duration = Duration::from_millis(250);
 const ADDRESSES_MAX: usize = 16;
 
 /// The addresses of `host:port`.
-pub(super) async fn resolve(name: &str, limit: Duration) -> io::Result<Vec<SocketAddr>> {
-    let found = timeout(limit, lookup_host(name)).await.map_err(|_| {
-        io::Error::other(format!("name resolution timed out after {} ms", limit.as_millis()))
-    })?;
-    Ok(found?.take(ADDRESSES_MAX).collect())
+pub(super) fn resolve(name: &str, limit: Duration) -> BoxFuture<'_, io::Result<Vec<SocketAddr>>> {
+    Box::pin(async move {
+        let found = timeout(limit, lookup_host(name)).await.map_err(|_| {
+            io::Error::other(format!("name resolution timed out after {} ms", limit.as_millis()))
+        })?;
+        Ok(found?.take(ADDRESSES_MAX).collect())
+    })
 }
 
 /// The first of the attempts, one for each address of `name`, that succeeds.

@@ -5,17 +5,16 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use kafka_protocol::messages::{
-    SaslAuthenticateRequest, SaslHandshakeRequest, SaslHandshakeResponse,
-};
+use kafka_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use kafka_protocol::protocol::StrBytes;
 
 use super::Connection;
+use super::refusal::{authentication_failed, mechanisms, printable};
 use super::writer::Writer;
 use crate::config::LONGEST;
 use crate::security::sasl::{Mechanism, Password, Tokens};
 use crate::security::scram::{Exchange, Hash};
-use crate::{Config, Error, ErrorCode, Result, Sasl, Security};
+use crate::{Error, ErrorCode, Result, Sasl};
 
 /// After version 0, tokens would be sent as bare frames.
 const HANDSHAKE_VERSION: i16 = 1;
@@ -23,8 +22,6 @@ const HANDSHAKE_VERSION: i16 = 1;
 const RENEW_AFTER: f64 = 0.85;
 /// Kafka closes a connection that re-authenticates more often.
 const RENEW_INTERVAL_MIN: Duration = Duration::from_secs(1);
-/// The characters of a broker's message that are kept.
-const MESSAGE_CHARS_MAX: usize = 512;
 
 /// The authenticated state of one connection.
 pub(super) struct Session {
@@ -136,49 +133,4 @@ impl Session {
     fn failed(&self, reason: String) -> Error {
         authentication_failed(self.about(), reason)
     }
-}
-
-impl Connection {
-    /// The cause of `error`, which ended the first request after ApiVersions. A SASL listener closes the connection of a
-    /// client that does not log in, like a broker that is stopping; a handshake on a new connection tells them apart.
-    pub(crate) async fn diagnose(
-        &self,
-        error: Error,
-        config: &Config,
-        security: &Security,
-    ) -> Error {
-        let has_sasl = self.version::<SaslHandshakeRequest>().is_ok();
-        if !has_sasl || security.sasl.is_some() || !matches!(error, Error::Disconnected { .. }) {
-            return error;
-        }
-        let broker = &self.shared.broker;
-        let probing = async {
-            let probe = Self::connect(broker, config, security).await?;
-            probe.call(&SaslHandshakeRequest::default()).await
-        };
-        match tokio::time::timeout(config.connect_timeout, probing).await {
-            Ok(Ok(response))
-                if response.error_code == ErrorCode::UnsupportedSaslMechanism.code() =>
-            {
-                let reason =
-                    format!("the listener requires a SASL login with {}", mechanisms(&response));
-                authentication_failed(format!("connect to {broker}"), reason)
-            }
-            _ => error,
-        }
-    }
-}
-
-fn authentication_failed(about: String, reason: String) -> Error {
-    let code = ErrorCode::SaslAuthenticationFailed;
-    Error::Broker { about: Box::new(about.into()), code, message: Some(reason) }
-}
-
-fn mechanisms(response: &SaslHandshakeResponse) -> String {
-    let names: Vec<&str> = response.mechanisms.iter().map(StrBytes::as_str).collect();
-    printable(&names.join(", "))
-}
-
-fn printable(text: &str) -> String {
-    text.chars().filter(|letter| !letter.is_control()).take(MESSAGE_CHARS_MAX).collect()
 }

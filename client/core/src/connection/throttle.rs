@@ -9,6 +9,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::{Connection, Shared};
+use crate::logging;
 
 /// The longest throttle that is honoured: Kafka's default `connections.max.idle.ms`.
 const THROTTLE_MAX: Duration = Duration::from_secs(600);
@@ -24,7 +25,7 @@ impl Shared {
     /// Records the `throttle_time_ms` of a response.
     pub(super) fn throttle(&self, throttle_time_ms: i32) {
         let Ok(ms @ 1..) = u64::try_from(throttle_time_ms) else { return };
-        tracing::debug!(broker = self.broker, throttle_time_ms, "throttled by the broker");
+        logging::debug!(broker = self.broker, throttle_time_ms, "throttled by the broker");
         let until = Instant::now() + Duration::from_millis(ms).min(THROTTLE_MAX);
         let mut state = self.lock();
         state.throttle_end = state.throttle_end.max(Some(until));

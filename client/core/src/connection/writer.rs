@@ -11,7 +11,6 @@ use kafka_protocol::protocol::Request;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::mpsc;
 
-use super::login::Session;
 use super::stream::WriteHalf;
 use super::{Outgoing, Pending, Shared, encode};
 use crate::Result;
@@ -26,6 +25,9 @@ pub(super) struct Writer {
     pub(super) shared: Arc<Shared>,
     /// For the response to [`Writer::send`].
     pub(super) timeout: Duration,
+    /// The login, which [`Writer::run`] renews.
+    #[cfg(feature = "sasl")]
+    pub(super) session: Option<super::login::Session>,
 }
 
 impl Writer {
@@ -43,12 +45,15 @@ impl Writer {
     }
 
     /// Writes the queued requests until the connection ends. An idle connection re-authenticates before its next request.
-    pub(super) async fn run(mut self, mut session: Option<Session>) {
+    pub(super) async fn run(mut self) {
+        #[cfg(feature = "sasl")]
+        let mut session = self.session.take();
         // A re-authentication may wait behind a long poll. The requests behind it have timeouts.
         self.timeout = LONGEST;
         let (mut together, mut told) = (Vec::new(), Vec::new());
         while let Some(first) = self.requests.recv().await {
             self.shared.wait_out_throttle().await;
+            #[cfg(feature = "sasl")]
             if let Some(session) = session.as_mut().filter(|session| session.is_due())
                 && let Err(error) = session.renew(&mut self).await
             {

@@ -23,7 +23,7 @@ use crate::client::{millis, topic_name};
 use crate::cluster::{BrokerId, Cluster, Lane, Scope};
 use crate::error::About;
 use crate::metrics::Count;
-use crate::{Error, ErrorCode, Position, Result};
+use crate::{Error, ErrorCode, Position, Result, logging};
 
 /// How long a follower is read that the leader named (KIP-392).
 const FOLLOWER_TIME: Duration = Duration::from_secs(300);
@@ -113,7 +113,7 @@ impl Consumer {
         let (cluster, extra) = (Arc::clone(self.client.cluster()), self.config.wait_max);
         let isolation = self.config.isolation;
         self.busy.insert(broker);
-        let span = tracing::debug_span!("fetch", broker = broker.0, partitions = asked.len());
+        let span = logging::debug_span!("fetch", broker = broker.0, partitions = asked.len());
         let fetching = async move {
             let answer = fetch(&cluster, broker, &request, extra).await;
             let result = answer.map(|answer| read(answer, &asked, isolation));
@@ -185,7 +185,7 @@ impl Consumer {
         }
         self.refresh_failures += 1;
         let pause = self.client.cluster().config.backoff(self.refresh_failures);
-        tracing::debug!(%topic, %error, ?pause, "metadata refresh failed; retrying");
+        logging::debug!(%topic, %error, ?pause, "metadata refresh failed; retrying");
         for (_, assigned) in self.assigned.iter_mut().filter(|(place, _)| place.topic == *topic) {
             assigned.not_before = Some(Instant::now() + pause);
         }
@@ -202,7 +202,7 @@ impl Consumer {
         let parts = match answer.result {
             Ok(parts) => parts,
             Err(error) => {
-                tracing::warn!(broker = answer.broker.0, %error, "fetch failed; retrying");
+                logging::warn!(broker = answer.broker.0, %error, "fetch failed; retrying");
                 answer.asked.iter().for_each(|(place, _)| self.try_later(place));
                 let first = answer.asked.iter().find(|(place, offset)| self.wants(place, *offset));
                 if let Some((place, offset)) = first.filter(|_| !error.is_retriable()) {
@@ -242,7 +242,7 @@ impl Consumer {
         assigned.not_before = None;
         assigned.readable_end = Some(part.readable_end);
         if part.follower >= 0 && part.follower != broker.0 {
-            tracing::debug!(%place, broker = part.follower, "switching to the preferred read replica");
+            logging::debug!(%place, broker = part.follower, "switching to the preferred read replica");
             assigned.follower = Some((BrokerId(part.follower), Instant::now() + FOLLOWER_TIME));
         }
         let metrics = &self.client.cluster().config.metrics;
@@ -281,7 +281,7 @@ impl Consumer {
             return;
         }
         if offset > end {
-            tracing::warn!(%place, offset, end, "log truncation detected: records already consumed are no longer in the log");
+            logging::warn!(%place, offset, end, "log truncation detected: records already consumed are no longer in the log");
         }
         self.forget(place);
         if let Some(assigned) = self.assigned.get_mut(place) {
@@ -310,7 +310,7 @@ impl Consumer {
                 }
             }
             code if code.is_retriable() => {
-                tracing::debug!(%place, %code, "fetch failed; retrying");
+                logging::debug!(%place, %code, "fetch failed; retrying");
                 self.try_later(place);
             }
             code => {

@@ -45,6 +45,7 @@ use member::{Heartbeat, Last, Link, Signal};
 pub use metadata::GroupMetadata;
 pub use offsets::Committer;
 use offsets::Identity;
+#[cfg(feature = "admin")]
 pub(crate) use protocol::{decode_assignment, flat};
 
 #[derive(Debug)]

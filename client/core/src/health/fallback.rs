@@ -18,10 +18,10 @@ use tokio::time::timeout;
 
 use super::view::{Source, View};
 use super::wire::{self, Node, Partition, Snapshot, State, Topic};
+use crate::api::GET_KEYS;
 use crate::client::topic_name;
 use crate::cluster::format_address;
 use crate::connection::Connection;
-use crate::keys::GET_KEYS;
 use crate::{Config, Error, ErrorCode, Result, Security};
 
 /// How long a broker may take to accept a connection, and the quorum to describe itself.

@@ -4,6 +4,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -25,32 +26,38 @@ const REQUEST_MAX: Duration = Duration::from_secs(8);
 
 /// # Errors
 /// The most informative error, if no broker delivers a view.
-pub(super) async fn from_any(config: &Config, security: &Security) -> Result<View> {
-    let config = &config.clone().with_request_timeout(config.request_timeout.min(REQUEST_MAX));
-    let attempts = (0..).zip(&config.bootstrap).map(|(position, address): (u32, _)| async move {
-        sleep(STAGGER * position.min(STAGGERED_MAX)).await;
-        from_one(address, config, security).await
-    });
-    let mut attempts: FuturesUnordered<_> = attempts.collect();
-    let (mut reason, mut failure) = ("no bootstrap address configured".to_owned(), None);
-    while let Some(attempt) = attempts.next().await {
-        match attempt {
-            Ok(mut best) => {
-                let deadline = Instant::now() + SECOND_OPINION;
-                while !best.is_current()
-                    && let Ok(Some(other)) = timeout_at(deadline, attempts.next()).await
-                {
-                    best = other.ok().filter(|other| rank(other) > rank(&best)).unwrap_or(best);
+pub(super) fn from_any<'a>(
+    config: &'a Config,
+    security: &'a Security,
+) -> BoxFuture<'a, Result<View>> {
+    Box::pin(async move {
+        let config = &config.clone().with_request_timeout(config.request_timeout.min(REQUEST_MAX));
+        let attempts =
+            (0..).zip(&config.bootstrap).map(|(position, address): (u32, _)| async move {
+                sleep(STAGGER * position.min(STAGGERED_MAX)).await;
+                from_one(address, config, security).await
+            });
+        let mut attempts: FuturesUnordered<_> = attempts.collect();
+        let (mut reason, mut failure) = ("no bootstrap address configured".to_owned(), None);
+        while let Some(attempt) = attempts.next().await {
+            match attempt {
+                Ok(mut best) => {
+                    let deadline = Instant::now() + SECOND_OPINION;
+                    while !best.is_current()
+                        && let Ok(Some(other)) = timeout_at(deadline, attempts.next()).await
+                    {
+                        best = other.ok().filter(|other| rank(other) > rank(&best)).unwrap_or(best);
+                    }
+                    return Ok(best);
                 }
-                return Ok(best);
+                Err(error) if error.security_failure().is_some() => failure = Some(error),
+                Err(Error::Unreachable { reason: why, .. }) => reason = why,
+                Err(error) => failure = Some(error),
             }
-            Err(error) if error.security_failure().is_some() => failure = Some(error),
-            Err(Error::Unreachable { reason: why, .. }) => reason = why,
-            Err(error) => failure = Some(error),
         }
-    }
-    let brokers = config.bootstrap.join(", ");
-    Err(failure.unwrap_or(Error::Unreachable { about: None, brokers, reason }))
+        let brokers = config.bootstrap.join(", ");
+        Err(failure.unwrap_or(Error::Unreachable { about: None, brokers, reason }))
+    })
 }
 
 fn rank(view: &View) -> (bool, usize, bool) {
@@ -67,7 +74,7 @@ async fn from_one(address: &str, config: &Config, security: &Security) -> Result
     };
     let connection = tokio::select! {
         opened = opening => opened?,
-        Ok(view) = starting, if security.sasl.is_none() => return Ok(view),
+        Ok(view) = starting, if !security.uses_sasl() => return Ok(view),
     };
     match observe(&connection, address, config, security).await {
         Ok(view) => Ok(view),

@@ -17,7 +17,7 @@ use super::queues::Queues;
 use super::{Producer, ProducerConfig};
 use crate::batch::Identity;
 use crate::transaction::{Coordinator, backoff, is_transient};
-use crate::{Error, Result, TopicPartition, TransactionProtocol};
+use crate::{Error, Result, TopicPartition, TransactionProtocol, logging};
 
 /// What stays the same over all transactions of a producer.
 #[derive(Debug, Clone)]
@@ -90,7 +90,7 @@ impl Gate {
                 self.add_failures = 0;
             }
             Err(error) if is_transient(&error) => {
-                tracing::debug!(%error, "cannot add partitions to the transaction; retrying");
+                logging::debug!(%error, "cannot add partitions to the transaction; retrying");
                 self.add_failures += 1;
                 let config = &self.session.coordinator.cluster.config;
                 self.add_not_before = Some(now + backoff(config, &error, self.add_failures));

@@ -21,7 +21,7 @@ use crate::batch::{Identity, Sealed};
 use crate::client::millis;
 use crate::cluster::{BrokerId, Cluster, Lane, Scope};
 use crate::metrics::Count;
-use crate::{Error, Result};
+use crate::{Error, Result, logging};
 
 /// Time that the network may add to what the broker is allowed for one Produce.
 const GRACE: Duration = Duration::from_secs(5);
@@ -199,7 +199,7 @@ impl Sender {
             let (codec, level) = (config.compression, config.compression_level);
             let notify = self.notify.clone();
             tokio::task::spawn_blocking(move || {
-                let span = tracing::debug_span!("seal", ?codec, records = job.builder.count());
+                let span = logging::debug_span!("seal", ?codec, records = job.builder.count());
                 let result = span.in_scope(|| job.builder.seal_and_free(codec, level));
                 let _ = notify.send(Event::Sealed { index: job.index, id: job.id, result });
             });
@@ -383,7 +383,7 @@ impl Sender {
                         cluster.leader(&queue.topic, queue.partition) == Some(broker)
                     };
                     if !self.deny(error, is_led) {
-                        tracing::warn!(broker = broker.0, %error, "connection failed; retrying");
+                        logging::warn!(broker = broker.0, %error, "connection failed; retrying");
                     }
                     self.mark_all_stale(broker);
                 } else if self.shared.config.acks == Acks::None {
@@ -400,7 +400,7 @@ impl Sender {
                 if let Err(error) = &result
                     && !self.deny(error, lacks_id)
                 {
-                    tracing::warn!(%error, "cannot obtain a producer id; retrying");
+                    logging::warn!(%error, "cannot obtain a producer id; retrying");
                 }
                 self.identifying.ended(result.is_ok(), &cluster);
                 if let Ok(identity) = result {
@@ -483,7 +483,7 @@ impl Sender {
     /// Files the answer to one request.
     fn produced(&mut self, batches: &[Sent], result: Result<Option<ProduceResponse>>) {
         if let Err(error) = &result {
-            tracing::warn!(%error, batches = batches.len(), "produce request failed");
+            logging::warn!(%error, batches = batches.len(), "produce request failed");
         }
         let shared = Arc::clone(&self.shared);
         let mut queues = shared.queues();
@@ -540,7 +540,7 @@ impl Drop for Sender {
         let mut queues = self.shared.queues();
         let lost = queues.unanswered();
         if lost > 0 {
-            tracing::error!(records = lost, "the runtime shut down with unacknowledged records");
+            logging::error!(records = lost, "the runtime shut down with unacknowledged records");
         }
         queues.close();
         drop(queues);

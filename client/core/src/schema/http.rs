@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Instant;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue, USER_AGENT};
 use hyper::{Method, Request, StatusCode};
@@ -27,7 +28,7 @@ use serde_json::Value;
 use super::endpoint::{self, Endpoint};
 use super::{Error, RegistryConfig, Result};
 use crate::config::LONGEST;
-use crate::{Security, TlsConfig};
+use crate::{Security, TlsConfig, logging};
 
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 const ACCEPTED: &str = "application/vnd.schemaregistry.v1+json, application/json";
@@ -69,45 +70,61 @@ impl Http {
         self.call(Method::GET, path, None).await
     }
 
-    /// Tries each URL in turn, and pauses between rounds.
     pub(super) async fn call<T: DeserializeOwned>(
         &self,
         method: Method,
         path: &str,
         body: Option<&Value>,
     ) -> Result<T> {
-        let body = body.map(|body| Bytes::from(body.to_string()));
-        let (started, count) = (Instant::now(), self.endpoints.len());
-        let mut index = self.preferred.load(Ordering::Relaxed);
-        let (mut attempts, mut rounds) = (0, 0);
-        loop {
-            let error = match self.attempt(&self.endpoints[index], &method, path, &body).await {
-                Err(error) if error.is_retriable() => error,
-                done => return done,
-            };
-            tracing::debug!(%error, path, "schema registry request failed");
-            index = (index + 1) % count;
-            self.preferred.store(index, Ordering::Relaxed);
-            attempts += 1;
-            if attempts % count == 0 {
-                rounds += 1;
-                let pause = crate::Config::default().backoff(rounds);
-                let is_late = started.elapsed() + pause > self.config.retry_timeout;
-                if is_late || !self.has_responded.load(Ordering::Relaxed) {
-                    return Err(error);
-                }
-                tokio::time::sleep(pause).await;
-            }
-        }
+        let (endpoint, body) = self.send(method, path, body).await?;
+        let body: &[u8] = if body.is_empty() { b"null" } else { &body };
+        serde_json::from_slice(body).map_err(|error| Error::BadResponse {
+            url: endpoint.url.clone(),
+            reason: format!("not the JSON of a schema registry: {error}"),
+        })
     }
 
-    async fn attempt<T: DeserializeOwned>(
+    /// Tries each URL in turn, and pauses between rounds. Returns the one that responded, and the body.
+    fn send<'a>(
+        &'a self,
+        method: Method,
+        path: &'a str,
+        body: Option<&'a Value>,
+    ) -> BoxFuture<'a, Result<(&'a Endpoint, Bytes)>> {
+        Box::pin(async move {
+            let body = body.map(|body| Bytes::from(body.to_string()));
+            let (started, count) = (Instant::now(), self.endpoints.len());
+            let mut index = self.preferred.load(Ordering::Relaxed);
+            let (mut attempts, mut rounds) = (0, 0);
+            loop {
+                let error = match self.attempt(&self.endpoints[index], &method, path, &body).await {
+                    Err(error) if error.is_retriable() => error,
+                    done => return done.map(|body| (&self.endpoints[index], body)),
+                };
+                logging::debug!(%error, path, "schema registry request failed");
+                index = (index + 1) % count;
+                self.preferred.store(index, Ordering::Relaxed);
+                attempts += 1;
+                if attempts % count == 0 {
+                    rounds += 1;
+                    let pause = crate::Config::default().backoff(rounds);
+                    let is_late = started.elapsed() + pause > self.config.retry_timeout;
+                    if is_late || !self.has_responded.load(Ordering::Relaxed) {
+                        return Err(error);
+                    }
+                    tokio::time::sleep(pause).await;
+                }
+            }
+        })
+    }
+
+    async fn attempt(
         &self,
         endpoint: &Endpoint,
         method: &Method,
         path: &str,
         body: &Option<Bytes>,
-    ) -> Result<T> {
+    ) -> Result<Bytes> {
         let url = &endpoint.url;
         let mut request = Request::builder()
             .method(method)
@@ -132,11 +149,7 @@ impl Http {
         if !status.is_success() {
             return Err(rejection(url, status, &body));
         }
-        let body: &[u8] = if body.is_empty() { b"null" } else { &body };
-        serde_json::from_slice(body).map_err(|error| Error::BadResponse {
-            url: url.clone(),
-            reason: format!("not the JSON of a schema registry: {error}"),
-        })
+        Ok(body)
     }
 
     /// The URL's own credentials, or else those of the `Security`.

@@ -19,7 +19,7 @@ use rustls::{AlertDescription as Alert, CertificateError, ClientConfig, Signatur
 use zeroize::Zeroizing;
 
 use self::verifier::Verifier;
-use crate::{Error, Result};
+use crate::{Error, Result, logging};
 
 const FILE_BYTES_MAX: u64 = 8 << 20;
 
@@ -205,7 +205,7 @@ impl ResolvesClientCert for Identity {
         if self.key.iter().chain([&self.cert]).all(Source::can_be_read_again)
             && let Err(reason) = self.refresh()
         {
-            tracing::warn!(reason, "using the previous client certificate");
+            logging::warn!(reason, "using the previous client certificate");
         }
         self.last().as_ref().map(|last| Arc::clone(&last.pair))
     }

@@ -6,13 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use tokio::time::sleep;
 use uuid::Uuid;
 
 use super::Shared;
 use crate::client::topic_name;
-use crate::{Count, ErrorCode, Result};
+use crate::{Count, ErrorCode, Result, logging};
 
 /// The epochs with which a member joins and leaves.
 const JOIN: i32 = 0;
@@ -46,7 +47,7 @@ pub(super) async fn run(shared: Arc<Shared>, topics: BTreeSet<String>) {
                 if shared.state().assignment.is_empty() { unassigned_pause } else { interval }
             }
             Err(error) => {
-                tracing::debug!(group = shared.config.group, %error, "share heartbeat failed");
+                logging::debug!(group = shared.config.group, %error, "share heartbeat failed");
                 if !error.is_retriable() {
                     let is_lost = matches!(
                         error.code(),
@@ -73,13 +74,15 @@ pub(super) async fn run(shared: Arc<Shared>, topics: BTreeSet<String>) {
 }
 
 /// Leaves the group. If that fails, the membership expires.
-pub(super) async fn leave(shared: &Shared) {
-    for attempt in 1..=LEAVE_ATTEMPTS_MAX {
-        if !heartbeat(shared, LEAVE, None).await.is_err_and(|error| error.is_retriable()) {
-            return;
+pub(super) fn leave(shared: &Shared) -> BoxFuture<'_, ()> {
+    Box::pin(async move {
+        for attempt in 1..=LEAVE_ATTEMPTS_MAX {
+            if !heartbeat(shared, LEAVE, None).await.is_err_and(|error| error.is_retriable()) {
+                return;
+            }
+            sleep(shared.cluster.config.backoff(attempt)).await;
         }
-        sleep(shared.cluster.config.backoff(attempt)).await;
-    }
+    })
 }
 
 fn assign(shared: &Shared, assignment: BTreeMap<Uuid, Vec<i32>>) {

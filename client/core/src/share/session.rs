@@ -16,7 +16,7 @@ use super::acquired::{Origin, pick};
 use super::state::{Acks, Fetch, Step};
 use super::{Place, Shared, requests, routing, wire};
 use crate::connection::Connection;
-use crate::{BrokerId, Error, ErrorCode, Result};
+use crate::{BrokerId, Error, ErrorCode, Result, logging};
 
 /// The epochs that open and close a session.
 const OPEN: i32 = 0;
@@ -231,7 +231,7 @@ impl Session {
 
     /// Looks for a new leader, or passes the error to the application.
     fn report(&self, error: Error) {
-        tracing::debug!(broker = self.broker.0, %error, "share request failed");
+        logging::debug!(broker = self.broker.0, %error, "share request failed");
         if is_transient(&error) {
             self.shared.reroute.notify_one();
         } else {

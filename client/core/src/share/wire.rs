@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
+use futures_util::future::BoxFuture;
 use jangbu_wire::varint::unsigned_varint;
 use kafka_protocol::messages::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, ShareAcknowledgeRequest,
@@ -66,30 +67,33 @@ pub(super) async fn acknowledge(
 }
 
 /// Sends a DescribeShareGroupOffsets. Also returns the lag of each partition in order, if the version has it.
-pub(crate) async fn describe_offsets(
-    connection: &Connection,
-    request: &DescribeShareGroupOffsetsRequest,
-) -> Result<(DescribeShareGroupOffsetsResponse, Vec<i64>)> {
-    type Request = DescribeShareGroupOffsetsRequest;
-    let version = connection.extended_version::<Request>()?;
-    if version < VERSION_LAG {
-        return Ok((connection.call(request).await?, Vec::new()));
-    }
-    let body = vec![encode(request)?];
-    let body = connection.submit_pieces::<Request>(body, version, Duration::ZERO)?.body().await?;
-    let (mut editor, mut lags) = (Editor::new(&body), Vec::new());
-    // The fields are those of `layouts::share::DESCRIBE_OFFSETS`.
-    for _group in 0..editor.keep(4)?.length()? {
-        for _topic in 0..editor.text()?.length()? {
-            for _partition in 0..editor.text()?.keep(16)?.length()? {
-                lags.push(editor.keep(4 + 8 + 4)?.cut(8)?.get_i64());
-                editor.keep(2)?.text()?.tags()?;
-            }
-            editor.tags()?;
+pub(crate) fn describe_offsets<'a>(
+    connection: &'a Connection,
+    request: &'a DescribeShareGroupOffsetsRequest,
+) -> BoxFuture<'a, Result<(DescribeShareGroupOffsetsResponse, Vec<i64>)>> {
+    Box::pin(async move {
+        type Request = DescribeShareGroupOffsetsRequest;
+        let version = connection.extended_version::<Request>()?;
+        if version < VERSION_LAG {
+            return Ok((connection.call(request).await?, Vec::new()));
         }
-        editor.keep(2)?.text()?.tags()?;
-    }
-    Ok((decode::<Request>(editor.finish())?, lags))
+        let body = vec![encode(request)?];
+        let body =
+            connection.submit_pieces::<Request>(body, version, Duration::ZERO)?.body().await?;
+        let (mut editor, mut lags) = (Editor::new(&body), Vec::new());
+        // The fields are those of `layouts::share::DESCRIBE_OFFSETS`.
+        for _group in 0..editor.keep(4)?.length()? {
+            for _topic in 0..editor.text()?.length()? {
+                for _partition in 0..editor.text()?.keep(16)?.length()? {
+                    lags.push(editor.keep(4 + 8 + 4)?.cut(8)?.get_i64());
+                    editor.keep(2)?.text()?.tags()?;
+                }
+                editor.tags()?;
+            }
+            editor.keep(2)?.text()?.tags()?;
+        }
+        Ok((decode::<Request>(editor.finish())?, lags))
+    })
 }
 
 fn encode<R: Api>(request: &R) -> Result<Bytes> {

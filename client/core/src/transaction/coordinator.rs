@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use futures_util::future::BoxFuture;
 use kafka_protocol::messages::FindCoordinatorRequest;
 use kafka_protocol::protocol::StrBytes;
 
@@ -15,7 +16,7 @@ use super::error::is_transient;
 use crate::cluster::{BrokerId, Cluster};
 use crate::connection::{Api, Connection};
 use crate::error::About;
-use crate::{Config, Error, ErrorCode, Result};
+use crate::{Config, Error, ErrorCode, Result, logging};
 
 /// The key types of FindCoordinator.
 const KEY_GROUP: i8 = 0;
@@ -118,21 +119,23 @@ impl Coordinator {
         }
     }
 
-    async fn connection(&self) -> Result<(BrokerId, Arc<Connection>)> {
-        let known = self.open().clone();
-        if let Some(open) = known.filter(|(_, connection)| connection.is_alive()) {
-            return Ok(open);
-        }
-        let request = FindCoordinatorRequest::default()
-            .with_key(self.key.clone())
-            .with_key_type(self.key_type);
-        let found = self.cluster.any().await?.call(&request).await?;
-        let message = found.error_message.as_deref();
-        Error::check(found.error_code, message, || self.about("find the coordinator of"))?;
-        let broker = BrokerId(found.node_id.0);
-        let opened = (broker, Arc::new(self.cluster.open_coordinator(&found).await?));
-        *self.open() = Some(opened.clone());
-        Ok(opened)
+    fn connection(&self) -> BoxFuture<'_, Result<(BrokerId, Arc<Connection>)>> {
+        Box::pin(async move {
+            let known = self.open().clone();
+            if let Some(open) = known.filter(|(_, connection)| connection.is_alive()) {
+                return Ok(open);
+            }
+            let request = FindCoordinatorRequest::default()
+                .with_key(self.key.clone())
+                .with_key_type(self.key_type);
+            let found = self.cluster.any().await?.call(&request).await?;
+            let message = found.error_message.as_deref();
+            Error::check(found.error_code, message, || self.about("find the coordinator of"))?;
+            let broker = BrokerId(found.node_id.0);
+            let opened = (broker, Arc::new(self.cluster.open_coordinator(&found).await?));
+            *self.open() = Some(opened.clone());
+            Ok(opened)
+        })
     }
 
     fn open(&self) -> MutexGuard<'_, Option<(BrokerId, Arc<Connection>)>> {
@@ -162,7 +165,7 @@ impl<'a> Retries<'a> {
         if !is_transient(&error) || Instant::now() + pause >= self.deadline {
             return Err(error);
         }
-        tracing::debug!(%error, ?pause, "coordinator request failed; retrying");
+        logging::debug!(%error, ?pause, "coordinator request failed; retrying");
         tokio::time::sleep(pause).await;
         Ok(())
     }

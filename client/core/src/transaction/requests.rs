@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use kafka_protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
@@ -46,29 +47,37 @@ impl Coordinator {
     }
 
     /// The newest protocol that the cluster has enabled.
-    pub(super) async fn protocol(&self) -> Result<TransactionProtocol> {
-        let (_, connection) = self.connect().await?;
-        if connection.version::<InitProducerIdRequest>()? < INIT_VERSION_BUMP {
-            return Err(connection.unsupported("InitProducerId"));
-        }
-        let is_v2 = connection.transaction_version() >= 2
-            && connection.version::<EndTxnRequest>()? >= END_VERSION_V2
-            && connection.version::<ProduceRequest>()? >= PRODUCE_VERSION_V2;
-        Ok(if is_v2 { TransactionProtocol::V2 } else { TransactionProtocol::V1 })
+    pub(super) fn protocol(&self) -> BoxFuture<'_, Result<TransactionProtocol>> {
+        Box::pin(async move {
+            let (_, connection) = self.connect().await?;
+            if connection.version::<InitProducerIdRequest>()? < INIT_VERSION_BUMP {
+                return Err(connection.unsupported("InitProducerId"));
+            }
+            let is_v2 = connection.transaction_version() >= 2
+                && connection.version::<EndTxnRequest>()? >= END_VERSION_V2
+                && connection.version::<ProduceRequest>()? >= PRODUCE_VERSION_V2;
+            Ok(if is_v2 { TransactionProtocol::V2 } else { TransactionProtocol::V1 })
+        })
     }
 
     /// Bumps the epoch of `current`. With [`Identity::NONE`], takes over the transactional id and aborts its open transaction.
-    pub(crate) async fn init(&self, current: Identity, timeout: Duration) -> Result<Identity> {
-        let request = InitProducerIdRequest::default()
-            .with_transactional_id(Some(self.transactional_id()))
-            .with_transaction_timeout_ms(millis(timeout))
-            .with_producer_id(current.producer_id.into())
-            .with_producer_epoch(current.epoch);
-        let check = |response: &InitProducerIdResponse| {
-            Error::check(response.error_code, None, || self.about("initialize"))
-        };
-        let response = self.call_retrying(&request, i16::MAX, check).await?;
-        Ok(Identity { producer_id: response.producer_id.0, epoch: response.producer_epoch })
+    pub(crate) fn init(
+        &self,
+        current: Identity,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<Identity>> {
+        Box::pin(async move {
+            let request = InitProducerIdRequest::default()
+                .with_transactional_id(Some(self.transactional_id()))
+                .with_transaction_timeout_ms(millis(timeout))
+                .with_producer_id(current.producer_id.into())
+                .with_producer_epoch(current.epoch);
+            let check = |response: &InitProducerIdResponse| {
+                Error::check(response.error_code, None, || self.about("initialize"))
+            };
+            let response = self.call_retrying(&request, i16::MAX, check).await?;
+            Ok(Identity { producer_id: response.producer_id.0, epoch: response.producer_epoch })
+        })
     }
 
     /// Adds partitions to the transaction (V1); one attempt.

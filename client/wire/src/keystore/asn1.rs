@@ -2,6 +2,7 @@
 
 pub(super) use x509_cert::der::AnyRef as Value;
 use x509_cert::der::Decode;
+#[cfg(feature = "keystore")]
 use x509_cert::der::oid::ObjectIdentifier;
 
 use super::{Result, UNSUPPORTED};
@@ -21,15 +22,18 @@ pub(super) fn first<const N: usize>(sequence: Value<'_>) -> Result<[Value<'_>; N
 }
 
 /// The value within an explicit tag or an octet string.
+#[cfg(feature = "keystore")]
 pub(super) fn inner(wrapper: Value<'_>) -> Result<Value<'_>> {
     parse(wrapper.value())
 }
 
+#[cfg(feature = "keystore")]
 pub(super) fn number(integer: Value<'_>) -> Result<u32> {
     integer.decode_as().map_err(|_| UNSUPPORTED)
 }
 
 /// The dotted object identifier that begins a sequence, and the element after it, or NULL.
+#[cfg(feature = "keystore")]
 pub(super) fn typed(sequence: Value<'_>) -> Result<(String, Value<'_>)> {
     let fields = fields(sequence)?;
     let oid = fields.first().and_then(|oid| oid.decode_as::<ObjectIdentifier>().ok());

@@ -6,8 +6,11 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use futures_util::future::BoxFuture;
+
 use crate::Result;
 use crate::consumer::{Consumer, Start, TopicPartition};
+use crate::logging;
 
 /// The least time until it is looked again whether a commit is done.
 const COMMIT_PAUSE: Duration = Duration::from_millis(100);
@@ -27,13 +30,15 @@ impl Consumer {
     }
 
     /// The same before partitions are given up, which is not to wait for topics that are gone.
-    pub(super) async fn commit_at_last(&mut self) -> Result<()> {
-        let committer = self.committer()?;
-        self.await_commit().await;
-        let offsets = self.moved();
-        committer.commit_of_what_exists(&offsets).await?;
-        self.note_committed(&offsets);
-        Ok(())
+    pub(super) fn commit_at_last(&mut self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let committer = self.committer()?;
+            self.await_commit().await;
+            let offsets = self.moved();
+            committer.commit_of_what_exists(&offsets).await?;
+            self.note_committed(&offsets);
+            Ok(())
+        })
     }
 
     /// Positions that differ from what is known to be committed.
@@ -64,10 +69,14 @@ impl Consumer {
             return;
         }
         self.await_commit().await;
+        self.start_commit(now + interval);
+    }
+
+    fn start_commit(&mut self, next_commit: Instant) {
         let offsets = self.moved();
         self.note_committed(&offsets);
         let Some(group) = &mut self.group else { return };
-        group.next_commit = now + interval;
+        group.next_commit = next_commit;
         if !offsets.is_empty() {
             let committer = group.link.committer.clone();
             let committing = async move { committer.commit_of_what_exists(&offsets).await };
@@ -90,7 +99,7 @@ impl Consumer {
         let ended = running.await;
         group.committing = None;
         if let Ok(Err(error)) = ended {
-            tracing::warn!(%error, "offset commit failed; retrying");
+            logging::warn!(%error, "offset commit failed; retrying");
             self.assigned.values_mut().for_each(|assigned| assigned.committed = None);
         }
     }

@@ -24,7 +24,7 @@ use super::GroupConfig;
 use super::member::{Link, Signal};
 use super::offsets::Identity;
 use crate::client::{millis, topic_name};
-use crate::{Error, ErrorCode, Result};
+use crate::{Error, ErrorCode, Result, logging};
 
 /// The epochs by which a member joins, leaves, and leaves for a while (a static one).
 const JOIN: i32 = 0;
@@ -162,7 +162,7 @@ impl Link {
                         let _ = signals.send(Some(signal));
                         return;
                     }
-                    tracing::debug!(group = coordinator.group, %error, "heartbeat failed; retrying");
+                    logging::debug!(group = coordinator.group, %error, "heartbeat failed; retrying");
                     (before, failures) = (None, failures + 1);
                     coordinator.cluster.config.backoff(failures)
                 }
@@ -222,7 +222,7 @@ impl Link {
             let Err(error) = left else { return };
             // Closing does not wait repeatedly for a broker that does not respond.
             if error.code().is_none() || !error.is_retriable() || attempt == LEAVE_ATTEMPTS_MAX {
-                tracing::debug!(%error, "failed to leave the group; the session will expire");
+                logging::debug!(%error, "failed to leave the group; the session will expire");
                 return;
             }
             coordinator.doubt(&error);

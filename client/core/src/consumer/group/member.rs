@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
+use futures_util::future::BoxFuture;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
@@ -23,7 +24,7 @@ use super::protocol::{Partitions, Subscription, decode_assignment, encode_assign
 use super::topics::{Baseline, Counts};
 use super::{Assignor, GroupConfig, GroupProtocol};
 use crate::client::millis;
-use crate::{Error, ErrorCode, Result, TopicPartition};
+use crate::{Error, ErrorCode, Result, TopicPartition, logging};
 
 /// The kind of group that consumers make.
 const PROTOCOL_TYPE: StrBytes = StrBytes::from_static_str("consumer");
@@ -122,7 +123,7 @@ impl Link {
             }
             coordinator.doubt(&error);
             failures += 1;
-            tracing::debug!(group = coordinator.group, %error, "failed to join the group; retrying");
+            logging::debug!(group = coordinator.group, %error, "failed to join the group; retrying");
             tokio::time::sleep(coordinator.cluster.config.backoff(failures)).await;
         }
     }
@@ -307,30 +308,32 @@ impl Link {
     }
 
     /// Leaves the group, so that the others need not wait. A static member of a classic group stays until its session ends.
-    pub(super) async fn leave(&self) {
-        let identity = self.committer.identity();
-        self.committer.become_member(Identity::nobody(identity.instance.clone()));
-        if identity.member.is_empty() || self.committer.coordinator.fenced().is_some() {
-            return;
-        }
-        if self.config.protocol == GroupProtocol::Consumer {
-            return self.depart(identity.member).await;
-        }
-        if self.config.instance_id.is_some() {
-            return;
-        }
-        let coordinator = &self.committer.coordinator;
-        let member = StrBytes::from_string(identity.member);
-        let request = |version: i16| {
-            let request = LeaveGroupRequest::default().with_group_id(coordinator.group_id());
-            if version < VERSION_MEMBERS {
-                return request.with_member_id(member);
+    pub(super) fn leave(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let identity = self.committer.identity();
+            self.committer.become_member(Identity::nobody(identity.instance.clone()));
+            if identity.member.is_empty() || self.committer.coordinator.fenced().is_some() {
+                return;
             }
-            request.with_members(vec![MemberIdentity::default().with_member_id(member)])
-        };
-        if let Err(error) = coordinator.call_by_version(request).await {
-            tracing::debug!(%error, "failed to leave the group; the session will expire");
-        }
+            if self.config.protocol == GroupProtocol::Consumer {
+                return self.depart(identity.member).await;
+            }
+            if self.config.instance_id.is_some() {
+                return;
+            }
+            let coordinator = &self.committer.coordinator;
+            let member = StrBytes::from_string(identity.member);
+            let request = |version: i16| {
+                let request = LeaveGroupRequest::default().with_group_id(coordinator.group_id());
+                if version < VERSION_MEMBERS {
+                    return request.with_member_id(member);
+                }
+                request.with_members(vec![MemberIdentity::default().with_member_id(member)])
+            };
+            if let Err(error) = coordinator.call_by_version(request).await {
+                logging::debug!(%error, "failed to leave the group; the session will expire");
+            }
+        })
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use futures_util::future::BoxFuture;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -94,47 +95,53 @@ impl Committer {
 
     /// Fails if a membership has ended since the first attempt, when `self.ended` was `ended`: with the identity of the next
     /// membership, the commit could overwrite the offsets of the partitions' new owners.
-    async fn commit_once(&self, offsets: &BTreeMap<TopicPartition, i64>, ended: u64) -> Result<()> {
-        let about =
-            || About::all("commit offsets for", offsets.keys()).group(&self.coordinator.group);
-        let identity = self.identity();
-        if self.ended.load(Ordering::Relaxed) != ended {
-            return Err(Error::Broker {
-                about: Box::new(about()),
-                code: crate::ErrorCode::UnknownMemberId,
-                message: Some("the group membership ended before the commit succeeded".into()),
-            });
-        }
-        let mut topics: Vec<OffsetCommitRequestTopic> = Vec::new();
-        for (place, offset) in offsets {
-            let partition = OffsetCommitRequestPartition::default()
-                .with_partition_index(place.partition)
-                .with_committed_offset(*offset)
-                .with_committed_leader_epoch(-1)
-                .with_committed_metadata(Some(StrBytes::default()));
-            match topics.last_mut().filter(|last| last.name.as_str() == &*place.topic) {
-                Some(last) => last.partitions.push(partition),
-                None => topics.push(
-                    OffsetCommitRequestTopic::default()
-                        .with_name(topic_name(&place.topic))
-                        .with_partitions(vec![partition]),
-                ),
+    fn commit_once<'a>(
+        &'a self,
+        offsets: &'a BTreeMap<TopicPartition, i64>,
+        ended: u64,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let about =
+                || About::all("commit offsets for", offsets.keys()).group(&self.coordinator.group);
+            let identity = self.identity();
+            if self.ended.load(Ordering::Relaxed) != ended {
+                return Err(Error::Broker {
+                    about: Box::new(about()),
+                    code: crate::ErrorCode::UnknownMemberId,
+                    message: Some("the group membership ended before the commit succeeded".into()),
+                });
             }
-        }
-        let request = OffsetCommitRequest::default()
-            .with_group_id(self.coordinator.group_id())
-            .with_member_id(StrBytes::from_string(identity.member))
-            .with_group_instance_id(identity.instance.map(StrBytes::from_string))
-            .with_generation_id_or_member_epoch(identity.generation)
-            .with_topics(topics);
-        let answer = self.coordinator.call(&request, Duration::ZERO).await;
-        let answer = answer.map_err(|error| error.asking(about))?;
-        answer.topics.iter().try_for_each(|topic| {
-            topic.partitions.iter().try_for_each(|partition| {
-                let place = TopicPartition::new(topic.name.as_str(), partition.partition_index);
-                let offset = offsets.get(&place).copied();
-                let (code, place) = (partition.error_code, (&*place.topic, place.partition));
-                self.coordinator.check_place(code, "commit offsets for", place, offset)
+            let mut topics: Vec<OffsetCommitRequestTopic> = Vec::new();
+            for (place, offset) in offsets {
+                let partition = OffsetCommitRequestPartition::default()
+                    .with_partition_index(place.partition)
+                    .with_committed_offset(*offset)
+                    .with_committed_leader_epoch(-1)
+                    .with_committed_metadata(Some(StrBytes::default()));
+                match topics.last_mut().filter(|last| last.name.as_str() == &*place.topic) {
+                    Some(last) => last.partitions.push(partition),
+                    None => topics.push(
+                        OffsetCommitRequestTopic::default()
+                            .with_name(topic_name(&place.topic))
+                            .with_partitions(vec![partition]),
+                    ),
+                }
+            }
+            let request = OffsetCommitRequest::default()
+                .with_group_id(self.coordinator.group_id())
+                .with_member_id(StrBytes::from_string(identity.member))
+                .with_group_instance_id(identity.instance.map(StrBytes::from_string))
+                .with_generation_id_or_member_epoch(identity.generation)
+                .with_topics(topics);
+            let answer = self.coordinator.call(&request, Duration::ZERO).await;
+            let answer = answer.map_err(|error| error.asking(about))?;
+            answer.topics.iter().try_for_each(|topic| {
+                topic.partitions.iter().try_for_each(|partition| {
+                    let place = TopicPartition::new(topic.name.as_str(), partition.partition_index);
+                    let offset = offsets.get(&place).copied();
+                    let (code, place) = (partition.error_code, (&*place.topic, place.partition));
+                    self.coordinator.check_place(code, "commit offsets for", place, offset)
+                })
             })
         })
     }
@@ -154,42 +161,51 @@ impl Committer {
         self.retry(is_worth_it, async || self.committed_once(partitions).await).await
     }
 
-    async fn committed_once(
-        &self,
-        partitions: &[TopicPartition],
-    ) -> Result<BTreeMap<TopicPartition, i64>> {
-        let mut by_topic: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-        for place in partitions {
-            by_topic.entry(&place.topic).or_default().push(place.partition);
-        }
-        let topics = by_topic.into_iter().map(|(topic, partitions)| {
-            let name = topic_name(topic);
-            OffsetFetchRequestTopic::default().with_name(name).with_partition_indexes(partitions)
-        });
-        let request = OffsetFetchRequest::default()
-            .with_group_id(self.coordinator.group_id())
-            .with_topics(Some(topics.collect()));
-        let about = || {
-            About::all("fetch committed offsets for", partitions.iter())
-                .group(&self.coordinator.group)
-        };
-        let request = |version: i16| request.with_require_stable(version >= VERSION_STABLE);
-        let answer = self.coordinator.call_by_version(request).await;
-        let answer = answer.map_err(|error| error.asking(about))?;
-        self.coordinator.check(answer.error_code, "fetch committed offsets")?;
-        let mut found = BTreeMap::new();
-        for topic in &answer.topics {
-            for partition in &topic.partitions {
-                let (code, place) =
-                    (partition.error_code, (&**topic.name, partition.partition_index));
-                self.coordinator.check_place(code, "fetch committed offsets for", place, None)?;
-                let place = TopicPartition::new(topic.name.as_str(), partition.partition_index);
-                if partition.committed_offset >= 0 {
-                    found.insert(place, partition.committed_offset);
+    fn committed_once<'a>(
+        &'a self,
+        partitions: &'a [TopicPartition],
+    ) -> BoxFuture<'a, Result<BTreeMap<TopicPartition, i64>>> {
+        Box::pin(async move {
+            let mut by_topic: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
+            for place in partitions {
+                by_topic.entry(&place.topic).or_default().push(place.partition);
+            }
+            let topics = by_topic.into_iter().map(|(topic, partitions)| {
+                let name = topic_name(topic);
+                OffsetFetchRequestTopic::default()
+                    .with_name(name)
+                    .with_partition_indexes(partitions)
+            });
+            let request = OffsetFetchRequest::default()
+                .with_group_id(self.coordinator.group_id())
+                .with_topics(Some(topics.collect()));
+            let about = || {
+                About::all("fetch committed offsets for", partitions.iter())
+                    .group(&self.coordinator.group)
+            };
+            let request = |version: i16| request.with_require_stable(version >= VERSION_STABLE);
+            let answer = self.coordinator.call_by_version(request).await;
+            let answer = answer.map_err(|error| error.asking(about))?;
+            self.coordinator.check(answer.error_code, "fetch committed offsets")?;
+            let mut found = BTreeMap::new();
+            for topic in &answer.topics {
+                for partition in &topic.partitions {
+                    let (code, place) =
+                        (partition.error_code, (&**topic.name, partition.partition_index));
+                    self.coordinator.check_place(
+                        code,
+                        "fetch committed offsets for",
+                        place,
+                        None,
+                    )?;
+                    let place = TopicPartition::new(topic.name.as_str(), partition.partition_index);
+                    if partition.committed_offset >= 0 {
+                        found.insert(place, partition.committed_offset);
+                    }
                 }
             }
-        }
-        Ok(found)
+            Ok(found)
+        })
     }
 
     /// Tries until it works, a refusal is final, or the request timeout has passed.

@@ -8,13 +8,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Instant;
 
+use futures_util::future::BoxFuture;
 use tracing::Instrument;
 
 use super::member::{is_lost, start};
 use super::{Assignment, Identity, Joined, Phase, Says, Signal};
 use crate::consumer::{Assigned, Consumer, Event, OffsetReset, Start, TopicPartition};
 use crate::metrics::Count;
-use crate::{ErrorCode, Position, Result};
+use crate::{ErrorCode, Position, Result, logging};
 
 impl Consumer {
     /// Files what the attempt of this number to join, or to look up an assignment, has come to.
@@ -83,7 +84,7 @@ impl Consumer {
                     let joined = joined.clone();
                     let group = &group.link.config.id;
                     let span =
-                        tracing::debug_span!("adopt", group, assigned = joined.assigned.len());
+                        logging::debug_span!("adopt", group, assigned = joined.assigned.len());
                     self.adopt(joined).instrument(span).await;
                 }
                 _ => return Ok(()),
@@ -91,25 +92,28 @@ impl Consumer {
         }
     }
 
-    async fn begin_to_join(&mut self) {
-        let Some(group) = &self.group else { return };
-        // A cooperative member reads on, but for topics that it wants no more: the leader gives those to others at once.
-        let (is_cooperative, topics) = (group.link.config.is_cooperative(), &group.link.topics);
-        let keeps = |place: &&TopicPartition| is_cooperative && topics.contains(&*place.topic);
-        let gone = self.assigned.keys().filter(|place| !keeps(place)).cloned().collect();
-        self.give_up(gone).await;
-        let owned: BTreeSet<TopicPartition> = self.assigned.keys().cloned().collect();
-        let Some(group) = &mut self.group else { return };
-        group.stop_heartbeat();
-        group.turn += 1;
-        let turn = group.turn;
-        group.phase = Phase::Joining(turn);
-        let link = group.link.clone();
-        group.began = Instant::now();
-        let span = tracing::debug_span!("join", group = link.config.id);
-        let last = group.last.clone();
-        let joining = async move { Event::Joined { turn, result: link.join(owned, last).await } };
-        self.tasks.spawn(joining.instrument(span));
+    fn begin_to_join(&mut self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let Some(group) = &self.group else { return };
+            // A cooperative member reads on, but for topics that it wants no more: the leader gives those to others at once.
+            let (is_cooperative, topics) = (group.link.config.is_cooperative(), &group.link.topics);
+            let keeps = |place: &&TopicPartition| is_cooperative && topics.contains(&*place.topic);
+            let gone = self.assigned.keys().filter(|place| !keeps(place)).cloned().collect();
+            self.give_up(gone).await;
+            let owned: BTreeSet<TopicPartition> = self.assigned.keys().cloned().collect();
+            let Some(group) = &mut self.group else { return };
+            group.stop_heartbeat();
+            group.turn += 1;
+            let turn = group.turn;
+            group.phase = Phase::Joining(turn);
+            let link = group.link.clone();
+            group.began = Instant::now();
+            let span = logging::debug_span!("join", group = link.config.id);
+            let last = group.last.clone();
+            let joining =
+                async move { Event::Joined { turn, result: link.join(owned, last).await } };
+            self.tasks.spawn(joining.instrument(span));
+        })
     }
 
     /// Becomes a member of the consumer protocol, or has the heartbeat of one say what it wants now.
@@ -156,7 +160,7 @@ impl Consumer {
         group.turn += 1;
         group.began = Instant::now();
         let (turn, link, says) = (group.turn, group.link.clone(), group.says.clone());
-        let span = tracing::debug_span!("resolve", group = link.config.id);
+        let span = logging::debug_span!("resolve", group = link.config.id);
         let looking =
             async move { Event::Joined { turn, result: link.resolve(target, owned, says).await } };
         let task = self.tasks.spawn(looking.instrument(span));
@@ -173,55 +177,57 @@ impl Consumer {
         if link.config.auto_commit.is_some()
             && let Err(error) = self.commit_at_last().await
         {
-            tracing::warn!(%error, "offset commit failed before partitions were revoked");
+            logging::warn!(%error, "offset commit failed before partitions were revoked");
         }
         listener.revoked(&partitions, &link.committer).await;
         partitions.iter().for_each(|place| self.remove(place));
     }
 
-    async fn adopt(&mut self, joined: Joined) {
-        let gone: Vec<TopicPartition> = self
-            .assigned
-            .keys()
-            .filter(|place| !joined.assigned.contains(place))
-            .cloned()
-            .collect();
-        let gave_up = !gone.is_empty();
-        self.give_up(gone).await;
-        let added: Vec<TopicPartition> = joined
-            .assigned
-            .iter()
-            .filter(|place| !self.assigned.contains_key(place))
-            .cloned()
-            .collect();
-        let Some(group) = &self.group else { return };
-        tracing::debug!(group = group.link.config.id, ?added, gave_up, "rebalance complete");
-        let listener = Arc::clone(&group.listener);
-        listener.assigned(&added).await;
-        for place in added {
-            let assigned = self.begin_at(&place, joined.committed.get(&place).copied());
-            self.add(place, assigned);
-        }
-        let Some(group) = &mut self.group else { return };
-        let metrics = &self.client.cluster().config.metrics;
-        metrics.count(Count::Rebalances, 1);
-        metrics.rebalanced(group.began.elapsed());
-        if let Some(owned) = joined.held {
-            // Topics that the metadata did not have yet are looked up again.
-            let unresolved = group.target.clone().filter(|target| *target != owned);
-            group.pending = group.pending.take().or_else(|| unresolved.map(Signal::Assigned));
-            group.says.send_modify(|says| {
-                says.owned = owned;
-                says.acknowledge();
-            });
-            group.phase = Phase::Stable;
-            return;
-        }
-        group.last = Some((joined.assigned, group.link.committer.identity().generation));
-        group.next_commit = Instant::now() + group.link.config.auto_commit.unwrap_or_default();
-        // Whoever was to get what was given up gets it in another rebalance (KIP-429).
-        let again = gave_up && group.link.config.is_cooperative();
-        group.phase = if again { Phase::Join } else { Phase::Stable };
+    fn adopt(&mut self, joined: Joined) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let gone: Vec<TopicPartition> = self
+                .assigned
+                .keys()
+                .filter(|place| !joined.assigned.contains(place))
+                .cloned()
+                .collect();
+            let gave_up = !gone.is_empty();
+            self.give_up(gone).await;
+            let added: Vec<TopicPartition> = joined
+                .assigned
+                .iter()
+                .filter(|place| !self.assigned.contains_key(place))
+                .cloned()
+                .collect();
+            let Some(group) = &self.group else { return };
+            logging::debug!(group = group.link.config.id, ?added, gave_up, "rebalance complete");
+            let listener = Arc::clone(&group.listener);
+            listener.assigned(&added).await;
+            for place in added {
+                let assigned = self.begin_at(&place, joined.committed.get(&place).copied());
+                self.add(place, assigned);
+            }
+            let Some(group) = &mut self.group else { return };
+            let metrics = &self.client.cluster().config.metrics;
+            metrics.count(Count::Rebalances, 1);
+            metrics.rebalanced(group.began.elapsed());
+            if let Some(owned) = joined.held {
+                // Topics that the metadata did not have yet are looked up again.
+                let unresolved = group.target.clone().filter(|target| *target != owned);
+                group.pending = group.pending.take().or_else(|| unresolved.map(Signal::Assigned));
+                group.says.send_modify(|says| {
+                    says.owned = owned;
+                    says.acknowledge();
+                });
+                group.phase = Phase::Stable;
+                return;
+            }
+            group.last = Some((joined.assigned, group.link.committer.identity().generation));
+            group.next_commit = Instant::now() + group.link.config.auto_commit.unwrap_or_default();
+            // Whoever was to get what was given up gets it in another rebalance (KIP-429).
+            let again = gave_up && group.link.config.is_cooperative();
+            group.phase = if again { Phase::Join } else { Phase::Stable };
+        })
     }
 
     fn begin_at(&self, place: &TopicPartition, committed: Option<i64>) -> Assigned {
@@ -235,35 +241,37 @@ impl Consumer {
     }
 
     /// The group has gone on without this member: its partitions are somebody else's by now.
-    async fn lose(&mut self) {
-        let all = self.assignment();
-        let Some(group) = &mut self.group else { return };
-        if let Phase::Resolving(_, task) = &group.phase {
-            task.abort();
-        }
-        // Tried once more after the next join, it would undo what the new readers have committed.
-        if let Some(committing) = group.committing.take() {
-            committing.abort();
-        }
-        if let Some(Signal::Lost(error)) = &group.pending {
-            self.client.cluster().config.metrics.count(Count::MembershipsLost, 1);
-            tracing::warn!(group = group.link.config.id, %error, "group membership lost; rejoining");
-        }
-        let listener = Arc::clone(&group.listener);
-        if !all.is_empty() {
-            listener.lost(&all).await;
-        }
-        all.iter().for_each(|place| self.remove(place));
-        let Some(group) = &mut self.group else { return };
-        let mut identity = group.link.committer.identity();
-        if let Some(Signal::Lost(error)) = &group.pending
-            && error.code() == Some(ErrorCode::UnknownMemberId)
-        {
-            identity = Identity::nobody(identity.instance);
-        }
-        identity.generation = -1;
-        group.link.committer.become_member(identity);
-        group.stop_heartbeat();
-        group.phase = Phase::Join;
+    fn lose(&mut self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let all = self.assignment();
+            let Some(group) = &mut self.group else { return };
+            if let Phase::Resolving(_, task) = &group.phase {
+                task.abort();
+            }
+            // Tried once more after the next join, it would undo what the new readers have committed.
+            if let Some(committing) = group.committing.take() {
+                committing.abort();
+            }
+            if let Some(Signal::Lost(error)) = &group.pending {
+                self.client.cluster().config.metrics.count(Count::MembershipsLost, 1);
+                logging::warn!(group = group.link.config.id, %error, "group membership lost; rejoining");
+            }
+            let listener = Arc::clone(&group.listener);
+            if !all.is_empty() {
+                listener.lost(&all).await;
+            }
+            all.iter().for_each(|place| self.remove(place));
+            let Some(group) = &mut self.group else { return };
+            let mut identity = group.link.committer.identity();
+            if let Some(Signal::Lost(error)) = &group.pending
+                && error.code() == Some(ErrorCode::UnknownMemberId)
+            {
+                identity = Identity::nobody(identity.instance);
+            }
+            identity.generation = -1;
+            group.link.committer.become_member(identity);
+            group.stop_heartbeat();
+            group.phase = Phase::Join;
+        })
     }
 }

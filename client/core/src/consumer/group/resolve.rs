@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::heartbeat::{Assignment, Says};
 use super::member::{Joined, Link};
 use crate::cluster::Scope;
-use crate::{Result, TopicPartition};
+use crate::{Result, TopicPartition, logging};
 
 impl Link {
     /// Resolves all of `target`, or the part with known topics if that differs from what the member owns. Retries until then, or
@@ -41,7 +41,7 @@ impl Link {
                 Err(error) => return Err(error),
             };
             let group = &coordinator.group;
-            tracing::debug!(group, ?error, "cannot apply the assignment yet; retrying");
+            logging::debug!(group, ?error, "cannot apply the assignment yet; retrying");
             failures = failures.saturating_add(1);
             tokio::time::sleep(coordinator.cluster.config.backoff(failures)).await;
         }
