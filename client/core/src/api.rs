@@ -150,7 +150,6 @@ calls!(
     OffsetCommitRequest,
     OffsetDeleteRequest,
     ShareGroupDescribeRequest,
-    DescribeShareGroupOffsetsRequest,
     AlterShareGroupOffsetsRequest,
     DeleteShareGroupOffsetsRequest,
     WriteTxnMarkersRequest,
@@ -168,4 +167,4 @@ calls!(
 );
 
 #[cfg(feature = "share")]
-calls!(ShareAcknowledgeRequest);
+calls!(ShareAcknowledgeRequest, DescribeShareGroupOffsetsRequest);

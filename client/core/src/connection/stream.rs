@@ -44,6 +44,6 @@ pub(super) fn open<'a>(
             return super::tls::handshake(address, tcp, config).await;
         }
         let (reader, writer) = tcp.into_split();
-        Ok((Box::new(reader), Box::new(writer)))
+        Ok((Box::new(reader) as ReadHalf, Box::new(writer) as WriteHalf))
     })
 }
