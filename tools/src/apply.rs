@@ -1,150 +1,19 @@
-//! `jangbu apply`: makes a cluster match a file. `export` writes such a file, and `startup` applies one inside a node.
-//!
-//! Text becomes a `document`, that a `file`, and its comparison with a `target` a `plan` with a `review`.
-//!
-//! Invariants:
-//! - Only Kafka's protocol and Confluent's registry API are used.
-//! - Nothing is written before the whole file has passed every check, including the brokers' own.
-//! - No state is kept, so applying the file again completes an interrupted run.
+//! Connects `jangbu-clusters` with the server: its registry's checks, and `serve --apply`.
 
-mod acls;
-mod configs;
-mod document;
-pub(crate) mod export;
-mod file;
-mod plan;
-mod quotas;
-mod replication;
-mod retention;
-mod review;
-mod schemas;
-mod source;
 pub(crate) mod startup;
-mod target;
-mod topics;
-mod users;
 
-use std::io;
-use std::time::{Duration, Instant};
+pub(crate) use jangbu_clusters::apply::{export, run};
+use jangbu_clusters::registry_checks::{self, Checks};
+use jangbu_server::registry_checks::{
+    check_config, check_subject, check_version, is_same_contract,
+};
 
-use anyhow::{Context, bail, ensure};
-use serde_json::{Value, json};
-
-use self::document::Mistake;
-use self::file::ClusterFile;
-use self::plan::Plan;
-use self::review::{Action, Review};
-use self::target::Target;
-use crate::cli::apply::{ApplyArgs, ApplyOptions};
-use crate::{output, registry, stop, topic};
-
-/// One request creates up to 100 topics, each with a synced write.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
-/// How long brokers may take to show a change that they have acknowledged.
-const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
-const SETTLE_PAUSE: Duration = Duration::from_millis(250);
-const INCOMPLETE: &str = "the file may be partly applied; run the command again to complete it";
-
-pub(crate) async fn run(args: &ApplyArgs, json: bool) -> anyhow::Result<()> {
-    let refuse = |mistakes: &[Mistake]| {
-        if json {
-            let _ = output::json_line(&json!({ "mistakes": mistakes }));
-        }
-        source::refusal(&args.file, mistakes)
-    };
-    let mut file = source::read(&args.file, &args.options.skip)?.map_err(|all| refuse(&all))?;
-    let target = connect(args, &mut file).await?;
-    let review = Review { options: args.options.clone(), ..Review::default() };
-    let plan = Plan::new(&file, &target, review).await?;
-    if !plan.review.mistakes.is_empty() {
-        return Err(refuse(&plan.review.mistakes));
-    }
-    if !json {
-        // A closed pipe counts as success, so it must not end the command before the changes are made.
-        let _ = plan.review.changes.iter().try_for_each(|it| output::line(&it.to_string()));
-    }
-    if !args.dry_run && !plan.review.changes.is_empty() {
-        let is_done = plan.execute(stop::asked()).await.context(INCOMPLETE)?;
-        ensure!(is_done, "interrupted; {INCOMPLETE}");
-        tokio::select! {
-            settled = settle(&file, &target, &args.options) => settled?,
-            () = stop::asked() => {}
-        }
-    }
-    Ok(report(args, &plan.review, json)?)
-}
-
-async fn connect(args: &ApplyArgs, file: &mut ClusterFile) -> anyhow::Result<Target> {
-    let client =
-        topic::connect_with(&args.brokers, |it| it.with_request_timeout(REQUEST_TIMEOUT)).await?;
-    if args.options.cap_replication {
-        let brokers = client.describe_cluster().await?.brokers;
-        let count = brokers.iter().filter(|broker| !broker.draining).count().max(1);
-        file.cap_replication(i16::try_from(count).unwrap_or(i16::MAX));
-    }
-    let registry = match file.schemas.is_some() || file.registry.is_some() {
-        true => Some(registry::client(&args.registry, &args.brokers).await?),
-        false => None,
-    };
-    Target::new(client, registry, &args.brokers).await
-}
-
-/// Waits until the cluster shows the changes. Kafka acknowledges one before its brokers have it.
-async fn settle(file: &ClusterFile, target: &Target, options: &ApplyOptions) -> anyhow::Result<()> {
-    let (options, started) =
-        (ApplyOptions { reset_passwords: false, ..options.clone() }, Instant::now());
-    loop {
-        let is_last = started.elapsed() >= SETTLE_TIMEOUT;
-        let review = Review { options: options.clone(), ..Review::default() };
-        let difference = match Plan::new(file, target, review).await {
-            Ok(Plan { review, .. }) => {
-                let mistake = review.mistakes.first().map(|it| output::visible(&it.message));
-                mistake.or_else(|| review.changes.first().map(ToString::to_string))
-            }
-            // The file may have changed the caller's own password or permissions.
-            Err(error) => {
-                let reason = output::visible(&format!("{error:#}"));
-                output::note(&format!(
-                    "warning: the changes were made, but cannot be read back: {reason}"
-                ));
-                None
-            }
-        };
-        match difference {
-            None => return Ok(()),
-            Some(what) if is_last => {
-                bail!("the cluster accepted the changes, but still differs: {what}")
-            }
-            Some(_) => tokio::time::sleep(SETTLE_PAUSE).await,
-        }
-    }
-}
-
-fn report(args: &ApplyArgs, review: &Review, json: bool) -> io::Result<()> {
-    let Review { changes, warnings, kept, .. } = review;
-    if json {
-        let kept: Value = kept.iter().map(|(kind, count)| (kind.to_string(), *count)).collect();
-        return output::json_line(
-            &json!({ "changes": changes, "warnings": warnings, "kept": kept, "dry_run": args.dry_run }),
-        );
-    }
-    for warning in source::lines(&args.file, warnings) {
-        output::note(&format!("warning: {warning}"));
-    }
-    for (kind, count) in kept {
-        output::note(&format!(
-            "note: {kind} that are not in the file: {count}; --prune {kind} deletes them"
-        ));
-    }
-    let [created, updated, deleted] =
-        [Action::Create, Action::Update, Action::Delete].map(|action| {
-            output::grouped(changes.iter().filter(|it| it.action == action).count() as u64)
-        });
-    output::line(&match (changes.is_empty(), args.dry_run) {
-        (true, _) => "no changes".to_owned(),
-        (false, true) => {
-            format!("dry run: {created} to create, {updated} to update, {deleted} to delete")
-        }
-        (false, false) => format!("{created} created, {updated} updated, {deleted} deleted"),
-    })
+/// Lends the registry's checks to `apply`, `cluster export` and `schema`.
+pub(crate) fn install_registry_checks() {
+    registry_checks::install(Checks {
+        check_version,
+        check_config,
+        check_subject,
+        is_same_contract,
+    });
 }

@@ -1,23 +1,21 @@
 //! `jangbu backup`: writes, lists and verifies restore points, through a cluster or directly in its object store.
 
-mod meter;
 mod status;
 
 use anyhow::{Context, ensure};
 use jangbu_backup::admin::verify_all;
+use jangbu_cli::Brokers;
+use jangbu_cli::backup::{BackupCommand, BackupSource};
+use jangbu_connection::connect;
 use jangbu_remote::{Store, points};
 use jangbu_server::restore::choose_cluster;
+use jangbu_terminal::explain::NotFound;
+use jangbu_terminal::meter::Meter;
+use jangbu_terminal::output::{self, say};
+use jangbu_terminal::progress::Unit;
+use jangbu_terminal::timestamp::Timestamp;
 use jangbu_wire::protobuf::admin::Verification;
 use serde_json::{Value, json};
-
-pub(crate) use self::meter::Meter;
-use crate::cli::Brokers;
-use crate::cli::backup::{BackupCommand, BackupSource};
-use crate::explain::NotFound;
-use crate::output;
-use crate::progress::Unit;
-use crate::timestamp::Timestamp;
-use crate::topic::{connect, say};
 
 pub(crate) async fn run(command: &BackupCommand, json: bool) -> anyhow::Result<()> {
     match command {

@@ -4,14 +4,13 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::bail;
+use jangbu_cli::{DumpArgs, InspectCommand};
 use jangbu_engine::batch::{Header, Marker};
 use jangbu_engine::inspect::{self, Forgotten, Loss, Repair, Report, Store};
 use jangbu_engine::{Entry, EntryKind, Offset, PartitionId};
+use jangbu_terminal::output;
+use jangbu_terminal::progress::{self, Progress, Unit};
 use serde_json::{Value, json};
-
-use crate::cli::{DumpArgs, InspectCommand};
-use crate::output;
-use crate::progress::{self, Progress, Unit};
 
 /// Problems that fit on a screen.
 const SHOWN_MAX: usize = 15;

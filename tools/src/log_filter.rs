@@ -1,12 +1,12 @@
 //! Lets `--log-filter` name the modules of the server and the engine without their layer: `jangbu_server::consensus` for
 //! `jangbu_server::replication::consensus`. Released versions know only the short names.
 
-use tracing::level_filters::LevelFilter;
+use std::io::{self, IsTerminal};
 
-/// openraft logs an error for a heartbeat response that outlives its instance, which is normal when a group is quiesced.
-/// object_store logs every retry.
-pub(crate) const DEFAULT: &str =
-    "info,openraft=error,openraft::core::heartbeat=off,object_store=warn";
+use jangbu_cli::{Command, DEFAULT_LOG_FILTER, LogStyle};
+use jangbu_terminal::output;
+use tracing::level_filters::LevelFilter;
+use tracing_subscriber::EnvFilter;
 
 const SERVER: &str = "jangbu_server::";
 const ENGINE: &str = "jangbu_engine::";
@@ -65,10 +65,29 @@ const ENGINE_ALIASES: &[(&str, &str)] = &[
     ("watermark", "store::watermark"),
 ];
 
+/// Starts the log on standard error. A node logs as its flags say, other commands only warnings.
+pub(crate) fn log_to_stderr(command: &Command) {
+    let (style, filter) = match command {
+        Command::Serve(args) => (args.log, args.log_filter.as_str()),
+        _ => (LogStyle::Human, "warn"),
+    };
+    let filter = EnvFilter::builder().parse(expand(filter)).unwrap_or_else(|error| {
+        output::note(&format!("warning: invalid log filter {filter:?} ({error}); using info"));
+        EnvFilter::new(DEFAULT_LOG_FILTER)
+    });
+    let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr);
+    // Reporting a failed write on the same stream would panic, as after a terminal was closed.
+    let log = log.log_internal_errors(false);
+    match style {
+        LogStyle::Human => log.with_ansi(io::stderr().is_terminal()).init(),
+        LogStyle::Json => log.json().init(),
+    }
+}
+
 /// `filter` with a directive for each module that one of its directives names by a short name.
 ///
 /// As in `EnvFilter`, a target matches by prefix, the longest match wins, and of two equal targets the later one.
-pub(crate) fn expand(filter: &str) -> String {
+fn expand(filter: &str) -> String {
     let mut directives: Vec<(&str, &str)> = filter.split(',').map(split).collect();
     directives.sort_by_key(|(target, _)| target.len());
     let mut expanded = Vec::from_iter(cluster_apart_from_node(&directives));
@@ -114,7 +133,6 @@ fn cluster_apart_from_node(by_length: &[(&str, &str)]) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use tracing::Level;
-    use tracing_subscriber::EnvFilter;
     use tracing_subscriber::layer::SubscriberExt;
 
     use super::*;

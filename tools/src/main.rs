@@ -1,54 +1,35 @@
 //! The binary `jangbu`: server, topics, producer and consumer.
 //!
-//! Everything a user reads on standard output or as an error goes through `output.rs`.
+//! Everything a user reads on standard output or as an error goes through `jangbu_terminal::output`.
+//! The commands that need no server are in the crates beside this one.
 
-mod acl;
 mod apply;
 mod backup;
-mod bench;
-mod cli;
-mod cluster;
-mod clusters;
-mod compare;
-mod config;
-mod confirm;
-mod consume;
 #[cfg(all(target_arch = "x86_64", target_os = "linux"))]
 mod cpu;
-mod explain;
-mod get;
-mod group;
-mod init;
 mod inspect;
 mod log_filter;
-mod output;
-mod pages;
-mod produce;
-mod progress;
 mod recover;
-mod registry;
 mod restore;
-mod schema;
-mod secret;
 mod serve;
-mod stop;
-mod store_args;
-mod timestamp;
-mod top;
-mod topic;
-mod txn;
-mod user;
 
 use std::process::ExitCode;
 
 use clap::Parser;
+use jangbu_admin::{acl, cluster, config, group, init, topic, txn, user};
+use jangbu_bench as bench;
+use jangbu_cli::{self as cli, pages};
+use jangbu_clusters::schema;
+use jangbu_records::{compare, consume, get, produce, redrive};
+use jangbu_terminal::{explain, output};
 
-use cli::{Cli, Command};
+use cli::group::GroupCommand;
+use cli::{Cli, ClusterCommand, Command};
 use explain::BadUsage;
 
 fn main() -> ExitCode {
     let cli = Cli::parse();
-    output::log_to_stderr(&cli.command);
+    log_filter::log_to_stderr(&cli.command);
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => return explain::report(&error.into(), cli.json),
@@ -68,6 +49,7 @@ async fn run(cli: &Cli) -> anyhow::Result<()> {
             "--cluster does not apply: this command does not connect to a cluster"
         ));
     }
+    apply::install_registry_checks();
     match &cli.command {
         Command::Serve(args) => serve::run(args, cli.json).await,
         Command::Init(args) => init::run(args, cli.json),
@@ -75,16 +57,24 @@ async fn run(cli: &Cli) -> anyhow::Result<()> {
         Command::Cert(command) => init::cert::run(command, cli.json),
         Command::Topic(command) => topic::run(command, cli.json).await,
         Command::Config(command) => config::run(command, cli.json).await,
+        Command::Cluster(ClusterCommand::Export(args)) => apply::export::run(args, cli.json).await,
+        Command::Cluster(ClusterCommand::Recover(args)) => recover::run(args, cli.json).await,
         Command::Cluster(command) => cluster::run(command, cli.json).await,
         Command::Backup(command) => backup::run(command, cli.json).await,
         Command::Restore(args) => restore::run(args, cli.json).await,
+        Command::Group(GroupCommand::Redrive(args)) => redrive::run(args, cli.json).await,
         Command::Group(command) => group::run(command, cli.json).await,
         Command::Txn(command) => txn::run(command, cli.json).await,
         Command::User(command) => user::run(command, cli.json).await,
         Command::Acl(command) => acl::run(command, cli.json).await,
         Command::Schema(command) => schema::run(command, cli.json).await,
         Command::Compare(args) => compare::run(args, cli).await,
-        Command::Top(args) => top::run(args, cli.json).await,
+        #[cfg(feature = "dashboard")]
+        Command::Top(args) => jangbu_admin::top::run(args, cli.json).await,
+        #[cfg(not(feature = "dashboard"))]
+        Command::Top(_) => anyhow::bail!(BadUsage(
+            "this build of jangbu does not support `jangbu top`; build it with the feature `dashboard`"
+        )),
         Command::Produce(args) => produce::run(args, cli.json).await,
         Command::Consume(args) => consume::run(args, cli.json).await,
         Command::Get(args) => get::run(args, cli.json).await,

@@ -4,11 +4,10 @@ use std::io;
 use std::path::Path;
 
 use anyhow::anyhow;
+use jangbu_cli::RecoverArgs;
 use jangbu_server::recover::{self, Loss, PartitionReport, Recovery, Report};
+use jangbu_terminal::{output, progress};
 use serde_json::{Value, json};
-
-use crate::cli::RecoverArgs;
-use crate::{output, progress};
 
 /// Runs the command.
 pub(crate) async fn run(args: &RecoverArgs, json: bool) -> anyhow::Result<()> {
@@ -59,7 +58,7 @@ fn confirm(report: &Report, json: bool) -> anyhow::Result<()> {
         // The exit code must report the missing confirmation even if standard output is closed.
         let _ = output::json_line(&to_json(report, "unconfirmed"));
     }
-    crate::confirm::irreversible(
+    jangbu_terminal::confirm::irreversible(
         "recover",
         "nothing was changed; confirm the recovery with --yes",
         json,

@@ -5,18 +5,16 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::anyhow;
+use jangbu_admin::init::quoted;
+use jangbu_cli::restore::RestoreArgs;
 use jangbu_server::Config;
 use jangbu_server::restore::{Error, Request, Restore, Summary};
+use jangbu_terminal::explain::NotFound;
+use jangbu_terminal::meter::Meter;
+use jangbu_terminal::output::{self, human_bytes, say};
+use jangbu_terminal::progress::Unit;
+use jangbu_terminal::timestamp::Timestamp;
 use serde_json::{Value, json};
-
-use crate::backup::Meter;
-use crate::cli::restore::RestoreArgs;
-use crate::explain::NotFound;
-use crate::init::quoted;
-use crate::output::{self, human_bytes};
-use crate::progress::Unit;
-use crate::timestamp::Timestamp;
-use crate::topic::say;
 
 const TICK: Duration = Duration::from_millis(100);
 

@@ -7,7 +7,7 @@
 
 use std::fs;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,14 +17,8 @@ use bytes::Bytes;
 use jangbu_client::in_process::{self, Halves, InProcess, Reply};
 use jangbu_client::schema::{self, Registry, RegistryConfig};
 use jangbu_client::{BrokerId, Client, Config};
+use jangbu_clusters::apply::round::{Applier, File, Mistakes, Round};
 use jangbu_server::{Local, Node, Settings};
-
-use super::document::Mistake;
-use super::file::ClusterFile;
-use super::plan::Plan;
-use super::review::Review;
-use super::source;
-use super::target::Target;
 
 /// Rounds of changes or failures before the node gives up. Waiting for a quorum or for brokers does not count.
 const ROUNDS_MAX: usize = 20;
@@ -34,23 +28,12 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 /// A file that has passed the checks that need no cluster.
 pub(crate) struct Startup {
-    path: PathBuf,
-    file: ClusterFile,
-}
-
-/// How a comparison and its changes ended.
-enum Round {
-    Matches,
-    Changed,
-    Waits(String),
-    Refused(Vec<Mistake>),
-    Stopped,
+    file: File,
 }
 
 impl Startup {
     pub(crate) fn read(path: &Path) -> anyhow::Result<Self> {
-        let file = source::read(path, &[])?.map_err(|all| source::refusal(path, &all))?;
-        Ok(Self { path: path.to_owned(), file })
+        Ok(Self { file: File::read(path)? })
     }
 
     /// Starts a node, and returns it once the file is applied. After `stop` or an error, it is shut down.
@@ -63,7 +46,7 @@ impl Startup {
         let mut stop = pin!(stop);
         settings.holds_readiness = true;
         let marker = settings.node.data.join(MARKER);
-        let is_repeat = fs::read(&marker).is_ok_and(|digest| digest == self.file.digest);
+        let is_repeat = fs::read(&marker).is_ok_and(|digest| digest == self.file.digest());
         let Some(node) = Node::start_with_settings(settings, &mut stop).await? else {
             return Ok(None);
         };
@@ -78,7 +61,7 @@ impl Startup {
             () = node.failed() => Err(anyhow!("the node failed; see the log for the cause")),
         };
         if matches!(goes_on, Ok(true)) {
-            if !is_repeat && let Err(error) = fs::write(&marker, &self.file.digest) {
+            if !is_repeat && let Err(error) = fs::write(&marker, self.file.digest()) {
                 tracing::warn!(%error, ?marker, "cannot record that the cluster file is applied");
             }
             node.local().release_readiness();
@@ -95,7 +78,7 @@ impl Startup {
         is_repeat: bool,
         stop: impl Future<Output = ()>,
     ) -> anyhow::Result<bool> {
-        let (mut stop, mut refused, mut rounds) = (pin!(stop), Vec::new(), 0);
+        let (mut stop, mut refused, mut rounds) = (pin!(stop), Mistakes::default(), 0);
         loop {
             let (reason, counts, pause) = match self.round(node, &mut stop).await {
                 Ok(Round::Matches) => return Ok(true),
@@ -104,7 +87,7 @@ impl Startup {
                 Ok(Round::Waits(what)) => (anyhow!(what), false, true),
                 // Another node's change can cause a refusal, but not the same one twice.
                 Ok(Round::Refused(mistakes)) => {
-                    let refusal = source::refusal(&self.path, &mistakes);
+                    let refusal = self.file.refusal(&mistakes);
                     if std::mem::replace(&mut refused, mistakes) == refused {
                         return Err(refusal);
                     }
@@ -116,7 +99,7 @@ impl Startup {
             rounds += usize::from(counts);
             if rounds >= ROUNDS_MAX || (is_repeat && !counts) {
                 return Err(reason)
-                    .with_context(|| format!("cannot apply {}", self.path.display()));
+                    .with_context(|| format!("cannot apply {}", self.file.path().display()));
             }
             if pause {
                 tracing::warn!(
@@ -135,45 +118,28 @@ impl Startup {
         node: &Node,
         mut stop: impl Future<Output = ()> + Unpin,
     ) -> anyhow::Result<Round> {
-        let target = tokio::select! {
-            target = self.connect(node) => target?,
+        let applier = tokio::select! {
+            applier = connect(node) => applier?,
             () = &mut stop => return Ok(Round::Stopped),
         };
-        let lacked_brokers = node.local().lacks_brokers();
-        let review = Review { tolerates_conflicts: true, ..Review::default() };
-        let plan = tokio::select! {
-            plan = Plan::new(&self.file, &target, review) => plan?,
-            () = &mut stop => return Ok(Round::Stopped),
-        };
-        let Review { changes, mistakes, warnings, needs_brokers, meets_import, .. } = &plan.review;
-        if let Some(first) = source::lines(&self.path, mistakes).into_iter().next() {
-            let waits = *meets_import || (*needs_brokers && lacked_brokers);
-            return Ok(if waits { Round::Waits(first) } else { Round::Refused(mistakes.clone()) });
-        }
-        source::lines(&self.path, warnings).iter().for_each(|it| tracing::warn!("{it}"));
-        if changes.is_empty() {
-            tracing::info!(file = ?self.path, "the cluster file is applied");
-            return Ok(Round::Matches);
-        }
-        tracing::info!(file = ?self.path, changes = changes.len(), "applying the cluster file");
-        Ok(if plan.execute(stop).await? { Round::Changed } else { Round::Stopped })
+        self.file.round(applier, &mut stop).await
     }
+}
 
-    async fn connect(&self, node: &Node) -> anyhow::Result<Target> {
-        // The bootstrap user is stored only in a cluster without users.
-        node.security_ready().await;
-        let security = in_process::security(Arc::new(Own(node.local().clone())));
-        let config = Config::for_brokers(&node.kafka_addr().to_string()).with_client_id("jangbu");
-        let url = format!("http://{}/registry", node.http_addr());
-        let registry = Registry::with_security(RegistryConfig::for_urls(&url), security.clone())?;
-        Ok(Target {
-            client: Client::connect_with(config, security).await?,
-            registry: (self.file.schemas.is_some() || self.file.registry.is_some())
-                .then_some(registry),
-            broker: BrokerId(node.id()),
-            flags: None,
-        })
-    }
+async fn connect(node: &Node) -> anyhow::Result<Applier> {
+    // The bootstrap user is stored only in a cluster without users.
+    node.security_ready().await;
+    let security = in_process::security(Arc::new(Own(node.local().clone())));
+    let config = Config::for_brokers(&node.kafka_addr().to_string()).with_client_id("jangbu");
+    let url = format!("http://{}/registry", node.http_addr());
+    let registry = Registry::with_security(RegistryConfig::for_urls(&url), security.clone())?;
+    let client = Client::connect_with(config, security).await?;
+    Ok(Applier {
+        client,
+        registry,
+        broker: BrokerId(node.id()),
+        lacks_brokers: node.local().lacks_brokers(),
+    })
 }
 
 fn is_retriable(error: &anyhow::Error) -> bool {

@@ -2,14 +2,14 @@
 
 use anyhow::{Context, ensure};
 use indicatif::HumanDuration;
+use jangbu_cli::Brokers;
 use jangbu_client::{BackupStatus, ClusterHealth, Config};
+use jangbu_connection::clusters;
+use jangbu_terminal::output::{self, say};
+use jangbu_terminal::timestamp::Timestamp;
 use serde_json::json;
 
 use super::point_json;
-use crate::cli::Brokers;
-use crate::timestamp::Timestamp;
-use crate::topic::say;
-use crate::{clusters, output};
 
 pub(super) async fn run(brokers: &Brokers, json: bool) -> anyhow::Result<()> {
     let cluster = clusters::meant(brokers)?;

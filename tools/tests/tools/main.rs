@@ -1,5 +1,9 @@
 //! Tests that run the `jangbu` binary, in one test binary so that they are linked once.
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
+#![cfg_attr(
+    not(all(feature = "dashboard", feature = "parquet")),
+    allow(dead_code, unused_imports, reason = "some helpers serve only the tests of a feature")
+)]
 
 mod broker;
 mod member;
@@ -22,6 +26,7 @@ mod everyday;
 mod full_disk;
 mod healing;
 mod init;
+mod missing_features;
 mod node;
 mod recover;
 mod replication_factor;
@@ -29,5 +34,6 @@ mod schema;
 mod schema_records;
 mod security;
 mod service;
+#[cfg(feature = "dashboard")]
 mod top;
 mod transactions;

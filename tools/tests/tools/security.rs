@@ -92,6 +92,7 @@ fn every_command_works_with_a_profile() {
         ("config describe topic t", "compact"),
         ("cluster status", site.address("SASL_SSL")),
         ("cluster health", "healthy"),
+        #[cfg(feature = "dashboard")]
         ("top --once --interval 1 --json", r#""note":"""#),
         (&format!("{bench} --against-cluster secure"), "second"),
     ] {
@@ -120,8 +121,10 @@ fn a_profile_keeps_its_credentials_from_other_addresses_and_users() {
         site.run_with(&format!("{line} {registry}"), &[trust]).ends(1, "401");
     }
     site.run_with("schema list", &[trust, ("JANGBU_REGISTRY", &registry)]).ends(1, "401");
-    let top = format!("top --once --interval 1 --tls-ca ca.pem --http {http}");
-    site.run(&top).prints("authentication required");
+    if cfg!(feature = "dashboard") {
+        let top = format!("top --once --interval 1 --tls-ca ca.pem --http {http}");
+        site.run(&top).prints("authentication required");
+    }
     site.run("topic list --user bob").ends(2, "no password");
 
     site.run(&format!("schema list --registry {registry} --tls-ca ca.pem {ADMIN}")).prints("");

@@ -2,7 +2,7 @@
 //!
 //! Invariant: no error and no `Debug` output quotes a key, or a URL that may contain one.
 //!
-//! Not here: the `AWS_*` variables (`tools/src/store_args.rs`), the client (`server/remote`).
+//! Not here: the `AWS_*` variables (`tools/cli/src/store_args.rs`), the client (`server/remote`).
 
 use std::fmt;
 use std::path::PathBuf;

@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use super::{Broker, assert_ended, lines};
 
+#[cfg(feature = "dashboard")]
 #[test]
 fn brokers_topics_and_groups_are_seen_at_a_glance() {
     let broker = Broker::get();

@@ -12,6 +12,7 @@ fn reloaded(broker: &Broker, file: &str, name: &str) -> String {
     broker.ok(&["consume", &copy, "--from-beginning", "--format", "key-value"])
 }
 
+#[cfg(feature = "parquet")]
 #[test]
 fn an_empty_export_is_resumed_from_an_earlier_start() {
     let broker = Broker::get();

@@ -11,6 +11,7 @@ use tempfile::TempDir;
 use super::{Broker, assert_ended, error, lines};
 use crate::broker::PATIENCE;
 
+#[cfg(feature = "parquet")]
 #[test]
 fn what_a_file_has_is_gone_on_with_after_a_kill_each_record_once() {
     let broker = Broker::get();
@@ -119,6 +120,7 @@ fn a_first_run_that_was_cut_short_leaves_nothing_out() {
     }
 }
 
+#[cfg(feature = "parquet")]
 #[test]
 fn two_runs_do_not_write_one_file() {
     let broker = Broker::get();
@@ -155,6 +157,7 @@ fn records_that_were_deleted_before_they_were_read_are_told_and_hold_nobody_up()
     assert_ended(&named, 1, &format!("offset 0 is out of range for {topic}-0"));
 }
 
+#[cfg(feature = "parquet")]
 #[test]
 fn what_was_written_to_a_file_is_loaded_as_it_was() {
     let broker = Broker::get();

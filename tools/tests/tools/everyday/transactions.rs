@@ -81,6 +81,7 @@ fn a_file_is_loaded_entirely_or_not_at_all() {
     assert_eq!(committed(&broker).lines().count(), 20_000);
 }
 
+#[cfg(feature = "parquet")]
 #[test]
 fn a_parquet_value_that_cannot_be_decoded_aborts_the_load() {
     let (broker, dir) = (Broker::get(), TempDir::new().unwrap());

@@ -23,6 +23,7 @@ fn cell<'a>(row: &'a [(String, Field)], name: &str) -> &'a Field {
     &row.iter().find(|(column, _)| column == name).unwrap().1
 }
 
+#[cfg(feature = "parquet")]
 #[test]
 fn every_type_survives_an_export_and_an_import_in_each_format() {
     let Some(topic) = Topic::new(&[]) else { return };
@@ -63,6 +64,7 @@ fn every_type_survives_an_export_and_an_import_in_each_format() {
     assert_eq!(cell(row, "raw"), &Field::Bytes(vec![0xff, 0].into()));
 }
 
+#[cfg(feature = "parquet")]
 #[test]
 fn no_field_of_any_version_is_lost() {
     let Some(topic) = Topic::new(&[]) else { return };

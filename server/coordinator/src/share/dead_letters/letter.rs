@@ -1,7 +1,7 @@
 //! The record that stands for a dead letter, and batches of them.
 //!
 //! Invariant: every context header is present and follows the original headers, so the last header of each name is the
-//! broker's, whatever the producer sent. `tools/src/group/redrive/letter.rs` relies on that.
+//! broker's, whatever the producer sent. `tools/records/src/redrive/letter.rs` relies on that.
 
 use bytes::Bytes;
 use jangbu_wire::batch::{self, HEADER_BYTES, Header};

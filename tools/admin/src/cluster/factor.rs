@@ -1,0 +1,139 @@
+//! `jangbu topic alter`: changes a topic's replication factor through reassignments.
+//!
+//! Every check runs before the first reassignment starts. An interrupted run leaves partitions with the old or the new
+//! factor, and running the command again completes it.
+//!
+//! Not here: which replicas are added or removed (`plan/factor.rs`).
+
+use std::time::{Duration, Instant};
+
+use anyhow::bail;
+use futures_util::future::LocalBoxFuture;
+use jangbu_cli::{AlterArgs, Brokers};
+use jangbu_client::{Client, ConfigResource, Move, Partition};
+use jangbu_connection::connect;
+use serde_json::json;
+
+use super::full::Full;
+use super::view::View;
+use super::{LOOK, MOVES_AT_A_TIME, carry_out, plan};
+use crate::topic::warning;
+
+/// The internal topics, each with the broker config whose replication factor the controller maintains for it.
+const INTERNAL_TOPICS: [(&str, &str); 3] = [
+    ("__consumer_offsets", "offsets.topic.replication.factor"),
+    ("__jangbu_schemas", "offsets.topic.replication.factor"),
+    ("__transaction_state", "transaction.state.log.replication.factor"),
+];
+/// How long the metadata of a broker may lag behind a completed reassignment.
+const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub(crate) async fn alter(args: &AlterArgs, json: bool) -> anyhow::Result<()> {
+    let client = connect(&args.brokers).await?;
+    let (name, factor) = (args.name.as_str(), usize::from(args.replication_factor));
+    let moved = change(&client, &args.brokers, name, factor).await?;
+    let text = format!("{name} has replication factor {factor}; reassigned {moved} partitions");
+    let result = json!({ "topic": name, "replication_factor": factor, "moved": moved });
+    warning::report(&client, name, factor, json, &text, result).await
+}
+
+/// Returns the number of partitions that were reassigned.
+pub fn change<'a>(
+    client: &'a Client,
+    flags: &'a Brokers,
+    name: &'a str,
+    factor: usize,
+) -> LocalBoxFuture<'a, anyhow::Result<usize>> {
+    Box::pin(reassign(client, flags, name, factor))
+}
+
+async fn reassign(
+    client: &Client,
+    flags: &Brokers,
+    name: &str,
+    factor: usize,
+) -> anyhow::Result<usize> {
+    let view = View::of(client).await?;
+    let topic = client.topic(name).await?;
+    let moving = view.moving.iter().filter(|moving| moving.topic == name).count();
+    if moving > 0 {
+        bail!(
+            "a reassignment of {moving} partitions of {name} is in progress; follow it with `jangbu cluster status` and \
+             retry when it is done, or cancel it with `kafka-reassign-partitions --cancel`"
+        );
+    }
+    if topic.partitions.iter().any(|partition| partition.replicas.len() > factor) {
+        check_lowering(client, &view, name, factor).await?;
+    }
+    let targets = Full::of(flags).await?.spare(&view.cluster.brokers);
+    let moves = plan::factor::change(&targets, &view.placed, name, &topic.partitions, factor)?;
+    carry_out(client, &moves).await?;
+    let reached = confirm(client, name, factor).await?;
+    // Moves nothing, but stops the controller from restoring the factor from before a recovery.
+    let keep = |partition: &Partition| Move {
+        topic: name.to_owned(),
+        partition: partition.number,
+        to: Some(partition.replicas.clone()),
+    };
+    for some in reached.chunks(MOVES_AT_A_TIME) {
+        client.move_partitions(&some.iter().map(keep).collect::<Vec<_>>()).await?;
+    }
+    Ok(moves.len())
+}
+
+/// Rejects a factor that contradicts the topic's or the brokers' configs.
+async fn check_lowering(
+    client: &Client,
+    view: &View,
+    name: &str,
+    factor: usize,
+) -> anyhow::Result<()> {
+    let topic = ConfigResource::Topic(name.to_owned());
+    if let Some(minimum) = number(client, &topic, "min.insync.replicas").await?
+        && factor < minimum
+    {
+        bail!(
+            "replication factor {factor} is below the topic's min.insync.replicas of {minimum}; lower that first with \
+             `jangbu config set topic {name} min.insync.replicas={factor}`"
+        );
+    }
+    if let Some((_, config)) = INTERNAL_TOPICS.iter().find(|(topic, _)| *topic == name)
+        && let Some(controller) = view.cluster.controller
+        && let Some(minimum) = number(client, &ConfigResource::Broker(controller), config).await?
+        && factor < minimum
+    {
+        bail!(
+            "the controller keeps {name} at {minimum} replicas; lower that first with \
+             `jangbu config set broker every {config}={factor}`"
+        );
+    }
+    Ok(())
+}
+
+async fn number(
+    client: &Client,
+    resource: &ConfigResource,
+    name: &str,
+) -> anyhow::Result<Option<usize>> {
+    let config = client.configs(resource).await?.into_iter().find(|config| config.name == name);
+    Ok(config.and_then(|config| config.value?.parse().ok()))
+}
+
+/// Checks the outcome: a reassignment also ends when it is cancelled or replaced.
+async fn confirm(client: &Client, name: &str, factor: usize) -> anyhow::Result<Vec<Partition>> {
+    let started = Instant::now();
+    loop {
+        let topic = client.topic(name).await?;
+        let other = topic.partitions.iter().filter(|p| p.replicas.len() != factor).count();
+        if other == 0 {
+            return Ok(topic.partitions.clone());
+        }
+        if started.elapsed() >= METADATA_TIMEOUT {
+            bail!(
+                "{other} partitions of {name} do not have {factor} replicas, because their reassignment was cancelled or \
+                 the topic changed meanwhile; run the command again"
+            );
+        }
+        tokio::time::sleep(LOOK).await;
+    }
+}

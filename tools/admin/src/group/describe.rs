@@ -1,0 +1,206 @@
+//! `jangbu group describe`: what groups have committed, how far that is from the ends, and who reads what.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use jangbu_cli::group::DescribeArgs;
+use jangbu_client::{Client, GroupDescription, GroupMember, Position, TopicPartition};
+use jangbu_connection::connect;
+use jangbu_terminal::{explain, output};
+use serde_json::{Value, json};
+
+use super::{Offsets, cell, missing, readers};
+
+/// A partition that a group has committed, or that one of its members reads.
+struct Row<'a> {
+    at: TopicPartition,
+    committed: Option<i64>,
+    /// None for a partition that is gone or has no leader.
+    end: Option<i64>,
+    /// The last stable offset.
+    stable: Option<i64>,
+    lag: Option<i64>,
+    /// Several only in a share group.
+    members: Vec<&'a GroupMember>,
+}
+
+pub(super) async fn run(args: &DescribeArgs, json: bool) -> anyhow::Result<()> {
+    let client = connect(&args.brokers).await?;
+    loop {
+        if args.watch.is_some() && !json {
+            output::clear()?;
+        }
+        show_all(&client, &args.groups, json).await?;
+        match args.watch {
+            Some(seconds) => tokio::time::sleep(Duration::from_secs(seconds)).await,
+            None => return Ok(()),
+        }
+    }
+}
+
+async fn show_all(client: &Client, named: &[String], json: bool) -> anyhow::Result<()> {
+    let groups = match named {
+        [] => client.list_groups().await?.into_iter().map(|group| group.id).collect(),
+        named => named.to_vec(),
+    };
+    let (mut outcome, mut is_first) = (Ok(()), true);
+    for group in &groups {
+        let described = client.describe_group(group).await?;
+        if described.is_missing() {
+            // One of all groups may be deleted while they are listed.
+            if !named.is_empty() {
+                explain::go_on(Err(missing(group).into()), &mut outcome, json);
+            }
+            continue;
+        }
+        if !is_first && !json {
+            output::line("")?;
+        }
+        is_first = false;
+        show(client, &described, json).await?;
+    }
+    outcome
+}
+
+async fn show(client: &Client, group: &GroupDescription, json: bool) -> anyhow::Result<()> {
+    let rows = rows(client, group).await?;
+    let lag = rows.iter().filter_map(|row| row.lag).map(|lag| lag.max(0)).sum();
+    if json { show_json(group, &rows, lag) } else { show_text(group, &rows, lag) }
+}
+
+async fn rows<'a>(client: &Client, group: &'a GroupDescription) -> anyhow::Result<Vec<Row<'a>>> {
+    let offsets = Offsets::of(client, group).await?;
+    let readers = readers(group);
+    let all: BTreeSet<&TopicPartition> =
+        offsets.committed.keys().chain(readers.keys().copied()).collect();
+    let all: Vec<TopicPartition> = all.into_iter().cloned().collect();
+    let ends = client.offsets(&all, Position::Latest).await?;
+    // Second, so that it is below the end only because of an open transaction.
+    let stables = client.stable_offsets(&all).await?;
+    let row = |at: TopicPartition| Row {
+        stable: stables.get(&at).zip(ends.get(&at)).map(|(stable, end)| *stable.min(end)),
+        committed: offsets.committed.get(&at).copied(),
+        lag: offsets.lag(&at, ends.get(&at).copied()),
+        end: ends.get(&at).copied(),
+        members: readers.get(&at).cloned().unwrap_or_default(),
+        at,
+    };
+    Ok(all.into_iter().map(row).collect())
+}
+
+fn show_json(group: &GroupDescription, rows: &[Row<'_>], lag: i64) -> anyhow::Result<()> {
+    let members: Vec<Value> = group
+        .members
+        .iter()
+        .map(|member| {
+            json!({
+                "member": member.id,
+                "instance": member.instance,
+                "client": member.client_id,
+                "host": member.host,
+                "partitions": member.assigned.len(),
+            })
+        })
+        .collect();
+    let partitions: Vec<Value> = rows
+        .iter()
+        .map(|row| {
+            json!({
+                "topic": &*row.at.topic,
+                "partition": row.at.partition,
+                "committed": row.committed,
+                "end": row.end,
+                "last_stable": row.stable,
+                "lag": row.lag,
+                "member": row.members.last().map(|member| &member.id),
+                "members": Vec::from_iter(row.members.iter().map(|member| &member.id)),
+            })
+        })
+        .collect();
+    output::json_line(&json!({
+        "group": group.id,
+        "type": group.kind,
+        "state": group.state,
+        "assignor": group.assignor,
+        "epoch": group.epoch,
+        "coordinator": group.coordinator.0,
+        "lag": lag,
+        "members": members,
+        "partitions": partitions,
+    }))?;
+    Ok(())
+}
+
+fn show_text(group: &GroupDescription, rows: &[Row<'_>], lag: i64) -> anyhow::Result<()> {
+    let lag = output::grouped(u64::try_from(lag).unwrap_or(0));
+    let assignor = match &*group.assignor {
+        "" => String::new(),
+        assignor => format!(", {assignor}"),
+    };
+    output::line(&format!(
+        "{}: {} ({}{assignor}), {} members, coordinator {}, lag {lag}",
+        output::visible(&group.id),
+        group.state,
+        group.kind,
+        group.members.len(),
+        group.coordinator.0
+    ))?;
+    let number = |number: Option<i64>| number.map_or("-".into(), |number| number.to_string());
+    let table: Vec<_> = rows
+        .iter()
+        .map(|row| {
+            let mut cells = vec![
+                row.at.topic.to_string(),
+                row.at.partition.to_string(),
+                number(row.committed),
+                number(row.end),
+                number(row.lag),
+            ];
+            if group.is_share() {
+                cells.push(row.members.len().to_string());
+            } else {
+                cells.push(cell(row.members.last().map(|member| &*member.id)));
+                cells.push(cell(row.members.last().map(|member| &*member.host)));
+            }
+            cells
+        })
+        .collect();
+    if !table.is_empty() {
+        let header: &[&str] = if group.is_share() {
+            &["TOPIC", "PARTITION", "START", "END", "LAG", "MEMBERS"]
+        } else {
+            &["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER", "HOST"]
+        };
+        output::table(header, &table)?;
+    }
+    for row in rows {
+        if let Some(stable) = row.stable.filter(|stable| Some(*stable) < row.end) {
+            let place = output::visible(&row.at.to_string());
+            output::line(&format!(
+                "{place}: an open transaction holds read-committed consumers at offset {stable}"
+            ))?;
+        }
+    }
+    show_members(group)
+}
+
+/// The members that the table of partitions does not name.
+fn show_members(group: &GroupDescription) -> anyhow::Result<()> {
+    if group.is_share() && !group.members.is_empty() {
+        let row = |it: &GroupMember| {
+            vec![
+                it.id.clone(),
+                cell(Some(&it.client_id)),
+                it.host.clone(),
+                it.assigned.len().to_string(),
+            ]
+        };
+        let rows: Vec<_> = group.members.iter().map(row).collect();
+        return Ok(output::table(&["MEMBER", "CLIENT", "HOST", "PARTITIONS"], &rows)?);
+    }
+    for member in group.members.iter().filter(|member| member.assigned.is_empty()) {
+        let member_id = output::visible(&member.id);
+        output::line(&format!("no partitions assigned: {member_id} on {}", member.host))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,249 @@
+//! `jangbu topic`: create, list, describe, alter, grow, trim, delete and restore topics.
+
+mod partitions;
+mod restore;
+pub(crate) mod warning;
+
+use futures_util::future::LocalBoxFuture;
+use jangbu_cli::{Brokers, CreateArgs, TopicCommand};
+use jangbu_client::{
+    BrokerId, Client, ConfigEntry, ConfigResource, ConfigSource, ErrorCode, NewTopic, Partition,
+    Position, TopicPartition, TopicStorage,
+};
+use jangbu_connection::connect;
+use jangbu_terminal::output::{self, say};
+use serde_json::{Value, json};
+
+use crate::cluster;
+use crate::config::ignored;
+
+/// Runs one of the topic commands.
+pub fn run(command: &TopicCommand, json: bool) -> LocalBoxFuture<'_, anyhow::Result<()>> {
+    Box::pin(execute(command, json))
+}
+
+async fn execute(command: &TopicCommand, json: bool) -> anyhow::Result<()> {
+    match command {
+        TopicCommand::Create(args) => create(args, json).await,
+        TopicCommand::List(brokers) => list(brokers, json).await,
+        TopicCommand::Sizes(brokers) => sizes(brokers, json).await,
+        TopicCommand::Describe(args) => {
+            describe(&connect(&args.brokers).await?, &args.name, json).await
+        }
+        TopicCommand::Alter(args) => cluster::factor::alter(args, json).await,
+        TopicCommand::Grow(args) => partitions::grow(args, json).await,
+        TopicCommand::Trim(args) => partitions::trim(args, json).await,
+        TopicCommand::Restore(args) => restore::run(args, json).await,
+        TopicCommand::Delete(args) => {
+            connect(&args.brokers).await?.delete_topic(&args.name).await?;
+            say(json, &format!("deleted {}", args.name), json!({ "deleted": args.name }))
+        }
+    }
+}
+
+async fn create(args: &CreateArgs, json: bool) -> anyhow::Result<()> {
+    let client = connect(&args.brokers).await?;
+    let topic = NewTopic {
+        name: args.name.clone(),
+        partitions: args.partitions,
+        replication_factor: args.replication_factor,
+        configs: args.configs.clone(),
+    };
+    client.create_topic(&topic).await?;
+    let created = client.topic(&args.name).await?;
+    ignored::warn(&client, &ConfigResource::Topic(topic.name), &args.configs, json).await;
+    let partitions = created.partitions.len();
+    let factor = created.partitions.first().map_or(0, |partition| partition.replicas.len());
+    let text = format!("created {} with {partitions} partitions", args.name);
+    let result = json!({ "created": args.name, "partitions": partitions });
+    warning::report(&client, &args.name, factor, json, &text, result).await
+}
+
+async fn list(brokers: &Brokers, json: bool) -> anyhow::Result<()> {
+    let topics = connect(brokers).await?.list_topics().await?;
+    if json {
+        for topic in topics {
+            output::json_line(&json!({
+                "topic": topic.name,
+                "partitions": topic.partitions.len(),
+                "replicas": topic.partitions[0].replicas.len(),
+                "internal": topic.internal,
+            }))?;
+        }
+        return Ok(());
+    }
+    if topics.is_empty() {
+        output::note("no topics found; create one with `jangbu topic create NAME`");
+        return Ok(());
+    }
+    let row = |topic: &jangbu_client::Topic| {
+        let replicas = topic.partitions[0].replicas.len();
+        vec![topic.name.clone(), topic.partitions.len().to_string(), replicas.to_string()]
+    };
+    let rows: Vec<_> = topics.iter().map(|topic| row(topic)).collect();
+    output::table(&["TOPIC", "PARTITIONS", "REPLICAS"], &rows)?;
+    Ok(())
+}
+
+async fn sizes(brokers: &Brokers, json: bool) -> anyhow::Result<()> {
+    let sizes = connect(brokers).await?.storage_of_topics().await?;
+    let waiting = |size: &TopicStorage| {
+        size.compressed.stored_bytes.saturating_sub(size.compressed.live_bytes)
+    };
+    if json {
+        for (topic, size) in sizes {
+            output::json_line(&json!({
+                "topic": topic,
+                "partitions": size.logical.partitions,
+                "logical_bytes": size.logical.live_bytes,
+                "disk_bytes": size.compressed.stored_bytes,
+                "waiting_bytes": waiting(&size),
+            }))?;
+        }
+        return Ok(());
+    }
+    let row = |(topic, size): (&String, &TopicStorage)| {
+        let bytes = [size.logical.live_bytes, size.compressed.stored_bytes, waiting(size)];
+        let names = vec![topic.clone(), size.logical.partitions.to_string()];
+        [names, bytes.map(output::human_bytes).to_vec()].concat()
+    };
+    let rows: Vec<_> = sizes.iter().map(row).collect();
+    output::table(&["TOPIC", "PARTITIONS", "LOGICAL", "ON DISK", "RECLAIMABLE"], &rows)?;
+    Ok(())
+}
+
+/// A partition with the offsets it holds; nobody knows them while it has no leader.
+struct Extent<'a> {
+    partition: &'a Partition,
+    earliest: Option<i64>,
+    /// Known only in a tiered topic, whose earlier records are in the object store.
+    local_start: Option<i64>,
+    end: Option<i64>,
+}
+
+async fn describe(client: &Client, name: &str, json: bool) -> anyhow::Result<()> {
+    let topic = client.topic(name).await?;
+    let place = |partition: &Partition| TopicPartition::new(name, partition.number);
+    let places: Vec<TopicPartition> = topic.partitions.iter().map(place).collect();
+    let earliest = client.offsets(&places, Position::Earliest).await?;
+    let end = client.offsets(&places, Position::Latest).await?;
+    let mut configs = match client.configs(&ConfigResource::Topic(name.to_owned())).await {
+        Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
+            tracing::warn!(target: "jangbu::topic", "configs are not shown: no ACL allows DescribeConfigs on the topic");
+            Vec::new()
+        }
+        configs => configs?,
+    };
+    let is_tiered = configs.iter().any(|config| {
+        config.name == "remote.storage.enable"
+            && config.value.as_ref().is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    });
+    let local = if is_tiered { Some(client.local_start_offsets(&places).await?) } else { None };
+    let extents = topic.partitions.iter().zip(&places).map(|(partition, place)| Extent {
+        partition,
+        earliest: earliest.get(place).copied(),
+        local_start: local.as_ref().and_then(|local| local.get(place).copied()),
+        end: end.get(place).copied(),
+    });
+    let extents: Vec<Extent> = extents.collect();
+    configs.retain(|config| config.source == ConfigSource::Own);
+    // Another broker may refuse DescribeLogDirs, and the rest is useful without it.
+    let storage = client.storage_of_leaders(&topic).await.ok();
+    if json {
+        describe_json(name, &extents, &configs, storage)
+    } else {
+        describe_text(name, &extents, &configs, storage)
+    }
+}
+
+fn ids(brokers: &[BrokerId]) -> Vec<i32> {
+    brokers.iter().map(|broker| broker.0).collect()
+}
+
+fn describe_json(
+    name: &str,
+    extents: &[Extent],
+    configs: &[ConfigEntry],
+    storage: Option<TopicStorage>,
+) -> anyhow::Result<()> {
+    let partitions: Vec<Value> = extents
+        .iter()
+        .map(|extent| {
+            let mut partition = json!({
+                "partition": extent.partition.number,
+                "leader": extent.partition.leader.map(|leader| leader.0),
+                "replicas": ids(&extent.partition.replicas),
+                "in_sync": ids(&extent.partition.in_sync),
+                "earliest": extent.earliest,
+                "end": extent.end,
+            });
+            if let Some(offset) = extent.local_start {
+                partition["local_start"] = offset.into();
+            }
+            partition
+        })
+        .collect();
+    let configs: serde_json::Map<String, Value> =
+        configs.iter().map(|config| (config.name.clone(), json!(config.value))).collect();
+    output::json_line(&json!({
+        "topic": name,
+        "partitions": partitions,
+        "configs": configs,
+        "logical_bytes": storage.map(|storage| storage.logical.live_bytes),
+        "compressed_bytes": storage.map(|storage| storage.compressed.live_bytes),
+        "compression_ratio": storage.map(|storage| storage.compression_ratio()),
+    }))?;
+    Ok(())
+}
+
+fn describe_text(
+    name: &str,
+    extents: &[Extent],
+    configs: &[ConfigEntry],
+    storage: Option<TopicStorage>,
+) -> anyhow::Result<()> {
+    let records: i64 =
+        extents.iter().filter_map(|extent| Some(extent.end? - extent.earliest?)).sum();
+    let records = output::grouped(u64::try_from(records).unwrap_or(0));
+    output::line(&format!("{name}: {} partitions, {records} offsets retained", extents.len()))?;
+    if let Some(storage) = storage.filter(|storage| storage.logical.live_bytes > 0) {
+        let [logical, compressed] =
+            [storage.logical, storage.compressed].map(|size| output::human_bytes(size.live_bytes));
+        let ratio = storage.compression_ratio();
+        output::line(&format!(
+            "  size: {logical}, {compressed} compressed at rest (compression ratio {ratio:.2})"
+        ))?;
+    }
+    let remote = extents.iter().filter_map(|extent| Some(extent.local_start? - extent.earliest?));
+    let remote = remote.reduce(i64::saturating_add);
+    if let Some(remote) = remote {
+        let remote = output::grouped(u64::try_from(remote).unwrap_or(0));
+        output::line(&format!("  tiered: {remote} offsets are only in the object store"))?;
+    }
+    for config in configs {
+        let value = config.value.as_deref().unwrap_or("(hidden)");
+        output::line(&format!("  {} = {value}", config.name))?;
+    }
+    let joined = |brokers: &[BrokerId]| {
+        ids(brokers).iter().map(i32::to_string).collect::<Vec<_>>().join(",")
+    };
+    let told = |offset: Option<i64>| offset.map_or("-".into(), |offset| offset.to_string());
+    let row = |extent: &Extent| {
+        let leader = extent.partition.leader.map_or("none".into(), |leader| leader.0.to_string());
+        let mut row = vec![
+            extent.partition.number.to_string(),
+            leader,
+            joined(&extent.partition.replicas),
+            joined(&extent.partition.in_sync),
+            told(extent.earliest),
+            told(extent.end),
+        ];
+        row.extend(remote.map(|_| told(extent.local_start)));
+        row
+    };
+    let rows: Vec<_> = extents.iter().map(row).collect();
+    let mut header = vec!["PARTITION", "LEADER", "REPLICAS", "ISR", "EARLIEST", "END"];
+    header.extend(remote.and(Some("LOCAL START")));
+    output::table(&header, &rows)?;
+    Ok(())
+}

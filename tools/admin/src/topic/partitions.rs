@@ -1,0 +1,62 @@
+//! `jangbu topic grow` and `trim`: more partitions, and the oldest records gone.
+
+use std::collections::BTreeMap;
+
+use jangbu_cli::{GrowArgs, TrimArgs};
+use jangbu_client::{Position, TopicPartition};
+use jangbu_terminal::output;
+use serde_json::json;
+
+use super::{connect, warning};
+
+pub(super) async fn grow(args: &GrowArgs, json: bool) -> anyhow::Result<()> {
+    let client = connect(&args.brokers).await?;
+    client.add_partitions(&args.name, args.partitions).await?;
+    let text = format!("{} has {} partitions", args.name, args.partitions);
+    let grown = client.topic(&args.name).await?;
+    let factor = grown.partitions.last().map_or(0, |partition| partition.replicas.len());
+    let result = json!({ "topic": args.name, "partitions": args.partitions });
+    warning::report(&client, &args.name, factor, json, &text, result).await
+}
+
+pub(super) async fn trim(args: &TrimArgs, json: bool) -> anyhow::Result<()> {
+    let client = connect(&args.brokers).await?;
+    let (topic, only) = (&args.what.topic, args.what.only.as_ref());
+    let known = client.topic(topic).await?;
+    let all = known.partitions.iter().map(|partition| partition.number);
+    let wanted = only.cloned().unwrap_or_else(|| all.collect());
+    let places: Vec<TopicPartition> =
+        wanted.iter().map(|number| TopicPartition::new(topic.as_str(), *number)).collect();
+    let mut before = BTreeMap::new();
+    for place in places {
+        let offset = match (args.before_offset, args.before_time) {
+            (Some(offset), _) => {
+                // Of partitions that are shorter, or begin behind it already, as much goes as there is.
+                let begin = client.offset(topic, place.partition, Position::Earliest).await?;
+                let end = client.offset(topic, place.partition, Position::Latest).await?;
+                Some(offset.clamp(begin, end))
+            }
+            (None, Some(time)) => {
+                let at = Position::Timestamp(time.0);
+                Some(client.offset(topic, place.partition, at).await?)
+            }
+            (None, None) => None,
+        };
+        before.insert(place, offset);
+    }
+    let begin = client.delete_records(&before).await?;
+    if json {
+        for (place, offset) in begin {
+            let partition = place.partition;
+            output::json_line(
+                &json!({ "topic": topic, "partition": partition, "earliest": offset }),
+            )?;
+        }
+        return Ok(());
+    }
+    let row = |(place, offset): (&TopicPartition, &i64)| {
+        vec![place.partition.to_string(), offset.to_string()]
+    };
+    output::table(&["PARTITION", "EARLIEST"], &begin.iter().map(row).collect::<Vec<_>>())?;
+    Ok(())
+}

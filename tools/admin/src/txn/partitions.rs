@@ -1,0 +1,117 @@
+//! `jangbu txn list --topic`, `list --hanging` and `abort --topic`: transactions as the partitions know them.
+
+use std::collections::BTreeSet;
+
+use anyhow::bail;
+use jangbu_cli::txn::ListArgs;
+use jangbu_client::{Client, OpenTransaction, Topic, TopicPartition};
+use jangbu_terminal::explain::NotFound;
+use jangbu_terminal::output;
+use serde_json::{Value, json};
+
+pub(super) async fn list(client: &Client, args: &ListArgs, json: bool) -> anyhow::Result<()> {
+    let mut open = client.open_transactions(&places(client, args).await?).await?;
+    open.retain(|one| one.transactional_id.is_none() || !args.hanging);
+    if json {
+        return Ok(open.iter().try_for_each(|one| output::json_line(&to_json(one)))?);
+    }
+    if open.is_empty() {
+        output::note(if args.hanging { "no hanging transactions" } else { "no open transactions" });
+        return Ok(());
+    }
+    let row = |one: &OpenTransaction| {
+        vec![
+            one.place.topic.to_string(),
+            one.place.partition.to_string(),
+            one.start_offset.to_string(),
+            one.producer.producer_id.to_string(),
+            one.producer.producer_epoch.to_string(),
+            one.transactional_id.clone().unwrap_or_else(|| "(hanging)".into()),
+        ]
+    };
+    let header = ["TOPIC", "PARTITION", "START OFFSET", "PRODUCER", "EPOCH", "ID"];
+    output::table(&header, &open.iter().map(row).collect::<Vec<_>>())?;
+    if let Some(first) = open.iter().find(|one| one.transactional_id.is_none()) {
+        output::note(&format!(
+            "abort each hanging transaction, for example: jangbu txn abort --topic {} --partition {} --start-offset {}",
+            output::visible(&first.place.topic),
+            first.place.partition,
+            first.start_offset
+        ));
+    }
+    Ok(())
+}
+
+/// The partitions that the arguments name, or all that have a leader.
+async fn places(client: &Client, args: &ListArgs) -> anyhow::Result<Vec<TopicPartition>> {
+    let mut places = BTreeSet::new();
+    if args.topics.is_empty() {
+        for topic in client.list_topics().await? {
+            places.extend(with_leaders(&topic));
+        }
+    }
+    for named in &args.topics {
+        let place = |number: &i32| TopicPartition::new(named.topic.as_str(), *number);
+        match &named.only {
+            Some(numbers) => places.extend(numbers.iter().map(place)),
+            None => places.extend(with_leaders(&*client.topic(&named.topic).await?)),
+        }
+    }
+    Ok(places.into_iter().collect())
+}
+
+fn with_leaders(topic: &Topic) -> Vec<TopicPartition> {
+    let led = topic.partitions.iter().filter(|partition| partition.leader.is_some());
+    let places: Vec<_> =
+        led.map(|partition| TopicPartition::new(topic.name.as_str(), partition.number)).collect();
+    let skipped = topic.partitions.len() - places.len();
+    if skipped > 0 {
+        let name = output::visible(&topic.name);
+        output::note(&format!("warning: skipped {skipped} partitions of {name} without a leader"));
+    }
+    places
+}
+
+fn to_json(open: &OpenTransaction) -> Value {
+    json!({
+        "topic": &*open.place.topic,
+        "partition": open.place.partition,
+        "start_offset": open.start_offset,
+        "producer_id": open.producer.producer_id,
+        "producer_epoch": open.producer.producer_epoch,
+        "last_timestamp_ms": open.producer.last_timestamp_ms,
+        "transactional_id": open.transactional_id,
+        "hanging": open.transactional_id.is_none(),
+    })
+}
+
+pub(super) async fn abort(
+    client: &Client,
+    place: &TopicPartition,
+    start_offset: i64,
+    force: bool,
+    json: bool,
+) -> anyhow::Result<()> {
+    let open = client.open_transactions(std::slice::from_ref(place)).await?;
+    let Some(found) = open.iter().find(|one| one.start_offset == start_offset) else {
+        bail!(NotFound(format!(
+            "no open transaction starts at offset {start_offset} of {place}; list them with `jangbu txn list --topic {}`",
+            place.topic
+        )));
+    };
+    if let Some(id) = found.transactional_id.as_deref().filter(|_| !force) {
+        bail!(
+            "the transaction at offset {start_offset} of {place} is not hanging, and could still commit in its other \
+             partitions; abort all of it with `jangbu txn abort {}`",
+            output::visible(id)
+        );
+    }
+    client.abort_in_partition(found).await?;
+    if json {
+        return Ok(output::json_line(&to_json(found))?);
+    }
+    let producer = found.producer.producer_id;
+    Ok(output::line(&format!(
+        "aborted the transaction of producer {producer} at offset {start_offset} of {place}"
+    ))?)
+}

@@ -1,0 +1,123 @@
+//! The arguments of `jangbu cluster`.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+
+use super::Brokers;
+use super::health::HealthArgs;
+
+/// List brokers and reassign partitions.
+#[derive(Debug, Subcommand)]
+#[command(after_help = "\
+Examples:
+  jangbu cluster status
+  jangbu cluster health
+  jangbu cluster add 4          (assign replicas to a new broker)
+  jangbu cluster drain 2        (move all replicas off a broker)
+  jangbu cluster remove 2       (permanently remove a stopped broker)
+  jangbu cluster rebalance")]
+pub enum ClusterCommand {
+    /// List brokers with their replica and leader counts, reassignments and partition health.
+    #[command(after_help = "Examples:\n  jangbu cluster status\n  jangbu cluster status --json")]
+    Status(Brokers),
+    /// Check whether the cluster is healthy, or whether a broker can be stopped; exit with 0 only if so.
+    Health(HealthArgs),
+    /// Reassign a share of the replicas to a broker that has joined, cancelling any drain of it.
+    #[command(after_help = "\
+Examples:
+  jangbu serve --join 10.0.0.1:9093 --peer-listen 10.0.0.4:9093 --listen 10.0.0.4:9092     (on the new machine)
+  jangbu cluster add 4")]
+    Add(BrokerArgs),
+    /// Move all replicas off a broker and assign it no new ones, so that it can be stopped and removed.
+    #[command(
+        after_help = "Examples:\n  jangbu cluster drain 2\n  jangbu cluster drain 2 --cancel"
+    )]
+    Drain(DrainArgs),
+    /// Permanently remove a stopped broker. Any replicas it still holds are first re-replicated to other brokers.
+    #[command(after_help = "Examples:\n  jangbu cluster remove 2")]
+    Remove(BrokerArgs),
+    /// Balance replica counts across brokers and elect preferred leaders.
+    #[command(after_help = "Examples:\n  jangbu cluster rebalance")]
+    Rebalance(Brokers),
+    /// Finish an upgrade that `serve --hold-version` has held. Earlier releases are refused from then on.
+    #[command(
+        after_help = "Examples:\n  jangbu cluster finalize\n  jangbu cluster finalize --json"
+    )]
+    Finalize(Brokers),
+    /// Continue from the surviving brokers after a majority is lost for good. Runs offline, and can lose acknowledged records.
+    Recover(super::RecoverArgs),
+    /// Give up corrupt records that have no intact copy on any replica, so that consumers can pass them.
+    #[command(after_help = "\
+It lists the offsets first, and asks for confirmation. Every replica of the partition must be running.
+
+Examples:
+  jangbu cluster discard-lost --dry-run
+  jangbu cluster discard-lost --topic orders --partition 3 --yes")]
+    DiscardLost(DiscardArgs),
+    /// Write the topics, configs, ACLs, quotas, users and schemas of jangbu or Kafka as a file for `jangbu apply`.
+    Export(super::apply::ExportArgs),
+    /// Add a named cluster with the brokers and the TLS and SASL settings of a Kafka client.properties file.
+    #[command(after_help = "\
+A password and inline certificates are written to files beside clusters.toml, which only you can read.
+
+Examples:
+  jangbu cluster import prod client.properties
+  jangbu cluster import prod client.properties --brokers a.example:9093,b.example:9093")]
+    Import(ClusterImportArgs),
+}
+
+#[derive(Debug, Args)]
+pub struct ClusterImportArgs {
+    /// Name for the cluster
+    pub name: String,
+    /// Properties file of a Java or librdkafka client
+    pub file: PathBuf,
+    /// Comma-separated bootstrap brokers [default: the file's bootstrap.servers]
+    #[arg(long, value_name = "HOST:PORT,...")]
+    pub brokers: Option<String>,
+    /// HTTP addresses of jangbu nodes, for `jangbu top`
+    #[arg(long, value_name = "HOST:PORT,...")]
+    pub http: Option<String>,
+    /// Schema registry URLs, which get the same credentials as the brokers
+    #[arg(long, value_name = "URL")]
+    pub registry: Option<String>,
+}
+
+/// A broker of the cluster.
+#[derive(Debug, Args)]
+pub struct BrokerArgs {
+    /// Broker id
+    #[arg(value_name = "ID", value_parser = clap::value_parser!(i32).range(0..))]
+    pub broker: i32,
+    #[command(flatten)]
+    pub brokers: Brokers,
+}
+
+/// A broker to be emptied.
+#[derive(Debug, Args)]
+pub struct DrainArgs {
+    #[command(flatten)]
+    pub broker: BrokerArgs,
+    /// Cancel the drain: the broker can hold replicas and lead again; replicas already moved are not moved back
+    #[arg(long)]
+    pub cancel: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct DiscardArgs {
+    /// Only this topic
+    #[arg(long)]
+    pub topic: Option<String>,
+    /// Only this partition of it
+    #[arg(long, requires = "topic", value_parser = clap::value_parser!(i32).range(0..))]
+    pub partition: Option<i32>,
+    /// List the offsets and change nothing
+    #[arg(long, conflicts_with = "yes")]
+    pub dry_run: bool,
+    /// Do not ask for confirmation
+    #[arg(long)]
+    pub yes: bool,
+    #[command(flatten)]
+    pub brokers: Brokers,
+}

@@ -1,0 +1,89 @@
+//! The arguments of `jangbu config`.
+
+use clap::{Args, Subcommand, ValueEnum};
+
+use super::{Brokers, key_value};
+
+/// Show and change topic, broker and group configs. See docs/reference/configuration.md for the reference.
+#[derive(Debug, Subcommand)]
+#[command(after_help = "\
+Examples:
+  jangbu config describe topic flights --all
+  jangbu config set topic flights retention.ms=86400000
+  jangbu config delete topic flights retention.ms")]
+pub enum ConfigCommand {
+    /// Show configs and their sources; defaults are shown only with --all.
+    #[command(after_help = "\
+Examples:
+  jangbu config describe topic flights
+  jangbu config describe broker 1 --all
+  jangbu config describe broker every --json")]
+    Describe(DescribeArgs),
+    /// Set configs atomically: either all of them change or none does.
+    #[command(after_help = "\
+Examples:
+  jangbu config set topic flights retention.ms=86400000 compression.type=zstd
+  jangbu config set broker every leader.replication.throttled.rate=10000000
+  jangbu config set group billing consumer.session.timeout.ms=60000
+  jangbu config set group workers share.delivery.count.limit=3")]
+    Set(SetArgs),
+    /// Remove config overrides, reverting to the broker's value or the default.
+    #[command(after_help = "\
+Examples:
+  jangbu config delete topic flights retention.ms compression.type")]
+    Delete(DeleteArgs),
+}
+
+/// What has settings.
+#[derive(Debug, Args)]
+pub struct Of {
+    /// Resource type
+    #[arg(value_enum)]
+    pub kind: Kind,
+    /// Topic name, group name, broker id, or `every` for the cluster-wide default of brokers without an override
+    pub name: String,
+}
+
+/// What can have settings.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Kind {
+    /// A topic.
+    Topic,
+    /// A broker, or the cluster-wide broker default.
+    Broker,
+    /// A consumer or share group.
+    Group,
+}
+
+#[derive(Debug, Args)]
+pub struct DescribeArgs {
+    #[command(flatten)]
+    pub of: Of,
+    /// Include configs that have their default value
+    #[arg(long)]
+    pub all: bool,
+    #[command(flatten)]
+    pub brokers: Brokers,
+}
+
+#[derive(Debug, Args)]
+pub struct SetArgs {
+    #[command(flatten)]
+    pub of: Of,
+    /// Configs to set
+    #[arg(required = true, value_name = "KEY=VALUE", value_parser = key_value)]
+    pub configs: Vec<(String, String)>,
+    #[command(flatten)]
+    pub brokers: Brokers,
+}
+
+#[derive(Debug, Args)]
+pub struct DeleteArgs {
+    #[command(flatten)]
+    pub of: Of,
+    /// Names of the configs to remove
+    #[arg(required = true, value_name = "KEY")]
+    pub configs: Vec<String>,
+    #[command(flatten)]
+    pub brokers: Brokers,
+}

@@ -1,0 +1,261 @@
+//! The command line: every flag with its default, its environment variable, and examples. Each command's own are in a
+//! module of its name.
+
+#![allow(missing_docs, reason = "clap prints doc comments as help")]
+
+pub mod acl;
+pub mod apply;
+pub mod backup;
+mod bench;
+pub mod cert;
+mod cluster;
+pub mod compare;
+pub mod config;
+mod consume;
+mod get;
+pub mod group;
+pub mod health;
+mod init;
+mod inspect;
+pub mod pages;
+mod produce;
+mod recover;
+pub mod redrive;
+mod registry;
+pub mod restore;
+pub mod schema;
+mod security;
+mod serve;
+mod store_args;
+pub mod top;
+mod topic;
+pub mod txn;
+pub mod user;
+
+use std::path::PathBuf;
+
+use clap::{Args, Parser, Subcommand};
+
+pub use bench::{BenchCommand, EngineArgs, LoadArgs, PayloadKind, Preset};
+pub use cluster::{BrokerArgs, ClusterCommand, ClusterImportArgs, DiscardArgs, DrainArgs};
+pub use consume::{ConsumeArgs, IsolationLevel, MemberProtocol, OutputFormat};
+pub use get::GetArgs;
+pub use init::InitArgs;
+pub use inspect::{DumpArgs, InspectCommand};
+pub use produce::ProduceArgs;
+pub use recover::RecoverArgs;
+pub use registry::RegistryArgs;
+pub use security::{ClientSecurityArgs, SaslMechanism};
+pub use serve::{DEFAULT_LOG_FILTER, LogStyle, ServeArgs};
+pub use topic::{AlterArgs, CreateArgs, GrowArgs, TopicCommand, TrimArgs};
+
+const EXIT_CODES: &str = "\
+Exit codes:
+  0  success
+  1  a broker rejected the request, the login or a certificate, or another error occurred
+  2  invalid command line
+  3  no broker is reachable, or no schema registry
+  4  invalid row or schema in the input
+  5  topic, partition, group, transaction, key, schema, user, ACL, broker, cluster or restore point not found
+  6  timed out waiting for a response or acknowledgement, or a transaction timed out
+
+Named clusters are defined in ~/.config/jangbu/clusters.toml (or the file named by JANGBU_CLUSTERS):
+  default = \"local\"
+  [clusters.local]
+  brokers = \"127.0.0.1:9092\"
+  [clusters.prod]
+  brokers = \"a.example:9092,b.example:9092\"
+  http = \"a.example:9600,b.example:9600\"
+  tls_ca = \"ca.pem\"
+  user = \"admin\"
+  password_file = \"admin.password\"
+
+Examples:
+  jangbu serve
+  jangbu topic create flights --partitions 4
+  jangbu produce flights flights.csv --key tailnum
+  jangbu consume flights --from-beginning --count 10
+  jangbu get state N14228
+  jangbu group describe billing --watch
+  jangbu schema register flights-value flight.avsc
+  jangbu --cluster prod topic list";
+
+/// A durable, distributed commit log compatible with the Kafka protocol.
+#[derive(Debug, Parser)]
+#[command(name = "jangbu", version, after_help = EXIT_CODES)]
+pub struct Cli {
+    /// Print machine-readable JSON.
+    #[arg(long, global = true)]
+    pub json: bool,
+    /// Use a named cluster from ~/.config/jangbu/clusters.toml.
+    #[arg(long, id = "cluster", global = true, value_name = "NAME")]
+    pub cluster: Option<String>,
+    /// What to do.
+    #[command(subcommand)]
+    pub command: Command,
+}
+
+/// What to do.
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// Run a node.
+    Serve(Box<ServeArgs>),
+    /// Write the certificates, secrets and configs of a secured cluster.
+    Init(InitArgs),
+    /// Make topics, configs, ACLs, quotas, users and schemas match a TOML or YAML file.
+    Apply(apply::ApplyArgs),
+    /// Renew and add node certificates with the CA of `init`.
+    #[command(subcommand)]
+    Cert(cert::CertCommand),
+    /// Create, list, describe, alter, grow, trim, delete and restore topics.
+    #[command(subcommand)]
+    Topic(TopicCommand),
+    /// Show and change topic, broker and group configs.
+    #[command(subcommand)]
+    Config(config::ConfigCommand),
+    /// List brokers and reassign partitions.
+    #[command(subcommand)]
+    Cluster(ClusterCommand),
+    /// Write, list and verify restore points.
+    #[command(subcommand)]
+    Backup(backup::BackupCommand),
+    /// Build a new cluster from a backup.
+    Restore(Box<restore::RestoreArgs>),
+    /// List, describe and delete consumer and share groups, and reset their offsets.
+    #[command(subcommand)]
+    Group(group::GroupCommand),
+    /// List, describe and abort transactions.
+    #[command(subcommand)]
+    Txn(txn::TxnCommand),
+    /// Create, list and delete users, and change their passwords.
+    #[command(subcommand)]
+    User(user::UserCommand),
+    /// Add, list and remove access control rules.
+    #[command(subcommand)]
+    Acl(acl::AclCommand),
+    /// List, register, check, delete, export and import schemas.
+    #[command(subcommand)]
+    Schema(schema::SchemaCommand),
+    /// Check that two clusters have the same committed records, configs and group positions.
+    Compare(compare::CompareArgs),
+    /// Monitor brokers, topics and groups in real time.
+    Top(top::TopArgs),
+    /// Produce records from a file or standard input.
+    Produce(ProduceArgs),
+    /// Consume records to standard output or a file.
+    Consume(ConsumeArgs),
+    /// Look up the value of a key.
+    Get(GetArgs),
+    /// Benchmark a broker, compare two brokers, or benchmark the storage engine.
+    #[command(subcommand)]
+    Bench(BenchCommand),
+    /// Print a shell completion script.
+    #[command(after_help = "\
+Examples:
+  jangbu completions bash > /etc/bash_completion.d/jangbu
+  jangbu completions zsh > ~/.zfunc/_jangbu")]
+    Completions {
+        /// Shell to generate completions for
+        #[arg(value_enum)]
+        shell: clap_complete::Shell,
+    },
+    /// Write man pages for all commands to a directory.
+    #[command(after_help = "Examples:\n  jangbu man /usr/local/share/man/man1")]
+    Man {
+        /// Output directory
+        #[arg(value_name = "DIR")]
+        dir: PathBuf,
+    },
+    /// Inspect or repair the data directory of a stopped node.
+    #[command(subcommand)]
+    Inspect(InspectCommand),
+}
+
+impl Command {
+    /// Whether it talks to brokers. `serve` does not, but has a `--cluster` of its own.
+    pub fn asks_a_cluster(&self) -> bool {
+        !matches!(
+            self,
+            Self::Completions { .. }
+                | Self::Init(_)
+                | Self::Cert(_)
+                | Self::Man { .. }
+                | Self::Inspect(_)
+                | Self::Cluster(ClusterCommand::Recover(_) | ClusterCommand::Import(_))
+                | Self::Bench(BenchCommand::Engine(_))
+        )
+    }
+}
+
+/// The brokers a client command talks to.
+#[derive(Debug, Clone, Args)]
+pub struct Brokers {
+    /// Comma-separated bootstrap brokers [env: JANGBU_BROKERS=] [default: those of the named cluster, otherwise
+    /// 127.0.0.1:9092]
+    #[arg(long, value_name = "HOST:PORT,...", conflicts_with = "cluster")]
+    pub brokers: Option<String>,
+    /// Named cluster from ~/.config/jangbu/clusters.toml [default: the file's `default` entry]
+    #[arg(long, id = "cluster", value_name = "NAME")]
+    pub cluster: Option<String>,
+    #[command(flatten)]
+    pub security: Box<ClientSecurityArgs>,
+}
+
+fn key_value(text: &str) -> Result<(String, String), String> {
+    match text.split_once('=') {
+        Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
+        _ => Err("expected KEY=VALUE, for example retention.ms=60000".into()),
+    }
+}
+
+fn positive_duration_ms(text: &str) -> Result<u64, String> {
+    match jangbu_base::config::parse_duration_ms(text)? {
+        0 => Err("must be longer than 0".into()),
+        ms => Ok(ms),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{CommandFactory, Parser};
+
+    use super::{Cli, Command, TopicCommand};
+
+    #[test]
+    fn the_command_line_is_consistent() {
+        Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn every_command_has_examples() {
+        let mut all = vec![Cli::command()];
+        while let Some(command) = all.pop() {
+            let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+            assert!(help.contains("Examples:\n  "), "{}", command.get_name());
+            all.extend(command.get_subcommands().cloned());
+        }
+    }
+
+    #[test]
+    fn a_cluster_is_named_before_or_behind_the_command() {
+        for line in ["jangbu --cluster prod topic list", "jangbu topic list --cluster prod"] {
+            let Command::Topic(TopicCommand::List(brokers)) =
+                Cli::parse_from(line.split(' ')).command
+            else {
+                panic!("{line}");
+            };
+            assert_eq!(brokers.cluster.as_deref(), Some("prod"), "{line}");
+        }
+        let both = "jangbu topic list --cluster prod --brokers a:1";
+        assert!(Cli::try_parse_from(both.split(' ')).is_err());
+    }
+
+    #[test]
+    fn the_nodes_of_a_cluster_that_is_formed_are_not_a_name() {
+        let line = "jangbu serve --cluster 1@a:9093";
+        let Command::Serve(args) = Cli::parse_from(line.split(' ')).command else {
+            panic!("{line}");
+        };
+        assert_eq!(args.cluster.as_deref(), Some("1@a:9093"));
+    }
+}

@@ -1,0 +1,244 @@
+//! The arguments of `jangbu produce`.
+
+use std::str::FromStr;
+
+use clap::builder::NonEmptyStringValueParser;
+use clap::{Args, ValueEnum};
+use jangbu_client::{Compression, Header};
+use jangbu_formats::read::{self, Flags, InputEncoding};
+
+use super::{Brokers, positive_duration_ms};
+use crate::RegistryArgs;
+
+const PRODUCE_EXAMPLES: &str = "\
+Formats:
+  lines    each line is a value; with --key-separator, the text before the separator is the key
+  csv      the first row names the columns; each row becomes a JSON object of strings
+  json     each line is a JSON object, sent unchanged
+  parquet  each row becomes a JSON object; binary columns that are not annotated as strings are always base64-encoded
+  workbook a sheet of an .xlsx, .xls or .ods file, read like csv
+  xml      the file is one value
+
+gzip, zstd and zip are unpacked, except with --format lines. A byte-order mark selects UTF-8, UTF-16 or UTF-32.
+
+With --schema, each row is encoded with the subject's Avro, JSON, Protobuf or XML schema and prefixed with the schema id.
+Lines are then JSON values or XML documents, and CSV cells are converted to the types of their fields. The first row that
+does not match stops the command with exit code 4, after all earlier rows are written. --key-schema encodes the key: the
+--key column, the text before --key-separator, or else the columns that the key schema names.
+
+Rows that have `value` and `headers`, and otherwise only fields that `jangbu consume` exports (topic, partition, offset,
+timestamp, key), are imported as the original records. With --key they are treated as ordinary rows.
+
+A directory or zip archive is read recursively in name order, and each file's extension selects its format. Subdirectories
+named like year=2026 add a column to their rows.
+
+Records with the same key go to the same partition, in order and exactly once, even if brokers restart.
+
+With --transactional, consumers that use read-committed isolation see all of the input or none of it: a bad row, an error,
+Ctrl-C or the timeout aborts the transaction. If the process is killed, they wait until the timeout, until the same files
+are loaded again, or until `jangbu txn abort`.
+
+Examples:
+  echo hello | jangbu produce greetings
+  jangbu produce flights flights.csv --key tailnum --compression lz4
+  jangbu produce flights flights.csv.gz --encoding windows-1252 --dry-run
+  jangbu produce events events.jsonl --key user --rate 1000
+  jangbu produce trips trips.parquet --key id
+  jangbu produce trips trips.parquet --transactional --transaction-timeout 10m
+  jangbu produce flights flights.csv --schema flights-value --key tailnum --null NA
+  echo '{\"id\":7,\"total\":\"12.50\"}' | jangbu produce orders --schema orders-value --schema-version 2
+  jangbu produce orders orders.parquet --schema orders-value --message shop.Order --key id --key-schema orders-key
+  jangbu produce invoices invoices/ --schema invoices-value
+  jangbu produce logs /var/log/app --format lines
+  jangbu consume flights --from-beginning --to flights.jsonl; jangbu produce copy flights.jsonl --keep-partitions
+  echo '{\"key\":\"ada\",\"value\":\"hi\",\"headers\":{\"trace\":\"7\"}}' | jangbu produce greetings --format json
+  echo hello | jangbu produce greetings -H trace=7 -H lang=en
+  printf 'en:hello\\nde:hallo\\n' | jangbu produce greetings - --key-separator :
+  printf 'de:\\n' | jangbu produce greetings - --key-separator : --tombstones";
+
+/// Produce records from a file or standard input.
+#[derive(Debug, Clone, Args)]
+#[command(after_help = PRODUCE_EXAMPLES)]
+pub struct ProduceArgs {
+    /// Topic to produce to
+    pub topic: String,
+    /// File or directory to read, or `-` for standard input
+    #[arg(default_value = "-", value_name = "FILE|DIR|-")]
+    pub file: String,
+    /// Input format [default: by file extension (.csv, .tsv, .json, .jsonl, .ndjson, .parquet, .xlsx, .xls, .ods; .xml with
+    /// --schema), otherwise lines]
+    #[arg(long, value_enum)]
+    pub format: Option<InputFormat>,
+    /// Column to use as the record key (csv, workbook, json and parquet)
+    #[arg(long, value_name = "COLUMN", conflicts_with = "key_separator")]
+    pub key: Option<String>,
+    /// Separator between key and value (lines)
+    #[arg(long, value_name = "TEXT")]
+    pub key_separator: Option<String>,
+    /// Send empty values as tombstones, which delete their keys from a compacted topic (lines)
+    #[arg(long)]
+    pub tombstones: bool,
+    /// Column delimiter, `\t` for a tab (csv) [default: comma, semicolon, tab or bar, whichever the file uses]
+    #[arg(long, value_name = "CHARACTER", value_parser = delimiter)]
+    pub delimiter: Option<char>,
+    /// Treat quotes as ordinary characters (csv)
+    #[arg(long)]
+    pub no_quotes: bool,
+    /// Sheet to read, by name or by position from 1 (workbook) [default: the only visible sheet with data]
+    #[arg(long, value_name = "NAME")]
+    pub sheet: Option<String>,
+    /// Lines to skip at the start of each file, such as titles above the header (csv, workbook and lines)
+    #[arg(long, value_name = "N")]
+    pub skip_lines: Option<u64>,
+    /// Encoding of text without a byte-order mark, such as windows-1252, euc-kr or utf-16le; `binary` turns off decoding and
+    /// unpacking [default: utf-8]
+    #[arg(long, value_name = "NAME", value_parser = InputEncoding::from_str)]
+    pub encoding: Option<InputEncoding>,
+    /// Print the first 10 records and check the others, without writing any
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Header to add to every record; may be repeated
+    #[arg(long = "header", short = 'H', value_name = "NAME=VALUE", value_parser = header)]
+    pub headers: Vec<Header>,
+    /// Compression codec: none, gzip, snappy, lz4 or zstd
+    #[arg(long, default_value_t = Compression::None)]
+    pub compression: Compression,
+    /// Send all records to this partition [default: partition by key]
+    #[arg(long, value_parser = clap::value_parser!(i32).range(0..))]
+    pub partition: Option<i32>,
+    /// Send each record to its original partition, if the input specifies one [default: partition by key]
+    #[arg(long, conflicts_with = "partition")]
+    pub keep_partitions: bool,
+    /// Maximum records per second
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    pub rate: Option<u32>,
+    /// Write all of the input in one transaction, or none of it
+    #[arg(long)]
+    pub transactional: bool,
+    /// Transactional id; an open transaction with this id is aborted [default: derived from the topic, host and files]
+    #[arg(long, value_name = "ID", requires = "transactional", value_parser = NonEmptyStringValueParser::new())]
+    pub transactional_id: Option<String>,
+    /// Time allowed from the first record to the commit; at most the broker's transaction.max.timeout.ms
+    #[arg(long, value_name = "DURATION", default_value = "60s", requires = "transactional", value_parser = positive_duration_ms)]
+    pub transaction_timeout: u64,
+    #[command(flatten)]
+    pub schema: SchemaArgs,
+    /// Cell text that stands for null, such as NA (csv, with --schema)
+    #[arg(long, value_name = "TEXT", requires = "schema")]
+    pub null: Option<String>,
+    #[command(flatten)]
+    pub key_schema: KeySchemaArgs,
+    #[command(flatten)]
+    pub registry: RegistryArgs,
+    #[command(flatten)]
+    pub brokers: Brokers,
+}
+
+impl ProduceArgs {
+    /// What the readers need to know.
+    pub fn reader_flags(&self) -> Flags {
+        Flags {
+            format: self.format.map(Into::into),
+            key: self.key.clone(),
+            key_separator: self.key_separator.clone(),
+            tombstones: self.tombstones,
+            delimiter: self.delimiter,
+            no_quotes: self.no_quotes,
+            sheet: self.sheet.clone(),
+            skip_lines: self.skip_lines,
+            encoding: self.encoding,
+            headers: self.headers.clone(),
+            compression: self.compression,
+            partition: self.partition,
+            keep_partitions: self.keep_partitions,
+            rate: self.rate,
+            null: self.null.clone(),
+        }
+    }
+}
+
+/// The schema of values.
+#[derive(Debug, Clone, Args)]
+pub struct SchemaArgs {
+    /// Encode values with the schema of this subject
+    #[arg(long, value_name = "SUBJECT")]
+    pub schema: Option<String>,
+    /// Version of --schema [default: the latest]
+    #[arg(long, value_name = "N", requires = "schema", value_parser = clap::value_parser!(i32).range(1..))]
+    pub schema_version: Option<i32>,
+    /// Protobuf message of values [default: the first in the schema]
+    #[arg(long, value_name = "NAME", requires = "schema")]
+    pub message: Option<String>,
+}
+
+/// The schema of keys.
+#[derive(Debug, Clone, Args)]
+pub struct KeySchemaArgs {
+    /// Encode keys with the schema of this subject
+    #[arg(long, value_name = "SUBJECT")]
+    pub key_schema: Option<String>,
+    /// Version of --key-schema [default: the latest; `get` tries the last 10]
+    #[arg(long, value_name = "N", requires = "key_schema", value_parser = clap::value_parser!(i32).range(1..))]
+    pub key_schema_version: Option<i32>,
+    /// Protobuf message of keys [default: the first in the schema]
+    #[arg(long, value_name = "NAME", requires = "key_schema")]
+    pub key_message: Option<String>,
+}
+
+/// What the input of `produce` is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum InputFormat {
+    /// Each line is a value.
+    Lines,
+    /// Comma-separated values with a header row.
+    Csv,
+    /// One JSON object per line.
+    Json,
+    /// Rows of a Parquet file.
+    Parquet,
+    /// Rows of a spreadsheet: xlsx, xls or ods.
+    #[value(alias = "xlsx", alias = "xls", alias = "ods")]
+    Workbook,
+    /// One XML document.
+    Xml,
+}
+
+impl From<InputFormat> for read::InputFormat {
+    fn from(format: InputFormat) -> Self {
+        match format {
+            InputFormat::Lines => Self::Lines,
+            InputFormat::Csv => Self::Csv,
+            InputFormat::Json => Self::Json,
+            InputFormat::Parquet => Self::Parquet,
+            InputFormat::Workbook => Self::Workbook,
+            InputFormat::Xml => Self::Xml,
+        }
+    }
+}
+
+fn header(text: &str) -> Result<Header, String> {
+    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE, for example trace=7")?;
+    Ok(Header { name: name.to_owned(), value: Some(value.to_owned().into()) })
+}
+
+fn delimiter(text: &str) -> Result<char, String> {
+    match (text, text.chars().next()) {
+        ("\\t", _) => Ok('\t'),
+        (_, Some(only)) if text.len() == 1 => Ok(only),
+        _ => Err("expected a single ASCII character, or \\t for a tab".to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::delimiter;
+
+    #[test]
+    fn a_delimiter_is_a_character_or_a_tab_by_its_name() {
+        assert_eq!(
+            [delimiter(";"), delimiter("\\t"), delimiter("\t")],
+            [Ok(';'), Ok('\t'), Ok('\t')]
+        );
+        assert!(delimiter("").is_err() && delimiter("::").is_err() && delimiter("§").is_err());
+    }
+}

@@ -1,0 +1,34 @@
+//! The arguments of `jangbu group redrive`.
+
+use clap::Args;
+
+use super::Brokers;
+
+pub(super) const HELP: &str = "\
+Each dead letter of the group is appended to its source partition as a new record, which every group of that topic receives.
+Progress is committed in the same transactions, as the offsets of the group jangbu-redrive-GROUP, so the next run continues
+where this one ended. Letters that arrive meanwhile are left for the next run. The dead-letter topic is not changed.
+
+Examples:
+  jangbu group redrive workers --dry-run
+  jangbu group redrive workers --limit 100
+  jangbu group redrive workers --from dlq.old-jobs --json";
+
+/// Whose dead letters to send back.
+#[derive(Debug, Args)]
+pub struct RedriveArgs {
+    /// Share group name
+    #[arg(value_name = "GROUP")]
+    pub group: String,
+    /// Dead-letter topic [default: the group's errors.deadletterqueue.topic.name]
+    #[arg(long, value_name = "TOPIC")]
+    pub from: Option<String>,
+    /// Stop after sending back this many records
+    #[arg(long, value_name = "RECORDS", value_parser = clap::value_parser!(u64).range(1..))]
+    pub limit: Option<u64>,
+    /// Show what would be sent back, and change nothing
+    #[arg(long)]
+    pub dry_run: bool,
+    #[command(flatten)]
+    pub brokers: Brokers,
+}

@@ -1,0 +1,104 @@
+//! The flags and variables that say how to reach an object store, for every command that opens one.
+//!
+//! Precedence: flag, `JANGBU_*` variable, config file, `AWS_*` variable. No flag takes a secret.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use clap::builder::BoolishValueParser;
+use jangbu_base::config::{ObjectStoreConfig, parse_duration_ms};
+use jangbu_terminal::secret;
+
+const HEADING: &str = "Object store";
+
+// How to reach an S3 server.
+#[derive(Debug, Clone, Default, Args)]
+pub struct StoreArgs {
+    /// URL of an S3-compatible server [default: AWS_ENDPOINT_URL, or Amazon S3]
+    #[arg(long, env = "JANGBU_OBJECT_STORE_ENDPOINT", hide_env_values = true, value_name = "URL", help_heading = HEADING)]
+    object_store_endpoint: Option<String>,
+    /// Region of the bucket [default: AWS_REGION, or us-east-1]
+    #[arg(long, env = "JANGBU_OBJECT_STORE_REGION", value_name = "REGION", help_heading = HEADING)]
+    object_store_region: Option<String>,
+    /// PEM certificates to trust for the S3 server, besides the system's [default: AWS_CA_BUNDLE]
+    #[arg(long, env = "JANGBU_OBJECT_STORE_CA", value_name = "FILE", help_heading = HEADING)]
+    object_store_ca: Option<PathBuf>,
+    /// S3 access key ID [default: AWS_ACCESS_KEY_ID]
+    #[arg(long, env = "JANGBU_OBJECT_STORE_ACCESS_KEY_ID", hide_env_values = true, value_name = "ID", help_heading = HEADING)]
+    object_store_access_key_id: Option<String>,
+    /// File with the S3 secret access key [default: the key in AWS_SECRET_ACCESS_KEY]
+    #[arg(long, env = "JANGBU_OBJECT_STORE_SECRET_KEY_FILE", hide_env_values = true, value_name = "FILE", help_heading = HEADING)]
+    object_store_secret_key_file: Option<PathBuf>,
+    /// Without keys, use the role of the instance, container or Kubernetes service account
+    #[arg(long, env = "JANGBU_OBJECT_STORE_INSTANCE_CREDENTIALS", value_name = "BOOL", help_heading = HEADING)]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = BoolishValueParser::new(), hide_possible_values = true)]
+    object_store_instance_credentials: Option<bool>,
+}
+
+impl StoreArgs {
+    /// The validated settings for the store at `url`.
+    pub fn config(&self, url: &str) -> anyhow::Result<ObjectStoreConfig> {
+        let mut config = ObjectStoreConfig::default();
+        config.object_store = Some(url.to_owned());
+        self.apply(&mut config);
+        config.validate()?;
+        Ok(config)
+    }
+
+    /// Overrides `config` with the flags, and completes it from the `AWS_*` variables.
+    pub fn apply(&self, config: &mut ObjectStoreConfig) {
+        self.apply_with(config, secret::variable);
+    }
+
+    fn apply_with(&self, to: &mut ObjectStoreConfig, variable: impl Fn(&str) -> Option<String>) {
+        let set = |value: &mut Option<String>, flag: &Option<String>, names: &[&str]| {
+            let given = flag.clone().filter(|flag| !flag.is_empty()).or(value.take());
+            *value = given.or_else(|| names.iter().find_map(|name| variable(name)));
+        };
+        let endpoints = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"];
+        set(&mut to.object_store_endpoint, &self.object_store_endpoint, &endpoints);
+        let regions = ["AWS_REGION", "AWS_DEFAULT_REGION"];
+        set(&mut to.object_store_region, &self.object_store_region, &regions);
+        let ids = ["AWS_ACCESS_KEY_ID"];
+        set(&mut to.object_store_access_key_id, &self.object_store_access_key_id, &ids);
+        let ca = self.object_store_ca.clone().or(to.object_store_ca.take());
+        to.object_store_ca = ca.or_else(|| variable("AWS_CA_BUNDLE").map(Into::into));
+        to.object_store_secret_key_file =
+            self.object_store_secret_key_file.clone().or(to.object_store_secret_key_file.take());
+        if to.object_store_secret_key_file.is_none() {
+            to.object_store_secret_key = variable("AWS_SECRET_ACCESS_KEY").map(Into::into);
+        }
+        // A token is valid only with the key that it was issued for.
+        if to.object_store_access_key_id == variable(ids[0]) {
+            to.object_store_session_token = variable("AWS_SESSION_TOKEN").map(Into::into);
+        }
+        if let Some(is_allowed) = self.object_store_instance_credentials {
+            to.object_store_instance_credentials = is_allowed;
+        }
+    }
+}
+
+// The store of `jangbu serve`.
+#[derive(Debug, Clone, Args)]
+pub struct NodeStoreArgs {
+    /// Back up continuously to file:///DIRECTORY or s3://BUCKET/PREFIX, and allow tiered storage; all nodes must share it
+    #[arg(long, env = "JANGBU_OBJECT_STORE", hide_env_values = true, value_name = "URL", help_heading = HEADING)]
+    object_store: Option<String>,
+    #[command(flatten)]
+    access: StoreArgs,
+    /// Time between restore points [default: 30s]
+    #[arg(long, env = "JANGBU_BACKUP_INTERVAL", value_name = "DURATION", value_parser = parse_duration_ms, help_heading = HEADING)]
+    backup_interval: Option<u64>,
+    /// Keep restore points for this long [default: 7d]
+    #[arg(long, env = "JANGBU_BACKUP_RETENTION", value_name = "DURATION", value_parser = parse_duration_ms, help_heading = HEADING)]
+    backup_retention: Option<u64>,
+}
+
+impl NodeStoreArgs {
+    pub fn apply(&self, config: &mut ObjectStoreConfig) {
+        config.object_store = self.object_store.clone().or(config.object_store.take());
+        config.backup_interval_ms = self.backup_interval.unwrap_or(config.backup_interval_ms);
+        config.backup_retention_ms = self.backup_retention.unwrap_or(config.backup_retention_ms);
+        self.access.apply(config);
+    }
+}

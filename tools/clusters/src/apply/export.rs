@@ -1,0 +1,352 @@
+//! `jangbu cluster export`: writes the file of `jangbu apply` from a jangbu or Kafka cluster.
+//!
+//! Invariants:
+//! - A topic's entry does not depend on the source's broker defaults.
+//! - The file holds no secret, and no setting that jangbu refuses. What is left out is listed at its top.
+//! - The same cluster gives the same bytes.
+
+use std::collections::{BTreeMap, HashSet};
+
+use anyhow::Context;
+use futures_util::future::LocalBoxFuture;
+use jangbu_base::config::kafka::{Change, Scope, broker_config, is_dynamic, topic_config};
+use jangbu_cli::apply::{ExportArgs, Kind, Syntax};
+use jangbu_client::schema::Registry;
+use jangbu_client::{
+    AclPattern, AclPermission, AclResourceType, Client, ConfigEntry, ConfigResource, ConfigSource,
+    Error, ScramCredential,
+};
+use jangbu_connection::connect;
+use jangbu_connection::registry::{self, NotServed};
+use jangbu_terminal::output::{self, counted, say};
+use serde_json::{Map, Value, json};
+
+use super::configs::{Current, is_same, is_throttle};
+use super::document::{render::render, syntax_of};
+use super::file::access::{DEFAULT_ENTITY, RESOURCES};
+use super::file::is_internal;
+use super::file::schemas::check_setting;
+use super::target::Target;
+use super::{acls, replication, source};
+use crate::schema::refusals::check_name;
+use crate::schema::snapshot::{self, Snapshot};
+use crate::schema::text;
+
+/// Every topic gets these, whatever their source.
+const RETENTION: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
+/// Static broker configs that clients notice, and that jangbu takes only at startup.
+const NODE_SETTINGS: [&str; 2] = ["auto.create.topics.enable", "num.partitions"];
+
+#[derive(Default)]
+struct Export {
+    sections: Map<String, Value>,
+    /// What is left out, and whose it is.
+    omitted: BTreeMap<String, Vec<String>>,
+}
+
+/// Runs `jangbu cluster export`.
+pub fn run(args: &ExportArgs, json: bool) -> LocalBoxFuture<'_, anyhow::Result<()>> {
+    Box::pin(execute(args, json))
+}
+
+async fn execute(args: &ExportArgs, json: bool) -> anyhow::Result<()> {
+    let target = Target::new(connect(&args.brokers).await?, None, &args.brokers).await?;
+    let mut export = Export::default();
+    for kind in [Kind::Configs, Kind::Topics, Kind::Users, Kind::Acls, Kind::Quotas, Kind::Schemas]
+    {
+        if !args.skip.contains(&kind) {
+            let read = export.read(kind, &target, args).await;
+            read.with_context(|| {
+                format!("cannot export the {kind} (--skip {kind} leaves them out)")
+            })?;
+        }
+    }
+    let notes = export.notes();
+    notes.iter().for_each(|note| output::note(&format!("warning: {note}")));
+    let path = text::file(args.output.as_deref());
+    let syntax = args.format.or_else(|| syntax_of(path?)).unwrap_or(Syntax::Toml);
+    let is_json = path.map_or(json, |path| path.extension().is_some_and(|it| it == "json"));
+    let document = match is_json {
+        true => serde_json::to_string(&export.sections)?,
+        false => {
+            let header =
+                [vec!["# A cluster file for `jangbu apply`.".to_owned()], notes.clone()].concat();
+            format!("{}\n{}", header.join("\n# "), render(&export.sections, syntax))
+        }
+    };
+    if document.len() >= source::FILE_BYTES_MAX {
+        output::note("warning: the file is too large to apply; split it with --skip");
+    }
+    let Some(path) = path else { return Ok(output::line(&document)?) };
+    let written = snapshot::replace(path, (document + "\n").as_bytes());
+    written.with_context(|| format!("cannot write {}", path.display()))?;
+    let count = export.sections.get("topics").and_then(Value::as_array).map_or(0, Vec::len);
+    let said = format!("exported a cluster with {} to {}", counted(count, "topic"), path.display());
+    say(json, &said, json!({ "file": path.to_string_lossy(), "topics": count, "warnings": notes }))
+}
+
+impl Export {
+    async fn read(&mut self, kind: Kind, target: &Target, args: &ExportArgs) -> anyhow::Result<()> {
+        let client = &target.client;
+        let entries = match kind {
+            Kind::Configs => {
+                self.broker_configs(target).await?;
+                return self.groups(client).await;
+            }
+            Kind::Topics => Some(self.topics(client).await?),
+            Kind::Users => Some(users(client).await?),
+            Kind::Acls => rules(client).await?,
+            Kind::Quotas => Some(quotas(client).await?),
+            Kind::Schemas => match registry::client(&args.registry, &args.brokers).await {
+                Err(error) if error.is::<NotServed>() => {
+                    self.omit("the cluster", "schemas, since no --registry is given".to_owned());
+                    None
+                }
+                found => Some(self.schemas(&found?).await?),
+            },
+        };
+        self.sections.extend(
+            entries.map(|all| (kind.to_string(), all.into_iter().map(without_nulls).collect())),
+        );
+        Ok(())
+    }
+
+    fn omit(&mut self, owner: &str, what: String) {
+        self.omitted.entry(what).or_default().push(owner.to_owned());
+    }
+
+    fn notes(&self) -> Vec<String> {
+        let notes = self.omitted.iter().map(|(what, owners)| match owners.len() {
+            1 => format!("left out of {}: {what}", owners[0]),
+            count => format!("left out of {} and {} more: {what}", owners[0], count - 1),
+        });
+        notes.map(|note| output::visible(&note)).collect()
+    }
+
+    /// The `wanted` configs that jangbu accepts.
+    fn configs(
+        &mut self,
+        owner: &str,
+        scope: Scope,
+        has: &Current,
+        wanted: impl Fn(&ConfigEntry) -> bool,
+    ) -> Value {
+        let entries = has.0.values().filter(|entry| wanted(entry));
+        let mut pairs: Vec<_> = entries.map(|it| (it.name.as_str(), it.value.as_deref())).collect();
+        let accepts = |pairs| Change::Replace(pairs).apply(scope, &BTreeMap::new()).is_ok();
+        // Some values are valid only together.
+        let accepts_all = accepts(pairs.clone());
+        pairs.retain(|&(name, value)| {
+            let reason = match is_throttle(name) {
+                true => "which belongs to a reassignment",
+                false if accepts_all || accepts(vec![(name, value)]) => return true,
+                false => "which jangbu does not accept",
+            };
+            self.omit(owner, format!("{name}, {reason}"));
+            false
+        });
+        pairs.into_iter().map(|(name, value)| (name, typed(value.unwrap_or_default()))).collect()
+    }
+
+    async fn broker_configs(&mut self, target: &Target) -> anyhow::Result<()> {
+        let (has, owner) = (Current::of_brokers(target).await?, "the brokers");
+        let is_tuned = |it: &ConfigEntry| {
+            it.source == ConfigSource::Static
+                && differs(it, broker_config(&it.name).and_then(|it| it.default))
+        };
+        for entry @ ConfigEntry { name, source, .. } in has.0.values() {
+            if *source == ConfigSource::Other {
+                self.omit(owner, format!("{name}, which is set for a single broker"));
+            } else if is_tuned(entry) && NODE_SETTINGS.contains(&name.as_str()) {
+                let value = has.value(name).unwrap_or_default();
+                self.omit(owner, format!("{name}={value}, which is a node setting in jangbu"));
+            }
+        }
+        let configs = self.configs(owner, Scope::Broker, &has, |it| {
+            it.source == ConfigSource::Own
+                || (is_tuned(it) && is_dynamic(&it.name) && !is_sizing(&it.name))
+        });
+        self.sections.insert("broker_configs".to_owned(), configs);
+        Ok(())
+    }
+
+    async fn groups(&mut self, client: &Client) -> anyhow::Result<()> {
+        let mut names = match client.configured_groups().await {
+            Err(Error::Unsupported { .. }) => return Ok(()),
+            other => other?,
+        };
+        names.sort_unstable();
+        let resources: Vec<_> = names.iter().cloned().map(ConfigResource::Group).collect();
+        let groups =
+            names.iter().zip(Current::of_each(client, &resources).await?).map(|(name, has)| {
+                let configs = self.configs(&format!("group {name}"), Scope::Group, &has, |it| {
+                    has.is_own(&it.name)
+                });
+                json!({ "name": name, "configs": configs })
+            });
+        let groups = groups.collect();
+        self.sections.insert("groups".to_owned(), groups);
+        Ok(())
+    }
+
+    async fn topics(&mut self, client: &Client) -> anyhow::Result<Vec<Value>> {
+        let mut all = client.list_topics_at_controller().await?;
+        all.retain(|topic| !is_internal(topic));
+        let resources: Vec<_> =
+            all.iter().map(|it| ConfigResource::Topic(it.name.clone())).collect();
+        let entries =
+            all.iter().zip(Current::of_each(client, &resources).await?).map(|(topic, has)| {
+                let configs =
+                    self.configs(&format!("topic {}", topic.name), Scope::Topic, &has, |it| {
+                        it.source == ConfigSource::Own
+                            || RETENTION.contains(&it.name.as_str())
+                            || topic_config(&it.name)
+                                .map_or(it.source != ConfigSource::Default, |known| {
+                                    differs(it, known.default)
+                                })
+                    });
+                json!({
+                    "name": topic.name,
+                    "partitions": topic.partitions.len(),
+                    "replication_factor": replication::factor(topic),
+                    "configs": configs,
+                })
+            });
+        Ok(entries.collect())
+    }
+
+    async fn schemas(&mut self, registry: &Registry) -> anyhow::Result<Vec<Value>> {
+        let (snapshot, mut entries) = (Snapshot::fetch(registry).await?, Vec::new());
+        let global = self.settings("the registry", &snapshot.global, json!({}));
+        self.sections.insert("registry".to_owned(), without_nulls(global));
+        for snapshot::Subject { name, scope, versions } in &snapshot.subjects {
+            if let Err(reason) = check_name(name) {
+                self.omit(&format!("subject {name}"), format!("every version, since {reason}"));
+                continue;
+            }
+            let first = json!({ "subject": name, "mode": scope.mode });
+            let mut first = Some(self.settings(&format!("subject {name}"), scope, first));
+            for snapshot::Entry { stored, deleted } in versions {
+                let mut entry = first.take().unwrap_or_else(|| json!({ "subject": name }));
+                let definition = &stored.definition;
+                (entry["version"], entry["id"]) = (json!(stored.version), json!(stored.id));
+                (entry["guid"], entry["deleted"]) =
+                    (json!(stored.guid), json!(deleted.then_some(true)));
+                (entry["type"], entry["schema"]) =
+                    (json!(definition.schema_type), json!(definition.schema));
+                entry["references"] =
+                    json!(Some(&definition.references).filter(|it| !it.is_empty()));
+                // As JSON text, since TOML has no null.
+                entry["metadata"] = json!(definition.metadata.as_ref().map(Value::to_string));
+                entry["rule_set"] = json!(definition.rule_set.as_ref().map(Value::to_string));
+                entries.push(entry);
+            }
+        }
+        Ok(entries)
+    }
+
+    fn settings(&mut self, owner: &str, scope: &snapshot::Scope, mut entry: Value) -> Value {
+        let (known, unknown): (Map<_, _>, Map<_, _>) = scope
+            .config
+            .other
+            .clone()
+            .into_iter()
+            .partition(|(name, it)| check_setting(entry["subject"].as_str(), name, it).is_ok());
+        for name in unknown.keys() {
+            self.omit(owner, format!("{name}, which jangbu does not accept"));
+        }
+        entry["compatibility"] = json!(scope.config.compatibility);
+        entry["config"] = json!((!known.is_empty()).then(|| Value::Object(known).to_string()));
+        entry
+    }
+}
+
+fn differs(entry: &ConfigEntry, default: Option<&str>) -> bool {
+    entry
+        .value
+        .as_deref()
+        .is_some_and(|value| default.is_none_or(|it| !is_same(&entry.name, it, value)))
+}
+
+/// Whether a static config follows from the number and size of the source's machines.
+fn is_sizing(name: &str) -> bool {
+    is_throttle(name)
+        || name == "max.connections"
+        || name.ends_with(".replication.factor")
+        || name.ends_with(".num.partitions")
+}
+
+/// A number or boolean if that is spelled the same.
+fn typed(text: &str) -> Value {
+    let value = text.parse::<Value>().ok().filter(|it| it.is_i64() || it.is_boolean());
+    value.unwrap_or_else(|| text.into())
+}
+
+fn without_nulls(mut entry: Value) -> Value {
+    if let Value::Object(fields) = &mut entry {
+        fields.retain(|_, value| !value.is_null());
+    }
+    entry
+}
+
+async fn users(client: &Client) -> anyhow::Result<Vec<Value>> {
+    let mut taken = HashSet::new();
+    let entries = client.list_users().await?.into_iter().map(|user| {
+        let stem = user.name.replace(|it: char| !it.is_ascii_alphanumeric(), "_").to_uppercase();
+        let mut variable = format!("JANGBU_USER_{stem}_PASSWORD");
+        if !taken.insert(variable.clone()) {
+            variable = format!("{variable}_{}", taken.len());
+            taken.insert(variable.clone());
+        }
+        let mechanisms: Value =
+            user.credentials.iter().map(|it| it.mechanism.to_string()).collect();
+        let iterations = user.credentials.first().map(|it| it.iterations).filter(|count| {
+            *count != ScramCredential::ITERATIONS_MIN
+                && user.credentials.iter().all(|it| it.iterations == *count)
+        });
+        json!({
+            "name": user.name,
+            "password_env": variable,
+            "mechanisms": mechanisms,
+            "iterations": iterations,
+        })
+    });
+    Ok(entries.collect())
+}
+
+/// One entry for the ACLs that differ only in their operation. `None` without an authorizer.
+async fn rules(client: &Client) -> anyhow::Result<Option<Vec<Value>>> {
+    let Some(all) = acls::existing(client).await? else { return Ok(None) };
+    let mut rules = BTreeMap::<_, Vec<_>>::new();
+    for acl in all {
+        let operations = rules.entry((acl.principal, acl.resource, acl.host, acl.permission));
+        operations.or_default().push(acl.operation.to_string().to_lowercase());
+    }
+    let entries = rules.into_iter().map(|((principal, resource, host, permission), operations)| {
+        let known = RESOURCES.into_iter().find(|(_, kind)| *kind == resource.kind);
+        let (key, kind) =
+            known.with_context(|| format!("unknown resource type {}", resource.kind))?;
+        Ok(json!({
+            "principal": principal,
+            key: if kind == AclResourceType::Cluster { json!(true) } else { json!(resource.name) },
+            "pattern": (resource.pattern == AclPattern::Prefixed).then_some("prefixed"),
+            "host": (host != "*").then_some(host),
+            "permission": (permission != AclPermission::Allow).then_some("deny"),
+            "operations": operations,
+        }))
+    });
+    entries.collect::<anyhow::Result<_>>().map(Some)
+}
+
+async fn quotas(client: &Client) -> anyhow::Result<Vec<Value>> {
+    let entries = client.quotas().await?.into_iter().map(|(entity, limits)| {
+        let names = entity.0.iter().rev();
+        let names = names.map(|(kind, name)| {
+            (kind.replace('-', "_"), json!(name.as_deref().unwrap_or(DEFAULT_ENTITY)))
+        });
+        names
+            .chain(limits.into_iter().map(|(key, limit)| (key, typed(&limit.to_string()))))
+            .collect::<Value>()
+    });
+    Ok(entries.collect())
+}

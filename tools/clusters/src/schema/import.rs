@@ -1,0 +1,211 @@
+//! `jangbu schema import`: copies a snapshot into a registry with its ids and versions.
+//!
+//! Invariants:
+//! - Nothing is written if the plan has a conflict.
+//! - The global mode is IMPORT during the writes, so that no registration takes an id that is still to come.
+//! - Every mode that was changed for that is restored, also after a failure or a first interrupt.
+//!
+//! The source's global mode is not copied: a registry is usually made read-only to be migrated.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use anyhow::{Context, bail, ensure};
+use jangbu_cli::schema::ImportArgs;
+use jangbu_client::schema::{Mode, Registry, RegistryConfig};
+use jangbu_terminal::progress::{Progress, Unit};
+use jangbu_terminal::{explain, output, stop};
+use serde_json::json;
+
+use super::plan::{Plan, Step, covers, describe};
+use super::snapshot::Snapshot;
+use super::{BadInput, connect, context, counted, found};
+use crate::registry_checks::is_same_contract;
+
+pub(super) async fn run(args: &ImportArgs, json: bool) -> anyhow::Result<()> {
+    let mut source = match &args.from {
+        Some(urls) => {
+            let registry = Registry::new(RegistryConfig::for_urls(urls))?;
+            Snapshot::fetch(&registry).await.context("cannot read the registry of --from")?
+        }
+        None => Snapshot::read(args.file.as_deref())?,
+    };
+    if let Some(name) = &args.context {
+        context::select(&mut source, name)?;
+    }
+    let target = connect(&args.target).await?;
+    let plan = Plan::new(&source, &target, !args.schemas_only).await?;
+    if !plan.conflicts.is_empty() {
+        return refuse(&plan, json);
+    }
+    if !args.dry_run {
+        apply(&plan, &target, json).await?;
+    }
+    warn(&source, &plan);
+    report(&source, &plan, args.dry_run, json)
+}
+
+fn refuse(plan: &Plan<'_>, json: bool) -> anyhow::Result<()> {
+    let conflicts = &plan.conflicts;
+    if json {
+        // The exit code must report the conflicts even if standard output is closed.
+        let _ = output::json_line(&json!({ "conflicts": conflicts }));
+    } else {
+        for conflict in conflicts {
+            output::note(&format!("conflict: {}", output::visible(conflict)));
+        }
+    }
+    let message = format!(
+        "nothing was imported because of {}; correct an export of the source, or permanently delete what conflicts in the target",
+        counted(conflicts.len(), "conflict")
+    );
+    ensure!(!plan.has_invalid_schema, BadInput(message));
+    bail!(message)
+}
+
+pub(crate) async fn apply(plan: &Plan<'_>, target: &Registry, json: bool) -> anyhow::Result<()> {
+    let (is_stopped, mut changed) = (stop::noted(), Vec::new());
+    let mut progress = Progress::new(plan.steps.len() as u64, Unit::Items("changes applied"));
+    let mut outcome = write(plan, target, &mut changed, &mut progress, &is_stopped).await;
+    progress.finish();
+    for (subject, mode) in changed {
+        let restored = target.set_mode(subject, mode, true).await.with_context(|| {
+            let subject = subject.map(|subject| format!(" {subject:?}")).unwrap_or_default();
+            format!("cannot restore the mode (run `jangbu schema config{subject} --mode {mode}`)")
+        });
+        explain::go_on(restored, &mut outcome, json);
+    }
+    outcome?;
+    for &(subject, mode) in &plan.new_modes {
+        let set = target.set_mode(Some(subject), mode, true).await;
+        set.with_context(|| format!("cannot copy the mode of {subject:?}"))?;
+    }
+    Ok(())
+}
+
+/// Runs the steps. A mode is added to `changed` before it is replaced, because a failed request may have taken effect.
+async fn write<'a>(
+    plan: &Plan<'a>,
+    target: &Registry,
+    changed: &mut Vec<(Option<&'a str>, Mode)>,
+    progress: &mut Progress,
+    is_stopped: &AtomicBool,
+) -> anyhow::Result<()> {
+    let mut modes = plan.old_modes.clone();
+    for (done, step) in plan.steps.iter().enumerate() {
+        ensure!(
+            !is_stopped.load(Ordering::Relaxed),
+            "interrupted; run the command again to continue"
+        );
+        for scope in [None, step.subject()] {
+            if let Some(mode) = modes.remove(&scope).filter(|mode| *mode != Mode::Import) {
+                changed.push((scope, mode));
+                let entered = target.set_mode(scope, Mode::Import, true).await;
+                if entered.as_ref().is_err_and(|error| !error.is_retriable()) {
+                    changed.pop();
+                }
+                entered.context("cannot enter IMPORT mode")?;
+            }
+        }
+        take(step, target).await?;
+        if progress.is_due() {
+            progress.show(done as u64 + 1, 0);
+        }
+    }
+    Ok(())
+}
+
+async fn take(step: &Step<'_>, target: &Registry) -> anyhow::Result<()> {
+    match *step {
+        Step::Add(stored) => {
+            let add = async {
+                target.import(stored).await?;
+                let kept = found(target.version_or_deleted(&stored.subject, stored.version).await)?;
+                let Some(kept) = kept.filter(|kept| kept.id == stored.id) else {
+                    bail!("the target stored it under another id or version");
+                };
+                let (has, wanted) = (&kept.definition, &stored.definition);
+                if !is_same_contract([has, wanted].map(|it| [&it.metadata, &it.rule_set]))
+                    || stored.guid.is_some() && kept.guid != stored.guid
+                {
+                    let what = describe(stored);
+                    output::note(&format!(
+                        "warning: the target did not keep the GUID, metadata or rules of {what}"
+                    ));
+                }
+                Ok(())
+            };
+            add.await.with_context(|| {
+                format!("cannot import {} with id {}", describe(stored), stored.id)
+            })
+        }
+        Step::SoftDelete(stored) => {
+            let deleted =
+                found(target.delete_version(&stored.subject, stored.version, false).await);
+            deleted.map(drop).with_context(|| format!("cannot soft-delete {}", describe(stored)))
+        }
+        Step::Configure(subject, settings) => {
+            let what = subject.map_or_else(|| "the registry".to_owned(), |it| format!("{it:?}"));
+            let set = target.set_settings(subject, settings).await;
+            set.with_context(|| format!("cannot copy the settings of {what}"))?;
+            if !covers(&target.settings(subject).await?, settings) {
+                output::note(&format!("warning: the target did not keep all settings of {what}"));
+            }
+            Ok(())
+        }
+    }
+}
+
+/// Reports where the target still differs from the source, or from a usable registry.
+fn warn(source: &Snapshot, plan: &Plan<'_>) {
+    if plan.deleted_in_target > 0 {
+        let versions = counted(plan.deleted_in_target, "version");
+        output::note(&format!(
+            "warning: not restored because soft-deleted in the target: {versions}"
+        ));
+    }
+    match (plan.old_modes.get(&None), source.global.mode) {
+        (Some(Mode::Import), _) => output::note(
+            "warning: the registry was already in IMPORT mode; leave it with `jangbu schema config --mode readwrite`",
+        ),
+        (Some(&has), Some(wanted)) if has != wanted => {
+            output::note(&format!(
+                "note: the source's global mode is {wanted}; the target's stays {has}"
+            ));
+        }
+        _ => {}
+    }
+}
+
+fn report(source: &Snapshot, plan: &Plan<'_>, dry_run: bool, json: bool) -> anyhow::Result<()> {
+    let (mut added, mut deleted, mut settings) = (0, 0, plan.new_modes.len());
+    for step in &plan.steps {
+        match step {
+            Step::Add(_) => added += 1,
+            Step::SoftDelete(_) => deleted += 1,
+            Step::Configure(..) => settings += 1,
+        }
+    }
+    if json {
+        return Ok(output::json_line(&json!({
+            "subjects": source.subjects.len(),
+            "imported": added,
+            "already_present": plan.present,
+            "soft_deleted": deleted,
+            "settings_changed": settings,
+            "dry_run": dry_run,
+        }))?);
+    }
+    output::line(&format!(
+        "{} {} of {}: {} already present, {} soft-deleted, {} copied",
+        if dry_run { "would import" } else { "imported" },
+        counted(added, "version"),
+        counted(source.subjects.len(), "subject"),
+        output::grouped(plan.present as u64),
+        output::grouped(deleted),
+        counted(settings, "setting"),
+    ))?;
+    if dry_run {
+        output::note("dry run: nothing was changed; omit --dry-run to apply");
+    }
+    Ok(())
+}

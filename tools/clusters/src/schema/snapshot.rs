@@ -1,0 +1,223 @@
+//! The whole content of a registry, its form as a file, and `jangbu schema export`.
+//!
+//! The file is one JSON document, so a truncated one is refused. A snapshot is read subject by subject and is not atomic.
+//! The API cannot list the settings of a subject that has no versions, so those are missing from it.
+
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::Path;
+
+use anyhow::{Context, bail};
+use jangbu_cli::schema::ExportArgs;
+use jangbu_client::schema::{Error, Mode, Registry, Settings, SubjectVersion};
+use jangbu_terminal::output;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::{BadInput, connect, context, counted, found, read_each, text};
+
+pub(crate) const FORMAT: &str = "jangbu-schemas/1";
+/// The schema text in a snapshot, which is held in memory.
+const SCHEMA_BYTES_MAX: usize = 512 << 20;
+/// The size of its file.
+const FILE_BYTES_MAX: usize = 2 * SCHEMA_BYTES_MAX;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Snapshot {
+    format: String,
+    #[serde(flatten)]
+    pub global: Scope,
+    /// The settings of schema contexts.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub contexts: BTreeMap<String, Settings>,
+    pub subjects: Vec<Subject>,
+}
+
+/// What a registry and each subject can set.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Scope {
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub config: Settings,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub mode: Option<Mode>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Subject {
+    pub name: String,
+    #[serde(flatten)]
+    pub scope: Scope,
+    pub versions: Vec<Entry>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Entry {
+    #[serde(flatten)]
+    pub stored: SubjectVersion,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub deleted: bool,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+impl Scope {
+    /// The subject that this one is an alias of.
+    pub(super) fn alias(&self) -> Option<&str> {
+        self.config.other.get("alias")?.as_str().filter(|target| !target.is_empty())
+    }
+
+    pub(crate) async fn fetch(registry: &Registry, subject: Option<&str>) -> anyhow::Result<Self> {
+        let mut config = registry.settings(subject).await?;
+        config.other.retain(|_, value| !value.is_null());
+        Ok(Self { config, mode: registry.mode(subject).await? })
+    }
+}
+
+impl Subject {
+    /// It has no versions if it does not exist or is an alias.
+    pub(crate) async fn fetch(registry: &Registry, name: &str) -> anyhow::Result<Self> {
+        let fetch = async {
+            let scope = Scope::fetch(registry, Some(name)).await?;
+            if scope.alias().is_some() {
+                return Ok(Self { name: name.to_owned(), scope, versions: Vec::new() });
+            }
+            let mut numbers = found(registry.versions(name, true).await)?.unwrap_or_default();
+            numbers.sort_unstable();
+            let live = match numbers.is_empty() {
+                true => Vec::new(),
+                false => found(registry.versions(name, false).await)?.unwrap_or_default(),
+            };
+            let mut versions = Vec::new();
+            for number in numbers {
+                let stored = found(registry.version_or_deleted(name, number).await)?;
+                versions.extend(
+                    stored.map(|stored| Entry { stored, deleted: !live.contains(&number) }),
+                );
+            }
+            anyhow::Ok(Self { name: name.to_owned(), scope, versions })
+        };
+        fetch.await.with_context(|| format!("cannot read subject {name:?}"))
+    }
+}
+
+impl Snapshot {
+    pub(crate) async fn fetch(registry: &Registry) -> anyhow::Result<Self> {
+        let mut names = registry.subjects(true).await?;
+        names.sort_unstable();
+        names.dedup();
+        let bytes = Cell::new(0);
+        let subjects = read_each(&names, "subjects read", async |name| {
+            let subject = Subject::fetch(registry, name).await?;
+            if subject.scope.alias().is_some() {
+                output::note(&format!(
+                    "warning: the alias of {name:?} hides its own versions, which are left out"
+                ));
+            }
+            let texts = subject.versions.iter().map(|entry| entry.stored.definition.schema.len());
+            bytes.set(bytes.get() + texts.sum::<usize>());
+            if bytes.get() > SCHEMA_BYTES_MAX {
+                bail!("the registry holds more than {SCHEMA_BYTES_MAX} bytes of schemas");
+            }
+            Ok(subject)
+        });
+        let subjects = subjects.await?;
+        let mut contexts = BTreeMap::new();
+        let named = names.iter().map(|name| context::of(name)).filter(|name| !name.is_empty());
+        for name in named.collect::<BTreeSet<_>>() {
+            match registry.settings(Some(&format!(":.{name}:"))).await {
+                // The registry has no contexts, only subjects that look as if it had.
+                Err(Error::Rejected { status: 422, .. }) => {}
+                settings => drop(contexts.insert(name.to_owned(), settings?)),
+            }
+        }
+        Ok(Self {
+            format: FORMAT.to_owned(),
+            global: Scope::fetch(registry, None).await?,
+            contexts,
+            subjects,
+        })
+    }
+
+    /// Reads a file or standard input.
+    pub(super) fn read(argument: Option<&Path>) -> anyhow::Result<Self> {
+        let parsed = serde_json::from_str::<Self>(&text::read(argument, FILE_BYTES_MAX)?);
+        let checked = parsed.map_err(|error| error.to_string()).and_then(Self::checked);
+        Ok(checked.map_err(|reason| {
+            let (name, reason) = (text::name(argument), output::visible(&reason));
+            BadInput(format!("{name} is not a file of `jangbu schema export`: {reason}"))
+        })?)
+    }
+
+    fn checked(mut self) -> Result<Self, String> {
+        if self.format != FORMAT {
+            return Err(format!("its format is {:?}, not {FORMAT:?}", self.format));
+        }
+        self.subjects.sort_by(|a, b| a.name.cmp(&b.name));
+        if let Some(pair) = self.subjects.windows(2).find(|pair| pair[0].name == pair[1].name) {
+            return Err(format!("subject {:?} is listed twice", pair[0].name));
+        }
+        for Subject { name, versions, .. } in &mut self.subjects {
+            versions.sort_by_key(|entry| entry.stored.version);
+            let mut previous = 0;
+            for Entry { stored, .. } in versions {
+                if stored.subject != *name || stored.version <= previous || stored.id < 0 {
+                    return Err(format!(
+                        "version {} of subject {name:?} is repeated, or has an invalid number, id or subject",
+                        stored.version
+                    ));
+                }
+                previous = stored.version;
+            }
+        }
+        Ok(self)
+    }
+
+    pub(crate) fn entries(&self) -> impl Iterator<Item = &Entry> {
+        self.subjects.iter().flat_map(|subject| &subject.versions)
+    }
+}
+
+pub(super) async fn export(args: &ExportArgs, json: bool) -> anyhow::Result<()> {
+    let snapshot = Snapshot::fetch(&connect(&args.target).await?).await?;
+    let Some(path) = text::file(args.file.as_deref()) else {
+        let serialize = if json { serde_json::to_string } else { serde_json::to_string_pretty };
+        return Ok(output::line(&serialize(&snapshot)?)?);
+    };
+    let document = serde_json::to_string_pretty(&snapshot)? + "\n";
+    replace(path, document.as_bytes())
+        .with_context(|| format!("cannot write {}", path.display()))?;
+    let (subjects, versions) = (snapshot.subjects.len(), snapshot.entries().count());
+    if json {
+        let file = path.to_string_lossy();
+        return Ok(output::json_line(
+            &json!({ "file": file, "subjects": subjects, "versions": versions }),
+        )?);
+    }
+    let (subjects, versions) = (counted(subjects, "subject"), counted(versions, "version"));
+    Ok(output::line(&format!("exported {versions} of {subjects} to {}", path.display()))?)
+}
+
+/// A failure leaves an earlier export intact. Links, pipes and devices are written in place.
+pub(crate) fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let existing = fs::symlink_metadata(path).ok();
+    if existing.as_ref().is_some_and(|existing| !existing.is_file()) {
+        return fs::write(path, bytes);
+    }
+    let temporary = path.with_added_extension(format!("{}.tmp", std::process::id()));
+    let written = File::create(&temporary).and_then(|mut file| {
+        if let Some(existing) = existing {
+            file.set_permissions(existing.permissions())?;
+        }
+        file.write_all(bytes)?;
+        file.sync_all()?;
+        fs::rename(&temporary, path)
+    });
+    if written.is_err() {
+        let _ = fs::remove_file(&temporary);
+    }
+    written
+}

@@ -1,0 +1,278 @@
+//! TLS and SASL settings from one source, how sources override each other, and the client's `Security` for the result.
+//!
+//! Invariants:
+//! - A stored password is used only for the user that it is stored with, and a stored key only with its certificate.
+//! - The environment's password is used only if `JANGBU_USER` is unset or names the same user.
+
+use std::fmt;
+use std::path::PathBuf;
+
+use anyhow::bail;
+use jangbu_cli::{ClientSecurityArgs, SaslMechanism};
+use jangbu_client::{Sasl, Security, TlsConfig};
+use jangbu_terminal::explain::BadUsage;
+use jangbu_terminal::secret::{self, variable};
+
+/// A password, token, certificate or key.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) enum Source {
+    File(PathBuf),
+    Text(String),
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Settings {
+    /// TLS even without any certificate.
+    pub tls: bool,
+    pub tls_ca: Option<Source>,
+    pub tls_ca_password: Option<Source>,
+    pub tls_cert: Option<Source>,
+    pub tls_key: Option<Source>,
+    pub tls_key_password: Option<Source>,
+    pub user: Option<String>,
+    pub password: Option<Source>,
+    pub mechanism: Option<SaslMechanism>,
+    pub token: Option<Source>,
+}
+
+impl fmt::Debug for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::File(path) => path.fmt(f),
+            Self::Text(_) => f.write_str("[redacted]"),
+        }
+    }
+}
+
+impl Source {
+    fn read(&self) -> anyhow::Result<String> {
+        match self {
+            Self::File(path) => secret::read(path),
+            Self::Text(text) => Ok(text.clone()),
+        }
+    }
+}
+
+impl Settings {
+    pub(super) fn from_flags(flags: &ClientSecurityArgs) -> Self {
+        let file = |path: &Option<PathBuf>| path.clone().map(Source::File);
+        Self {
+            tls: flags.tls,
+            tls_ca: file(&flags.tls_ca),
+            tls_ca_password: file(&flags.tls_ca_password_file),
+            tls_cert: file(&flags.tls_cert),
+            tls_key: file(&flags.tls_key),
+            tls_key_password: file(&flags.tls_key_password_file),
+            user: flags.user.clone(),
+            password: file(&flags.password_file),
+            mechanism: flags.sasl_mechanism,
+            token: file(&flags.token_file),
+        }
+    }
+
+    /// Without the password, which [`Self::with_secret_variables`] adds.
+    pub(super) fn from_variables() -> anyhow::Result<Self> {
+        let file = |name| variable(name).map(|path| Source::File(path.into()));
+        let tls = match variable("JANGBU_CLIENT_TLS").map(|it| it.to_ascii_lowercase()).as_deref() {
+            Some("true" | "yes" | "on" | "1") => true,
+            Some("false" | "no" | "off" | "0") | None => false,
+            Some(_) => bail!(BadUsage("JANGBU_CLIENT_TLS must be true or false")),
+        };
+        let user = variable("JANGBU_USER");
+        Ok(Self {
+            tls,
+            tls_ca: file("JANGBU_CLIENT_TLS_CA"),
+            tls_cert: file("JANGBU_CLIENT_TLS_CERT"),
+            tls_key: file("JANGBU_CLIENT_TLS_KEY"),
+            token: variable("JANGBU_TOKEN").filter(|_| user.is_none()).map(Source::Text),
+            user,
+            ..Self::default()
+        })
+    }
+
+    /// These settings, completed by those of `base`.
+    pub(super) fn over(self, mut base: Self) -> Self {
+        if self.tls_cert.is_some() {
+            (base.tls_key, base.tls_key_password) = (None, None);
+        }
+        if self.tls_ca.is_some() {
+            base.tls_ca_password = None;
+        }
+        if self.token.is_some() {
+            (base.user, base.password, base.mechanism) = (None, None, None);
+        } else if self.user.is_some() {
+            base.token = None;
+            base.password = base.password.filter(|_| self.user == base.user);
+            base.mechanism = base.mechanism.filter(|it| *it != SaslMechanism::OAuthBearer);
+        }
+        Self {
+            tls: self.tls || base.tls,
+            tls_ca: self.tls_ca.or(base.tls_ca),
+            tls_ca_password: self.tls_ca_password.or(base.tls_ca_password),
+            tls_cert: self.tls_cert.or(base.tls_cert),
+            tls_key: self.tls_key.or(base.tls_key),
+            tls_key_password: self.tls_key_password.or(base.tls_key_password),
+            user: self.user.or(base.user),
+            password: self.password.or(base.password),
+            mechanism: self.mechanism.or(base.mechanism),
+            token: self.token.or(base.token),
+        }
+    }
+
+    /// Takes a missing password or token from the environment.
+    pub(super) fn with_secret_variables(mut self) -> Self {
+        let text = |name| variable(name).map(Source::Text);
+        self.tls_ca_password =
+            self.tls_ca_password.or_else(|| text("JANGBU_CLIENT_TLS_CA_PASSWORD"));
+        self.tls_key_password =
+            self.tls_key_password.or_else(|| text("JANGBU_CLIENT_TLS_KEY_PASSWORD"));
+        let is_for_user = |user: &String| variable("JANGBU_USER").is_none_or(|it| it == *user);
+        if self.mechanism == Some(SaslMechanism::OAuthBearer) {
+            self.token = self.token.or_else(|| variable("JANGBU_TOKEN").map(Source::Text));
+        } else if self.user.as_ref().is_some_and(is_for_user) {
+            self.password = self.password.or_else(|| variable("JANGBU_PASSWORD").map(Source::Text));
+        }
+        self
+    }
+
+    pub(super) fn uses_tls(&self) -> bool {
+        self.tls || self.tls_ca.is_some() || self.tls_cert.is_some() || self.tls_key.is_some()
+    }
+
+    /// Reads the files. A missing password is asked for, with `place` at the end of the prompt.
+    pub(super) fn security(&self, place: &str) -> anyhow::Result<Security> {
+        let mut security = Security::default();
+        if self.uses_tls() {
+            security = security.with_tls(&self.tls_config()?).map_err(name_password_flags)?;
+        }
+        Ok(match self.sasl(place)? {
+            Some(sasl) => security.with_sasl(sasl),
+            None => security,
+        })
+    }
+
+    fn tls_config(&self) -> anyhow::Result<TlsConfig> {
+        let mut config = TlsConfig::default();
+        if let Some(password) = &self.tls_ca_password {
+            config = config.with_ca_password(password.read()?);
+        }
+        if let Some(password) = &self.tls_key_password {
+            config = config.with_key_password(password.read()?);
+        }
+        let config = match self.tls_ca.clone() {
+            Some(Source::File(path)) => config.with_ca_file(path),
+            Some(Source::Text(pem)) => config.with_ca_pem(pem),
+            None => config,
+        };
+        let config = match self.tls_cert.clone() {
+            Some(Source::File(path)) => config.with_cert_file(path),
+            Some(Source::Text(pem)) => config.with_cert_pem(pem),
+            None => config,
+        };
+        Ok(match self.tls_key.clone() {
+            Some(Source::File(path)) => config.with_key_file(path),
+            Some(Source::Text(pem)) => config.with_key_pem(pem),
+            None => config,
+        })
+    }
+
+    fn sasl(&self, place: &str) -> anyhow::Result<Option<Sasl>> {
+        let login: fn(String, String) -> Sasl = match self.mechanism {
+            None if self.token.is_some() => return self.oauth_bearer().map(Some),
+            None if self.user.is_none() && self.password.is_none() => return Ok(None),
+            Some(SaslMechanism::OAuthBearer) => return self.oauth_bearer().map(Some),
+            Some(SaslMechanism::Plain) => Sasl::plain,
+            Some(SaslMechanism::ScramSha256) => Sasl::scram_sha_256,
+            Some(SaslMechanism::ScramSha512) | None => Sasl::scram_sha_512,
+        };
+        let Some(user) = self.user.clone().filter(|user| !user.is_empty()) else {
+            bail!(BadUsage("a login with a password needs a user name; use --user or JANGBU_USER"));
+        };
+        let password = match &self.password {
+            Some(source) => source.read()?,
+            None => secret::prompt(&format!("Password for {user}{place}"))?.ok_or(BadUsage(
+                "no password; use --password-file, JANGBU_PASSWORD, or password_file in the named cluster",
+            ))?,
+        };
+        Ok(Some(login(user, password)))
+    }
+
+    fn oauth_bearer(&self) -> anyhow::Result<Sasl> {
+        let Some(source) = self.token.clone() else {
+            bail!(BadUsage("OAUTHBEARER needs a token; use --token-file or JANGBU_TOKEN"));
+        };
+        // Fails now, and not as an unreachable broker.
+        source.read()?;
+        Ok(Sasl::oauth_bearer(move || std::future::ready(source.read())))
+    }
+}
+
+/// The client crate's error cannot name this program's settings.
+fn name_password_flags(mut error: jangbu_client::Error) -> jangbu_client::Error {
+    if let jangbu_client::Error::Invalid(reason) = &mut error
+        && reason.ends_with(&jangbu_wire::keystore::Error::NoPassword.to_string())
+    {
+        reason
+            .push_str("; use --tls-key-password-file, or --tls-ca-password-file for a trust store");
+    }
+    error
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{SaslMechanism, Settings, Source};
+
+    fn text(text: &str) -> Option<Source> {
+        Some(Source::Text(text.to_owned()))
+    }
+
+    fn user(name: &str) -> Settings {
+        Settings { user: Some(name.to_owned()), ..Settings::default() }
+    }
+
+    fn profile() -> Settings {
+        Settings {
+            tls_ca: text("ca"),
+            tls_cert: text("cert"),
+            tls_key: text("key"),
+            password: text("hunter2"),
+            mechanism: Some(SaslMechanism::Plain),
+            ..user("admin")
+        }
+    }
+
+    #[test]
+    fn a_stored_password_stays_with_its_user() {
+        assert_eq!(user("admin").over(profile()), profile());
+        let expected = Settings { user: Some("bob".into()), password: None, ..profile() };
+        assert_eq!(user("bob").over(profile()), expected);
+        assert!(!format!("{:?}", profile()).contains("hunter2"));
+    }
+
+    #[test]
+    fn a_token_and_a_user_replace_each_other() {
+        let token = Settings { token: text("t"), ..Settings::default() }.over(profile());
+        assert_eq!(token.sasl("").unwrap().unwrap().mechanism(), "OAUTHBEARER");
+        assert_eq!((&token.user, &token.password, &token.tls_ca), (&None, &None, &text("ca")));
+        let bob = Settings { password: text("p"), ..user("bob") }.over(token);
+        assert_eq!(bob.sasl("").unwrap().unwrap().mechanism(), "SCRAM-SHA-512");
+    }
+
+    #[test]
+    fn another_certificate_does_not_inherit_the_key() {
+        let other = Settings { tls_cert: text("other"), ..Settings::default() }.over(profile());
+        assert_eq!((other.tls_cert, other.tls_key), (text("other"), None));
+    }
+
+    #[test]
+    fn incomplete_credentials_are_refused_and_not_dropped() {
+        assert!(Settings::default().sasl("").unwrap().is_none());
+        for settings in [
+            Settings { password: text("p"), ..Settings::default() },
+            Settings { mechanism: Some(SaslMechanism::Plain), ..Settings::default() },
+            Settings { mechanism: Some(SaslMechanism::OAuthBearer), ..user("a") },
+        ] {
+            assert!(settings.sasl("").is_err(), "{settings:?}");
+        }
+    }
+}

@@ -1,0 +1,283 @@
+//! Rows of a table as JSON objects, by the names in its header.
+//!
+//! Invariants:
+//! - A file whose delimiter or header is in doubt is refused before its first row is returned.
+//! - No value is dropped without an error, and no line above the header without a warning.
+//!
+//! Not here: splitting text into cells (`tokenizer.rs`), finding the delimiter (`dialect.rs`) and the header
+//! (`layout.rs`), reading spreadsheets (`workbook.rs`).
+
+mod dialect;
+mod layout;
+#[cfg(test)]
+pub(super) mod tests;
+mod tokenizer;
+
+use std::collections::HashSet;
+use std::io::{BufRead, Chain, Cursor, Read};
+
+use anyhow::bail;
+use bytes::Bytes;
+use jangbu_client::Record;
+
+use super::encode::Encoder;
+use super::input::{Bad, ENCODING_HINT, Options, Reader, Row, Text};
+use super::records;
+use tokenizer::{Cells, Tokenizer};
+
+/// Columns that a message lists.
+const LISTED_MAX: usize = 100;
+
+/// First cells that mark the last row as a sum of the others.
+const TOTALS: [&str; 5] = ["total", "totals", "total:", "grand total", "sum"];
+
+/// Opens delimited text and reads its header.
+pub(super) fn open(text: Text, options: &Options) -> anyhow::Result<Box<dyn Reader>> {
+    let source = if text.is_live() { Source::Pipe } else { Source::File };
+    Ok(Box::new(CsvRows::open(text, source, options)?))
+}
+
+/// Opens a worksheet that was converted to CSV. Its rows may be shorter than the header.
+pub(super) fn open_sheet(
+    from: impl BufRead + 'static,
+    options: &Options,
+) -> anyhow::Result<Box<dyn Reader>> {
+    Ok(Box::new(CsvRows::open(from, Source::Sheet, options)?))
+}
+
+/// The bytes that a cell of an exported record stands for.
+pub(super) fn bytes(cell: &str) -> Result<Option<Bytes>, String> {
+    match cell.strip_prefix("base64:") {
+        None if cell.is_empty() => Ok(None),
+        None => Ok(Some(Bytes::copy_from_slice(cell.as_bytes()))),
+        Some(text) => records::from_base64(text).map(Some),
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Source {
+    File,
+    /// Reading ahead may block for any length of time.
+    Pipe,
+    Sheet,
+}
+
+enum Key {
+    None,
+    Column(usize),
+    /// The value of a partition directory.
+    Constant(Option<Bytes>),
+}
+
+struct CsvRows<R> {
+    /// The sample that detection consumed, then the rest.
+    from: Tokenizer<Chain<Cursor<Vec<u8>>, R>>,
+    source: Source,
+    cells: Cells,
+    columns: Vec<String>,
+    /// For each column, the JSON text before its value; empty if it has no name.
+    prefixes: Vec<Vec<u8>>,
+    /// The JSON text after the last value, with the partition columns.
+    suffix: Vec<u8>,
+    /// Scratch space for the object, so that each value is allocated once, at its size.
+    object: Vec<u8>,
+    key: Key,
+    /// Whether the rows are exported records.
+    are_records: bool,
+    /// The line of the latest row, if that row looks like a sum.
+    total_line: Option<u64>,
+    options: Options,
+}
+
+impl<R: BufRead> CsvRows<R> {
+    fn open(mut from: R, source: Source, options: &Options) -> anyhow::Result<Self> {
+        let bad = |(line, reason): Bad| options.bad(line, reason);
+        let start = dialect::detect(&mut from, source, options).map_err(bad)?;
+        let from = Cursor::new(start.sample).chain(from);
+        let mut from = Tokenizer::new(from, start.dialect, start.line, options.row_bytes_max);
+        let mut cells = Cells::default();
+        let mut columns = Vec::new();
+        while from.read(&mut cells).map_err(|error| bad(error.explain(options)))? {
+            if cells.line >= start.header_line && !cells.is_blank() {
+                columns = names(&cells).map_err(|reason| bad((cells.line, reason)))?;
+                break;
+            }
+        }
+        let key = find_key(&columns, options)?;
+        let are_records = options.key().is_none()
+            && records::are_in(&columns)
+            && options.encoder.as_deref().is_none_or(Encoder::takes_exports);
+        Ok(Self {
+            from,
+            source,
+            cells,
+            prefixes: prefixes(&columns),
+            suffix: suffix(&columns, options),
+            columns,
+            object: Vec::new(),
+            key,
+            are_records,
+            total_line: None,
+            options: options.clone(),
+        })
+    }
+
+    fn row(&mut self) -> Result<Row, String> {
+        let (cells, width) = (&mut self.cells, self.columns.len());
+        if self.source == Source::Sheet {
+            cells.pad(width);
+        } else if cells.len() != width {
+            return Err(wrong_width(cells.len(), width));
+        }
+        let (line, text) = (cells.line, cells.text().map_err(|at| not_utf8(&self.columns, at))?);
+        self.object.clear();
+        for (index, cell) in text.iter().enumerate() {
+            match self.prefixes.get(index).filter(|prefix| !prefix.is_empty()) {
+                Some(_) if self.are_records => {}
+                Some(prefix) => {
+                    self.object.extend_from_slice(prefix);
+                    push_json(&mut self.object, Some(cell));
+                }
+                None if cell.trim().is_empty() => {}
+                None => return Err(nameless(index)),
+            }
+        }
+        if self.are_records {
+            return records::row(line, |name| {
+                let index = self.columns.iter().position(|column| column == name);
+                index.map_or(Ok(None), |index| bytes(text.get(index)))
+            });
+        }
+        self.object.extend_from_slice(&self.suffix);
+        let is_total = TOTALS.iter().any(|word| word.eq_ignore_ascii_case(text.get(0)));
+        self.total_line = is_total.then_some(line);
+        let key = match &self.key {
+            Key::None => None,
+            Key::Column(index) => Some(Bytes::copy_from_slice(text.get(*index).as_bytes())),
+            Key::Constant(key) => key.clone(),
+        };
+        let record = Record::new(key, Bytes::copy_from_slice(&self.object));
+        Ok(Row { record, partition: None, line })
+    }
+
+    fn encoded(&self, row: Row) -> Result<Row, String> {
+        match &self.options.encoder {
+            None => Ok(row),
+            Some(encoder) if self.are_records => encoder.exported(row),
+            Some(encoder) => encoder.csv(row),
+        }
+    }
+}
+
+impl<R: BufRead> Reader for CsvRows<R> {
+    fn next(&mut self) -> Result<Option<Row>, Bad> {
+        // In a file of one column, `""` is a value like any other.
+        let keeps_blanks = self.columns.len() == 1 && self.source != Source::Sheet;
+        while self.from.read(&mut self.cells).map_err(|error| error.explain(&self.options))? {
+            if keeps_blanks || !self.cells.is_blank() {
+                let row = self.row().and_then(|row| self.encoded(row));
+                return row.map(Some).map_err(|reason| (self.cells.line, reason));
+            }
+        }
+        if let Some(line) = self.total_line.take() {
+            self.options.warn(&format!(
+                "line {line} looks like a row of totals, but is loaded like any other row"
+            ));
+        }
+        Ok(None)
+    }
+
+    fn is_at_hand(&self) -> bool {
+        self.source != Source::Pipe
+    }
+}
+
+/// The names in a header, each of which must be unique or empty.
+fn names(header: &Cells) -> Result<Vec<String>, String> {
+    let text = header.text().map_err(|index| {
+        format!("the name of column {} is not valid UTF-8; {ENCODING_HINT}", index + 1)
+    })?;
+    let mut seen = HashSet::with_capacity(header.len());
+    let names = text.iter().map(str::trim);
+    if let Some(name) = names.clone().find(|name| !name.is_empty() && !seen.insert(*name)) {
+        return Err(format!(
+            "the header has a duplicate column {name:?}; rename one, or use --skip-lines N if the \
+             header is further down"
+        ));
+    }
+    Ok(names.map(str::to_owned).collect())
+}
+
+fn find_key(columns: &[String], options: &Options) -> anyhow::Result<Key> {
+    let Some(name) = options.key() else { return Ok(Key::None) };
+    if let Some(index) = columns.iter().position(|column| column == name) {
+        return Ok(Key::Column(index));
+    }
+    if let Some(value) = options.columns.get(name) {
+        return Ok(Key::Constant(value.map(|value| Bytes::from(value.to_owned()))));
+    }
+    let listed = columns[..columns.len().min(LISTED_MAX)].join(", ");
+    let more = if columns.len() > LISTED_MAX { ", ..." } else { "" };
+    bail!(
+        "{} has no column {name:?}; available columns: {}{more}",
+        options.name,
+        jangbu_terminal::output::visible(&listed)
+    )
+}
+
+fn prefixes(columns: &[String]) -> Vec<Vec<u8>> {
+    let mut opener = b'{';
+    let prefix = |column: &String| {
+        let mut prefix = Vec::new();
+        if !column.is_empty() {
+            push_name(&mut prefix, std::mem::replace(&mut opener, b','), column);
+        }
+        prefix
+    };
+    columns.iter().map(prefix).collect()
+}
+
+fn suffix(columns: &[String], options: &Options) -> Vec<u8> {
+    let mut suffix = Vec::new();
+    for (name, value) in options.columns.iter() {
+        if !columns.iter().any(|column| column == name) {
+            push_name(&mut suffix, b',', name);
+            push_json(&mut suffix, value);
+        }
+    }
+    suffix.push(b'}');
+    suffix
+}
+
+fn push_name(to: &mut Vec<u8>, opener: u8, name: &str) {
+    to.push(opener);
+    push_json(to, Some(name));
+    to.push(b':');
+}
+
+fn push_json(to: &mut Vec<u8>, text: Option<&str>) {
+    serde_json::to_writer(to, &text).expect("writing a string to a vector cannot fail");
+}
+
+fn wrong_width(found: usize, wanted: usize) -> String {
+    let hint = match found > wanted {
+        true => "; quote values that contain the delimiter, or set another with --delimiter",
+        false => "",
+    };
+    format!("row has {found} columns but the header has {wanted}{hint}")
+}
+
+fn nameless(index: usize) -> String {
+    format!(
+        "column {} has no name in the header; name it, or use --skip-lines N if the header is \
+         further down",
+        index + 1
+    )
+}
+
+fn not_utf8(columns: &[String], index: usize) -> String {
+    match columns.get(index).filter(|name| !name.is_empty()) {
+        Some(name) => format!("column {name:?} is not valid UTF-8; {ENCODING_HINT}"),
+        None => nameless(index),
+    }
+}

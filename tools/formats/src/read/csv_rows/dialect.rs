@@ -1,0 +1,223 @@
+//! Decides the delimiter and the header line from the start of a table.
+//!
+//! The delimiter is `--delimiter`, or else that of a `sep=` line, or else the one under which the sample is a table.
+//! If two delimiters do equally well and the file's extension names neither, the file is refused.
+
+use std::cmp::Reverse;
+use std::io::{self, BufRead};
+
+use super::Source;
+use super::layout::{self, Layout, Preamble};
+use super::tokenizer::{Cells, Dialect, Tokenizer};
+use crate::read::input::{Bad, Options};
+
+/// In order of preference.
+const DELIMITERS: [u8; 4] = *b",;\t|";
+
+/// The sample has this size, or more if it would otherwise hold too few lines.
+const SAMPLE_BYTES: usize = 64 << 10;
+const SAMPLE_ROWS_MAX: usize = 200;
+
+/// The start of a table.
+#[derive(Debug)]
+pub(super) struct Start {
+    /// Text that was consumed and has yet to be read as rows.
+    pub(super) sample: Vec<u8>,
+    /// The number of the sample's first line.
+    pub(super) line: u64,
+    pub(super) dialect: Dialect,
+    /// Rows that begin above this line are skipped.
+    pub(super) header_line: u64,
+}
+
+/// Consumes the lines of `--skip-lines` and a sample, and decides how to read the table.
+pub(super) fn detect(
+    from: &mut impl BufRead,
+    source: Source,
+    options: &Options,
+) -> Result<Start, Bad> {
+    let (args, is_sheet) = (&options.args, source == Source::Sheet);
+    let skipped = args.skip_lines.unwrap_or(0);
+    let line = skipped.saturating_add(1);
+    let failed = |error: io::Error| (0, error.to_string());
+    let has_more = skip_lines(from, skipped, is_sheet).map_err(failed)?;
+    if !has_more {
+        return Err((0, format!("there is no header below the {skipped} lines of --skip-lines")));
+    }
+    let (mut sample, is_whole) = read_sample(from, source, options).map_err(failed)?;
+    let mut given = args.delimiter.and_then(|delimiter| u8::try_from(delimiter).ok());
+    if is_sheet {
+        given = Some(b',');
+    } else if let Some(declared) = declared_delimiter(&sample) {
+        // The line end stays, as an empty first line.
+        sample.drain(..sample.iter().position(is_line_end).unwrap_or(sample.len()));
+        given = given.or(Some(declared));
+    }
+    let has_quotes = is_sheet || !args.no_quotes;
+    let dialect = |delimiter| Dialect { delimiter, has_quotes, is_padded: false, is_sheet };
+    let whole_lines = match sample.iter().rposition(is_line_end) {
+        Some(end) if !is_whole => &sample[..=end],
+        _ => &sample[..],
+    };
+    let try_with = |delimiter| {
+        let rows = sample_rows(whole_lines, dialect(delimiter), line, options.row_bytes_max);
+        layout::find(&rows, is_sheet, args.skip_lines.is_some())
+    };
+    let (delimiter, layout) = match given {
+        Some(delimiter) => (delimiter, try_with(delimiter)),
+        None => choose(try_with, options.delimiter_hint)?,
+    };
+    let mut dialect = dialect(delimiter);
+    let mut header_line = line;
+    if let Some(layout) = layout {
+        check_preamble(&layout, options)?;
+        dialect.is_padded = layout.is_padded && !is_sheet && delimiter != b' ';
+        header_line = layout.header_line;
+    }
+    Ok(Start { sample, line, dialect, header_line })
+}
+
+/// Picks the delimiter. `try_with` gives the layout under one, or `None` if not even one row can be read.
+fn choose(
+    try_with: impl Fn(u8) -> Option<Layout>,
+    hint: Option<u8>,
+) -> Result<(u8, Option<Layout>), Bad> {
+    let default = hint.unwrap_or(b',');
+    let usual = try_with(default);
+    if hint.is_some() && usual.is_some_and(|layout| layout.width > 1 && layout.is_plain) {
+        return Ok((default, usual));
+    }
+    let is_one_column = usual.is_some_and(|layout| layout.width == 1 && layout.is_plain);
+    let mut tables: Vec<(u8, Layout)> = DELIMITERS
+        .into_iter()
+        .filter_map(|delimiter| Some((delimiter, try_with(delimiter)?)))
+        .filter(|(_, layout)| layout.width > 1)
+        // A column of values such as `a|b` is not a table below a title.
+        .filter(|(_, layout)| {
+            !is_one_column || layout.preamble == Preamble::None || layout.has_evidence
+        })
+        .collect();
+    let rank = |layout: &Layout| (layout.is_plain, layout.fitting);
+    tables.sort_by_key(|(delimiter, layout)| (Reverse(rank(layout)), *delimiter != default));
+    match tables[..] {
+        [] => Ok((default, usual)),
+        [(one, best), (other, next), ..]
+            if rank(&best) == rank(&next)
+                && best.header_line == next.header_line
+                && (best.is_plain || best.fitting > 0) =>
+        {
+            let (one, other) = (char::from(one), char::from(other));
+            let reason = format!(
+                "both {one:?} and {other:?} divide this file into columns; choose with \
+                 --delimiter {one:?} or --delimiter {other:?}"
+            );
+            Err((best.header_line, reason))
+        }
+        [(delimiter, best), ..] => Ok((delimiter, Some(best))),
+    }
+}
+
+fn check_preamble(layout: &Layout, options: &Options) -> Result<(), Bad> {
+    let (first, header) = (layout.first_line, layout.header_line);
+    let last = header.saturating_sub(1);
+    let lines =
+        if first == last { format!("line {first}") } else { format!("lines {first} to {last}") };
+    match layout.preamble {
+        Preamble::None => {}
+        Preamble::Title => {
+            options.warn(&format!("skipped {lines}, above the header on line {header}"));
+        }
+        Preamble::Doubtful => {
+            let reason = format!(
+                "the header seems to be on line {header}; use --skip-lines {last} to skip {lines} \
+                 above it, or --skip-lines {} if line {first} is the header",
+                first - 1
+            );
+            return Err((first, reason));
+        }
+    }
+    Ok(())
+}
+
+fn is_line_end(byte: &u8) -> bool {
+    matches!(byte, b'\n' | b'\r')
+}
+
+/// The delimiter of a first line such as `sep=;`, which Excel understands.
+fn declared_delimiter(sample: &[u8]) -> Option<u8> {
+    let line = sample.split(is_line_end).next()?;
+    let line = line.strip_prefix(b"\"").and_then(|line| line.strip_suffix(b"\"")).unwrap_or(line);
+    let (name, rest) = line.split_at_checked(4)?;
+    let (delimiter, padding) = rest.split_first()?;
+    let is_declaration = name.eq_ignore_ascii_case(b"sep=")
+        && (*delimiter == b'\t' || *delimiter == b' ' || delimiter.is_ascii_punctuation())
+        && *delimiter != b'"'
+        && padding.iter().all(|byte| byte == delimiter);
+    is_declaration.then_some(*delimiter)
+}
+
+/// Consumes `count` lines, or rows of a worksheet. Returns false if that leaves no input.
+fn skip_lines(from: &mut impl BufRead, mut count: u64, is_sheet: bool) -> io::Result<bool> {
+    if count == 0 {
+        return Ok(true);
+    }
+    let (mut is_after_cr, mut is_quoted) = (false, false);
+    loop {
+        let Some(&byte) = from.fill_buf()?.first() else { return Ok(false) };
+        let ends_crlf = is_after_cr && byte == b'\n';
+        if count == 0 && !ends_crlf {
+            return Ok(true);
+        }
+        from.consume(1);
+        is_quoted ^= is_sheet && byte == b'"';
+        is_after_cr = byte == b'\r';
+        count -= u64::from(is_line_end(&byte) && !ends_crlf && !is_quoted);
+    }
+}
+
+/// Reads the sample, and returns whether it is all of the input.
+///
+/// From a pipe it takes only the header and one row, which is when the first record is due, and what came with them.
+fn read_sample(
+    from: &mut impl BufRead,
+    source: Source,
+    options: &Options,
+) -> io::Result<(Vec<u8>, bool)> {
+    let bytes_max = options.row_bytes_max.max(SAMPLE_BYTES);
+    let (mut sample, mut lines, mut has_text) = (Vec::new(), 0, false);
+    loop {
+        let chunk = from.fill_buf()?;
+        if chunk.is_empty() {
+            return Ok((sample, true));
+        }
+        for byte in chunk {
+            lines += usize::from(has_text && is_line_end(byte));
+            has_text = !is_line_end(byte);
+        }
+        sample.extend_from_slice(chunk);
+        let used = chunk.len();
+        from.consume(used);
+        let has_row = lines >= 2
+            && (lines > 2 || declared_delimiter(&sample).is_none())
+            && (source == Source::Pipe || sample.len() >= SAMPLE_BYTES);
+        if has_row || sample.len() >= bytes_max {
+            return Ok((sample, false));
+        }
+    }
+}
+
+/// The first rows that are not blank, up to the first error.
+fn sample_rows(sample: &[u8], dialect: Dialect, line: u64, row_bytes_max: usize) -> Vec<Cells> {
+    let from = io::BufReader::new(sample);
+    let mut from = Tokenizer::new(from, dialect, line, row_bytes_max);
+    let (mut rows, mut cells, mut follows_gap) = (Vec::new(), Cells::default(), false);
+    while rows.len() < SAMPLE_ROWS_MAX && from.read(&mut cells).unwrap_or(false) {
+        let is_blank = cells.is_blank();
+        if !is_blank {
+            cells.follows_gap |= follows_gap;
+            rows.push(std::mem::take(&mut cells));
+        }
+        follows_gap = is_blank;
+    }
+    rows
+}

@@ -1,0 +1,238 @@
+//! Turns rows into keys and values in Confluent's wire format, for `--schema` and `--key-schema`.
+//!
+//! Invariant: no column of a row is dropped unless it is null or is in the record's key.
+
+mod adapt;
+mod exported;
+mod target;
+
+use anyhow::bail;
+use bytes::Bytes;
+use jangbu_schemas::SchemaType;
+use jangbu_schemas::frame::{KEY_HEADER, VALUE_HEADER};
+use jangbu_terminal::explain::BadUsage;
+use serde_json::{Map, Value};
+
+use super::input::Row;
+use super::{json, records};
+use crate::read::Flags;
+use adapt::Adapter;
+pub use target::Target;
+
+/// Values of a row, each with another form to try if the schema rejects the first.
+pub(super) type Alternatives = Vec<(Value, Value)>;
+
+/// A row of CSV or Parquet.
+#[derive(Debug)]
+pub(super) struct Fields {
+    /// An object with a member for each column.
+    pub(super) value: Value,
+    /// Whether the members are CSV cells.
+    pub(super) is_text: bool,
+    pub(super) alternatives: Alternatives,
+}
+
+/// The schemas of a run.
+#[derive(Debug)]
+pub struct Encoder {
+    key: Option<Target>,
+    value: Option<Target>,
+    key_column: Option<String>,
+    null: Option<String>,
+    has_tombstones: bool,
+}
+
+impl Encoder {
+    /// An encoder with the schemas of keys and values.
+    ///
+    /// # Errors
+    /// If a flag does not apply to the schema of values.
+    pub fn new(key: Option<Target>, value: Option<Target>, args: &Flags) -> anyhow::Result<Self> {
+        let encoder = Self {
+            key,
+            value,
+            key_column: args.key.clone(),
+            null: args.null.clone(),
+            has_tombstones: args.tombstones,
+        };
+        if encoder.is_xml() && args.key.is_some() {
+            bail!(BadUsage("--key does not apply to XML documents; use --key-separator"));
+        }
+        Ok(encoder)
+    }
+
+    /// Whether values are encoded.
+    pub(super) fn has_value_schema(&self) -> bool {
+        self.value.is_some()
+    }
+
+    /// Whether the value schema declares top-level fields.
+    pub(super) fn has_record_schema(&self) -> bool {
+        self.value.as_ref().is_some_and(|target| !target.columns().is_empty())
+    }
+
+    /// Whether values are XML documents.
+    pub(super) fn is_xml(&self) -> bool {
+        self.value.as_ref().is_some_and(|target| target.kind() == SchemaType::Xml)
+    }
+
+    /// Whether values are written as JSON text.
+    pub(super) fn writes_json(&self) -> bool {
+        self.value.as_ref().is_none_or(|target| target.kind() == SchemaType::Json)
+    }
+
+    /// Whether a binary column goes to a string field. Older Parquet writers do not mark their strings.
+    pub(super) fn wants_text(&self, column: &str) -> bool {
+        self.value.as_ref().is_some_and(|target| target.has_string_column(column))
+    }
+
+    /// Whether `text` is a whole, valid value.
+    pub(super) fn accepts(&self, text: &[u8]) -> bool {
+        self.value.as_ref().is_some_and(|target| target.document(text).is_ok())
+    }
+
+    /// Whether rows with `value` and `headers` are exported records, rather than the schema's own data.
+    pub(super) fn takes_exports(&self) -> bool {
+        !self.value.as_ref().is_some_and(|target| target.has_column("headers"))
+    }
+
+    /// Encodes a row whose value is a JSON or XML document. Its key is text, or else is taken from the document.
+    pub(super) fn document(&self, mut row: Row) -> Result<Row, String> {
+        let text = row.record.value.clone().unwrap_or_default();
+        if self.key_column.is_none() && (self.key.is_none() || row.record.key.is_some()) {
+            self.key_from_text(&mut row)?;
+            if let Some(target) = self.value.as_ref().filter(|_| !self.is_tombstone(&text)) {
+                row.record.value = Some(target.document(&text)?);
+            }
+            return Ok(row);
+        }
+        if self.is_xml() {
+            return Err("--key-schema needs a key; add --key-separator".to_owned());
+        }
+        let value = serde_json::from_slice(&text).map_err(target::invalid_json)?;
+        let fields = Fields { value, is_text: false, alternatives: Alternatives::new() };
+        let in_key = self.key_from_fields(&mut row, &fields)?;
+        if let Some(target) = &self.value {
+            row.record.value = Some(match target.kind() {
+                // The text keeps every digit, so it is preferred to the parsed value.
+                SchemaType::Json if let Ok(framed) = target.document(&text) => framed,
+                _ => Adapter { in_key, drops_nulls: false }.encode(target, fields)?,
+            });
+        }
+        Ok(row)
+    }
+
+    fn is_tombstone(&self, value: &[u8]) -> bool {
+        self.has_tombstones && value.is_empty()
+    }
+
+    /// Encodes a line of the JSON format.
+    pub(super) fn json_line(&self, text: Vec<u8>, line: u64) -> Result<Row, String> {
+        let key = self.key_column.as_deref();
+        let is_object = text.trim_ascii_start().starts_with(b"{");
+        if key.is_none() && self.value.is_some() && !(is_object && self.takes_exports()) {
+            let record = jangbu_client::Record::new(None::<Bytes>, text);
+            return self.document(Row { record, partition: None, line });
+        }
+        match json::parsed(text, key, line)? {
+            (row, true) => self.exported(row),
+            (row, false) => self.document(row),
+        }
+    }
+
+    /// Encodes a record that `jangbu consume` has exported. Null keys and values stay null.
+    pub(super) fn exported(&self, mut row: Row) -> Result<Row, String> {
+        self.key_from_text(&mut row)?;
+        self.drop_old_tags(&mut row);
+        if let (Some(target), Some(text)) = (&self.value, &row.record.value) {
+            row.record.value = Some(target.text(text)?);
+        }
+        Ok(row)
+    }
+
+    /// Encodes a CSV row, whose value is a JSON object of its cells.
+    pub(super) fn csv(&self, mut row: Row) -> Result<Row, String> {
+        let text = row.record.value.as_deref().unwrap_or_default();
+        let mut cells: Map<_, _> = serde_json::from_slice(text).map_err(target::invalid_json)?;
+        if let Some(null) = &self.null {
+            cells.values_mut().filter(|cell| *cell == null).for_each(|cell| *cell = Value::Null);
+            row.record.key.take_if(|key| key == null);
+        }
+        for target in self.key.iter().chain(&self.value) {
+            target.check_cells(&mut cells)?;
+        }
+        let alternatives = Alternatives::new();
+        self.table(row, Fields { value: Value::Object(cells), is_text: true, alternatives })
+    }
+
+    /// Encodes a row of CSV or Parquet.
+    pub(super) fn table(&self, mut row: Row, mut fields: Fields) -> Result<Row, String> {
+        let is_export = self.key_column.is_none() && exported::is_table_row(&fields.value);
+        let in_key = if is_export {
+            if !exported::restore(&mut row, &mut fields)? {
+                return self.exported(row);
+            }
+            self.key_from_text(&mut row)?;
+            self.drop_old_tags(&mut row);
+            &[]
+        } else {
+            self.key_from_fields(&mut row, &fields)?
+        };
+        row.record.value = Some(match &self.value {
+            Some(target) => {
+                // A table has null where a JSON object has no property, or an older version has no field.
+                let drops_nulls = is_export || target.kind() == SchemaType::Json;
+                Adapter { in_key, drops_nulls }.encode(target, fields)?
+            }
+            None => fields.value.to_string().into(),
+        });
+        Ok(row)
+    }
+
+    fn key_from_text(&self, row: &mut Row) -> Result<(), String> {
+        if let (Some(target), Some(text)) = (&self.key, &row.record.key) {
+            row.record.key = Some(target.key(text)?);
+        }
+        Ok(())
+    }
+
+    /// Sets the key from the key column, or from the columns of a record key. Returns the columns that are in the key.
+    fn key_from_fields(&self, row: &mut Row, fields: &Fields) -> Result<&[String], String> {
+        let Some(target) = &self.key else { return Ok(self.key_column.as_slice()) };
+        let (value, in_key) = match &self.key_column {
+            Some(column) => (fields.value[column].clone(), self.key_column.as_slice()),
+            None => {
+                let cell = |name: &String| Some((name.clone(), fields.value.get(name)?.clone()));
+                let key: Map<_, _> = target.columns().iter().filter_map(cell).collect();
+                if key.is_empty() {
+                    return Err("the row has no field of the key schema; name its key with --key \
+                                COLUMN or --key-separator"
+                        .to_owned());
+                }
+                (Value::Object(key), target.columns())
+            }
+        };
+        row.record.key = match value {
+            Value::Null => None,
+            Value::String(text) if fields.is_text && text.starts_with('{') => {
+                Some(target.key(text.as_bytes())?)
+            }
+            value => {
+                let (value, alternatives) = (target.wrapped(value), fields.alternatives.clone());
+                let key = Fields { value, is_text: fields.is_text, alternatives };
+                let drops_nulls = target.kind() == SchemaType::Json;
+                Some(Adapter { in_key: &[], drops_nulls }.encode(target, key)?)
+            }
+        };
+        Ok(in_key)
+    }
+
+    /// A tag in a header would override the new prefix.
+    fn drop_old_tags(&self, row: &mut Row) {
+        for (target, name) in [(&self.key, KEY_HEADER), (&self.value, VALUE_HEADER)] {
+            if target.is_some() {
+                records::drop_header(&mut row.record, name);
+            }
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! What the readers of all formats share: the [`Reader`] trait, its rows and its errors.
+//!
+//! A reader gets decoded [`Text`] or a seekable file, and [`Options`]. Its rows are finished: it has applied `--key` and the schemas.
+//!
+//! Not here: how an input becomes a reader (`open.rs`).
+
+mod columns;
+mod options;
+mod text;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use jangbu_client::Record;
+pub(super) use jangbu_terminal::explain::BadRow;
+
+pub(super) use columns::Columns;
+pub use options::Options;
+pub(super) use text::Text;
+
+/// The advice for text that is not valid UTF-8.
+pub(super) const ENCODING_HINT: &str =
+    "save the file as UTF-8, or name its encoding with --encoding, for example windows-1252";
+
+/// The rows of one file.
+pub(super) trait Reader {
+    /// The next row, or `None` at the end. It is not called again after an error.
+    fn next(&mut self) -> Result<Option<Row>, Bad>;
+
+    /// Whether [`Reader::next`] returns without waiting for the writer of a pipe.
+    fn is_at_hand(&self) -> bool {
+        true
+    }
+}
+
+/// The line and the reason of a bad row.
+pub(super) type Bad = (u64, String);
+
+/// A row to be sent.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Row {
+    /// What is sent.
+    pub record: Record,
+    /// The original partition, if the input names one.
+    pub partition: Option<i32>,
+    /// The line it began at, or its row number, counted from 1.
+    pub line: u64,
+}
+
+/// How many bytes have been read.
+#[derive(Debug, Clone, Default)]
+pub struct Counter(Arc<AtomicU64>);
+
+impl Counter {
+    /// The bytes read so far.
+    pub fn get(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn add(&self, bytes: u64) {
+        self.0.fetch_add(bytes, Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,267 @@
+//! The JSON reader. Each object is an exported record, or else the value of a record, with one of its fields as the key.
+//!
+//! Strings and numbers are never re-encoded. Not here: where a document ends (`json/documents.rs`).
+
+mod documents;
+mod envelope;
+mod scan;
+
+use std::fmt;
+
+use bytes::Bytes;
+use jangbu_client::Record;
+use serde::de::{DeserializeSeed, Error, IgnoredAny, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer};
+use serde_json::value::RawValue;
+
+use self::documents::{Documents, Rules};
+use super::encode::Encoder;
+use super::input::{Bad, ENCODING_HINT, Options, Reader, Row, Text};
+use super::records;
+
+struct JsonRows {
+    documents: Documents<Text>,
+    is_live: bool,
+    options: Options,
+}
+
+/// Reads JSON Lines, arrays of objects, and indented or concatenated objects.
+pub(super) fn open(text: Text, options: &Options) -> anyhow::Result<Box<dyn Reader>> {
+    // Under any other schema, an array may be a value itself.
+    let splits_arrays = options.encoder.as_deref().is_none_or(|encoder| {
+        !encoder.has_value_schema() || (encoder.has_record_schema() && !encoder.accepts(b"[]"))
+    });
+    let rules =
+        Rules { splits_arrays, bytes_max: options.row_bytes_max, too_long: options.too_long() };
+    let is_live = text.is_live();
+    let documents = Documents::new(text, rules);
+    Ok(Box::new(JsonRows { documents, is_live, options: options.clone() }))
+}
+
+impl Reader for JsonRows {
+    fn next(&mut self) -> Result<Option<Row>, Bad> {
+        self.documents.next(|text, line| row(text, line, &self.options))
+    }
+
+    fn is_at_hand(&self) -> bool {
+        !self.is_live || self.documents.is_buffered()
+    }
+}
+
+fn row(mut text: Vec<u8>, line: u64, options: &Options) -> Result<Row, String> {
+    let encoder = options.encoder.as_deref();
+    if !options.columns.is_empty() && text.trim_ascii_start().starts_with(b"{") {
+        let may_be_export = options.key().is_none() && encoder.is_none_or(Encoder::takes_exports);
+        if !(may_be_export && envelope::record(utf8(&text)?, line)?.is_some()) {
+            options.columns.append_to(&mut text)?;
+        }
+    }
+    match encoder {
+        Some(encoder) => encoder.json_line(text, line),
+        None => parsed(text, options.key(), line).map(|(row, _)| row),
+    }
+}
+
+/// The row of an object, and whether it is an exported record.
+pub(super) fn parsed(text: Vec<u8>, key: Option<&str>, line: u64) -> Result<(Row, bool), String> {
+    let object = utf8(&text)?;
+    let key = match key {
+        Some(name) => match fields(object, &[name], true)? {
+            Some([Some(value)]) => bytes(value)?,
+            _ => return Err(format!("missing field {name:?}")),
+        },
+        None => match envelope::record(object, line)? {
+            Some(record) => return Ok((record, true)),
+            None => None,
+        },
+    };
+    let record = Record { key, value: Some(text.into()), ..Record::default() };
+    Ok((Row { record, partition: None, line }, false))
+}
+
+fn utf8(text: &[u8]) -> Result<&str, String> {
+    std::str::from_utf8(text)
+        .map_err(|_| format!("invalid JSON object: the text is not UTF-8; {ENCODING_HINT}"))
+}
+
+fn no_object(error: serde_json::Error) -> String {
+    // The parser counts lines from the start of the object.
+    let cause = error.to_string().replace(" at line 1 column ", " at column ");
+    let hint = match error.is_data() {
+        true => "; to send other values, use --format lines with one value per line",
+        false => "",
+    };
+    format!("invalid JSON object: {cause}{hint}")
+}
+
+/// What a value stands for: nothing, text, bytes that `consume` wrote, and else what is written there. Numbers, too: they may have
+/// more digits than one has here.
+pub(super) fn bytes(value: &RawValue) -> Result<Option<Bytes>, String> {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Base64 {
+        base64: String,
+    }
+
+    let text = value.get();
+    if text == "null" {
+        return Ok(None);
+    }
+    if text.starts_with('"') {
+        return Ok(Some(Bytes::from(serde_json::from_str::<String>(text).map_err(no_object)?)));
+    }
+    if text.starts_with('{')
+        && let Ok(Base64 { base64 }) = serde_json::from_str(text)
+    {
+        return records::from_base64(&base64).map(Some);
+    }
+    Ok(Some(Bytes::copy_from_slice(text.as_bytes())))
+}
+
+/// Validates an object, and returns the values of the named fields. `None` if it has others and they are not allowed.
+fn fields<'de, const N: usize>(
+    object: &'de str,
+    names: &[&str; N],
+    allows_others: bool,
+) -> Result<Option<[Option<&'de RawValue>; N]>, String> {
+    let mut object = serde_json::Deserializer::from_str(object);
+    let found = object.deserialize_map(FieldsOf { names, allows_others }).map_err(no_object)?;
+    object.end().map_err(no_object)?;
+    Ok(found)
+}
+
+struct FieldsOf<'a, const N: usize> {
+    names: &'a [&'a str; N],
+    allows_others: bool,
+}
+
+impl<'de, const N: usize> Visitor<'de> for FieldsOf<'_, N> {
+    type Value = Option<[Option<&'de RawValue>; N]>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<Self::Value, A::Error> {
+        let mut found = [None; N];
+        while let Some(place) = fields.next_key_seed(PlaceIn(self.names))? {
+            if let Some(place) = place {
+                found[place] = Some(fields.next_value()?);
+                continue;
+            }
+            fields.next_value::<IgnoredAny>()?;
+            if !self.allows_others {
+                while fields.next_entry::<IgnoredAny, IgnoredAny>()?.is_some() {}
+                return Ok(None);
+            }
+        }
+        Ok(Some(found))
+    }
+}
+
+/// Where a field's name is among these.
+struct PlaceIn<'a, const N: usize>(&'a [&'a str; N]);
+
+impl<'de, const N: usize> DeserializeSeed<'de> for PlaceIn<'_, N> {
+    type Value = Option<usize>;
+
+    fn deserialize<D: Deserializer<'de>>(self, name: D) -> Result<Self::Value, D::Error> {
+        name.deserialize_str(self)
+    }
+}
+
+impl<const N: usize> Visitor<'_> for PlaceIn<'_, N> {
+    type Value = Option<usize>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a field name")
+    }
+
+    fn visit_str<E: Error>(self, name: &str) -> Result<Self::Value, E> {
+        Ok(self.0.iter().position(|wanted| *wanted == name))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Bad, Options, Record, Row, Text, open, parsed};
+    use crate::read::input::Columns;
+
+    fn row(text: Vec<u8>, key: Option<&str>, line: u64) -> Result<Row, Bad> {
+        parsed(text, key, line).map(|(row, _)| row).map_err(|reason| (line, reason))
+    }
+
+    #[test]
+    fn partition_columns_are_added_to_data_but_not_to_exported_records() {
+        let mut options = Options::for_test(&[]);
+        options.columns = Columns::of(&[("year", Some("2026"))]);
+        let text = Text::of(r#"[{"id": 1}, {"value": "v", "headers": []}]"#);
+        let mut rows = open(text, &options).unwrap();
+        for expected in [r#"{"id":1,"year":"2026"}"#, "v"] {
+            assert_eq!(rows.next().unwrap().unwrap().record.value, Some(expected.into()));
+        }
+        assert_eq!(rows.next(), Ok(None));
+    }
+
+    fn key_of(text: &str, key: Option<&str>) -> Result<Option<String>, String> {
+        let row = row(text.into(), key, 1).map_err(|(_, reason)| reason)?;
+        assert_eq!(row.record.value.as_deref(), Some(text.as_bytes()), "it is sent as it is");
+        Ok(row.record.key.map(|key| String::from_utf8_lossy(&key).into_owned()))
+    }
+
+    #[test]
+    fn the_key_is_a_fields_value() {
+        let object = r#"{"a": {"k": 1}, "k": "\u0041b", "n": [1.5, null]}"#;
+        assert_eq!(key_of(object, None), Ok(None));
+        assert_eq!(key_of(object, Some("k")), Ok(Some("Ab".to_owned())));
+        assert_eq!(key_of(object, Some("n")), Ok(Some("[1.5, null]".to_owned())));
+        let long = r#"{"k": 12345678901234567890121, "n": 1.50}"#;
+        assert_eq!(key_of(long, Some("k")), Ok(Some("12345678901234567890121".to_owned())));
+        assert_eq!(key_of(long, Some("n")), Ok(Some("1.50".to_owned())));
+        assert_eq!(
+            key_of(r#"{"\u006b": 7}"#, Some("k")),
+            Ok(Some("7".to_owned())),
+            "an escaped name"
+        );
+        assert_eq!(
+            key_of(r#"{"k":1,"k":2}"#, Some("k")),
+            Ok(Some("2".to_owned())),
+            "the last one counts"
+        );
+        assert_eq!(key_of(object, Some("x")), Err("missing field \"x\"".to_owned()));
+    }
+
+    #[test]
+    fn a_line_that_consume_wrote_is_the_record_it_was() {
+        let line = r#"{"topic":"t","partition":3,"offset":9,"timestamp":5,"key":{"base64":"/w=="},"value":null,"headers":[]}"#;
+        let read = row(line.into(), None, 1).unwrap();
+        let key = Some(vec![0xff].into());
+        let record = Record { key, timestamp_ms: Some(5), ..Record::default() };
+        assert_eq!(read, Row { record, partition: Some(3), line: 1 });
+        let others = [line.replace("offset", "n"), line.replace("headers", "h")];
+        for other in others {
+            assert_eq!(key_of(&other, None), Ok(None));
+        }
+        assert_eq!(
+            key_of(line, Some("offset")),
+            Ok(Some("9".to_owned())),
+            "with --key it is a value"
+        );
+        let wrong = row(line.replace("5", "\"now\"").into(), None, 1).unwrap_err();
+        assert_eq!(wrong, (1, "timestamp \"now\" is not a number or an RFC 3339 time".to_owned()));
+    }
+
+    #[test]
+    fn what_is_no_object_is_refused_whether_a_key_is_asked_for_or_not() {
+        for text in ["[1]", "{", r#"{"a":tru}"#, r#"{"a":1} x"#, "", "7", r#"{1:2}"#] {
+            for name in [None, Some("b")] {
+                assert!(
+                    key_of(text, name)
+                        .is_err_and(|reason| reason.starts_with("invalid JSON object")),
+                    "{text}"
+                );
+            }
+        }
+        assert!(row(b"{\"a\":\"Zo\xeb\"}".to_vec(), None, 1).is_err(), "not UTF-8");
+    }
+}

@@ -1,0 +1,72 @@
+//! Keys and values that have been decoded with their schemas.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use jangbu_client::{Received, schema as api};
+use jangbu_schemas::Column;
+use jangbu_schemas::frame::Tag;
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use crate::Resolved;
+
+/// A decoded key or value.
+#[derive(Debug)]
+pub struct Part {
+    /// What named its schema.
+    pub tag: Tag,
+    /// Its content, on one line.
+    pub json: Box<RawValue>,
+    /// Its schema.
+    pub resolved: Arc<Resolved>,
+    /// Its bytes after the tag.
+    pub payload: Bytes,
+}
+
+impl Part {
+    /// The schema's id, or its GUID as a string.
+    pub fn schema_id(&self) -> Value {
+        match self.tag {
+            Tag::Id(id) => id.into(),
+            Tag::Guid(guid) => api::Tag::Guid(guid).to_string().into(),
+        }
+    }
+
+    /// The name of its record type or Protobuf message.
+    pub fn record_name(&self) -> Option<Cow<'_, str>> {
+        self.resolved.schema.record_name(&self.payload)
+    }
+
+    /// The fields of its record type.
+    pub(super) fn columns(&self) -> Vec<Column> {
+        self.resolved.schema.columns(&self.payload).unwrap_or_default()
+    }
+}
+
+/// What was decoded of a record. A part that is `None` is printed as stored.
+#[derive(Debug, Default)]
+pub struct Decoded {
+    /// The key.
+    pub key: Option<Part>,
+    /// The value.
+    pub value: Option<Part>,
+    /// Why a framed part is `None`.
+    pub error: Option<String>,
+}
+
+impl Decoded {
+    /// The record with JSON text in place of its decoded parts.
+    pub fn apply<'a>(&self, received: &'a Received) -> Cow<'a, Received> {
+        let mut received = Cow::Borrowed(received);
+        let text = |part: &Part| Some(Bytes::copy_from_slice(part.json.get().as_bytes()));
+        if let Some(key) = &self.key {
+            received.to_mut().record.key = text(key);
+        }
+        if let Some(value) = &self.value {
+            received.to_mut().record.value = text(value);
+        }
+        received
+    }
+}

@@ -1,0 +1,118 @@
+//! Compares the committed offsets of groups by the records that they point to, and sets them with `--sync-groups`.
+//!
+//! A partition whose records differ has no translation. It is already reported, so its positions are not.
+
+use std::collections::BTreeMap;
+
+use anyhow::ensure;
+use jangbu_client::TopicPartition;
+use jangbu_terminal::progress::read_each;
+
+use super::positions::Translation;
+use super::report::Kind;
+use super::{Comparison, SIDES, TARGET};
+
+/// Committed offsets by partition and group.
+pub(super) type Commits = BTreeMap<TopicPartition, BTreeMap<String, [Option<i64>; 2]>>;
+
+impl Comparison<'_> {
+    pub(super) async fn commits(&mut self, groups: &[String]) -> anyhow::Result<Commits> {
+        let read = read_each(groups, "groups read", async |group| {
+            Ok(self.both(async |client| Ok(client.committed(group).await?)).await)
+        });
+        let (read, mut commits) = (read.await?, Commits::new());
+        for (group, sides) in groups.iter().zip(read) {
+            let sides =
+                sides.inspect_err(|error| self.report.unchecked(format!("group {group}"), error));
+            for (side, committed) in sides.into_iter().flatten().enumerate() {
+                for (place, at) in committed {
+                    commits.entry(place).or_default().entry(group.clone()).or_default()[side] =
+                        Some(at.offset);
+                }
+            }
+        }
+        Ok(commits)
+    }
+
+    pub(super) async fn positions(
+        &mut self,
+        commits: &Commits,
+        translations: &BTreeMap<TopicPartition, Translation>,
+    ) -> anyhow::Result<()> {
+        let mut wanted = BTreeMap::<&str, BTreeMap<_, _>>::new();
+        for (place, translation) in translations {
+            for (group, offsets @ [source, _]) in commits.get(place).into_iter().flatten() {
+                self.report.positions += 1;
+                let Some(message) = difference(*offsets, translation) else { continue };
+                match source.and_then(|offset| translation.translate(offset)) {
+                    Some(offset) if self.args.sync_groups => {
+                        wanted.entry(group).or_default().insert(place.clone(), offset);
+                    }
+                    _ => self.report.add(
+                        Kind::Position,
+                        format!("group {group} on {place}"),
+                        message,
+                    ),
+                }
+            }
+        }
+        let wanted = Vec::from_iter(wanted);
+        let synced = read_each(&wanted, "groups synced", async |(group, offsets)| {
+            Ok(self.sync(group, offsets, commits).await)
+        });
+        for ((group, offsets), result) in wanted.iter().zip(synced.await?) {
+            match result {
+                Ok(()) => self.report.synced += offsets.len(),
+                Err(error) => self.report.add(
+                    Kind::Position,
+                    format!("group {group}"),
+                    error.context("not synced"),
+                ),
+            }
+        }
+        Ok(())
+    }
+
+    async fn sync(
+        &self,
+        group: &str,
+        offsets: &BTreeMap<TopicPartition, i64>,
+        commits: &Commits,
+    ) -> anyhow::Result<()> {
+        for (side, client) in self.clients.iter().enumerate() {
+            let name = SIDES[side];
+            ensure!(
+                !client.describe_group(group).await?.is_live(),
+                "it has members on the {name}; stop them"
+            );
+            let now = client.committed(group).await?;
+            ensure!(
+                offsets
+                    .keys()
+                    .all(|at| now.get(at).map(|it| it.offset) == commits[at][group][side]),
+                "it committed on the {name} during the comparison"
+            );
+        }
+        Ok(self.clients[TARGET].commit_offsets(group, offsets).await?)
+    }
+}
+
+fn difference([source, target]: [Option<i64>; 2], translation: &Translation) -> Option<String> {
+    let Some(source) = source else { return Some("only the target has a committed offset".into()) };
+    if target.is_some_and(|target| translation.agree(source, target)) {
+        return None;
+    }
+    let Some(wanted) = translation.translate(source) else {
+        return Some(format!(
+            "source offset {source} has no equivalent, because the target has the keys in another order"
+        ));
+    };
+    let found = match target {
+        None => "has no committed offset there".to_owned(),
+        Some(target) if target < wanted => format!("is behind at {target}"),
+        Some(target) => format!("is ahead at {target}"),
+    };
+    Some(format!(
+        "source offset {source} is target offset {wanted}, but the group {found}; --sync-groups sets it"
+    ))
+}

@@ -1,0 +1,319 @@
+//! `jangbu consume`: reads records to standard output, or to a file.
+
+pub(crate) mod decode;
+mod export;
+mod group;
+mod print;
+mod search;
+mod share;
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use futures_util::future::LocalBoxFuture;
+use jangbu_cli::{ConsumeArgs, IsolationLevel};
+use jangbu_client::{Client, Consumer, ConsumerConfig, Error, Position, Received, Topic};
+use jangbu_connection::connect;
+use jangbu_terminal::progress::{Progress, Unit};
+use jangbu_terminal::{output, stop};
+
+use decode::Decoder;
+use export::Export;
+use print::Printer;
+
+/// How long one look for new records takes; the loop goes on anyway.
+const POLL: Duration = Duration::from_secs(1);
+/// The same before the end offsets, which the position can reach over markers and aborted records without a record to return.
+const POLL_TO_END: Duration = Duration::from_millis(100);
+/// How often a follower looks whether the topic has got more partitions.
+const GROWTH: Duration = Duration::from_secs(5);
+const NOTHING_AFTER_START: &str = "no records after the start position; add --from-beginning, or --follow to wait for new records";
+
+/// The offsets that are to be read, by partition.
+type Spans = BTreeMap<i32, Range<i64>>;
+
+/// Where records go.
+enum Out {
+    Print(Printer),
+    File(Box<Export>),
+}
+
+impl Out {
+    /// A file that is gone on with says where `spans` begin.
+    async fn open(
+        args: &ConsumeArgs,
+        topic: &Topic,
+        json: bool,
+        decoder: &mut Decoder,
+        spans: &mut Spans,
+    ) -> anyhow::Result<Self> {
+        Ok(match &args.to {
+            Some(to) => {
+                decoder.never_hint();
+                let mut export = Export::open(args, topic, to, json, spans)?;
+                export.prepare(decoder).await;
+                Self::File(Box::new(export))
+            }
+            None => Self::Print(Printer::new(args, json)),
+        })
+    }
+
+    async fn write(&mut self, received: &Received, decoder: &mut Decoder) -> anyhow::Result<()> {
+        let decoded = decoder.decode(received).await?;
+        match self {
+            Self::Print(printer) => Ok(printer.print(received, &decoded)?),
+            Self::File(export) => export.write(received, decoded, decoder).await,
+        }
+    }
+
+    /// Lets others see what was written, where that is cheap or due.
+    fn flush(&mut self) -> anyhow::Result<()> {
+        match self {
+            Self::Print(printer) => Ok(printer.flush()?),
+            Self::File(export) => export.keep_when_due(),
+        }
+    }
+
+    fn finish(&mut self) -> anyhow::Result<()> {
+        match self {
+            Self::Print(printer) => Ok(printer.flush()?),
+            Self::File(export) => export.keep(),
+        }
+    }
+}
+
+/// A run of `consume` so far.
+struct Run<'a> {
+    args: &'a ConsumeArgs,
+    client: Client,
+    consumer: Consumer,
+    /// Where to stop, by partition. Empty when following.
+    ends: BTreeMap<i32, i64>,
+    out: Out,
+    decoder: Decoder,
+    progress: Option<Progress>,
+    printed: u64,
+}
+
+/// Reads until the end, the count, or for ever.
+pub fn run(args: &ConsumeArgs, json: bool) -> LocalBoxFuture<'_, anyhow::Result<()>> {
+    Box::pin(execute(args, json))
+}
+
+async fn execute(args: &ConsumeArgs, json: bool) -> anyhow::Result<()> {
+    args.to.as_deref().map_or(Ok(()), export::check_built)?;
+    let client = connect(&args.brokers).await?;
+    let mut decoder =
+        Decoder::new(args.decode.then_some(&args.registry), &args.brokers, json).await?;
+    if let Some(group) = &args.group {
+        let printer = Printer::new(args, json);
+        if args.share {
+            return share::run(&client, args, group, printer, decoder).await;
+        }
+        return group::run(&client, args, group, printer, decoder).await;
+    }
+    if let Some(filter) = &args.filter {
+        return search::run(&client, args, filter, decoder, json).await;
+    }
+    let topic = client.topic(&args.topic).await?;
+    let mut spans = spans(&client, args, &topic).await?;
+    let mut out = Out::open(args, &topic, json, &mut decoder, &mut spans).await?;
+    let ahead = |span: &Range<i64>| u64::try_from(span.end.saturating_sub(span.start)).unwrap_or(0);
+    let left: u64 = spans.values().map(ahead).sum();
+    if left == 0 && !args.follow {
+        out.finish()?;
+        output::note(if args.resume {
+            "no new records"
+        } else if args.from_beginning {
+            "no records to consume"
+        } else {
+            NOTHING_AFTER_START
+        });
+        return Ok(());
+    }
+    let mut consumer = client.consumer(ConsumerConfig::default().with_isolation(args.isolation));
+    for (partition, span) in &spans {
+        if args.follow || !span.is_empty() {
+            consumer.assign(&args.topic, *partition, span.start);
+        }
+    }
+    let total = if args.follow { 0 } else { args.count.map_or(left, |count| count.min(left)) };
+    let ends = spans.into_iter().map(|(partition, span)| (partition, span.end));
+    let mut run = Run {
+        args,
+        client,
+        consumer,
+        ends: if args.follow { BTreeMap::new() } else { ends.collect() },
+        out,
+        decoder,
+        progress: (args.to.is_some() || output_is_file())
+            .then(|| Progress::new(total, Unit::Records)),
+        printed: 0,
+    };
+    let done = tokio::select! {
+        done = run.read() => done,
+        // What was written is kept; elsewhere the signal ends the process as it always does.
+        () = stop::asked(), if args.to.is_some() => Ok(()),
+    };
+    run.out.finish()?;
+    if let Some(progress) = &mut run.progress {
+        if !args.follow && run.ends.is_empty() {
+            // The total counted offsets, which include markers and aborted or compacted records.
+            progress.set_total(run.printed);
+        }
+        progress.show(run.printed, run.printed);
+        progress.finish();
+    }
+    done.and(run.decoder.finish())
+}
+
+/// Each partition asked for, from where the flags say to where it ends now for this isolation level.
+async fn spans(client: &Client, args: &ConsumeArgs, topic: &Topic) -> anyhow::Result<Spans> {
+    let all = topic.partitions.iter().map(|partition| partition.number);
+    let partitions: Vec<i32> =
+        if args.partitions.is_empty() { all.collect() } else { args.partitions.clone() };
+    let (mut spans, mut held) = (Spans::new(), Vec::new());
+    for partition in partitions {
+        let find = |at| client.offset(&args.topic, partition, at);
+        let mut end = find(Position::Latest).await?;
+        if args.isolation == IsolationLevel::ReadCommitted {
+            let stable = client.stable_offset(&args.topic, partition).await?;
+            if stable < end {
+                held.push(format!("{stable} in partition {partition}"));
+            }
+            end = stable;
+        }
+        let start = match (args.offset, args.timestamp) {
+            (Some(offset), _) => offset,
+            (_, Some(time)) => find(Position::Timestamp(time.0)).await?,
+            // A file that is gone on with, again and again, has all there is.
+            _ if args.from_beginning || args.resume => find(Position::Earliest).await?,
+            _ => end,
+        };
+        spans.insert(partition, start..end);
+    }
+    if let Some(first) = held.first().filter(|_| !args.follow) {
+        let others = match held.len() - 1 {
+            0 => String::new(),
+            count => format!(" and {count} more"),
+        };
+        output::note(&format!(
+            "stopping before open transactions, at offset {first}{others}; see `jangbu txn list --topic {}`",
+            args.topic
+        ));
+    }
+    Ok(spans)
+}
+
+impl Run<'_> {
+    async fn read(&mut self) -> anyhow::Result<()> {
+        let (mut last_flush, mut last_look) = (Instant::now(), Instant::now());
+        let poll = if self.args.follow { POLL } else { POLL_TO_END };
+        loop {
+            let records = match self.consumer.poll(poll).await {
+                Ok(records) => records,
+                Err(error) => {
+                    self.pass_deleted(error).await?;
+                    Vec::new()
+                }
+            };
+            for received in &records {
+                if self.is_counted_out() {
+                    return Ok(());
+                }
+                self.print(received).await?;
+            }
+            self.leave_finished();
+            let counted_out = self.is_counted_out();
+            if counted_out || (!self.args.follow && self.ends.is_empty()) {
+                return Ok(());
+            }
+            // While records pour in, a full buffer is written anyway; at the tail each is shown at once.
+            // A file is asked each time whether it is due, so that no more than it says is in memory.
+            if self.args.follow || self.args.to.is_some() || last_flush.elapsed() > POLL {
+                self.out.flush()?;
+                last_flush = Instant::now();
+            }
+            if self.args.follow && last_look.elapsed() > GROWTH {
+                self.take_up_added().await;
+                last_look = Instant::now();
+            }
+            if let Some(progress) = self.progress.as_mut().filter(|progress| progress.is_due()) {
+                progress.show(self.printed, self.printed);
+            }
+        }
+    }
+
+    /// Goes on behind records that retention or a trim has deleted before they were read.
+    ///
+    /// # Errors
+    /// Any other error, and when the command line names an offset that is not there.
+    async fn pass_deleted(&mut self, error: Error) -> anyhow::Result<()> {
+        let named = self.args.offset.filter(|_| !self.args.resume);
+        let (partition, next) = match error {
+            Error::OffsetOutOfRange { partition, offset, .. } if named != Some(offset) => {
+                (partition, offset)
+            }
+            _ => return Err(error.into()),
+        };
+        let topic = &self.args.topic;
+        let first = self.consumer.assign_at(topic, partition, Position::Earliest).await?;
+        if first <= next {
+            return Err(error.into());
+        }
+        output::note(&format!(
+            "partition {partition}: records from offset {next} up to {first} were deleted before they could be read"
+        ));
+        Ok(())
+    }
+
+    /// Reads partitions that the topic did not have before, unless only some were asked for.
+    async fn take_up_added(&mut self) {
+        if !self.args.partitions.is_empty() {
+            return;
+        }
+        // When nobody answers, that is waited out where records are asked for.
+        let Ok(topic) = self.client.topic(&self.args.topic).await else { return };
+        for partition in topic.partitions.iter().map(|partition| partition.number) {
+            if self.consumer.position(&topic.name, partition).is_none() {
+                self.consumer.assign(&topic.name, partition, 0);
+            }
+        }
+    }
+
+    fn is_counted_out(&self) -> bool {
+        self.args.count.is_some_and(|count| self.printed >= count)
+    }
+
+    async fn print(&mut self, received: &Received) -> anyhow::Result<()> {
+        let end = self.ends.get(&received.partition);
+        let is_wanted = self.args.follow || end.is_some_and(|end| received.offset < *end);
+        if is_wanted {
+            self.out.write(received, &mut self.decoder).await?;
+            self.printed += 1;
+        }
+        Ok(())
+    }
+
+    /// Forgets partitions that have reached their end.
+    fn leave_finished(&mut self) {
+        let (consumer, topic, out) = (&mut self.consumer, &self.args.topic, &mut self.out);
+        self.ends.retain(|partition, end| {
+            let is_done = consumer.position(topic, *partition).is_none_or(|at| at >= *end);
+            if is_done {
+                consumer.unassign(topic, *partition);
+                if let Out::File(export) = out {
+                    export.advance(*partition, *end);
+                }
+            }
+            !is_done
+        });
+    }
+}
+
+/// Whether standard output is a file, so that progress can be shown without disturbing anything.
+fn output_is_file() -> bool {
+    fs::metadata("/dev/stdout").is_ok_and(|metadata| metadata.is_file())
+}

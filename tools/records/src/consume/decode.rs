@@ -1,0 +1,278 @@
+//! Decodes keys and values in Confluent's wire format to JSON, for `--decode`.
+//!
+//! Invariants:
+//! - A record that cannot be decoded is reported and keeps its stored bytes.
+//! - If the registry fails, decoding returns an error instead, because the record may be valid.
+
+use std::collections::HashMap;
+use std::io::{self, IsTerminal};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::bail;
+use bytes::Bytes;
+use jangbu_cli::{Brokers, RegistryArgs};
+use jangbu_client::{Header, Received, schema as api};
+use jangbu_formats::Resolved;
+use jangbu_formats::write::decoded::{Decoded, Part};
+use jangbu_schemas::frame::{self, KEY_HEADER, Tag, VALUE_HEADER};
+use jangbu_schemas::{Column, SchemaType};
+use jangbu_terminal::output;
+use serde_json::value::{RawValue, to_raw_value};
+
+use crate::resolver::{self, Resolver};
+
+/// Undecodable records that get a warning of their own.
+const WARNINGS_MAX: u64 = 20;
+/// Tags without a usable schema that are remembered, and for how long: the schema may be imported later.
+const UNKNOWN_MAX: usize = 10_000;
+const UNKNOWN_AGE: Duration = Duration::from_secs(5);
+/// The newest versions of a subject that contribute columns before a record uses them.
+const VERSIONS_MAX: usize = 100;
+
+/// Decodes records with `--decode`, and otherwise suggests that flag once on a terminal.
+#[derive(Debug)]
+pub(crate) struct Decoder {
+    resolver: Option<Resolver>,
+    may_hint: bool,
+    unknown: HashMap<Tag, (Instant, String)>,
+    failures: u64,
+    as_json: bool,
+}
+
+impl Decoder {
+    /// A decoder that uses `registry`, or decodes nothing for `None`.
+    ///
+    /// # Errors
+    /// If the registry's URL is invalid or cannot be found.
+    pub(crate) async fn new(
+        registry: Option<&RegistryArgs>,
+        brokers: &Brokers,
+        as_json: bool,
+    ) -> anyhow::Result<Self> {
+        let resolver = match registry {
+            Some(args) => Some(resolver::connect(args, brokers).await?),
+            None => None,
+        };
+        let may_hint = io::stdout().is_terminal();
+        Ok(Self { resolver, may_hint, unknown: HashMap::new(), failures: 0, as_json })
+    }
+
+    /// For records that do not go to standard output.
+    pub(super) fn never_hint(&mut self) {
+        self.may_hint = false;
+    }
+
+    /// Decodes the framed parts of a record. Cancel safe.
+    ///
+    /// # Errors
+    /// If the registry is unreachable or fails.
+    pub(crate) async fn decode(&mut self, received: &Received) -> anyhow::Result<Decoded> {
+        let mut decoded = Decoded::default();
+        if self.resolver.is_none() && !self.may_hint {
+            return Ok(decoded);
+        }
+        let (record, mut errors) = (&received.record, Vec::new());
+        let parts = [
+            ("key", &record.key, KEY_HEADER, &mut decoded.key),
+            ("value", &record.value, VALUE_HEADER, &mut decoded.value),
+        ];
+        for (name, bytes, header, part) in parts {
+            let outcome = match unframe(bytes.as_ref(), &record.headers, header) {
+                Ok(None) => continue,
+                Ok(Some((tag, payload))) => self.part(tag, payload).await?,
+                Err(reason) => Err(reason),
+            };
+            match outcome {
+                Ok(found) => *part = found,
+                Err(reason) => errors.push(format!("{name}: {reason}")),
+            }
+        }
+        if self.resolver.is_some() && !errors.is_empty() {
+            let reason = errors.join("; ");
+            self.report(received, &reason);
+            decoded.error = Some(reason);
+        }
+        Ok(decoded)
+    }
+
+    /// The inner error is the record's own.
+    async fn part(
+        &mut self,
+        tag: Tag,
+        payload: Bytes,
+    ) -> anyhow::Result<Result<Option<Part>, String>> {
+        let Some(resolver) = &self.resolver else {
+            if std::mem::take(&mut self.may_hint) {
+                let text =
+                    "these records are encoded with a schema; add --decode to print them as JSON";
+                self.note("hint", text);
+            }
+            return Ok(Ok(None));
+        };
+        if let Some((_, reason)) =
+            self.unknown.get(&tag).filter(|(at, _)| at.elapsed() < UNKNOWN_AGE)
+        {
+            return Ok(Err(reason.clone()));
+        }
+        match resolver.resolve_tag(tag).await {
+            Ok(resolved) => {
+                Ok(json(&resolved, &payload)
+                    .map(|json| Some(Part { tag, json, resolved, payload })))
+            }
+            Err(error) if is_unusable(&error) => {
+                if self.unknown.len() >= UNKNOWN_MAX {
+                    self.unknown.clear();
+                }
+                self.unknown.insert(tag, (Instant::now(), format!("{error:#}")));
+                Ok(Err(format!("{error:#}")))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    fn report(&mut self, received: &Received, reason: &str) {
+        self.failures += 1;
+        let Received { topic, partition, offset, .. } = received;
+        if self.failures <= WARNINGS_MAX {
+            let text = format!("cannot decode offset {offset} of {topic}-{partition}: {reason}");
+            self.note("warning", &output::visible(&text));
+        } else if self.failures == WARNINGS_MAX + 1 {
+            self.note("warning", "further undecodable records are only counted");
+        }
+    }
+
+    /// Prints a warning or a hint on standard error.
+    pub(super) fn note(&self, level: &str, text: &str) {
+        output::labelled(level, text, self.as_json);
+    }
+
+    /// Ends a run.
+    ///
+    /// # Errors
+    /// If a record could not be decoded.
+    pub(crate) fn finish(&self) -> anyhow::Result<()> {
+        match self.failures {
+            0 => Ok(()),
+            1 => bail!("1 record could not be decoded and was written as stored"),
+            count => bail!(
+                "{} records could not be decoded and were written as stored",
+                output::grouped(count)
+            ),
+        }
+    }
+
+    /// The columns of all versions of `part`'s record type, oldest first, as far as the registry lists them.
+    pub(super) async fn related_columns(&self, topic: &str, part: &Part) -> Vec<Column> {
+        let mut subject = format!("{topic}-value");
+        if let (Some(resolver), Tag::Id(id)) = (&self.resolver, part.tag) {
+            let usages = resolver.registry().usages(id).await.unwrap_or_default();
+            if usages.iter().all(|(name, _)| *name != subject) {
+                subject = usages.into_iter().next().map_or(subject, |(name, _)| name);
+            }
+        }
+        let (own, payload) = (&part.resolved.schema, &part.payload);
+        let versions = self.versions(&subject).await;
+        let schemas = versions.iter().map(|version| &version.schema);
+        schemas
+            .filter(|other| other.kind() == own.kind())
+            .filter(|other| other.record_name(payload) == part.record_name())
+            .flat_map(|other| other.columns(payload).unwrap_or_default())
+            .collect()
+    }
+
+    /// The columns of all versions of the topic's own subject; for Protobuf, of its first message.
+    pub(super) async fn topic_columns(&self, topic: &str) -> Vec<Column> {
+        let versions = self.versions(&format!("{topic}-value")).await;
+        versions.iter().flat_map(|each| each.schema.columns(&[0]).unwrap_or_default()).collect()
+    }
+
+    /// Those that can be loaded, oldest first. A version that is missed only adds its columns later.
+    async fn versions(&self, subject: &str) -> Vec<Arc<Resolved>> {
+        let Some(resolver) = &self.resolver else { return Vec::new() };
+        let numbers = resolver.registry().versions(subject, false).await.unwrap_or_default();
+        let mut versions = Vec::new();
+        for number in &numbers[numbers.len().saturating_sub(VERSIONS_MAX)..] {
+            match resolver.resolve_subject(subject, Some(*number)).await {
+                Ok(version) => versions.push(version),
+                Err(error) if is_unusable(&error) => {}
+                Err(_) => break,
+            }
+        }
+        versions
+    }
+}
+
+/// Whether the registry has responded that the schema does not exist, or with one that is invalid.
+fn is_unusable(error: &anyhow::Error) -> bool {
+    let cause = error.chain().find_map(|cause| cause.downcast_ref::<api::Error>());
+    cause.is_some_and(|cause| cause.is_not_found() || matches!(cause, api::Error::InvalidSchema(_)))
+}
+
+/// The tag and payload of a framed key or value. The header takes precedence, as in Confluent's deserializers.
+fn unframe(
+    bytes: Option<&Bytes>,
+    headers: &[Header],
+    name: &str,
+) -> Result<Option<(Tag, Bytes)>, String> {
+    let Some(bytes) = bytes else { return Ok(None) };
+    let header = headers.iter().rfind(|header| header.name == name);
+    let Some(header) = header.and_then(|header| header.value.as_ref()) else {
+        // Ids are positive. Binary integers, which are common as keys, begin with zeros too.
+        let framed = frame::split_prefix(bytes).filter(|(id, _)| *id > 0);
+        return Ok(framed.map(|(id, payload)| (Tag::Id(id), bytes.slice_ref(payload))));
+    };
+    match frame::split_header(header) {
+        Some((tag, [])) => Ok(Some((tag, bytes.clone()))),
+        Some((tag, indexes)) => Ok(Some((tag, [indexes, bytes].concat().into()))),
+        None => Err(format!("malformed {name} header")),
+    }
+}
+
+fn json(resolved: &Resolved, payload: &[u8]) -> Result<Box<RawValue>, String> {
+    let text = match resolved.schema.kind() {
+        // Parsing and printing would round long numbers.
+        SchemaType::Json if let Ok(text) = serde_json::from_slice::<&RawValue>(payload) => {
+            RawValue::from_string(compact(text.get()))
+        }
+        _ => to_raw_value(&resolved.schema.decode(payload).map_err(|error| error.to_string())?),
+    };
+    text.map_err(|error| error.to_string())
+}
+
+/// Valid JSON without the whitespace between its tokens.
+pub(crate) fn compact(json: &str) -> String {
+    let (mut in_string, mut is_escaped) = (false, false);
+    let keep = |letter: &char| {
+        in_string ^= *letter == '"' && !is_escaped;
+        is_escaped = *letter == '\\' && !is_escaped;
+        in_string || !letter.is_ascii_whitespace()
+    };
+    json.chars().filter(keep).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Bytes, Header, Tag, VALUE_HEADER, compact, unframe};
+
+    #[test]
+    fn only_whitespace_outside_strings_is_removed() {
+        let json = "{ \"a b\" :\n[1.10, \"\\\" \\\\\" , 2] }";
+        assert_eq!(compact(json), "{\"a b\":[1.10,\"\\\" \\\\\",2]}");
+    }
+
+    #[test]
+    fn a_header_overrides_the_prefix_and_small_integers_are_not_framed() {
+        let split = |bytes: &'static [u8], header: Option<&'static [u8]>| {
+            let header = header.map(|value| Header {
+                name: VALUE_HEADER.to_owned(),
+                value: Some(Bytes::from_static(value)),
+            });
+            unframe(Some(&Bytes::from_static(bytes)), header.as_slice(), VALUE_HEADER)
+        };
+        assert_eq!(split(b"\0\0\0\0\x07x", None), Ok(Some((Tag::Id(7), "x".into()))));
+        assert_eq!(split(b"\0\0\0\0\0\0\0\x07", None), Ok(None));
+        assert_eq!(split(b"x", Some(b"\0\0\0\0\x09i")), Ok(Some((Tag::Id(9), "ix".into()))));
+        assert!(split(b"x", Some(b"\x01short")).is_err());
+    }
+}

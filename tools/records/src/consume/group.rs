@@ -1,0 +1,146 @@
+//! `jangbu consume --group`: prints as a member of a group.
+//!
+//! Invariant: what is committed has been written to standard output before.
+
+use std::time::{Duration, Instant};
+
+use jangbu_cli::{ConsumeArgs, MemberProtocol};
+use jangbu_client::{
+    Client, Consumer, ConsumerConfig, GroupConfig, GroupProtocol, OffsetReset, TopicPartition,
+};
+use jangbu_terminal::{output, stop};
+
+use super::decode::Decoder;
+use super::print::Printer;
+use super::{Spans, spans};
+
+/// How long nothing may come before what was printed is committed, and the end is looked for.
+const QUIET: Duration = Duration::from_millis(200);
+/// So many quiet times in a row without any partition are told: 5 s, within which most groups have rebalanced.
+const WITHOUT: u32 = 25;
+/// What is printed is seen at once, but no more often than this while records pour in.
+const SEEN: Duration = Duration::from_millis(20);
+/// Time between commits while records pour in.
+const COMMIT: Duration = Duration::from_secs(5);
+
+/// Prints until the end of what the group has not read, the count, or until it is asked to stop.
+pub(super) async fn run(
+    client: &Client,
+    args: &ConsumeArgs,
+    group: &str,
+    printer: Printer,
+    decoder: Decoder,
+) -> anyhow::Result<()> {
+    let topic = client.topic(&args.topic).await?;
+    // Joining reports any error.
+    let is_share = client.describe_group(group).await.is_ok_and(|found| found.is_share());
+    anyhow::ensure!(!is_share, "group {group} is a share group; add --share");
+    let ahead = if args.follow { Spans::new() } else { spans(client, args, &topic).await? };
+    let reset = if args.from_beginning { OffsetReset::Earliest } else { OffsetReset::Latest };
+    let protocol = match args.group_protocol {
+        MemberProtocol::Classic => GroupProtocol::Classic,
+        MemberProtocol::Consumer => GroupProtocol::Consumer,
+    };
+    let mut consumer = client.consumer(ConsumerConfig {
+        group: Some(GroupConfig { protocol, auto_commit: None, ..GroupConfig::new(group) }),
+        offset_reset: reset,
+        isolation: args.isolation.into(),
+        ..ConsumerConfig::default()
+    });
+    consumer.subscribe(&[&args.topic])?;
+    let mut out = Out { printer, decoder, pending: None };
+    let read = tokio::select! {
+        read = read(&mut consumer, args, &ahead, &mut out) => read,
+        () = stop::asked() => Ok(()),
+    };
+    out.printer.flush()?;
+    if let Some((partition, offset)) = out.pending {
+        consumer.seek(&args.topic, partition, offset);
+    }
+    let committed = consumer.commit().await;
+    consumer.close().await?;
+    read?;
+    committed?;
+    out.decoder.finish()
+}
+
+/// Where records go.
+struct Out {
+    printer: Printer,
+    decoder: Decoder,
+    /// The partition and offset of a record that is received but not printed, while its schema is loaded.
+    pending: Option<(i32, i64)>,
+}
+
+async fn read(
+    consumer: &mut Consumer,
+    args: &ConsumeArgs,
+    ahead: &Spans,
+    out: &mut Out,
+) -> anyhow::Result<()> {
+    let Out { printer, decoder, pending } = out;
+    let (mut printed, mut last_flush, mut last_commit) = (0, Instant::now(), Instant::now());
+    let mut without = 0;
+    while args.count.is_none_or(|count| printed < count) {
+        match tokio::time::timeout(QUIET, consumer.next_record()).await {
+            // The partition ended in a marker or an aborted record, and this one came later.
+            Ok(Ok(late)) if !args.follow && late.offset >= end(ahead, late.partition) => {
+                consumer.seek(&args.topic, late.partition, late.offset);
+                consumer.pause(&args.topic, late.partition);
+                continue;
+            }
+            Ok(received) => {
+                let received = received?;
+                *pending = Some((received.partition, received.offset));
+                let decoded = decoder.decode(&received).await?;
+                *pending = None;
+                printer.print(&received, &decoded)?;
+                printed += 1;
+                if !args.follow && received.offset + 1 >= end(ahead, received.partition) {
+                    // What came later is left to the next run.
+                    consumer.pause(&args.topic, received.partition);
+                    if is_done(consumer, ahead) {
+                        return Ok(());
+                    }
+                }
+                if last_flush.elapsed() >= SEEN {
+                    printer.flush()?;
+                    last_flush = Instant::now();
+                }
+                if last_commit.elapsed() < COMMIT {
+                    continue;
+                }
+            }
+            Err(_) if !args.follow && is_done(consumer, ahead) => return Ok(()),
+            Err(_) if consumer.assignment().is_empty() => {
+                without += 1;
+                if without == WITHOUT {
+                    output::note(
+                        "waiting for a partition assignment; run `jangbu group describe` to see the current assignments",
+                    );
+                }
+            }
+            Err(_) => without = 0,
+        }
+        printer.flush()?;
+        consumer.commit().await?;
+        last_commit = Instant::now();
+    }
+    Ok(())
+}
+
+/// Where a partition ended when the command began; one that was added later had no records then.
+fn end(ahead: &Spans, partition: i32) -> i64 {
+    ahead.get(&partition).map_or(0, |span| span.end)
+}
+
+/// Whether the member has partitions and has read all of them to where they ended.
+fn is_done(consumer: &Consumer, ahead: &Spans) -> bool {
+    let is_read = |TopicPartition { topic, partition }: &TopicPartition| {
+        // Before the first answer nobody knows whether the offset that was committed is still there.
+        consumer.lag(topic, *partition).is_some()
+            && consumer.position(topic, *partition).is_some_and(|at| at >= end(ahead, *partition))
+    };
+    let assigned = consumer.assignment();
+    !assigned.is_empty() && assigned.iter().all(is_read)
+}

@@ -1,0 +1,169 @@
+//! `jangbu group redrive`: sends a share group's dead letters back to their source partitions.
+//!
+//! Invariants:
+//! - Records commit in one transaction with the offset after their letters, so no run repeats or skips one.
+//! - It stops at the end offsets of its start, so a record that fails again is not sent twice by one run.
+
+mod letter;
+mod reader;
+mod sources;
+mod summary;
+mod writer;
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use anyhow::Context;
+use futures_util::future::LocalBoxFuture;
+use jangbu_cli::redrive::RedriveArgs;
+use jangbu_client::{Client, ConfigResource, Isolation, Position, Received, TopicPartition};
+use jangbu_connection::connect;
+use jangbu_terminal::explain::NotFound;
+use jangbu_terminal::progress::{Progress, Unit};
+use jangbu_terminal::stop;
+
+use self::letter::{Letter, SEEN_MAX, Seen};
+use self::reader::Reader;
+use self::sources::Sources;
+use self::summary::Summary;
+use self::writer::Writer;
+
+const TARGET_CONFIG: &str = "errors.deadletterqueue.topic.name";
+
+/// Runs `jangbu group redrive`.
+pub fn run(args: &RedriveArgs, json: bool) -> LocalBoxFuture<'_, anyhow::Result<()>> {
+    Box::pin(execute(args, json))
+}
+
+async fn execute(args: &RedriveArgs, json: bool) -> anyhow::Result<()> {
+    let client = connect(&args.brokers).await?;
+    let target = client.topic(&target(&client, args).await?).await?;
+    // The coordinator exempts groups with this prefix from offset expiry.
+    let id = format!("jangbu-redrive-{}", args.group);
+    // First, because it ends the transaction of an interrupted run.
+    let writer = Writer::new(&client, &id, args.dry_run).await?;
+    let spans = pending(&client, &target, &id).await?;
+    let total = spans.iter().map(|(_, span)| span.end.abs_diff(span.start)).sum();
+    let mut redrive = Redrive {
+        args,
+        letters: Reader::new(&client, Isolation::Committed),
+        sources: Sources::new(&client),
+        writer,
+        summary: Summary::default(),
+        progress: Progress::new(total, Unit::Records),
+        scanned: 0,
+        stopped: stop::noted(),
+    };
+    let mut result = Ok(());
+    for (place, span) in spans {
+        if result.is_ok() && !redrive.is_over() {
+            result = redrive.partition(&place, span).await;
+        }
+    }
+    redrive.progress.finish();
+    let committed = redrive.writer.close().await;
+    if redrive.stopped.load(Ordering::Relaxed) {
+        result = result.and(Err(anyhow::anyhow!("interrupted")));
+    }
+    result.with_context(|| {
+        format!("the redrive stopped after {committed} records; another run continues from there")
+    })?;
+    Ok(redrive.summary.print(args, &target.name, json)?)
+}
+
+async fn target(client: &Client, args: &RedriveArgs) -> anyhow::Result<String> {
+    if let Some(topic) = &args.from {
+        return Ok(topic.clone());
+    }
+    let configs = client.configs(&ConfigResource::Group(args.group.clone())).await?;
+    let name = configs.into_iter().find(|it| it.name == TARGET_CONFIG).and_then(|it| it.value);
+    name.filter(|name| !name.is_empty()).ok_or_else(|| {
+        let group = &args.group;
+        NotFound(format!("group {group} has no {TARGET_CONFIG}; name the topic with --from")).into()
+    })
+}
+
+/// The offsets of `target` that group `id` has not passed.
+async fn pending(
+    client: &Client,
+    target: &jangbu_client::Topic,
+    id: &str,
+) -> anyhow::Result<Vec<(TopicPartition, Range<i64>)>> {
+    let places: Vec<_> =
+        target.partitions.iter().map(|it| TopicPartition::new(&*target.name, it.number)).collect();
+    let committed = client.committed(id).await?;
+    let starts = client.offsets(&places, Position::Earliest).await?;
+    let spans = client.stable_offsets(&places).await?.into_iter().filter_map(|(place, end)| {
+        let start = committed.get(&place).map(|it| it.offset).max(starts.get(&place).copied())?;
+        (start < end).then_some((place, start..end))
+    });
+    Ok(spans.collect())
+}
+
+struct Redrive<'a> {
+    args: &'a RedriveArgs,
+    letters: Reader,
+    sources: Sources,
+    writer: Writer,
+    summary: Summary,
+    progress: Progress,
+    scanned: u64,
+    stopped: Arc<AtomicBool>,
+}
+
+impl Redrive<'_> {
+    fn is_over(&self) -> bool {
+        self.stopped.load(Ordering::Relaxed)
+            || self.args.limit.is_some_and(|limit| self.summary.redriven >= limit)
+    }
+
+    /// Also reads the letters before `span`, because an earlier run may have ended between a letter and its duplicate.
+    async fn partition(&mut self, place: &TopicPartition, span: Range<i64>) -> anyhow::Result<()> {
+        let mut seen = Seen::default();
+        let (mut next, mut done) = ((span.start - i64::from(SEEN_MAX)).max(0), span.start);
+        while next < span.end && !self.is_over() {
+            let records;
+            (records, next) = self.letters.read(place, next..span.end).await?;
+            for received in records {
+                if self.is_over() {
+                    next = received.offset;
+                    break;
+                }
+                if received.offset < span.start {
+                    if let Some(letter) = Letter::parse(received.record, &self.args.group) {
+                        seen.insert(&letter.source);
+                    }
+                    continue;
+                }
+                let offset = received.offset;
+                let at = || format!("at offset {offset} of {}-{}", place.topic, place.partition);
+                self.take(received, &mut seen).await.with_context(at)?;
+                if self.writer.is_due() {
+                    self.writer.commit(place, offset + 1).await?;
+                }
+            }
+            done = done.max(next);
+        }
+        self.writer.commit(place, done).await
+    }
+
+    async fn take(&mut self, received: Received, seen: &mut Seen) -> anyhow::Result<()> {
+        self.scanned += 1;
+        if self.progress.is_due() {
+            self.progress.show(self.scanned, self.scanned);
+        }
+        match Letter::parse(received.record, &self.args.group) {
+            None => self.summary.others += 1,
+            Some(letter) if !seen.insert(&letter.source) => self.summary.duplicates += 1,
+            Some(Letter { source, copy }) => match self.sources.record(&source, copy).await? {
+                Some(record) => {
+                    self.writer.send(&source.place, record).await?;
+                    self.summary.add_redriven(source.place);
+                }
+                None => self.summary.add_gone(source),
+            },
+        }
+        Ok(())
+    }
+}

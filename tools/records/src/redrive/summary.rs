@@ -1,0 +1,89 @@
+//! Counts and prints what a redrive did with each letter.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use jangbu_cli::redrive::RedriveArgs;
+use jangbu_client::TopicPartition;
+use jangbu_terminal::output::{self, grouped, visible};
+use serde_json::json;
+
+use super::letter::Source;
+
+/// Letters without a source that are named.
+const GONE_MAX: usize = 20;
+
+#[derive(Default)]
+pub(super) struct Summary {
+    pub(super) redriven: u64,
+    pub(super) duplicates: u64,
+    /// Records that are not letters of this group.
+    pub(super) others: u64,
+    partitions: BTreeMap<TopicPartition, u64>,
+    gone: u64,
+    first_gone: Vec<Source>,
+}
+
+impl Summary {
+    pub(super) fn add_redriven(&mut self, place: TopicPartition) {
+        self.redriven += 1;
+        *self.partitions.entry(place).or_default() += 1;
+    }
+
+    pub(super) fn add_gone(&mut self, source: Source) {
+        self.gone += 1;
+        if self.first_gone.len() < GONE_MAX {
+            self.first_gone.push(source);
+        }
+    }
+
+    pub(super) fn print(&self, args: &RedriveArgs, target: &str, json: bool) -> io::Result<()> {
+        if json {
+            return self.print_json(args, target);
+        }
+        let rows = self.partitions.iter().map(|(place, count)| {
+            vec![place.topic.to_string(), place.partition.to_string(), grouped(*count)]
+        });
+        if self.redriven > 0 {
+            output::table(&["TOPIC", "PARTITION", "RECORDS"], &rows.collect::<Vec<_>>())?;
+        }
+        let verb = if args.dry_run { "would send back" } else { "sent back" };
+        let plural = if self.redriven == 1 { "" } else { "s" };
+        output::line(&format!("{verb} {} record{plural} from {target}", grouped(self.redriven)))?;
+        let skipped = [
+            (self.duplicates, "duplicate"),
+            (self.others, "not a dead letter of this group"),
+            (self.gone, "the source is gone"),
+        ];
+        for (count, reason) in skipped.into_iter().filter(|(count, _)| *count > 0) {
+            output::line(&format!("skipped {}: {reason}", grouped(count)))?;
+        }
+        self.first_gone.iter().try_for_each(|Source { place, offset, .. }| {
+            output::line(&format!(
+                "  {}-{} offset {offset}",
+                visible(&place.topic),
+                place.partition
+            ))
+        })
+    }
+
+    fn print_json(&self, args: &RedriveArgs, target: &str) -> io::Result<()> {
+        let partitions = self.partitions.iter().map(|(place, count)| {
+            json!({ "topic": &*place.topic, "partition": place.partition, "records": count })
+        });
+        let gone = self.first_gone.iter().map(|Source { place, offset, .. }| {
+            json!({ "topic": &*place.topic, "partition": place.partition, "offset": offset })
+        });
+        output::json_line(&json!({
+            "group": args.group,
+            "dead_letter_topic": target,
+            "dry_run": args.dry_run,
+            "redriven": self.redriven,
+            "partitions": partitions.collect::<Vec<_>>(),
+            "duplicates": self.duplicates,
+            "other_records": self.others,
+            "source_gone": self.gone,
+            "source_gone_examples": gone.collect::<Vec<_>>(),
+        }))
+    }
+}

@@ -1,0 +1,139 @@
+//! Everything that is printed: results on standard output, errors and logs on standard error.
+
+use std::io::{self, IsTerminal, Write};
+
+use serde_json::{Value, json};
+
+/// Prints a line.
+///
+/// # Errors
+/// When standard output is closed.
+pub fn line(text: &str) -> io::Result<()> {
+    let mut out = io::stdout().lock();
+    writeln!(out, "{text}")?;
+    out.flush()
+}
+
+/// Begins a new page: clears a terminal, and leaves a line free elsewhere.
+///
+/// # Errors
+/// When standard output is closed.
+pub fn clear() -> io::Result<()> {
+    match io::stdout().is_terminal() {
+        true => line("\x1b[2J\x1b[H"),
+        false => line(""),
+    }
+}
+
+/// Prints a JSON value on a line of its own.
+///
+/// # Errors
+/// When standard output is closed.
+pub fn json_line(value: &Value) -> io::Result<()> {
+    line(&value.to_string())
+}
+
+/// Text that others chose, with control characters as `\n` or `\u{1b}`: a terminal would obey them.
+pub fn visible(text: &str) -> String {
+    let mut visible = String::with_capacity(text.len());
+    for letter in text.chars() {
+        match letter.is_control() {
+            true => visible.extend(letter.escape_default()),
+            false => visible.push(letter),
+        }
+    }
+    visible
+}
+
+/// Prints rows in columns as wide as their widest cell.
+///
+/// # Errors
+/// When standard output is closed.
+pub fn table(header: &[&str], rows: &[Vec<String>]) -> io::Result<()> {
+    let rows: Vec<Vec<String>> =
+        rows.iter().map(|row| row.iter().map(|cell| visible(cell)).collect()).collect();
+    let mut widths: Vec<usize> = header.iter().map(|cell| cell.len()).collect();
+    for row in &rows {
+        for (width, cell) in widths.iter_mut().zip(row) {
+            *width = cell.chars().count().max(*width);
+        }
+    }
+    let print = |cells: &mut dyn Iterator<Item = &str>| {
+        let padded = cells.zip(&widths).map(|(cell, width)| format!("{cell:<width$}"));
+        line(padded.collect::<Vec<_>>().join("  ").trim_end())
+    };
+    print(&mut header.iter().copied())?;
+    rows.iter().try_for_each(|row| print(&mut row.iter().map(String::as_str)))
+}
+
+/// Prints something worth knowing on standard error.
+pub fn note(text: &str) {
+    // Nobody is left to tell if standard error is closed.
+    let _ = writeln!(io::stderr(), "{text}");
+}
+
+/// Prints an error and what to do about it on standard error.
+pub fn error(text: &str, hint: Option<&str>, as_json: bool) {
+    if as_json {
+        note(&json!({ "error": text, "hint": hint }).to_string());
+        return;
+    }
+    note(&format!("error: {text}"));
+    if let Some(hint) = hint {
+        note(&format!("  hint: {hint}"));
+    }
+}
+
+/// A number with commas between thousands.
+pub fn grouped(number: u64) -> String {
+    let digits = number.to_string();
+    let mut text = String::new();
+    for (index, digit) in digits.chars().enumerate() {
+        if index > 0 && (digits.len() - index).is_multiple_of(3) {
+            text.push(',');
+        }
+        text.push(digit);
+    }
+    text
+}
+
+/// Bytes as a person reads them.
+pub fn human_bytes(bytes: u64) -> String {
+    indicatif::DecimalBytes(bytes).to_string()
+}
+
+/// Prints the result of a command as text or as JSON.
+pub fn say(as_json: bool, text: &str, value: Value) -> anyhow::Result<()> {
+    if as_json {
+        json_line(&value)?
+    } else {
+        line(text)?
+    }
+    Ok(())
+}
+
+/// A count with its noun, such as "1 version" or "1,200 versions".
+pub fn counted(count: usize, noun: &str) -> String {
+    format!("{} {noun}{}", grouped(count as u64), if count == 1 { "" } else { "s" })
+}
+
+/// Prints a warning or a hint on standard error.
+pub fn labelled(level: &str, text: &str, as_json: bool) {
+    note(&match as_json {
+        true => json!({ level: text }).to_string(),
+        false => format!("{level}: {text}"),
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::grouped;
+
+    #[test]
+    fn thousands_are_separated() {
+        let cases = [(0, "0"), (999, "999"), (1000, "1,000"), (1_234_567, "1,234,567")];
+        for (number, text) in cases {
+            assert_eq!(grouped(number), text);
+        }
+    }
+}
