@@ -3,7 +3,7 @@
 //! Brokers change one credential of a user per request, so a command may take two. Repeating `password` or `delete` completes
 //! one that was interrupted.
 //!
-//! Not here: the arguments (`tools/cli/src/user.rs`), reading the password (`secret.rs`).
+//! Not here: the arguments (`tools/cli/src/user.rs`), reading the password (`tools/terminal/src/secret.rs`).
 
 use anyhow::{Context, bail};
 use futures_util::future::LocalBoxFuture;

@@ -1,6 +1,6 @@
-//! What the readers of all formats share: the [`Reader`] trait, its rows and its errors.
+//! What the readers of all formats share: the `Reader` trait, its rows and its errors.
 //!
-//! A reader gets decoded [`Text`] or a seekable file, and [`Options`]. Its rows are finished: it has applied `--key` and the schemas.
+//! A reader gets decoded `Text` or a seekable file, and [`Options`]. Its rows are finished: it has applied `--key` and the schemas.
 //!
 //! Not here: how an input becomes a reader (`open.rs`).
 
