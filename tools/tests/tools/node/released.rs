@@ -1,7 +1,11 @@
 //! Stores written by released versions open whole.
 //!
 //! Each archive in `tests/stores` holds a data directory and `expected.jsonl`: commands with what that release printed for
-//! them. `scripts/write-store-fixture` makes one. An archive is never regenerated; a new storage format adds another.
+//! them. `scripts/write-store-fixture` makes one. An archive is never regenerated; a new release adds another.
+//!
+//! Not here: releases whose data directory comes with an object store (`released/with_objects.rs`).
+
+mod with_objects;
 
 use std::io::Write;
 use std::path::Path;
@@ -50,12 +54,32 @@ fn assert_verifies(data: &Path) {
     assert!(output.status.success(), "{output:?}");
 }
 
+fn assert_alice_writes_only_to_hourly(data: &Path, flags: &[&str]) {
+    let password = data.with_file_name("password");
+    std::fs::write(&password, "fixture-password\n").unwrap();
+    let node =
+        Node::start_with(data, "SASL_PLAINTEXT://127.0.0.1:0", &[flags, &["--authorize"]].concat());
+    for (topic, is_allowed) in [("hourly", true), ("plain", false)] {
+        let args =
+            ["produce", topic, "--user", "alice", "--password-file", password.to_str().unwrap()];
+        let mut producer = node.spawn(&args);
+        // A producer that is denied may have exited already.
+        let _ = producer.stdin.take().unwrap().write_all(b"after the upgrade\n");
+        let output = producer.wait_with_output().unwrap();
+        assert_eq!(output.status.success(), is_allowed, "{topic}: {output:?}");
+    }
+}
+
+fn extract(name: &str, dir: &Path) {
+    let archive = &format!("tests/stores/{name}.tar.gz");
+    let unpacked = Command::new("tar").args(["-xzf", archive, "-C"]).arg(dir).status();
+    assert!(unpacked.unwrap().success());
+}
+
 /// The unpacked archive of a format, and its expected output.
 fn unpack(format: u32) -> (TempDir, String) {
     let dir = TempDir::new().unwrap();
-    let archive = &format!("tests/stores/format-{format}.tar.gz");
-    let unpacked = Command::new("tar").args(["-xzf", archive, "-C"]).arg(dir.path()).status();
-    assert!(unpacked.unwrap().success());
+    extract(&format!("format-{format}"), dir.path());
     let expected = std::fs::read_to_string(dir.path().join("expected.jsonl")).unwrap();
     (dir, expected)
 }
@@ -85,22 +109,10 @@ fn a_store_of_format_4_opens_whole_and_its_small_buckets_are_merged() {
 #[test]
 fn a_store_of_format_5_opens_whole_with_its_users_and_acls() {
     let (dir, expected) = unpack(5);
-    let (data, password) = (dir.path().join("data"), dir.path().join("password"));
+    let data = dir.path().join("data");
     assert!(std::fs::read_dir(data.join("payloads")).unwrap().count() > 0);
     assert_prints_the_same(&Node::start_with(&data, "127.0.0.1:0", AUTHORIZE), &expected);
-
-    std::fs::write(&password, "fixture-password\n").unwrap();
-    let node = Node::start_with(&data, "SASL_PLAINTEXT://127.0.0.1:0", &["--authorize"]);
-    for (topic, is_allowed) in [("hourly", true), ("plain", false)] {
-        let args =
-            ["produce", topic, "--user", "alice", "--password-file", password.to_str().unwrap()];
-        let mut producer = node.spawn(&args);
-        // A producer that is denied may have exited already.
-        let _ = producer.stdin.take().unwrap().write_all(b"after the upgrade\n");
-        let output = producer.wait_with_output().unwrap();
-        assert_eq!(output.status.success(), is_allowed, "{topic}: {output:?}");
-    }
-    drop(node);
+    assert_alice_writes_only_to_hourly(&data, &[]);
     assert_verifies(&data);
     assert!(!data.join("store/lost").exists(), "a crash sets nothing aside");
 }
