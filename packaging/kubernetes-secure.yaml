@@ -89,7 +89,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: jangbu}
       containers:
         - name: jangbu
-          image: jangbu:0.3.0
+          image: jangbu:0.4.0
           args:
             - serve
             - --node=$(POD_INDEX)
