@@ -1,21 +1,24 @@
 #!/usr/bin/env python3
-"""With `--hold-version`, a single node can change between this release and 0.2.0 at any time, also after kill -9.
+"""With `--hold-version`, a single node can change between this version and a release at any time, also after kill -9.
 
 Each turn writes, aborts, deletes and compacts at random. After every change of binary, the node must serve exactly
-what the model holds. In the end the upgrade is finalized, and the release must be refused.
+what the model holds. In the end the upgrade is finalized. If that raises the metadata version, the release must be
+refused, and otherwise it must still serve the data.
 
 Example:
-  cluster.sh target/release/jangbu rollback --released "$(scripts/build-released 0.2.0)"
+  cluster.sh target/release/jangbu rollback --released "$(scripts/build-released 0.3.0)"
 """
 
 import argparse
 import json
 import os
 import random
+import re
 import subprocess
 import sys
 import tempfile
 import time
+import urllib.request
 from pathlib import Path
 
 from cluster.failed import Failed
@@ -70,6 +73,10 @@ class Rollback:
         self.rng.choice([self.process.kill, self.process.terminate])()
         self.process.wait()
 
+    def metadata_version(self):
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{HTTP}/metrics") as page:
+            return int(re.search(r"^jangbu_metadata_version (\d+)", page.read().decode(), re.MULTILINE)[1])
+
     def write(self):
         rng, producer = self.rng, Producer({**CLIENT, "transactional.id": "writer"})
         producer.init_transactions(PATIENCE_SECONDS)
@@ -120,6 +127,8 @@ class Rollback:
         self.start(self.released)
         for topic, configs in TOPICS.items():
             self.run("topic", "create", topic, "--brokers", KAFKA, *(f"--config={it}" for it in configs))
+        until(lambda: "it is the first" if self.metadata_version() == 1 else None, "the release raises its version")
+        released_version = self.metadata_version()
         for binary in [self.new, self.released] * turns + [self.new]:
             self.write()
             self.trim()
@@ -127,11 +136,15 @@ class Rollback:
             self.start(binary)
             self.check()
         raised = json.loads(self.run("cluster", "finalize", "--json", "--brokers", KAFKA))
-        if raised["previous_version"] >= raised["metadata_version"]:
-            raise Failed(f"the version was not held: {raised}")
+        if raised["previous_version"] != released_version:
+            raise Failed(f"the version was not held at {released_version}: {raised}")
         self.stop()
         self.binary = self.released
-        if "install a newer release" not in (refusal := self.command(*self.serve()).stderr):
+        if raised["metadata_version"] == released_version:
+            self.start(self.released)
+            self.check()
+            self.stop()
+        elif "install a newer release" not in (refusal := self.command(*self.serve()).stderr):
             raise Failed(f"the release is not refused after finalizing: {refusal}")
         self.start(self.new)
         self.check()
@@ -146,7 +159,7 @@ def latest(records):
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("jangbu")
-    parser.add_argument("--released", required=True, type=os.path.abspath, help="the binary of release 0.2.0")
+    parser.add_argument("--released", required=True, type=os.path.abspath, help="the binary of release 0.2.0 or later")
     parser.add_argument("--seed", type=int, default=random.randrange(1 << 30))
     parser.add_argument("--turns", type=int, default=5, help="how often the node is rolled back")
     options = parser.parse_args()

@@ -8,7 +8,7 @@ erasure cannot do the work of reclamation.
 Examples:
   cluster.sh target/release/jangbu space
   cluster.sh target/release/jangbu space --seeds 7 --steps share,fill
-  cluster.sh target/release/jangbu space --minutes 30 --released "$(scripts/build-released)"
+  cluster.sh target/release/jangbu space --minutes 30 --released "$(scripts/build-released 0.2.0)"
 """
 
 import argparse

@@ -5,7 +5,7 @@ Three nodes of an earlier release are replaced one by one with the version held,
 After each step, topics and configs are changed through each node and a consumer group commits. Needs root.
 
 Example:
-  cluster.sh target/release/jangbu upgrade --released "$(scripts/build-released 0.2.0)"
+  cluster.sh target/release/jangbu upgrade --released "$(scripts/build-released 0.3.0)"
 """
 
 import argparse
@@ -176,6 +176,8 @@ class Upgrade:
         holder.options = lambda: options + ["--hold-version"] * (holder.binary == new)
         self.administer()
         old_version = self.released_version()
+        # A release that has the current version leaves nothing to finalize, and is never refused.
+        is_older = old_version < NEW_VERSION
         for binary, node in itertools.product((new, old, new), (first, second, last)):
             self.install(node, binary)
             # This also makes old and new nodes lead each other.
@@ -184,14 +186,15 @@ class Upgrade:
                 raise Failed(f"before the upgrade is finalized, {problem}")
             if self.versioned and node is not last:
                 self.check_http(is_partial=old_version == FIRST_VERSION)
-                if "older release" not in (done := self.rig.command("cluster", "finalize")).stderr:
+                if is_older and "older release" not in (done := self.rig.command("cluster", "finalize")).stderr:
                     raise Failed(f"finalizing is not refused while versions are mixed: {done}")
             if self.versioned and old_version == FIRST_VERSION:
                 self.check_new_config_refused()
         if self.versioned:
             self.rig.run("cluster", "finalize")
             until(lambda: self.wrong_version(NEW_VERSION), "the metadata version rises")
-            self.check_no_way_back(rng.choice(self.rig.nodes))
+            if is_older:
+                self.check_no_way_back(rng.choice(self.rig.nodes))
             self.administer()
         self.audit()
         self.load.stopping.set()
