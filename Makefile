@@ -7,21 +7,14 @@ TEST =
 SEED =
 # Duration of `make soak`.
 MINUTES ?= 60
-# What `make bench` measures: see benches/side-by-side/README.md.
+# The benchmark runner: see benches/side-by-side/README.md.
 BENCH = benches/side-by-side/bench
-ROUNDS ?= 5
-SCALE ?= 0.2
-DURATION ?= 12
-LOADS ?= .
-PARTS ?= traffic,replicated,run,compaction,groups,cluster,stored,clients
-SIDES ?= kafka,kafka-fsync,nats,nats-always,jangbu
-PAGE =
 # The results that `make bench-page` publishes.
 RAW = docs/charts/raw.jsonl
 # Options of `make sim`, `make scale` and the benchmarks.
 OPTIONS =
 
-.PHONY: help demo cluster-demo check test-one test test-clients sim scale soak build console fmt lint docs reference bench bench-short bench-schemas bench-transactions bench-queues bench-security bench-http bench-space bench-repair bench-backup bench-page bench-micro deb
+.PHONY: help demo cluster-demo check test-one test test-clients sim scale soak build console fmt lint docs reference bench-short bench-schemas bench-transactions bench-queues bench-security bench-http bench-space bench-repair bench-backup bench-page bench-micro deb
 
 help: ## List the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1|\2/p' Makefile | awk -F '|' '{ printf "%-25s %s\n", $$1, $$2 }'
@@ -75,12 +68,8 @@ docs: ## Build the API documentation and check links and module headers
 reference: ## Regenerate docs/reference/generated from the code
 	@scripts/test reference
 
-bench: build ## Run every benchmark against Kafka and NATS (over an hour per round; ROUNDS=5)
-	@$(BENCH) suites --rounds $(ROUNDS) --scale $(SCALE) --seconds $(DURATION) --parts '$(PARTS)' --loads '$(LOADS)' \
-	  --sides '$(SIDES)' --page '$(PAGE)' $(OPTIONS)
-
 bench-short: build ## Measure the workloads of docs/benchmarks.md against Kafka: three rounds in 22 minutes
-	@$(BENCH) suites --short $(OPTIONS)
+	@$(BENCH) suites $(OPTIONS)
 
 bench-schemas: build ## Measure schema enforcement and the registry in under four minutes
 	@$(BENCH) schemas $(OPTIONS)
@@ -97,7 +86,7 @@ bench-security: build ## Measure TLS and ACLs, against plaintext and against Kaf
 bench-http: build ## Measure HTTP produce, filters and list requests in under five minutes
 	@$(BENCH) http $(OPTIONS)
 
-bench-space: build ## Measure space reclamation and a node with many buckets in under four minutes; OPTIONS=--help
+bench-space: build ## Measure space reclamation in under four minutes; OPTIONS=--help
 	@$(BENCH) space $(OPTIONS)
 
 bench-repair: build ## Measure the repair of one batch in 5 GB and the refill of an empty node; OPTIONS=--help

@@ -43,9 +43,6 @@ class ClusterSide(Side, Generic[Node]):
     def rss_mb(self) -> float:
         return max(node.rss_mb() for node in self.nodes)
 
-    def written_bytes(self) -> int:
-        return sum(node.written_bytes() for node in self.nodes)
-
     def is_deleting(self) -> bool:
         return any(node.is_deleting() for node in self.nodes)
 

@@ -59,11 +59,5 @@ class Jangbu(Server):
         self.stop()
         return self.start_until_ready()
 
-    def file_sizes(self) -> dict[str, int]:
-        """WAL files count as one, because a recycled file gets a new name but takes no more space."""
-        sizes = super().file_sizes()
-        wal = sum(sizes.pop(path) for path in list(sizes) if re.search(r"/\d+\.log$", path))
-        return {**sizes, "WAL": wal}
-
     def used_bytes(self) -> int:
-        return sum(size for path, size in super().file_sizes().items() if "/store/" in path or "/payloads/" in path)
+        return sum(size for path, size in self.file_sizes().items() if "/store/" in path or "/payloads/" in path)

@@ -9,7 +9,6 @@ from typing import Any, TypeVar
 from brokers.cluster import ClusterSide
 from brokers.jangbu import Jangbu
 from brokers.kafka import FSYNC, Kafka
-from brokers.nats import Nats
 from brokers.sides import Side
 from host.tools import progress
 
@@ -20,8 +19,6 @@ CONFIGURATIONS: dict[str, tuple[Callable[..., Any], list[str]]] = {
     "kafka-fsync": (Kafka, [FSYNC]),
     # By default Kafka waits 20 ms before it retries a write that arrives while the previous transaction completes.
     "kafka-fsync-1ms": (Kafka, [FSYNC, "add.partitions.to.txn.retry.backoff.ms=1"]),
-    "nats": (Nats, []),
-    "nats-always": (Nats, ["sync_interval: always"]),
     "baseline": (Jangbu, []),
     "jangbu": (Jangbu, []),
 }

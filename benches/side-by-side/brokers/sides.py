@@ -3,7 +3,7 @@
 Every side is a process group of its own on loopback with a directory of its own. What each acknowledges, and after which sync,
 is said in README.md; a side changes nothing else of its broker's defaults.
 
-Not here: each broker's command line (jangbu.py, kafka.py, nats.py), three nodes of one side (cluster.py).
+Not here: each broker's command line (jangbu.py, kafka.py), three nodes of one side (cluster.py).
 """
 
 import os

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from brokers.sides import Side
-from host.tools import ROOT, shell
+from host.tools import shell
 
 HERE = Path(__file__).resolve().parent
 TIMEOUT_S = 900
@@ -64,13 +64,6 @@ def go(name: str, work: str) -> Program:
     path = f"{work}/load-{name}"
     shell('need_go && "$GO" -C "$1" build -o "$2" . >&2', HERE / "go" / name, path)
     return Program(path)
-
-
-def rust() -> Program:
-    """client/benches/load.rs."""
-    command = "cargo build --release --locked -p jangbu-client --bench load --message-format=json".split()
-    messages = map(json.loads, subprocess.check_output(command, cwd=ROOT).splitlines())
-    return Program(next(m["executable"] for m in messages if m.get("executable") and m["target"]["name"] == "load"))
 
 
 @cache

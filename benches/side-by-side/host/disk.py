@@ -1,4 +1,4 @@
-"""The disk under the brokers: its synced write rate, its free space, and how much a directory grew."""
+"""The disk under the brokers: its synced write rate, its free space, and the size of their files."""
 
 import ctypes
 import mmap
@@ -6,7 +6,6 @@ import os
 import shutil
 import tempfile
 import time
-from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
@@ -64,8 +63,3 @@ def await_space(directory: str, size: float) -> None:
 def size_of(directory: str, *patterns: str) -> int:
     """The total length of the matching files."""
     return sum(path.stat().st_size for pattern in patterns for path in Path(directory).glob(pattern))
-
-
-def growth(before: Mapping[str, int], after: Mapping[str, int]) -> int:
-    """Bytes added to new and existing files. Files of earlier topics that were deleted meanwhile do not offset them."""
-    return sum(max(0, size - before.get(path, 0)) for path, size in after.items())

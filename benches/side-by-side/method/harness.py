@@ -8,7 +8,6 @@ Not here: how a broker starts (brokers/), the page and its charts (reports/).
 """
 
 import argparse
-import functools
 import json
 import os
 import random
@@ -20,20 +19,15 @@ from http.client import HTTPException
 from typing import Any, Callable, NamedTuple
 
 from brokers.launch import named, running
-from brokers.nats import speaks_kafka
 from brokers.sides import Side
 from generators import programs
-from host import disk
 from host.tools import progress
 from method import warmup
 from method.rounds import in_turn
 from reports.stats import done, duration, parse, seconds_left
-from reports.tables import label
 
 DEFAULT_BATCH = 1_000_000  # librdkafka's own batch.size
 WARM = 20_000  # records that a new topic gets before the clock starts
-FULL_SCALE = 0.4  # below this scale, fixed-rate and idle workloads are shortened
-DEFAULT_SECONDS = 12  # of a throughput workload; README.md gives the reason
 MAX_BYTES_PER_S = 1_000_000_000  # times its duration, the most that a throughput workload may store on all replicas
 DELETION_TIMEOUT_S = 15
 STEP_KEYS = ("part", "round", "step", "side")
@@ -44,32 +38,13 @@ def everyone(_):
     return True
 
 
-class Shape(NamedTuple):
-    """What a producer sends, as far as it selects code paths in a broker."""
-
-    size: int = 1024
-    partitions: int = 1
-    idempotent: bool = False
-    batch: int = DEFAULT_BATCH
-    options: tuple = ()  # of load.c; config= options apply to the topic
-
-    def __str__(self):
-        size = f"{self.size // 1024} KiB" if self.size % 1024 == 0 else f"{self.size} B"
-        batches = f", {self.batch >> 10} KiB batches" if self.batch != DEFAULT_BATCH else ""
-        return f"{size}, {self.partitions} part.{batches}{', idempotent' if self.idempotent else ''}"
-
-
-SMALL_REQUESTS = Shape(idempotent=True, batch=8192)  # a few records per request, as in the latency workloads
-
-
 class Load(NamedTuple):
     """A step of every round."""
 
     name: str
     action: Callable[[Side], None]
-    rounds: int = 1_000_000  # at most
-    fits: Callable[[Side], bool] = speaks_kafka
-    shapes: tuple[object, ...] = (Shape(),)  # passed to warm_up_passes if this workload is selected
+    fits: Callable[[Side], bool] = everyone
+    shapes: tuple[object, ...] = ()  # passed to warm_up_passes if this workload is selected
 
 
 class Journal:
@@ -103,7 +78,6 @@ class Bench:
     brokers: tuple[str, ...] = ("kafka", "kafka-fsync", "jangbu")
     replicas = 1  # of the topics
     client_timeout_s: float = programs.TIMEOUT_S
-    warm_up_factor: float = 1  # multiplies the time limit of the warm-up
 
     def __init__(self, options: argparse.Namespace, work: str, journal: Journal) -> None:
         """Builds and starts nothing, so that a run can be planned first."""
@@ -120,8 +94,7 @@ class Bench:
 
     def prepare(self, sides: list[Side]) -> None:
         """Builds what the loads need, before any broker starts."""
-        for side in sides:
-            self.program("produce", side)
+        programs.librdkafka(self.work)
 
     def run(self, sides):
         """Measures the steps that the journal lacks, and leaves nothing running."""
@@ -132,22 +105,9 @@ class Bench:
             self.warm_up(self.sides)
             self.rounds(self.sides)
 
-    def scaled(self, count):
-        return max(1000, int(count * self.options.scale))
-
-    def seconds(self, full):
-        """Of a load that takes a time: all of it from a scale of 0.4 on."""
-        return max(1, round(full * min(1, self.options.scale / FULL_SCALE)))
-
     def start_client(self, verb: str, side: Side, *arguments: object) -> subprocess.Popen[str]:
-        self.clients.append(self.program(verb, side).start(verb, side, *arguments))
+        self.clients.append(programs.librdkafka(self.work).start(verb, side, *arguments))
         return self.clients[-1]
-
-    def program(self, verb, side):
-        return programs.librdkafka(self.work) if speaks_kafka(side) else programs.go("nats", self.work)
-
-    def config(self, side, *arguments):
-        subprocess.run([self.options.jangbu, "config", *arguments, "--brokers", side.address], check=True, stdout=subprocess.DEVNULL)
 
     def answer(self, process: subprocess.Popen[str], side: Side | None = None) -> dict[str, Any]:
         return programs.result(process, side, self.client_timeout_s)
@@ -164,7 +124,7 @@ class Bench:
         row = {"load": load, "side": side.name, **values}
         self.results.append(row)
         numbers = "  ".join(f"{k}={v:g}" for k, v in values.items())
-        progress(f"  {label(load):<32} {side.name:<12} {numbers}")
+        progress(f"  {load:<32} {side.name:<12} {numbers}")
 
     def settle(self) -> None:
         """Waits for deletions and writeback, so that one broker's leftovers do not slow the next one down."""
@@ -172,49 +132,6 @@ class Bench:
         while any(side.is_deleting() for side in self.sides) and time.monotonic() < deadline:
             time.sleep(0.1)
         os.sync()
-
-    def measure(self, load: str, side: Side, gigabytes: float | None, action: Callable[[], dict[str, Any]],
-                writes: bool = False) -> dict[str, Any]:
-        """Runs action, records its result with the broker's resource use, and returns the result.
-
-        CPU time is per GB if `gigabytes` is set, preferring the client's own count. `writes` adds the write amplification.
-        """
-        self.settle()
-        cpu, written = side.cpu(), side.written_bytes()
-        result = action()
-        values, cpu = dict(result), side.cpu() - cpu
-        if gigabytes:
-            if "mb_per_s" in values and "seconds" in values:  # of what really went over the wire
-                gigabytes = values["mb_per_s"] * values["seconds"] / 1e3
-            values["gb"] = gigabytes
-            values["broker_cpu_s_per_gb"] = cpu / gigabytes
-            if "client_cpu_s" in values:
-                values["client_cpu_s_per_gb"] = values.pop("client_cpu_s") / gigabytes
-        else:
-            values["broker_cpu_share"] = cpu / values["seconds"]
-        values["rss_mb"] = side.rss_mb()
-        if writes:
-            since = time.monotonic()
-            os.sync()
-            values["final_sync_s"] = time.monotonic() - since
-            values["written_per_byte"] = (side.written_bytes() - written) / self.replicas / (gigabytes * 1e9)
-        for unused in ("seconds", "records"):
-            values.pop(unused, None)
-        self.record(load, side, values)
-        return result
-
-    def produce_for(self, seconds, side, topic, shape):
-        """Produces at full speed for that long, or up to the byte limit of such a run."""
-        limit = int(seconds * MAX_BYTES_PER_S / self.replicas)
-        disk.await_space(self.work, limit * self.replicas)
-        return self.call("produce", side, topic, shape.partitions, shape.size, limit // shape.size, shape.batch, *shape.options,
-                         f"idempotent={int(shape.idempotent)}", f"seconds={seconds}", f"bytes={limit}")
-
-    def measure_produce(self, load, side, topic, shape, extend=lambda result: result):
-        """Measures a throughput workload. `extend` may add metrics to the client's result."""
-        seconds = self.options.seconds
-        disk.await_space(self.work, seconds * MAX_BYTES_PER_S)  # before the broker's CPU time counts
-        return self.measure(load, side, 1, lambda: extend(self.produce_for(seconds, side, topic, shape)), writes=True)
 
     def new_topic(self, side: Side, partitions: int, *settings: str) -> str:
         topic = f"bench-{random.randrange(1 << 40)}"
@@ -231,7 +148,7 @@ class Bench:
     def warm(partitions):
         return max(WARM, 2 * partitions)
 
-    def create(self, side, topic, partitions, *settings):
+    def create(self, side: Side, topic: str, partitions: int, *settings: str) -> None:
         self.call("create", side, topic, partitions, self.replicas, *settings)
 
     def warm_up(self, sides):
@@ -253,21 +170,11 @@ class Bench:
 
     def warm_up_limit(self, side: Side, count: int) -> float:
         """Seconds for the warm-up of that many shapes."""
-        return self.options.seconds * max(3, count) * self.warm_up_factor
+        raise NotImplementedError
 
     def warm_up_passes(self, side, shapes):
         """{name: a function that runs one pass and returns its rates}"""
-        def one_pass(topic, shape):
-            produced = self.produce_for(self.options.seconds / 10, side, topic, shape)
-            consumed = self.call("consume", side, topic, shape.partitions, int(produced["records"]))
-            return produced["records_per_s"], consumed["records_per_s"]
-
-        topics = {shape: self.new_topic(side, shape.partitions, *shape.options) for shape in shapes}
-        return {str(shape): functools.partial(one_pass, topic, shape) for shape, topic in topics.items()}
-
-    def keep(self, topic: str) -> None:
-        """Exempts a topic that later steps use from the cleanup after this one."""
-        self.topics.discard(topic)
+        raise NotImplementedError
 
     def end_clients(self):
         while self.clients:
@@ -310,14 +217,12 @@ class Bench:
     def chosen_loads(self, sides):
         return [load for load in self.loads() if re.search(self.options.loads, load.name) and any(map(load.fits, sides))]
 
-    def plan(self, sides):
+    def plan(self, sides: list[Side]) -> list[tuple[int, Load, Side]]:
         """[(round, load, side)] of what is still to be measured, in order."""
         chosen = self.chosen_loads(sides)
         steps = []
         for number in range(self.options.rounds):
             for load in chosen:
-                if number >= load.rounds:
-                    continue
                 for side in in_turn(number, sides):
                     if load.fits(side) and self.key(number, load, side) not in self.journal.took:
                         steps.append((number, load, side))

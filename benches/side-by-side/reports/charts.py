@@ -10,10 +10,7 @@ from html import escape
 
 from reports.stats import digits, spread
 
-COLOURS = {
-    "jangbu": "#0072b2", "kafka": "#e69f00", "kafka-fsync": "#d55e00", "nats": "#999999", "nats-always": "#555555",
-    "librdkafka": "#e69f00", "jangbu-client": "#0072b2",
-}
+COLOURS = {"jangbu": "#0072b2", "kafka": "#e69f00", "kafka-fsync": "#d55e00"}
 OTHERS = ("#009e73", "#cc79a7", "#56b4e9", "#f0e442")
 WIDTH, PLOT, LEFT, TOP, BOTTOM = 900, 260, 70, 64, 56
 FONT = 'font-family="system-ui, sans-serif" font-size'

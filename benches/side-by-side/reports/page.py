@@ -9,11 +9,11 @@ from pathlib import Path
 
 from reports import headline
 from reports.stats import Row, figures
-from reports.tables import content, header, headline_content
+from reports.tables import content, header
 
 ROUNDS_MIN = 3
 LEGEND = """Cells show the median and range. A ratio is jangbu's median over the other's, and is bold where jangbu loses.
-Cells with slashes list each broker's median in column order. benches/side-by-side/README.md describes the workloads."""
+docs/benchmarks.md describes the workloads."""
 MARKED = re.compile(r"(<!-- bench:([\w-]+) -->\n).*?(^<!-- end of \2 -->$)", re.S | re.M)
 
 
@@ -46,8 +46,8 @@ def publish(rows: list[Row], root: Path) -> None:
     rounds = header(rows).get("rounds", 0)
     if rounds < ROUNDS_MIN:
         raise ValueError(f"published results need {ROUNDS_MIN} rounds, but this run has {rounds}")
-    rows = [row for row in rows if "header" in row or (row.get("part") in ("traffic", "replicated") and row["side"] != "baseline")]
-    texts, charts = headline_content(rows)
+    rows = [row for row in rows if "header" in row or row["side"] != "baseline"]
+    texts, charts = content(rows)
     for name, marked in (("docs/benchmarks.md", texts), ("README.md", {"headline": headline.readme(figures(rows), rounds)})):
         (root / name).write_text(fill((root / name).read_text(), marked))
     write_charts(root / "docs/charts", charts)

@@ -2,22 +2,19 @@
 
 import os
 from argparse import ArgumentParser, Namespace, RawDescriptionHelpFormatter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from types import ModuleType
 from typing import NamedTuple
 
 from host.tools import ROOT
-from method.harness import DEFAULT_SECONDS
 from runner import publish, suites
 from runner.values import count, directory, executable, limit, output_file, pattern, positive, some_of
 from workloads.features import aborts, backup, http_api, queues, repair, schemas, security, space, transactions
 
-ABOUT = """Benchmark jangbu on this machine, alone and against Apache Kafka and NATS.
+ABOUT = """Benchmark jangbu on this machine, alone and against Apache Kafka.
 
 Results go to stdout and progress to stderr. Exit codes: 0 success, 1 failure, 2 invalid options, 130 interrupted."""
-# The defaults of the short form, which measures what docs/benchmarks.md shows.
-SHORT = {"rounds": 3, "seconds": 4, "parts": "traffic,replicated", "sides": "kafka,jangbu", "minutes": 22}
 
 
 class Option(NamedTuple):
@@ -44,30 +41,22 @@ COMMON = [
     JSON,
 ]
 SUITES = [
-    Option("--short", None, False, "change the defaults to " + " ".join(f"--{k} {v}" for k, v in SHORT.items())),
     Option("--list", None, False, "list the selected workloads without running them"),
     Option("--parts", some_of(suites.PARTS), "", f"comma-separated suites: {', '.join(suites.PARTS)}", "traffic"),
     Option("--loads", pattern, ".", "regular expression that selects workloads by name", "^(slow-)?json-16k$"),
-    Option("--sides", some_of(suites.SIDES), "", f"comma-separated brokers: {', '.join(suites.SIDES)}", "jangbu"),
-    Option("--rounds", count, 5, "repetitions of each workload", 1),
-    Option("--seconds", positive, DEFAULT_SECONDS, "duration of a throughput workload", 0.5),
-    Option("--scale", positive, 0.2, "record count multiplier; below 0.4 it also shortens timed workloads", 0.005),
-    Option("--minutes", limit, 0, "start no step after this time, unless it is 0; a rerun measures the rest"),
+    Option("--sides", some_of(suites.SIDES), "kafka,jangbu", f"comma-separated: {', '.join(suites.SIDES)}", "jangbu"),
+    Option("--rounds", count, 3, "repetitions of each workload", 1),
+    Option("--seconds", positive, 4, "duration of a throughput workload", 0.5),
+    Option("--minutes", limit, 22, "start no step after this time, unless it is 0; a rerun measures the rest"),
     Option("--baseline", executable, None, "a second jangbu binary to compare with, in the `random` workload"),
-    Option("--client", executable, None, "clients: a prebuilt client/benches/load.rs (default: build it)"),
-    Option("--broker", str, "jangbu", "clients: the broker that both use", choices=("jangbu", "kafka")),
     Option("--raw", output_file, None, "JSON Lines file for raw results (default: in target/bench)"),
     Option("--page", output_file, None, "Markdown report to write, with charts/ beside it (default: in target/bench)"),
 ]
 SPACE = [
     Option("--parts", some_of(space.PARTS), ",".join(space.PARTS), "comma-separated parts"),
-    Option("--mib", count, 1024, "written, rate: the data of a case, which is half of the node's volume", 64),
-    Option("--seconds", positive, 2, "rate: the duration of a produce run; scale: half that of a latency run", 0.2),
-    Option("--rounds", count, 2, "rate, scale: runs of which the median is reported", 1),
-    Option("--buckets", count, 150, "scale: buckets of the larger node; a 20 TB node has about 1000", 10),
-    Option("--partitions", count, 1000, "scale: partitions of both nodes", 20),
-    Option("--bucket-mib", count, 1, "scale: the size of a bucket"),
-    Option("--idle-seconds", positive, 30, "scale: the idle period; housekeeping runs every 30 s", 0.2),
+    Option("--mib", count, 1024, "the data of a case, which is half of the node's volume", 64),
+    Option("--seconds", positive, 2, "rate: the duration of a produce run", 0.2),
+    Option("--rounds", count, 2, "rate: runs of which the median is reported", 1),
 ]
 REPAIR = [
     Option("--megabytes", count, 5000, "the partition's size", 20),
@@ -86,26 +75,25 @@ QUEUES = [
     Option("--parts", some_of(queues.PARTS), ",".join(queues.PARTS), "comma-separated parts"),
     Option("--sides", some_of(queues.SIDES), "jangbu,kafka", f"comma-separated: {', '.join(queues.SIDES)}", "jangbu"),
     Option("--records", count, 10_000_000, "the size of the backlog", 500_000),
-    Option("--rounds", count, 3, "runs of which the median is reported; `other` has twice as many", 1),
+    Option("--rounds", count, 3, "runs of which the median is reported", 1),
     Option("--seconds", positive, 2, "rate, latency: the duration of a run", 0.5),
     Option("--wait-ms", count, 10, "the longest wait of a fetch; Kafka is much slower with Java's default of 500"),
-    Option("--baseline", executable, None, "other: a second jangbu binary to compare with"),
 ]
 SUITES_EXAMPLES = [
-    "--short",
+    "",
     "--list",
-    "--parts run,cluster --loads latency --rounds 1 --json",
-    "--short --loads random --sides jangbu --baseline old/jangbu",
+    "--parts replicated --loads tail --rounds 1 --json",
+    "--loads random --sides jangbu --baseline old/jangbu",
 ]
 COMMANDS = {
     "suites": Command(suites, COMMON + SUITES, SUITES_EXAMPLES),
     "schemas": Command(schemas, COMMON),
     "transactions": Command(transactions, COMMON),
     "aborts": Command(aborts, COMMON),
-    "queues": Command(queues, COMMON + QUEUES, ["", "--parts other --baseline old/jangbu"]),
+    "queues": Command(queues, COMMON + QUEUES, ["", "--parts rate --wait-ms 500"]),
     "security": Command(security, COMMON),
     "http": Command(http_api, COMMON),
-    "space": Command(space, COMMON + SPACE, ["--parts written", "--parts scale --buckets 1000 --partitions 5000"]),
+    "space": Command(space, COMMON + SPACE, ["", "--parts written"]),
     "repair": Command(repair, COMMON + REPAIR, ["", "--megabytes 500 --catch-up-mib 32 --json"]),
     "backup": Command(backup, COMMON + BACKUP, ["", "--parts read --megabytes 2000 --json"]),
     "page": Command(publish, [Option("raw", Path, None, "the run's JSON Lines file"), JSON], ["docs/charts/raw.jsonl"]),
@@ -125,10 +113,10 @@ def add_option(parser: ArgumentParser, option: Option, smoke: bool) -> None:
     parser.add_argument(option.flag, type=option.type, default=default, choices=option.choices, help=about)
 
 
-def new_parser(smoke: bool, defaults: Mapping[str, object]) -> ArgumentParser:
-    epilog = examples(["suites --short", "schemas --json", "repair --smoke", "space --help"])
+def new_parser(smoke: bool) -> ArgumentParser:
+    epilog = examples(["suites", "schemas --json", "repair --smoke", "space --help"])
     parser = ArgumentParser("bench", description=ABOUT, epilog=epilog, formatter_class=RawDescriptionHelpFormatter)
-    parser.set_defaults(smoke=False, short=False, data=None)
+    parser.set_defaults(smoke=False, data=None)
     commands = parser.add_subparsers(dest="command", required=True, title="commands")
     for name, command in COMMANDS.items():
         about = command.module.__doc__ or name
@@ -136,11 +124,9 @@ def new_parser(smoke: bool, defaults: Mapping[str, object]) -> ArgumentParser:
         own.description, own.epilog = about, examples([f"{name} {each}" for each in command.examples])
         for option in command.options:
             add_option(own, option, smoke)
-        own.set_defaults(**defaults)
     return parser
 
 
 def parse(arguments: Sequence[str]) -> Namespace:
-    """--smoke and --short only change defaults, so explicit options win wherever they stand."""
-    first = new_parser(False, {}).parse_args(arguments)
-    return new_parser(first.smoke, SHORT if first.short and not first.smoke else {}).parse_args(arguments)
+    """--smoke only changes defaults, so explicit options win wherever they stand."""
+    return new_parser(new_parser(False).parse_args(arguments).smoke).parse_args(arguments)

@@ -1,4 +1,4 @@
-"""Run the side-by-side benchmark suites and write a report (`make bench`, `make bench-short`).
+"""Run the side-by-side benchmark suites and write a report (`make bench-short`).
 
 Every result is a line of JSON in --raw (default: a file in target/bench, named after the binary's hash and the settings).
 Rerunning the same command resumes an interrupted run. `bench page` publishes its results.
@@ -11,19 +11,18 @@ import time
 import traceback
 from pathlib import Path
 
-from brokers import kafka, nats
+from brokers import kafka
 from host.machine import machine
 from host.tools import ROOT, progress, shell
 from method.harness import FAILURES, Journal
 from reports import page
 from reports.stats import duration, failures
 from runner.values import UsageError
-from workloads.suites import clients, cluster, compaction, groups, node, replicated, stored, traffic
+from workloads.suites import replicated, traffic
 
 # In this order.
-PARTS = {kind.part: kind for kind in (traffic.Traffic, replicated.Replicated, node.Node, compaction.Compaction, groups.Groups,
-                                      cluster.Cluster, stored.Stored, clients.Clients)}
-SIDES = (*node.Node.brokers, "baseline")
+PARTS = {kind.part: kind for kind in (traffic.Traffic, replicated.Replicated)}
+SIDES = traffic.Traffic.brokers
 
 
 def sha(path):
@@ -37,10 +36,8 @@ def head(options, work):
     java = shell("need_java >&2; java -version 2>&1 | head -1").split('"')[1]
     about = machine(work, options.seconds)
     versions = {"jangbu": f"{version} ({sha(options.jangbu)})", "Apache Kafka": f"{kafka.VERSION} on Java {java}"}
-    if any(name.startswith("nats") for name in options.sides):
-        versions["NATS"] = nats.VERSION
     return {"header": {
-        **about, "date": datetime.date.today().isoformat(), "rounds": options.rounds, "scale": options.scale,
+        **about, "date": datetime.date.today().isoformat(), "rounds": options.rounds,
         "seconds": options.seconds, "versions": versions}}
 
 
@@ -62,10 +59,9 @@ def run_part(bench, sides):
 def outputs(options, work):
     """The paths of the raw results and the report. By default, a smoke run keeps neither."""
     folder = Path(work) if options.smoke else ROOT / "target/bench"
-    form = f"{options.rounds}x{options.scale:g}" + (f"-{sha(options.baseline)}" if options.baseline else "")
-    form += "-kafka" if options.broker == "kafka" else ""
-    return (Path(options.raw or folder / f"{sha(options.jangbu)}-{form}-{options.seconds:g}s.jsonl"),
-            Path(options.page or folder / ("short" if options.short else "full") / "report.md"))
+    binaries = sha(options.jangbu) + (f"-{sha(options.baseline)}" if options.baseline else "")
+    return (Path(options.raw or folder / f"{binaries}-{options.rounds}x{options.seconds:g}s.jsonl"),
+            Path(options.page or folder / "report.md"))
 
 
 def select(options, work, journal):

@@ -1,14 +1,11 @@
-"""The headline tables and the line charts, from made-up results."""
+"""The headline tables, from made-up results."""
 
 import unittest
-import xml.dom.minidom
 
-from generators.payloads import flights
-from host import disk
-from reports import curves, headline
+from reports import headline
 
 
-def result(load, metric, suite="run", **by_side):
+def result(load, metric, suite, **by_side):
     return {(suite, load): {metric: {side.replace("_", "-"): [value] for side, value in by_side.items()}}}
 
 
@@ -35,24 +32,3 @@ class Headline(unittest.TestCase):
         found |= result("tail", "broker_cpu_us", "replicated", jangbu=25, kafka=90)
         line = headline.Line("", "tail", (), "replicated")
         self.assertEqual(headline.values(found, line, headline.CPU_FACTOR), {"jangbu": [2.5]})
-
-
-class Curves(unittest.TestCase):
-    def test_a_curve_needs_two_points_and_takes_only_comparable_workloads(self):
-        found = result("produce 1 KiB, 1 part.", "mb_per_s", kafka=5, jangbu=3)
-        found |= result("produce 1 KiB, 1 part., idempotent", "mb_per_s", jangbu=1)
-        found |= result("produce 100 B, 1 part.", "mb_per_s", jangbu=2)
-        sides = ["kafka", "jangbu"]
-        self.assertEqual(curves.series(found, curves.DIMENSIONS[1], "mb_per_s", sides), {"jangbu": {1024: 3, 100: 2}})
-        charts = curves.draw_all(found, sides)
-        self.assertEqual(list(charts), ["throughput-by-record-size.svg"])
-        drawn = xml.dom.minidom.parseString(charts["throughput-by-record-size.svg"])
-        self.assertEqual(len(drawn.getElementsByTagName("circle")), 2)
-
-
-class StoredSize(unittest.TestCase):
-    def test_deleted_files_do_not_offset_growth(self):
-        self.assertEqual(disk.growth({"old": 900, "open": 10}, {"open": 30, "new": 5}), 25)
-
-    def test_flights_have_numbers_strings_and_nulls(self):
-        self.assertEqual(flights.to_json({"a": "-3", "b": "N14228", "c": "NA"}), '{"a":-3,"b":"N14228","c":null}')

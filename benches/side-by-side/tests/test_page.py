@@ -12,22 +12,20 @@ from pathlib import Path
 
 from host.tools import ROOT
 from reports import charts, page, stats, tables
-from workloads.suites import node
 
 
-def row(load, side, part="run", **figures):
+def row(load, side, part="traffic", **figures):
     return {"part": part, "round": 0, "step": load, "load": load, "side": side, **figures}
 
 
 ROWS = [
     {"header": {"cpus": 2, "model": "M", "kernel": "6", "filesystem": "ext4", "rounds": 3, "seconds": 4, "date": "2020-01-02",
-                "versions": {"jangbu": "1", "NATS": "2"}, "fdatasync_ms": {"64 KiB": [0.2, 0.5]}}},
-    *(row("produce 1 KiB, 1 part.", "kafka", mb_per_s=v, rss_mb=1000, load_avg=2) for v in (100, 300, 200)),
-    *(row("produce 1 KiB, 1 part.", "jangbu", mb_per_s=v, rss_mb=250, load_avg=2) for v in (150, 110)),
-    *(row("produce 1 KiB, 1 part.", "nats", mb_per_s=v, load_avg=2) for v in (50,)),
-    {"part": "run", "round": 0, "step": "produce-1k-1", "side": "kafka", "took_s": 10.0},
-    {"part": "run", "round": 0, "step": "produce-1k-1", "side": "jangbu", "took_s": 20.0},
-    {"part": "run", "round": 0, "step": "idle-1000", "side": "kafka", "error": "it hung"},
+                "versions": {"jangbu": "1"}, "fdatasync_ms": {"64 KiB": [0.2, 0.5]}}},
+    *(row("json-1k", "kafka", mb_per_s=v, rss_mb=1000, load_avg=2) for v in (100, 300, 200)),
+    *(row("json-1k", "jangbu", mb_per_s=v, rss_mb=250, load_avg=2) for v in (150, 110)),
+    {"part": "traffic", "round": 0, "step": "json-1k", "side": "kafka", "took_s": 10.0},
+    {"part": "traffic", "round": 0, "step": "json-1k", "side": "jangbu", "took_s": 20.0},
+    {"part": "traffic", "round": 0, "step": "tail", "side": "kafka", "error": "it hung"},
 ]
 
 
@@ -56,15 +54,15 @@ class Stats(unittest.TestCase):
         self.assertEqual(stats.parse(text), ROWS)
 
     def test_what_is_done_is_known_with_its_time_and_what_failed_with_its_reason(self):
-        self.assertEqual(stats.done(ROWS), {("run", 0, "produce-1k-1", "kafka"): 10.0, ("run", 0, "produce-1k-1", "jangbu"): 20.0})
-        self.assertEqual(stats.failures(ROWS), {("run", "idle-1000", "kafka"): "it hung"})
-        later = [*ROWS, {"part": "run", "round": 1, "step": "idle-1000", "side": "kafka", "took_s": 1}]
+        self.assertEqual(stats.done(ROWS), {("traffic", 0, "json-1k", "kafka"): 10.0, ("traffic", 0, "json-1k", "jangbu"): 20.0})
+        self.assertEqual(stats.failures(ROWS), {("traffic", "tail", "kafka"): "it hung"})
+        later = [*ROWS, {"part": "traffic", "round": 1, "step": "tail", "side": "kafka", "took_s": 1}]
         self.assertEqual(stats.failures(later), {})
 
     def test_what_is_left_is_judged_by_the_same_step_then_by_all(self):
         took = stats.done(ROWS)
-        same = ("run", 1, "produce-1k-1", "kafka")
-        other_side, other_step = ("run", 0, "produce-1k-1", "nats"), ("run", 0, "restart", "kafka")
+        same = ("traffic", 1, "json-1k", "kafka")
+        other_side, other_step = ("traffic", 0, "json-1k", "kafka-fsync"), ("traffic", 0, "java", "kafka")
         self.assertEqual(stats.seconds_left([same, other_side, other_step], took), 10 + 15 + 15)
         self.assertIsNone(stats.seconds_left([same], {}))
         self.assertEqual([stats.duration(s) for s in (12, 600, 8000)], ["12 s", "10 min", "2 h 13 min"])
@@ -75,54 +73,21 @@ class Tables(unittest.TestCase):
         self.texts, self.charts = tables.content(ROWS)
 
     def test_a_row_has_medians_ranges_and_ratios_and_bold_says_that_jangbu_is_behind(self):
-        self.assertIn("| Workload | Metric | kafka | jangbu | vs kafka | Broker CPU (s/GB) | Bytes written per byte | RSS (MB) |", self.texts["produce"])
-        self.assertIn("| produce 1 KiB, 1 partition | MB/s | 200 (100-300) | 130 (110-150) | **0.65** |  |  | 1,000 / 250 |", self.texts["produce"])
-
-    def test_a_cost_cell_has_every_median_and_is_bold_where_jangbu_is_behind_any_side(self):
-        sides = ["kafka", "kafka-fsync", "jangbu"]
-        self.assertEqual(tables.cost("rss_mb", {"kafka": [9], "kafka-fsync": [1, 2, 6], "jangbu": [3]}, sides), "9 / 2 / **3**")
-        self.assertEqual(tables.cost("rss_mb", {"kafka": [9], "jangbu": [3]}, sides), "9 / - / 3")
-        self.assertEqual(tables.cost("rss_mb", {"nats": [9]}, sides), "")
-
-    def test_labels_are_reworded_for_display(self):
-        for raw, shown in (
-            ("produce 1 KiB, 1 part., 128 KiB batches", "produce 1 KiB, 1 partition, 128 KiB batches"),
-            ("latency 2000/s, 10000 part.", "2,000 records/s, 10,000 partitions"),
-            ("end to end, 100 part., 80 % of the peak", "80% of peak"),
-            ("leader gone by hang, 200/s", "leader hung (SIGSTOP)"),
-            ("produce-100b-none-one", "produce 100 B, uncompressed, one record per call"),
-        ):
-            self.assertEqual(tables.label(raw), shown)
+        self.assertIn("| Produce, 1 kB batches | MB/s | 200 (100-300) | 130 (110-150), 2 of 3 rounds | **0.65** |", self.texts["throughput"])
 
     def test_a_failed_client_is_reported_without_its_command_line(self):
         why = 'produce 127.0.0.1:1 t exited with status 1: {"seconds": 300.011, "records": 6447}'
         self.assertEqual(tables.reason(why), "the client exited with status 1 after 6,447 records in 300 s")
         self.assertEqual(tables.reason("create 127.0.0.1:1 t ended with -9: "), "the client exited with status -9")
 
-    def test_less_is_better_where_it_is_a_cost(self):
-        self.assertEqual(tables.factor("p99_ms", [2], [1]), "**2**")
-        self.assertEqual(tables.factor("mb_per_s", [2], [1]), "2")
-        self.assertEqual(tables.factor("mb_per_s", [2], [0]), "-")
-
-    def test_a_table_for_one_side_holds_only_the_loads_it_took_part_in(self):
-        more = [*ROWS, row("produce 1 KiB, 10 part.", "jangbu", mb_per_s=1)]
-        texts, _ = tables.content(more)
-        self.assertNotIn("10 partitions", texts["nats"])
-        self.assertIn("| produce 1 KiB, 1 partition | MB/s | 50 | 130 (110-150) | 2.6 |", texts["nats"])
-
     def test_what_was_not_measured_says_so_and_what_failed_is_shown(self):
-        self.assertEqual(self.texts["cluster"], "Not measured in this run.")
-        self.assertIn("`idle-1000` was not measured on kafka: it hung", self.texts["about"])
+        self.assertEqual(self.texts["replication"], "Not measured in this run.")
+        self.assertIn("`tail` was not measured on kafka: it hung", self.texts["about"])
 
     def test_the_run_is_described(self):
         self.assertIn("2 CPUs (M)", self.texts["about"])
         self.assertIn("64 KiB: 0.2 / 0.5", self.texts["about"])
         self.assertIn("| 3, with 4 s per workload |", self.texts["about"])
-
-    def test_every_figure_and_chart_of_a_section_has_a_title(self):
-        for section in tables.SECTIONS:
-            shown = {*section.shown, *section.costs, *(chart.figure for chart in section.charts)}
-            self.assertLessEqual(shown, set(tables.FIGURES), section.name)
 
 
 class Charts(unittest.TestCase):
@@ -187,7 +152,7 @@ class Page(unittest.TestCase):
             self.assertEqual([(root / name).read_text() for name in names], first)
 
     def test_the_published_tables_are_those_of_the_published_results(self):
-        texts, _ = tables.headline_content(stats.parse((ROOT / "docs/charts/raw.jsonl").read_text()))
+        texts, _ = tables.content(stats.parse((ROOT / "docs/charts/raw.jsonl").read_text()))
         published = (ROOT / "docs/benchmarks.md").read_text()
         self.assertEqual(page.fill(published, texts), published)
 
@@ -198,22 +163,6 @@ class Page(unittest.TestCase):
     def test_a_report_has_only_the_sections_that_were_measured(self):
         with tempfile.TemporaryDirectory() as folder:
             report = page.write_report(ROWS, Path(folder, "report.md"))
-            self.assertIn("## Produce\n\n![produce](charts/produce.svg)", report)
-            self.assertNotIn("## Cluster", report)
-            self.assertTrue(Path(folder, "charts/produce.svg").exists())
-
-
-class Kafkas(unittest.TestCase):
-    """What Kafka's tools print."""
-
-    def test_the_rate_of_the_producer_is_in_its_last_line(self):
-        said = ("10 records sent, 2.0 records/sec (0.1 MB/sec), 3.0 ms avg latency.\n"
-                "500 records sent, 123.5 records/sec (0.12 MB/sec), 1 ms avg latency, 2 ms max, 1 ms 50th, 2 ms 95th, 3 ms 99th, 4 ms 99.9th.\n")
-        self.assertEqual(node.produced_per_s(said), 123.5)
-        self.assertRaises(ValueError, node.produced_per_s, "nothing")
-
-    def test_the_rate_of_the_consumer_is_under_its_heading(self):
-        said = ("a warning, by the way\nstart.time, end.time, data.consumed.in.MB, MB.sec, fetch.MB.sec\n"
-                "2020-01-01 00:00:00:000, 2020-01-01 00:00:01:000, 1.0, 1.0, 2.0\n")
-        self.assertEqual(node.consumed_mb_per_s(said), 2.0 * (1 << 20) / 1e6)
-        self.assertRaises(ValueError, node.consumed_mb_per_s, "nothing")
+            self.assertIn("## Throughput", report)
+            self.assertNotIn("## Replication", report)
+            self.assertTrue(Path(folder, "charts/throughput.svg").exists())

@@ -9,6 +9,9 @@ import unittest
 from contextlib import redirect_stderr, redirect_stdout
 from pathlib import Path
 
+from host.tools import ROOT
+from reports import stats
+from reports.tables import header
 from runner.main import main
 from runner.options import COMMANDS, parse
 
@@ -32,21 +35,25 @@ class Runner(unittest.TestCase):
         for name in COMMANDS:
             self.assertIn(f"examples:\n  bench {name}", bench(name, "--help")[1])
 
+    def test_the_defaults_are_those_of_the_published_run(self):
+        options = parse(["suites", *BINARY])
+        published = header(stats.parse((ROOT / "docs/charts/raw.jsonl").read_text()))
+        self.assertEqual((options.rounds, options.seconds), (published["rounds"], published["seconds"]))
+        self.assertEqual((options.parts, options.sides), (["traffic", "replicated"], ["kafka", "jangbu"]))
+
     def test_explicit_options_win_over_presets(self):
-        short = parse(["suites", "--rounds", "8", "--short", "--page", "", *BINARY])
-        self.assertEqual((short.rounds, short.seconds, short.sides, short.page), (8, 4, ["kafka", "jangbu"], ""))
         smoke = parse(["space", "--mib", "128", "--smoke", *BINARY])
-        self.assertEqual((smoke.mib, smoke.buckets), (128, 10))
+        self.assertEqual((smoke.mib, smoke.rounds), (128, 1))
 
     def test_bad_input_is_a_usage_error_that_names_the_problem(self):
         for line, message in {
             "suites --rounds 0": "at least 1",
             "suites --seconds nan": "above 0",
-            "suites --parts run,nope": "unknown name 'nope'",
+            "suites --parts traffic,nope": "unknown name 'nope'",
             "suites --sides kafak": "choose from kafka",
             "suites --loads (": "invalid regular expression",
             "suites --loads nope": "no workload matches",
-            "suites --parts stored --sides kafka": "no workload matches",
+            "suites --parts replicated --sides kafka-fsync": "no workload matches",
             "suites --page .": "is a directory",
             "suites --baseline .": "not an executable",
             "repair --data no/such/folder": "not a writable directory",
@@ -56,8 +63,8 @@ class Runner(unittest.TestCase):
             self.assertIn(message, errors)
 
     def test_a_list_has_the_workloads_that_fit_the_brokers(self):
-        _, out, _ = bench("suites", "--list", "--json", "--loads", "latency", "--sides", "nats", *BINARY)
-        self.assertEqual(json.loads(out), {"workloads": {"run": ["latency-1", "latency-100"]}})
+        _, out, _ = bench("suites", "--list", "--json", "--loads", "memory|gap", "--sides", "kafka", *BINARY)
+        self.assertEqual(json.loads(out), {"workloads": {"replicated": ["gap-kill"]}})
 
     def test_a_broker_that_does_not_start_fails_the_run_and_leaves_no_data(self):
         with tempfile.TemporaryDirectory() as folder:

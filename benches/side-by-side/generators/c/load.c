@@ -4,28 +4,18 @@
  *   load leader  BROKERS TOPIC                               of partition 0
  *   load delete  BROKER TOPIC
  *   load produce BROKER TOPIC PARTITIONS SIZE COUNT BATCH     as fast as it goes, batches of up to BATCH bytes
- *   load latency BROKER TOPIC PARTITIONS SIZE COUNT RATE [TIMEOUT_MS]
- *                                                             RATE records a second, linger 0; how long a request may
- *                                                             take, if not as long as librdkafka lets it
+ *   load latency BROKER TOPIC PARTITIONS SIZE COUNT RATE      RATE records a second, linger 0
  *   load consume BROKER TOPIC PARTITIONS COUNT                from the beginning
- *   load ready   BROKER TOPIC PARTITIONS SINCE                seconds after SINCE (CLOCK_REALTIME) until metadata is
- *                                                             complete, and until every partition has been read from
- *
- *   load endtoend BROKER TOPIC PARTITIONS SIZE COUNT RATE     produces and reads at the same time (endtoend.c); RATE 0 is as
- *                                                             fast as it goes
  *   load traffic BROKERS TOPIC PARTITIONS                     several producers and consumers; takes payload=, seconds=,
  *                                                             bytes=, client= and the options in traffic.c
- *   load gets    HOST:PORT TOPIC KEYS COUNT THREADS           asks jangbu's HTTP port for random keys (gets.c)
  *
  * Options follow the arguments:
  *
- *   payload=FILE       produce, latency, endtoend: each line of FILE is a record value, in a cycle, and SIZE is ignored.
+ *   payload=FILE       produce, latency, traffic: each line of FILE is a record value, in a cycle, and SIZE is ignored.
  *                      The default is SIZE incompressible bytes (payload.c)
  *   seconds=S          produce: finish after about S seconds, or after COUNT records if that is sooner
  *   bytes=N            produce: send no further record after N bytes of values
  *   idempotent=0       disable idempotence, which allows several requests in flight per partition
- *   codec=NAME         compress batches in the producer
- *   keys=N             give each record one of N keys, in a fixed pseudorandom order
  *   config=NAME=VALUE  create: set a topic config
  *   client=NAME=VALUE  set a librdkafka property, such as security.protocol
  *   step=N             create: add N partitions at a time
@@ -41,10 +31,8 @@
 #include <time.h>
 #include <unistd.h>
 
-static const char *codec = "none";
 static const char *idempotent = "true";
 static double time_limit, byte_limit; /* of produce; 0: none */
-long keys; /* 0: records have none */
 static char *configs[16];
 static int config_count;
 static char *properties[8];
@@ -119,14 +107,13 @@ static void on_delivery(rd_kafka_t *rk, const rd_kafka_message_t *m, void *opaqu
         delivered_bytes += m->len;
 }
 
-rd_kafka_t *producer(const char *broker, const char *linger, const char *batch, const char *timeout) {
+static rd_kafka_t *producer(const char *broker, const char *linger, const char *batch) {
         char error[512];
         rd_kafka_conf_t *conf = new_conf();
         const char *settings[] = {"bootstrap.servers", broker, "acks", "all", "enable.idempotence", idempotent, "linger.ms",
-                                  linger, "batch.size", batch, "compression.type", codec,
+                                  linger, "batch.size", batch, "compression.type", "none",
                                   "queue.buffering.max.messages", "1000000", "queue.buffering.max.kbytes", "262144",
-                                  "message.timeout.ms", "300000", "request.timeout.ms", timeout,
-                                  "socket.timeout.ms", strcmp(timeout, REQUEST_TIMEOUT) ? timeout : "60000", NULL};
+                                  "message.timeout.ms", "300000", NULL};
         for (const char **s = settings; *s; s += 2)
                 if (rd_kafka_conf_set(conf, s[0], s[1], error, sizeof error) != RD_KAFKA_CONF_OK)
                         die(s[0], error);
@@ -144,20 +131,11 @@ uint64_t shuffle(uint64_t x) { /* splitmix64's */
         return x ^ (x >> 31);
 }
 
-/* The key of record i. The first KEYS records have each key once, so that every key is there. */
-static size_t key_of(char *key, long i) {
-        if (!keys)
-                return 0;
-        return sprintf(key, KEY_FORMAT, i < keys ? i : (long)(shuffle(i) % keys));
-}
-
 /* Returns the size of the record's value. */
 static size_t send_one(rd_kafka_t *rk, rd_kafka_topic_t *topic, int partitions, long i, void *due) {
-        char key[32];
-        size_t length = key_of(key, i);
         struct value value = payload_value(i);
         while (rd_kafka_produce(topic, (int)(i % partitions), RD_KAFKA_MSG_F_COPY, value.bytes, value.size,
-                                length ? key : NULL, length, due) == -1) {
+                                NULL, 0, due) == -1) {
                 if (rd_kafka_last_error() != RD_KAFKA_RESP_ERR__QUEUE_FULL)
                         die("produce", rd_kafka_err2str(rd_kafka_last_error()));
                 rd_kafka_poll(rk, 10);
@@ -196,7 +174,7 @@ static int has_time_left(rd_kafka_t *rk, double start, double sent_bytes) {
 }
 
 static int produce(const char *broker, const char *name, int partitions, size_t size, long count, const char *batch) {
-        rd_kafka_t *rk = producer(broker, "5", batch, REQUEST_TIMEOUT);
+        rd_kafka_t *rk = producer(broker, "5", batch);
         rd_kafka_topic_t *topic = rd_kafka_topic_new(rk, name, NULL);
         const struct rd_kafka_metadata *m;
         rd_kafka_metadata(rk, 0, topic, &m, 60000); /* connected and informed before the clock starts */
@@ -233,9 +211,8 @@ void sleep_until(double when) {
                 ;
 }
 
-static int latency(const char *broker, const char *name, int partitions, size_t size, long count, double rate,
-                   const char *timeout) {
-        rd_kafka_t *rk = producer(broker, "0", "1000000", timeout);
+static int latency(const char *broker, const char *name, int partitions, size_t size, long count, double rate) {
+        rd_kafka_t *rk = producer(broker, "0", "1000000");
         rd_kafka_topic_t *topic = rd_kafka_topic_new(rk, name, NULL);
         warm = (long)rate;
         long total = warm + count;
@@ -307,37 +284,6 @@ static int leaders(rd_kafka_t *rk, rd_kafka_topic_t *topic, int timeout_ms) {
                 with += m->topics[0].partitions[p].leader >= 0 && !m->topics[0].partitions[p].err;
         rd_kafka_metadata_destroy(m);
         return with;
-}
-
-static int ready(const char *broker, const char *name, int partitions, double since) {
-        const char *settings[] = {"log_level", "0", "reconnect.backoff.ms", "10",
-                                  "reconnect.backoff.max.ms", "20", NULL};
-        rd_kafka_t *rk = client(RD_KAFKA_CONSUMER, broker, settings);
-        rd_kafka_topic_t *topic = rd_kafka_topic_new(rk, name, NULL);
-        while (leaders(rk, topic, 1000) < partitions)
-                usleep(10000);
-        double metadata = now() - since;
-        /* A little of each, and no more of what has been seen: librdkafka asks for the same partitions first again
-         * and again, and would read most of the data before it has seen the last one. */
-        rd_kafka_t *reader = assigned(broker, name, partitions, "65536");
-        char *seen = calloc(1, partitions);
-        for (int left = partitions; left > 0;) {
-                rd_kafka_message_t *m = rd_kafka_consumer_poll(reader, 100);
-                if (m && !m->err && !seen[m->partition]) {
-                        seen[m->partition] = 1;
-                        left--;
-                        rd_kafka_topic_partition_list_t *done = rd_kafka_topic_partition_list_new(1);
-                        rd_kafka_topic_partition_list_add(done, name, m->partition);
-                        rd_kafka_pause_partitions(reader, done);
-                        rd_kafka_topic_partition_list_destroy(done);
-                }
-                if (m)
-                        rd_kafka_message_destroy(m);
-                if (now() - since > 600)
-                        die("ready", "some partitions are still unreadable after 600 s");
-        }
-        printf("{\"metadata_s\": %.3f, \"readable_s\": %.2f}\n", metadata, now() - since);
-        return 0;
 }
 
 /* What came of the one topic that a request named; ends the program if it is not what was asked for. */
@@ -421,9 +367,7 @@ static int leader(const char *broker, const char *name) {
 int main(int argc, char **argv) {
         for (; argc > 1; argc--) {
                 char *last = argv[argc - 1];
-                if (!strncmp(last, "keys=", 5))
-                        keys = atol(last + 5);
-                else if (!strncmp(last, "step=", 5))
+                if (!strncmp(last, "step=", 5))
                         step = atoi(last + 5);
                 else if (!strncmp(last, "payload=", 8))
                         payload_file = last + 8;
@@ -433,8 +377,6 @@ int main(int argc, char **argv) {
                         byte_limit = atof(last + 6);
                 else if (!strncmp(last, "idempotent=", 11))
                         idempotent = last + 11;
-                else if (!strncmp(last, "codec=", 6))
-                        codec = last + 6;
                 else if (!strncmp(last, "config=", 7) && config_count < 16)
                         configs[config_count++] = last + 7;
                 else if (!strncmp(last, "client=", 7) && property_count < 8)
@@ -453,20 +395,12 @@ int main(int argc, char **argv) {
                 code = leader(argv[2], argv[3]);
         else if (!strcmp(verb, "produce") && argc == 8)
                 code = produce(argv[2], argv[3], atoi(argv[4]), atol(argv[5]), atol(argv[6]), argv[7]);
-        else if (!strcmp(verb, "latency") && (argc == 8 || argc == 9))
-                code = latency(argv[2], argv[3], atoi(argv[4]), atol(argv[5]), atol(argv[6]), atof(argv[7]),
-                               argc == 9 ? argv[8] : REQUEST_TIMEOUT);
+        else if (!strcmp(verb, "latency") && argc == 8)
+                code = latency(argv[2], argv[3], atoi(argv[4]), atol(argv[5]), atol(argv[6]), atof(argv[7]));
         else if (!strcmp(verb, "consume") && argc == 6)
                 code = consume(argv[2], argv[3], atoi(argv[4]), atol(argv[5]));
-        else if (!strcmp(verb, "endtoend") && argc == 8)
-                code = end_to_end(argv[2], argv[3], atoi(argv[4]), atol(argv[5]), atol(argv[6]), atof(argv[7]));
         else if (!strcmp(verb, "traffic") && argc == 5)
                 traffic(argv[2], argv[3], atoi(argv[4]), time_limit, byte_limit);
-        else if (!strcmp(verb, "gets") && argc == 7) {
-                keys = atol(argv[4]);
-                code = gets_of(argv[2], argv[3], atol(argv[5]), atoi(argv[6]));
-        } else if (!strcmp(verb, "ready") && argc == 6)
-                code = ready(argv[2], argv[3], atoi(argv[4]), atof(argv[5]));
         else
                 fprintf(stderr, "usage: see the comment at the top of load.c\n");
         fflush(stdout);

@@ -6,10 +6,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define REQUEST_TIMEOUT "30000" /* librdkafka's own */
-#define KEY_FORMAT "key-%010ld"
-
-extern long keys; /* 0: records have none */
 
 double now(void); /* seconds since 1970 */
 double cpu(void); /* seconds this program has used */
@@ -18,7 +14,6 @@ uint64_t shuffle(uint64_t x);
 int ascending(const void *a, const void *b); /* doubles, for qsort */
 void sleep_until(double when);
 rd_kafka_conf_t *new_conf(void); /* with the client= options */
-rd_kafka_t *producer(const char *broker, const char *linger, const char *batch, const char *timeout);
 rd_kafka_t *assigned(const char *broker, const char *name, int partitions, const char *partition_bytes);
 
 struct value {
@@ -30,7 +25,5 @@ extern const char *payload_file; /* NULL: random bytes */
 void payload_prepare(size_t size, long records);
 struct value payload_value(long record);
 
-int end_to_end(const char *broker, const char *name, int partitions, size_t size, long count, double rate);
 int traffic_option(const char *option); /* whether it is one */
 _Noreturn void traffic(const char *broker, const char *name, int partitions, double seconds, double byte_limit);
-int gets_of(const char *address, const char *topic, long count, int threads);

@@ -3,11 +3,9 @@
 rate     acknowledged records per second and broker CPU while workers drain a backlog, against Kafka
 latency  from produce to delivery, at a half and a tenth of the slowest broker's rate with 16 workers
 memory   of a restarted node whose workers drain the backlog, and a tenth of it
-other    ordinary produce and fetch against the binary of --baseline; skipped without it
 """
 
 import argparse
-import itertools
 import subprocess
 import time
 from collections.abc import Iterator, Mapping, Sequence
@@ -27,7 +25,7 @@ from reports.markdown import footer, markdown, ratio_cell
 from reports.stats import Row, Sample, compare, digits
 from runner.values import UsageError
 
-PARTS = ("rate", "latency", "memory", "other")
+PARTS = ("rate", "latency", "memory")
 SIDES = ("jangbu", "kafka", "kafka-fsync")
 WORKERS, SOME_WORKERS = (1, 16, 200), 16
 # Kafka assigns nothing before a member's second heartbeat, which by default would add 5 s to every run.
@@ -36,7 +34,6 @@ WARM_UP_S = 20
 # While the JVM compiles, Kafka's rate rises slowly enough to look steady.
 JVM_WARM_UP_S = 60
 UNLIMITED_MS = 600_000
-OTHER_PARTITIONS, OTHER_BYTES, OTHER_BATCH = 4, 1024, 16384
 
 
 class Bench:
@@ -116,40 +113,16 @@ class Bench:
                     client.kill()
             return {"idle_mb": idle, "peak_mb": peak}
 
-    def other(self) -> Row:
-        topics, records = (f"other-{number}" for number in itertools.count()), self.options.records // 200
-
-        def once(side: Side) -> Sample:
-            self.load("create", side, topic := next(topics), OTHER_PARTITIONS)
-            sample = {}
-            for verb, arguments in (("produce", (OTHER_BYTES, records, OTHER_BATCH)), ("consume", (records,))):
-                cpu = side.cpu()
-                sample[f"{verb} MB/s"] = self.load(verb, side, topic, OTHER_PARTITIONS, *arguments)["mb_per_s"]
-                sample[f"{verb} broker CPU s/GB"] = (side.cpu() - cpu) * 1e9 / (records * OTHER_BYTES)
-            self.load("delete", side, topic)
-            return sample
-
-        with ExitStack() as stack:
-            binaries = {"jangbu": self.options.jangbu, "baseline": self.options.baseline}
-            sides = [stack.enter_context(running(named(name, self.work, path))) for name, path in binaries.items()]
-            loads = {side.name: partial(once, side) for side in sides}
-            samples = after_warm_up("ordinary traffic", 2 * self.options.rounds, loads)
-        return {key: compare(samples, "jangbu", key) for key in samples["jangbu"][0]}
-
 
 def measure(options: argparse.Namespace, work: str) -> Row:
     if "jangbu" not in options.sides:
         raise UsageError("--sides must include jangbu")
-    if options.parts == ["other"] and not options.baseline:
-        raise UsageError("--parts other needs --baseline")
     if options.records < 500_000:
         raise UsageError("--records must be at least 500000, so that every worker receives some")
     began, bench = time.monotonic(), Bench(options, work)
     results = bench.side_by_side() if {"rate", "latency"} & set(options.parts) else {}
     if "memory" in options.parts:
         results["memory"] = {records: bench.memory(records) for records in (options.records // 10, options.records)}
-    if "other" in options.parts and options.baseline:
-        results["other"] = bench.other()
     return about_run(options, began) | results
 
 
@@ -171,12 +144,6 @@ def report(results: Mapping[str, Any]) -> Iterator[str]:
     if "memory" in results:
         rows = [[f"{records:,}", *map(digits, row.values())] for records, row in results["memory"].items()]
         yield markdown(["Backlog"], ["Idle (MB)", "Peak while draining (MB)"], rows)
-    if "other" in results:
-        rows = [
-            [key, digits(row["jangbu"][key]), digits(row["baseline"][key]), ratio_cell(row["baseline"])]
-            for key, row in results["other"].items()
-        ]
-        yield markdown(["Ordinary traffic"], ["jangbu", "Baseline", "Ratio"], rows)
     yield footer(results)
     if unsteady := [name for name, outcome in results.get("warm_up", {}).items() if outcome["unsteady"]]:
         yield f"Not steady at the end of the warm-up: {', '.join(unsteady)}"

@@ -1,18 +1,16 @@
-"""Benchmark the cost of reclaiming disk space and of storing much, in under four minutes.
+"""Benchmark the cost of reclaiming disk space, in under four minutes.
 
-Parts: `written` (bytes written per byte produced), `rate` (produce during reclamation) and `scale` (a node with many
-buckets against one with a tenth of them). Needs root or user namespaces.
+Parts: `written` (bytes written per byte produced) and `rate` (produce during reclamation).
+Needs root or user namespaces.
 """
 
 import argparse
 import os
-import time
 from collections.abc import Iterator
 from contextlib import AbstractContextManager
 from dataclasses import replace
 from functools import partial
 
-from brokers.sides import TIMEOUT_S
 from brokers.small_volume import MIB, Node, on_small_volume
 from generators import kafka_load, programs
 from host import disk
@@ -22,13 +20,11 @@ from method.rounds import alternate
 from reports.markdown import markdown
 from reports.stats import Row, Sample, medians
 
-PARTS = ["written", "rate", "scale"]
+PARTS = ["written", "rate"]
 TOPIC, PROBE, PARTITIONS, RECORD_BYTES, SLICES = "stored", "probe", 20, 1024, 8
 LARGE, SMALL = 1_000_000, 6000
 # Small batches are slower, so their cases have this fraction of the data and of the volume.
 SMALL_DIVISOR = 4
-BUCKETS_PER_VOLUME = 32
-LATENCY_RATE = 500
 Rows = dict[str, Sample]
 
 
@@ -112,47 +108,6 @@ class Bench:
     def rate(self) -> Rows:
         cases = {"large batches": partial(self.rate_case, LARGE), "small batches": partial(self.rate_case, SMALL)}
         return {name: medians(samples) for name, samples in alternate(self.options.rounds, cases).items()}
-
-    def grow(self, node: Node, buckets: int) -> Sample:
-        """Writes a record of every partition to each bucket, and restarts the node."""
-        partitions, size = self.options.partitions, self.options.bucket_mib * MIB
-        records = max(partitions, 2 * size // LARGE)
-        self.call("create", node, TOPIC, partitions, "step=500")
-        rounds = 0
-        while (count := node.metric("jangbu_engine_buckets")) < buckets:
-            self.call("produce", node, TOPIC, partitions, size // records, records, LARGE)
-            rounds, deadline = rounds + 1, time.monotonic() + TIMEOUT_S
-            # A full bucket is closed by the first write after a spare column family is ready.
-            while node.metric("jangbu_engine_buckets") <= count:
-                if time.monotonic() > deadline:
-                    raise RuntimeError(f"the node stays at {count:.0f} buckets")
-                self.call("produce", node, TOPIC, 1, RECORD_BYTES, size // 16 // RECORD_BYTES, LARGE)
-                time.sleep(0.05)
-            if rounds % 25 == 0:
-                progress(f"  {count:.0f} of {buckets} buckets")
-        start_s = node.restart()
-        node.settle(self.quiet_s)
-        found = node.metric("jangbu_engine_buckets")
-        return {"buckets": found, "directory_rows": rounds * partitions, "start_s": start_s, "rss_mb": node.rss_mb()}
-
-    def latency(self, node: Node) -> Sample:
-        count = int(2 * self.options.seconds * LATENCY_RATE)
-        result = self.call("latency", node, TOPIC, min(100, self.options.partitions), RECORD_BYTES, count, LATENCY_RATE)
-        return {key: result[key] for key in ("p50_ms", "p99_ms")}
-
-    def scale(self) -> Rows:
-        start = partial(on_small_volume, self.options.jangbu, self.work, BUCKETS_PER_VOLUME * self.options.bucket_mib)
-        with start() as tenth, start() as full:
-            nodes, buckets, idle_s = {"tenth": tenth, "full": full}, self.options.buckets, self.options.idle_seconds
-            rows = {"full": self.grow(full, buckets), "tenth": self.grow(tenth, max(3, buckets // 10))}
-            before = {name: node.cpu() for name, node in nodes.items()}
-            time.sleep(idle_s)
-            for name, node in nodes.items():
-                rows[name]["idle_cpu_percent"] = 100 * (node.cpu() - before[name]) / idle_s
-            loads = {name: partial(self.latency, node) for name, node in nodes.items()}
-            for name, samples in alternate(self.options.rounds, loads).items():
-                rows[name].update(medians(samples))
-        return rows | {"ratio": {key: rows["full"][key] / value for key, value in rows["tenth"].items() if value}}
 
 
 def measure(options: argparse.Namespace, work: str) -> Row:

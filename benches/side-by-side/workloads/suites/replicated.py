@@ -1,5 +1,7 @@
 """Benchmark the cost of three replicas: CPU for the workloads of traffic.py, memory per partition, and failover."""
 
+import os
+import signal
 import time
 from collections.abc import Iterator
 from functools import partial
@@ -8,15 +10,49 @@ from brokers.cluster import ClusterSide
 from brokers.jangbu import Jangbu
 from brokers.sides import Side
 from method.harness import Load
-from workloads.suites.cluster import Cluster
 from workloads.suites.traffic import SMALL, TAIL, Traffic, step
 
 PARTITIONS = 10_000
+STEP = 2000  # Kafka's controller refuses a topic of 10,000 partitions at once, and takes them in pieces
+FAILOVER_RATE, FAILOVER_S = 200, 5
 
 
-class Replicated(Traffic, Cluster):
+class Replicated(Traffic):
     part = "replicated"
-    brokers = Cluster.brokers
+    brokers = ("kafka", "jangbu")
+    replicas = 3
+
+    def create(self, side: Side, topic: str, partitions: int, *settings: str) -> None:
+        """Retries, because a node that has just started takes a moment to be known to the others."""
+        steps = [f"step={STEP}"] if partitions > STEP else []
+        deadline = time.monotonic() + 30
+        while True:
+            try:
+                return super().create(side, topic, partitions, *settings, *steps)
+            except RuntimeError:
+                if time.monotonic() > deadline:
+                    raise
+                time.sleep(0.5)
+
+    def gap(self, side: Side) -> None:
+        """The longest time without an acknowledgement when the leader of the only partition is killed."""
+        assert isinstance(side, ClusterSide)
+        topic = self.warm_topic(side, 1)
+        node = side.node(self.call("leader", side, topic)["leader"])
+        load = self.start_client("latency", side, topic, 1, 1024, FAILOVER_RATE * FAILOVER_S, FAILOVER_RATE)
+        time.sleep(4)
+        os.kill(node.pid, signal.SIGKILL)
+        values = self.answer(load)
+        while os.path.exists(f"/proc/{node.pid}") and not node.ended():
+            time.sleep(0.05)
+        node.start()
+        time.sleep(5)
+        self.record("leader gone by kill, 200/s", side, {"longest_gap_s": values["longest_gap_ms"] / 1e3})
+        self.call("delete", side, topic)
+
+    def plan(self, sides: list[Side]) -> list[tuple[int, Load, Side]]:
+        """Failovers come after all rounds, because a restarted JVM is cold again."""
+        return sorted(super().plan(sides), key=lambda each: each[1].name == "gap-kill")
 
     def memory(self, side: Side) -> None:
         """Runs on a new cluster, which holds no memory from other workloads."""
@@ -33,5 +69,5 @@ class Replicated(Traffic, Cluster):
     def loads(self) -> Iterator[Load]:
         for workload in (SMALL, TAIL):
             yield step(workload.name, partial(self.plain, workload, 1), workload)
-        yield Load("memory", self.memory, fits=lambda side: side.name == "jangbu", shapes=())
-        yield step("gap-kill", partial(self.gap, fault="kill", seconds=5))
+        yield Load("memory", self.memory, fits=lambda side: side.name == "jangbu")
+        yield step("gap-kill", self.gap)
