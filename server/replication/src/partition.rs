@@ -302,6 +302,14 @@ impl<L: Log> Partition<L> {
         self.group.sleep().await;
     }
 
+    /// Waits until everything proposed so far is either applied or will never be.
+    ///
+    /// # Errors
+    /// [`Error::NotLeader`], [`Error::Stopped`], [`Error::Timeout`].
+    pub async fn settle(&self) -> Result<(), Error> {
+        Ok(self.group.settle().await?)
+    }
+
     /// Forgets what was in flight when nothing is any more. The caller holds the order.
     fn begin_anew(&self) {
         self.progress.forget_in_flight();

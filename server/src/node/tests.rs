@@ -3,12 +3,15 @@
 //! The tests are in this layer because they need a running node.
 
 use std::collections::BTreeMap;
+use std::panic::AssertUnwindSafe;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use jangbu_engine::Offset;
 use tokio::sync::oneshot;
+use tokio::sync::oneshot::error::TryRecvError;
 
 use super::Node;
 use jangbu_base::config::Config;
@@ -22,6 +25,10 @@ type Table = BTreeMap<Bytes, Bytes>;
 #[derive(Debug, Default)]
 struct Store {
     expiry: Option<(u64, Bytes, Token)>,
+    /// The table as it was when this was loaded.
+    loaded: Table,
+    /// How many of its writes have ended.
+    ended_count: usize,
 }
 
 impl StateMachine for Store {
@@ -46,8 +53,8 @@ impl StateMachine for Store {
         Ok((Bytes::copy_from_slice(key), value.map(Bytes::copy_from_slice)))
     }
 
-    fn load(_: &Table, (): &(), _: Now, _: &mut EffectsOf<Self>) -> Self {
-        Self::default()
+    fn load(table: &Table, (): &(), _: Now, _: &mut EffectsOf<Self>) -> Self {
+        Self { loaded: table.clone(), ..Self::default() }
     }
 
     fn apply(_: Option<&mut Self>, (key, value): Pair, table: &mut Table) {
@@ -66,6 +73,7 @@ impl StateMachine for Store {
         _: Now,
         fx: &mut EffectsOf<Self>,
     ) {
+        self.ended_count += 1;
         fx.reply(token, result);
     }
 
@@ -93,16 +101,20 @@ async fn start(data: &Path) -> (Node, Arc<Shard<Store>>) {
     let running = Arc::clone(&shards);
     node.tasks.spawn(async move { running.run().await });
     Store::TOPIC.find_or_create(&node.broker).await.unwrap();
-    let leading = async {
+    let shard = until(|| shards.find("any").and_then(|it| it.act(|_| Arc::clone(&it))).ok()).await;
+    (node, shard)
+}
+
+async fn until<T>(mut poll: impl FnMut() -> Option<T>) -> T {
+    let polling = async {
         loop {
-            match shards.find("any").and_then(|shard| shard.act(|_| Arc::clone(&shard))) {
-                Ok(shard) => return shard,
-                Err(_) => tokio::time::sleep(Duration::from_millis(10)).await,
+            match poll() {
+                Some(found) => return found,
+                None => tokio::time::sleep(Duration::from_millis(10)).await,
             }
         }
     };
-    let shard = tokio::time::timeout(Duration::from_secs(60), leading).await.unwrap();
-    (node, shard)
+    tokio::time::timeout(Duration::from_secs(60), polling).await.unwrap()
 }
 
 fn put(
@@ -160,5 +172,59 @@ async fn a_failed_write_takes_only_its_own_chain_along() {
     assert_eq!(dependent.unwrap().unwrap().await.unwrap(), Err(Error::ChainBroken));
     assert_eq!(independent.await.unwrap(), Ok(()));
     assert_eq!(table(&shard), Table::from([("independent".into(), "2".into())]));
+    node.shutdown().await;
+}
+
+/// On one thread, so that the shard's tasks run exactly when the test yields.
+#[tokio::test]
+async fn a_leader_that_resumes_in_the_same_epoch_first_settles_its_earlier_writes() {
+    let data = tempfile::tempdir().unwrap();
+    let (node, shard) = start(data.path()).await;
+    let id = node.broker.topic(Store::TOPIC.name).unwrap().partitions[0].group;
+    let partition = node.broker.replicas.get(id).unwrap();
+    let replica = node.broker.replicas.network().router().control(id.0).unwrap();
+    until(|| partition.is_asleep().then_some(())).await;
+    let epoch = partition.epoch();
+
+    let hung_disk = fail::FailGuard::new("engine-sync-before", "pause").unwrap();
+    let mut in_flight = put(&shard, "a", "1");
+    until(|| (partition.end() > Offset(0)).then_some(())).await;
+    let has_resigned = || {
+        replica.restrict(true, true);
+        assert_eq!(shard.act(|_| ()), Err(Error::NotLeader));
+        (in_flight.try_recv() == Err(TryRecvError::Closed)).then_some(())
+    };
+    until(has_resigned).await;
+    replica.restrict(true, false);
+    for _ in 0..100 {
+        assert_eq!(shard.act(|_| ()), Err(Error::Loading), "the write may still commit");
+        tokio::task::yield_now().await;
+    }
+    drop(hung_disk);
+
+    let loaded = until(|| shard.act(|request| request.machine.loaded.clone()).ok()).await;
+    assert_eq!((loaded, partition.epoch()), (Table::from([("a".into(), "1".into())]), epoch));
+    assert_eq!(put(&shard, "b", "2").await.unwrap(), Ok(()));
+    assert_eq!(shard.act(|request| request.machine.ended_count), Ok(1));
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_that_panics_leaves_no_change_in_the_state_machine() {
+    let data = tempfile::tempdir().unwrap();
+    let (node, shard) = start(data.path()).await;
+    assert_eq!(put(&shard, "a", "1").await.unwrap(), Ok(()));
+    let half_done = || {
+        shard.act(|request| {
+            request.machine.expiry = Some((u64::MAX, "a".into(), request.token));
+            request.fx.write(vec![("b".into(), Some("2".into()))], (request.token, None));
+            panic!("halfway");
+        })
+    };
+    assert!(std::panic::catch_unwind(AssertUnwindSafe(half_done)).is_err());
+
+    assert_eq!(until(|| shard.act(|request| request.machine.expiry.clone()).ok()).await, None);
+    assert_eq!(put(&shard, "c", "3").await.unwrap(), Ok(()));
+    assert_eq!(table(&shard), Table::from([("a".into(), "1".into()), ("c".into(), "3".into())]));
     node.shutdown().await;
 }

@@ -100,12 +100,14 @@ impl<M: StateMachine> Queue<M> {
 /// Writes until the shard ends.
 pub(super) async fn write<M: StateMachine>(shard: Arc<Shard<M>>) {
     loop {
+        let writing = shard.writing.lock().await;
         let taken = {
             let mut state = shard.state.lock();
             let epoch = state.leading.as_ref().map(|(epoch, _)| *epoch);
             epoch.map(|epoch| (epoch, state.queue.take())).filter(|(_, taken)| !taken.is_empty())
         };
         let Some((epoch, taken)) = taken else {
+            drop(writing);
             tokio::select! {
                 () = shard.ended.cancelled() => return,
                 () = shard.queued.notified() => continue,
@@ -118,7 +120,7 @@ pub(super) async fn write<M: StateMachine>(shard: Arc<Shard<M>>) {
         if fitting.is_empty() {
             continue;
         }
-        let _writing = shard.writing.lock().await;
+        fail::fail_point!("coordinator-write-before");
         let results = append::store(&shard, epoch, &fitting).await;
         tell(&shard, epoch, fitting, results);
     }
@@ -159,6 +161,8 @@ fn tell<M: StateMachine>(
     let mut state = shard.state.lock();
     let state = &mut *state;
     let Some((_, machine)) = state.leading.as_mut().filter(|(led, _)| *led == epoch) else {
+        // The tail may be waiting to load the next state machine.
+        shard.wake.notify_one();
         return;
     };
     let mut fx = Effects::default();

@@ -7,14 +7,18 @@
 //! - A request is answered from a state that belongs to one term of leadership; when that ends, whoever waits is sent to
 //!   look for the coordinator, and what is queued is dropped.
 //! - Whatever is told to be stored is in the table by then.
+//! - A state machine is loaded from a table that holds every write of earlier ones that will ever commit, and gets only the
+//!   results of its own writes. A new term ensures that. Within a term, [`Shard::settle`] does.
 //!
 //! Not here: the reading and the clock (`tail.rs`), the writing (`queue.rs`).
 
 use std::collections::HashMap;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 
+use jangbu_boxed::boxed;
 use jangbu_engine::Offset;
-use parking_lot::Mutex;
+use jangbu_panics::sync::{Mutex, MutexGuard};
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -35,12 +39,17 @@ pub(super) struct State<M: StateMachine> {
     pub(super) restored: u64,
     /// The state machine, and the leader epoch in which it runs here.
     pub(super) leading: Option<(i32, M)>,
+    /// The epoch in which a state machine has resigned, until its writes are settled. A replica whose disk hangs stops leading,
+    /// and may resume in the same epoch.
+    unsettled: Option<i32>,
     waiting: HashMap<Token, oneshot::Sender<M::Reply>>,
     last_token: Token,
     pub(super) queue: Queue<M>,
     /// Until when the clock sleeps, unless it is woken.
     pub(super) sleeps_until: Option<u64>,
 }
+
+type Locked<'a, M> = MutexGuard<'a, State<M>>;
 
 /// One partition's table and, on its leader, its state machine.
 #[derive(Debug)]
@@ -55,7 +64,7 @@ pub struct Shard<M: StateMachine> {
     pub(super) wake: Arc<Notify>,
     /// Wakes the writer.
     pub(super) queued: Notify,
-    /// Held during an append, and by a pause.
+    /// Held from taking writes off the queue to reporting their results, and by a pause.
     pub(super) writing: Arc<tokio::sync::Mutex<()>>,
     pub(super) ended: CancellationToken,
     started: Instant,
@@ -83,6 +92,7 @@ impl<M: StateMachine> Shard<M> {
             open: OpenTransactions::default(),
             restored: 0,
             leading: None,
+            unsettled: None,
             waiting: HashMap::new(),
             last_token: 0,
             queue: Queue::default(),
@@ -122,28 +132,17 @@ impl<M: StateMachine> Shard<M> {
     ) -> Result<Result<oneshot::Receiver<M::Reply>, E>, Error> {
         let now = self.now();
         let mut state = self.state.lock();
-        let state = &mut *state;
         if state.queue.is_full() {
             return Err(Error::Overloaded);
         }
-        let machine = self.machine(&mut state.leading)?;
         state.last_token += 1;
         let token = state.last_token;
-        let mut fx = Effects::default();
-        let request = Request {
-            machine,
-            table: &state.table,
-            context: &self.context,
-            token,
-            now,
-            fx: &mut fx,
-        };
-        let worked = work(request);
+        let (mut state, worked, fx) = self.run(state, now, work)?;
         let (sender, receiver) = oneshot::channel();
         if worked.is_ok() {
             state.waiting.insert(token, sender);
         }
-        self.carry_out(state, fx);
+        self.carry_out(&mut state, fx);
         Ok(worked.map(|()| receiver))
     }
 
@@ -153,22 +152,67 @@ impl<M: StateMachine> Shard<M> {
     /// [`Error::NotLeader`], [`Error::Loading`].
     pub fn act<R>(&self, work: impl FnOnce(Request<'_, M>) -> R) -> Result<R, Error> {
         let now = self.now();
-        let mut state = self.state.lock();
-        let state = &mut *state;
+        let (mut state, answer, fx) = self.run(self.state.lock(), now, work)?;
+        self.carry_out(&mut state, fx);
+        Ok(answer)
+    }
+
+    /// Runs a request on the state machine. If it panics, the state machine is discarded and loaded again from the table.
+    fn run<'a, R>(
+        &self,
+        mut locked: Locked<'a, M>,
+        now: Now,
+        work: impl FnOnce(Request<'_, M>) -> R,
+    ) -> Result<(Locked<'a, M>, R, EffectsOf<M>), Error> {
+        let state = &mut *locked;
         let machine = self.machine(&mut state.leading)?;
         let mut fx = Effects::default();
-        let token = state.last_token;
         let request = Request {
             machine,
             table: &state.table,
             context: &self.context,
-            token,
+            token: state.last_token,
             now,
             fx: &mut fx,
         };
-        let answer = work(request);
-        self.carry_out(state, fx);
-        Ok(answer)
+        let worked = catch_unwind(AssertUnwindSafe(|| {
+            let result = work(request);
+            fail::fail_point!("coordinator-request-after");
+            result
+        }));
+        match worked {
+            Ok(result) => Ok((locked, result, fx)),
+            Err(panic) => {
+                self.resign(state);
+                drop(locked);
+                resume_unwind(panic)
+            }
+        }
+    }
+
+    /// Discards the state machine with its queued writes, and tells its clients to look for the coordinator.
+    fn resign(&self, state: &mut State<M>) {
+        let Some((epoch, _)) = state.leading.take() else { return };
+        state.unsettled = Some(epoch);
+        state.queue.clear();
+        // Dropping them tells them.
+        state.waiting.clear();
+        self.wake.notify_one();
+        jangbu_log::debug!(partition = %self.partition.id(), topic = M::TOPIC.name, "coordinator resigned");
+    }
+
+    /// If a state machine has resigned in `epoch`, waits until none of its writes can still commit. False if that has to be
+    /// tried again.
+    pub(super) async fn settle(&self, epoch: i32) -> bool {
+        if self.state.lock().unsettled != Some(epoch) {
+            return true;
+        }
+        // The writer may be waiting for the tail, so the tail must not wait for it. It wakes the tail when it is done.
+        if self.writing.try_lock().is_err() || self.partition.settle().await.is_err() {
+            return false;
+        }
+        self.state.lock().unsettled = None;
+        true
     }
 
     /// Reads the table, but only if this node is the coordinator and reaches a majority of the partition's replicas.
@@ -268,14 +312,8 @@ impl<M: StateMachine> Shard<M> {
         if led == epoch {
             return;
         }
-        if led.is_some() {
-            state.leading = None;
-            state.queue.clear();
-            // Dropping them tells them.
-            state.waiting.clear();
-            jangbu_log::debug!(partition = %self.partition.id(), topic = M::TOPIC.name, "coordinator resigned");
-        }
-        if let Some(epoch) = epoch.filter(|epoch| Some(*epoch) == level) {
+        self.resign(state);
+        if let Some(epoch) = epoch.filter(|_| epoch == level && epoch != state.unsettled) {
             let now = self.now();
             let mut fx = Effects::default();
             let machine = M::load(&state.table, &self.context, now, &mut fx);
@@ -289,6 +327,7 @@ impl<M: StateMachine> Shard<M> {
     ///
     /// # Errors
     /// [`Error::NotLeader`] when another node may lead; [`Error::Timeout`] when too few answer.
+    #[boxed]
     pub async fn linearize(&self) -> Result<(), Error> {
         match self.partition.linearize().await {
             Ok(()) => {}

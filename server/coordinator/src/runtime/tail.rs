@@ -29,7 +29,11 @@ pub(super) async fn run<M: StateMachine>(shard: Arc<Shard<M>>) {
     let mut watching = None;
     loop {
         let leads = shard.partition.leads().then(|| shard.partition.epoch());
-        let level = catch_up(&shard).await;
+        let is_settled = match leads {
+            Some(epoch) => shard.settle(epoch).await,
+            None => true,
+        };
+        let level = catch_up(&shard).await && is_settled;
         // The table holds what was committed when this replica led already: that is all of earlier terms.
         shard.look_at_role(leads.filter(|_| level));
         if !shard.follows_log() {
