@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread::{self, JoinHandle};
 
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 
 use crate::error::{Error, Result};
 use crate::ids::PartitionId;

@@ -1,6 +1,7 @@
 //! A jangbu node: Kafka protocol listener, partitions, consensus and the HTTP port.
 //!
-//! [`Node::start`] runs one; `ARCHITECTURE.md` shows how the parts stand to each other.
+//! [`Node::start`] runs one; `ARCHITECTURE.md` shows how the parts stand to each other. Hold an [`ExitOnPanic`] while it
+//! runs, or a panic in a background task leaves the node without that task.
 
 mod node;
 
@@ -11,6 +12,7 @@ pub use config::{Config, ObjectStoreConfig, Settings, StorageConfig};
 pub use jangbu_base::config;
 pub use jangbu_base::protocol::bytes_in_json;
 pub use jangbu_controller::topic_names;
+pub use jangbu_panics::ExitOnPanic;
 pub use node::{BoundListener, DRAIN_TIMEOUT, Error, HAND_OVER_TIMEOUT, Node, recover};
 #[doc(hidden)]
 pub use node::{Local, restore};

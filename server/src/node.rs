@@ -253,8 +253,8 @@ impl Node {
             surveys: Default::default(),
             sizer: Default::default(),
             quotas: jangbu_base::resources::quotas::Quotas::default(),
-            departed: parking_lot::Mutex::default(),
-            clients: parking_lot::Mutex::new(opened.draining.child_token()),
+            departed: jangbu_panics::sync::Mutex::default(),
+            clients: jangbu_panics::sync::Mutex::new(opened.draining.child_token()),
             stopping: AtomicBool::new(false),
             draining: opened.draining.clone(),
         });

@@ -14,7 +14,8 @@ use anyhow::{Context, bail, ensure};
 use jangbu_engine::inspect::awaits_salvage;
 use jangbu_server::config::security::split_list;
 use jangbu_server::{
-    BoundListener, Config, DRAIN_TIMEOUT, HAND_OVER_TIMEOUT, HttpConfig, Node, Settings,
+    BoundListener, Config, DRAIN_TIMEOUT, ExitOnPanic, HAND_OVER_TIMEOUT, HttpConfig, Node,
+    Settings,
 };
 use serde_json::json;
 
@@ -34,6 +35,9 @@ const SALVAGE_WINDOW: Duration = Duration::from_secs(600);
 
 /// Runs a node until SIGTERM, SIGINT or a fatal error. Corrupt data that stops the storage engine restarts it.
 pub(crate) async fn run(args: &ServeArgs, json: bool) -> anyhow::Result<()> {
+    let _exit_on_panic = ExitOnPanic::install();
+    // Only a build with test hooks has fail points. `FAILPOINTS` in the environment configures them.
+    let _fail_points = fail::has_failpoints().then(fail::FailScenario::setup);
     let settings = configure(args)?;
     let startup = args.apply.as_deref().map(Startup::read).transpose()?;
     let Settings { node: config, security, http, .. } = &settings;

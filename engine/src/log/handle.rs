@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread::{self, JoinHandle, ThreadId};
 
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 
 use crate::encoding::faults::EndRow;
 use crate::encoding::keys::{self, Tag};

@@ -4,7 +4,7 @@
 
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 
 /// A wait for flushes of up to this long is back-pressure from a busy disk, and does not count as latency.
 pub(crate) const FLUSH_WAIT_MAX: Duration = Duration::from_secs(5);

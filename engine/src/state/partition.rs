@@ -9,7 +9,7 @@
 use std::borrow::Cow;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 
 use crate::encoding::keys::{self, Tag};
 use crate::encoding::rows::{self, Segment};
@@ -139,7 +139,7 @@ impl Partition {
     }
 
     /// Locks the state of a log that is not deleted.
-    pub(crate) fn live(&self) -> Result<parking_lot::MutexGuard<'_, State>> {
+    pub(crate) fn live(&self) -> Result<jangbu_panics::sync::MutexGuard<'_, State>> {
         let state = self.state.lock();
         if state.deleted { Err(Error::Deleted(self.id)) } else { Ok(state) }
     }

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 
 use crate::encoding::entry::Entry;
 use crate::ids::Offset;

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 
 use crate::encoding::entry::Entry;
 use crate::ids::Index;

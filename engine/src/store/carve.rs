@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use std::{fs, io};
 
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 use rocksdb::{ReadOptions, ReadTier};
 use zstd::zstd_safe;
 

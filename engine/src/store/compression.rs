@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
 
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 
 use crate::encoding::at_rest::{self, SAMPLE_BYTES};
 use crate::encoding::keys::BucketId;

@@ -5,7 +5,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 
 use crate::error::Error;
 use crate::ids::{Index, PartitionId};

@@ -27,7 +27,7 @@ pub(crate) mod wal_prefill;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 use rocksdb::{
     BoundColumnFamily, DB, DBRawIterator, FlushOptions, ReadOptions, WriteBatch,
     WriteBufferManager, WriteOptions,

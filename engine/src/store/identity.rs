@@ -9,7 +9,7 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 use rocksdb::{IteratorMode, ReadOptions};
 
 use crate::encoding::keys;

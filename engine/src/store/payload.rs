@@ -22,7 +22,7 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 use rustix::fs::OFlags;
 
 use self::buffer::{BLOCK_BYTES, Buffers};

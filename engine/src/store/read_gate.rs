@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
-use parking_lot::{Mutex, MutexGuard};
+use jangbu_panics::sync::{Mutex, MutexGuard};
 
 use crate::metrics::histogram::nanos;
 use crate::store::read_pace::Pace;

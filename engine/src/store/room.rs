@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-use parking_lot::{Condvar, Mutex};
+use jangbu_panics::sync::{Condvar, Mutex};
 
 use crate::error::{Error, Result};
 use crate::metrics::histogram::nanos;

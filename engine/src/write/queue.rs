@@ -16,7 +16,7 @@ use std::task::{Wake, Waker};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
-use parking_lot::{Mutex, MutexGuard};
+use jangbu_panics::sync::{Mutex, MutexGuard};
 
 use self::gathering::Gathering;
 use super::plug;

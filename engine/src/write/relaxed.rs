@@ -9,7 +9,7 @@
 
 use std::time::{Duration, Instant};
 
-use parking_lot::{Condvar, Mutex};
+use jangbu_panics::sync::{Condvar, Mutex};
 
 use crate::write::core::Core;
 use crate::write::sync;

@@ -8,7 +8,7 @@ use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 
 use crate::error::{Error, Result};
 use crate::state::command::Command;

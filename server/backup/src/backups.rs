@@ -8,7 +8,7 @@ use jangbu_base::protocol::proto::backup::{Damage, Finished, Status};
 use jangbu_base::protocol::version;
 use jangbu_broker::Broker;
 use jangbu_coordinator::{Coordinators, transactions};
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::task::TaskTracker;
 

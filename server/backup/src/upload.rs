@@ -25,6 +25,7 @@ use std::time::Duration;
 use jangbu_base::config::memory::Sizes;
 use jangbu_broker::Broker;
 use jangbu_engine::{Offset, PartitionId};
+use jangbu_panics::sync::Mutex;
 use jangbu_remote::Store;
 use jangbu_remote::proto::{Chain, ObjectId};
 use jangbu_replication::partition;

@@ -13,11 +13,36 @@ use std::fs;
 use std::path::Path;
 use std::sync::LazyLock;
 
+use futures_util::future::BoxFuture;
 #[cfg(feature = "simulation")]
-pub use host::{is_simulated, spawn_blocking};
+pub use host::is_simulated;
 use rustix::fs::OFlags;
-#[cfg(not(feature = "simulation"))]
-pub use tokio::task::spawn_blocking;
+use tokio::task::JoinHandle;
+
+/// Boxes a future that is to be spawned, so that tokio's task code is compiled for each result type instead of each future.
+pub fn task<T>(future: impl Future<Output = T> + Send + 'static) -> BoxFuture<'static, T> {
+    Box::pin(future)
+}
+
+/// Spawns a [`task`].
+pub fn spawn<T: Send + 'static>(future: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
+    tokio::spawn(task(future))
+}
+
+/// As [`tokio::task::spawn_blocking`]. A panic of `work` counts as one of the caller.
+pub fn spawn_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> JoinHandle<T> {
+    // Boxed, so that tokio's task code is compiled for each result type instead of each closure.
+    let work: Work<T> = Box::new(jangbu_panics::inherit(work));
+    #[cfg(feature = "simulation")]
+    if let Some(host) = host::current() {
+        return tokio::spawn(host::run(host, work));
+    }
+    tokio::task::spawn_blocking(work)
+}
+
+pub(crate) type Work<T> = Box<dyn FnOnce() -> T + Send>;
 
 /// Whether this thread runs a simulated node, which must not start threads.
 #[cfg(not(feature = "simulation"))]

@@ -16,6 +16,7 @@ mod tests;
 
 use std::{collections::HashMap, sync::Arc};
 
+use jangbu_panics::sync::Mutex;
 use kafka_protocol::{
     ResponseError,
     messages::{

@@ -43,7 +43,7 @@ use std::time::{Duration, Instant};
 
 pub use jangbu_engine::clock::now_ms;
 use jangbu_engine::{Engine, PartitionId, Term};
-use parking_lot::{Mutex, RwLock};
+use jangbu_panics::sync::{Mutex, RwLock};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -129,7 +129,7 @@ pub struct Broker {
     /// Bounds how many batches are decompressed at a time.
     pub recoding: Semaphore,
     /// How much is compressed at rest now.
-    pub effort: parking_lot::Mutex<Effort>,
+    pub effort: jangbu_panics::sync::Mutex<Effort>,
     /// Validates record payloads. These threads are few and long-lived because each caches compiled XML schemas.
     pub validators: Pool,
     pub surveys: survey::Surveys,

@@ -20,7 +20,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use jangbu_engine::{Engine, KeyIndex, PartitionId, PartitionLog};
-use parking_lot::RwLock;
+use jangbu_panics::sync::RwLock;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 
@@ -53,7 +53,7 @@ pub struct Replicas {
     /// The partitions whose topic has a key index.
     keyed: RwLock<BTreeSet<PartitionId>>,
     tracker: tokio::sync::Mutex<Tracker>,
-    renewals: parking_lot::Mutex<renewal::Renewals>,
+    renewals: jangbu_panics::sync::Mutex<renewal::Renewals>,
     shared: Shared,
     version: watch::Sender<u64>,
 }
@@ -87,7 +87,7 @@ impl Replicas {
             fenced: RwLock::default(),
             keyed: RwLock::default(),
             tracker: tokio::sync::Mutex::default(),
-            renewals: parking_lot::Mutex::default(),
+            renewals: jangbu_panics::sync::Mutex::default(),
             shared: Shared { disk, metrics, network, terms: Arc::default() },
             version: watch::Sender::new(0),
         })

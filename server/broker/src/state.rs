@@ -11,7 +11,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use jangbu_engine::PartitionId;
-use parking_lot::RwLock;
+use jangbu_panics::sync::RwLock;
 use tokio::time::Instant;
 
 use jangbu_replication::consensus::ReplicaId;

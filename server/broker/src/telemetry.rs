@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use jangbu_panics::sync::Mutex;
 use kafka_protocol::ResponseError;
 use parking_lot::Mutex;
 use uuid::Uuid;

@@ -7,6 +7,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use jangbu_boxed::boxed;
+use jangbu_panics::sync::Mutex;
 use kafka_protocol::messages::ApiKey;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use jangbu_engine::{Offset, PartitionId};
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 
 use super::Broker;
 use jangbu_base::protocol::proto::peer::{HighWatermarks, ReadHighWatermarks};

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use jangbu_engine::{PartitionId, Term};
-use parking_lot::{RwLock, RwLockReadGuard};
+use jangbu_panics::sync::{RwLock, RwLockReadGuard};
 use tokio::sync::watch;
 use uuid::Uuid;
 

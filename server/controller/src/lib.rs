@@ -44,7 +44,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use jangbu_engine::{PartitionId, PartitionLog, Term};
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 use tokio::sync::watch;
 use uuid::Uuid;
 

@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 
 use jangbu_engine::PartitionId;
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 use tokio::time::Instant;
 
 use super::{Broker, Command, Controller, Data, Error, proto};

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jangbu_engine::PartitionId;
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 use tokio::sync::oneshot;
 
 use jangbu_broker::{Broker, Leader};

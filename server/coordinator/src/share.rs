@@ -27,6 +27,7 @@ use jangbu_base::config::memory::Sizes;
 use jangbu_base::protocol::proto::share::Key;
 use jangbu_broker::error_codes::partition_code;
 use jangbu_broker::{Broker, Lookup};
+use jangbu_panics::sync::{Mutex, RwLock};
 use jangbu_replication::partition::Partition;
 use kafka_protocol::ResponseError;
 use parking_lot::{Mutex, RwLock};

@@ -24,6 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jangbu_engine::{PartitionId, clock};
+use jangbu_panics::sync::Mutex;
 use kafka_protocol::ResponseError;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;

@@ -17,6 +17,7 @@ use jangbu_base::resources::answers::Reserved;
 use jangbu_base::resources::spill::Extent;
 use jangbu_broker::Broker;
 use jangbu_broker::slow_clients::{holds_up, progress_time};
+use jangbu_panics::contained;
 
 /// hyper buffers at most 16 chunks for a connection, outside the response memory.
 const CHUNK_BYTES: usize = 16 << 10;
@@ -26,7 +27,7 @@ type Chunks = Sender<io::Result<Bytes>>;
 /// A body of `bytes`, for which `room` is held while they are in memory.
 pub(super) fn spilling(broker: Arc<Broker>, bytes: Bytes, room: Reserved) -> Body {
     let (chunks, mut received) = mpsc::channel(1);
-    tokio::spawn(async move {
+    tokio::spawn(contained(async move {
         let spilled = send_from_memory(&broker, bytes, &chunks).await;
         drop((room, broker));
         let sent = match spilled {

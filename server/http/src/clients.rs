@@ -23,6 +23,7 @@ use jangbu_base::platform::net::{TcpListener, TcpStream};
 use jangbu_base::resources::descriptors::Descriptors;
 use jangbu_base::security::Security;
 use jangbu_base::security::stream::Stream;
+use jangbu_panics::contained;
 
 /// A connection over which nothing comes or goes for so long is closed.
 const IDLE_TIME: Duration = Duration::from_secs(60);
@@ -67,7 +68,7 @@ impl Clients {
             return Some(Client::new(Stream::Plain(stream), slot));
         }
         let security = Arc::clone(&self.security);
-        self.handshakes.spawn(async move {
+        self.handshakes.spawn(contained(async move {
             let stream = handshake::secure(&security, stream, &slot.connection).await?;
             Some(Client::new(stream, slot))
         });

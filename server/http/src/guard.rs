@@ -30,12 +30,22 @@ use jangbu_base::security::acl::Resource;
 use jangbu_base::security::principal::{Caller, Principal};
 use jangbu_broker::access::Access;
 use jangbu_coordinator::schemas::Code;
+use jangbu_panics::contained;
 
 const PAGE_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
     connect-src 'self'; img-src 'self' data:; base-uri 'none'; form-action 'none'; \
     frame-ancestors 'none'";
 /// Keeps stored bytes from running as a page of this origin.
 const DATA_POLICY: &str = "default-src 'none'; frame-ancestors 'none'; sandbox";
+
+/// Lets a request's panic close its connection instead of ending the process.
+pub(super) async fn contain_panic(request: Request, next: Next) -> Response {
+    contained(async {
+        fail::fail_point!("http-request-before");
+        next.run(request).await
+    })
+    .await
+}
 
 /// Passes an admitted request on. Once the broker runs, its extensions hold the caller's [`Access`] and [`Grant`].
 pub(super) async fn guard(
@@ -74,7 +84,7 @@ async fn serve(shared: &Shared, rule: Rule, request: Request, next: Next) -> Res
         return next.run(request).await;
     }
     let turn = Arc::clone(&shared.changes).acquire_owned().await;
-    let changing = tokio::spawn(async move { (next.run(request).await, turn).0 });
+    let changing = tokio::spawn(contained(async move { (next.run(request).await, turn).0 }));
     changing.await.unwrap_or_else(|error| ApiError::internal(error.to_string()).into_response())
 }
 

@@ -81,6 +81,7 @@ pub async fn run(
     };
     let routes = routes::router(shared);
     let routes = if has_registry_port { registry::root::around(routes) } else { routes };
+    let routes = routes.layer(axum::middleware::from_fn(guard::contain_panic));
     let routes = routes.into_make_service_with_connect_info::<Source>();
     let serving = axum::serve(clients, routes).with_graceful_shutdown(draining.cancelled_owned());
     if let Err(error) = serving.await {

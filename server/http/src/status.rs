@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::v1::context::Services;

@@ -314,6 +314,7 @@ impl Connection {
         call: Call,
         ticket: &mut Ticket,
     ) -> Result<Option<Result<Answer, Refused>>, Error> {
+        fail::fail_point!("kafka-request-before");
         let may_wait = call.may_wait();
         // Other members wait for the records of a share session that has lost its connection.
         let grace = if call.key == SHARE_FETCH { Duration::ZERO } else { FINISH_MAX };

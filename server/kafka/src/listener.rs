@@ -9,7 +9,9 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
+use jangbu_base::platform;
+use jangbu_panics::contained;
+use jangbu_panics::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -190,7 +192,7 @@ impl Acceptor {
         let (broker, services) = (Arc::clone(&self.broker), Arc::clone(&self.services));
         let (slot, listener) =
             (Slot { id, address, acceptor: Arc::clone(self) }, Arc::clone(listener));
-        self.tasks.spawn(async move {
+        self.tasks.spawn(contained(async move {
             pause(delay, &close).await;
             let authenticated = || slot.acceptor.slots.lock().authenticated(id);
             connection::serve(broker, services, stream, peer, listener, authenticated, close).await;

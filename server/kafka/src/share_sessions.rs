@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::{Arc, Weak};
 
+use jangbu_panics::sync::Mutex;
 use kafka_protocol::ResponseError;
 use parking_lot::Mutex;
 

@@ -26,6 +26,7 @@ use jangbu_base::protocol::Key;
 use jangbu_base::protocol::frame::{self, FrameReader};
 use jangbu_base::protocol::proto::health::Snapshot;
 use jangbu_broker::survey::SURVEYS_MAX;
+use jangbu_panics::contained;
 
 /// Few, because storage may need the descriptors.
 const WAITING_MAX: usize = 64;
@@ -100,7 +101,7 @@ where
             && let Some((stream, peer)) = waiting.remove(at)
         {
             let exchange = timeout(EXCHANGE_MAX, respond(stream, survey()));
-            exchanges.spawn(async move {
+            exchanges.spawn(contained(async move {
                 if let Ok(Err(error)) = exchange.await {
                     jangbu_log::debug!(%peer, %error, "connection lost");
                 }

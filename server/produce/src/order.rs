@@ -14,7 +14,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 use tokio::sync::Notify;
 use uuid::Uuid;
 

@@ -13,6 +13,8 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use jangbu_boxed::boxed;
+use jangbu_panics::sync::Mutex;
 use lru::LruCache;
 use parking_lot::Mutex;
 use prost::Message;

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use futures_util::{FutureExt, TryStreamExt};
 use jangbu_engine::Offset;
 use jangbu_engine::batch::{HEADER_BYTES, Header};
+use jangbu_panics::sync::Mutex;
 use object_store::memory::InMemory;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};

@@ -37,7 +37,8 @@ use jangbu_engine::{
     CleanRules, CleanStep, EntryKind, Epoch, Error as EngineError, Index, Offset, PartitionId,
     PartitionLog, Term, batch::Header,
 };
-use parking_lot::Mutex;
+use jangbu_panics::Critical;
+use jangbu_panics::sync::Mutex;
 use tokio::sync::{Notify, Semaphore};
 
 use crate::consensus::{self, Group, Leadership, Log, Network, Proposal, ReplicaId};
@@ -469,6 +470,9 @@ impl<L: Log> Partition<L> {
         };
         let step = match judgement {
             Judgement::Append => {
+                // It counts as in flight, so the producer's next batch would be stored behind a gap.
+                let _critical = Critical::enter();
+                fail::fail_point!("partition-propose-before");
                 let proposed = self.group.propose_in_turn(batch).await;
                 Step::Proposed(proposed.inspect_err(|_| self.progress.doubt())?)
             }

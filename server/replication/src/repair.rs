@@ -9,7 +9,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use jangbu_engine::{Engine, Fault, Faults, Index, LogId, Offset, PartitionId};
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 

@@ -30,7 +30,6 @@ mod well_known;
 mod wire;
 
 use std::borrow::Cow;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::OnceLock;
 
 use base64::Engine;
@@ -142,7 +141,7 @@ impl Protobuf {
 impl Format for Protobuf {
     fn parse(text: &str, imports: &[Import<'_>]) -> Result<Self, InvalidSchema> {
         // prost-reflect panics on some files that redefine the types of `descriptor.proto`.
-        catch_unwind(AssertUnwindSafe(|| Self::compile_leniently(text, imports)))
+        jangbu_panics::contain(|| Self::compile_leniently(text, imports))
             .unwrap_or_else(|_| Err("the schema's options or defaults are malformed".to_owned()))
             .map_err(|reason| InvalidSchema(shorten(reason)))
     }

@@ -26,7 +26,8 @@ use std::future::Future;
 use std::sync::{Arc, OnceLock, Weak};
 
 use jangbu_engine::PartitionId;
-use parking_lot::Mutex;
+use jangbu_panics::contained;
+use jangbu_panics::sync::Mutex;
 use tokio::sync::{Semaphore, watch};
 use uuid::Uuid;
 
@@ -371,7 +372,7 @@ impl Cluster {
             return;
         };
         let answer = answer(Arc::clone(self));
-        tokio::spawn(async move {
+        tokio::spawn(contained(async move {
             incoming.reply.send(answer.await);
             drop(permit);
         });

@@ -1,6 +1,7 @@
 //! The binary against a node that it started itself, on free ports read from the banner.
 
 mod ignored_configs;
+mod panics;
 mod released;
 mod repair;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::mpsc::SyncSender;
 
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 
 use super::Buckets;
 use crate::encoding::keys::BucketId;

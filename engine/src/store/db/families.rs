@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use jangbu_panics::sync::RwLock;
 use ouroboros::self_referencing;
 use parking_lot::RwLock;
 use rocksdb::DB;

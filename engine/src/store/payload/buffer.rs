@@ -5,6 +5,7 @@
 
 use std::io;
 
+use jangbu_panics::sync::{Condvar, Mutex};
 use memmap2::MmapMut;
 use parking_lot::{Condvar, Mutex};
 

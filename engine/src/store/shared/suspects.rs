@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 use rocksdb::LiveFile;
 
 /// With more than this many suspects, all files are verified.

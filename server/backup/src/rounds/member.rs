@@ -8,14 +8,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jangbu_base::platform;
 use jangbu_base::protocol::proto::backup::{
     self as proto, Begin, Begun, Class, Collect, Outcomes, Pause, Positions, Publish, Stage, Upload,
 };
 use jangbu_engine::{Offset, PartitionId};
+use jangbu_panics::sync::{MappedMutexGuard, MutexGuard};
 use jangbu_remote::catalog::{self, Key};
 use jangbu_remote::proto::{Chain, ChainChange, Committing};
 use jangbu_remote::{Error, Store, names};
-use parking_lot::{MappedMutexGuard, MutexGuard};
 use tokio::sync::SetOnce;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -100,8 +101,10 @@ pub(super) async fn fingerprint(store: &Store, manifest: u64) -> Result<Vec<u8>,
 impl Backups {
     fn round(&self, id: u64) -> Result<MappedMutexGuard<'_, Round>, String> {
         let member = self.member.lock();
-        MutexGuard::try_map(member, |member| member.round.as_mut().filter(|round| round.id == id))
-            .map_err(|_| "it has restarted, or another controller has begun a round".to_owned())
+        MutexGuard::filter_map(member, |member| {
+            member.round.as_mut().filter(|round| round.id == id)
+        })
+        .ok_or_else(|| "it has restarted, or another controller has begun a round".to_owned())
     }
 
     /// A node that cannot upload still takes part in the cut.
@@ -177,7 +180,7 @@ impl Backups {
         let targets: Vec<_> = std::mem::take(&mut round.targets).into_values().collect();
         let uploaded = Arc::clone(&round.uploaded);
         round.ended = self.broker.draining.child_token();
-        tokio::spawn(round.ended.clone().run_until_cancelled_owned(async move {
+        platform::spawn(round.ended.clone().run_until_cancelled_owned(async move {
             let chains = targets.iter().filter_map(|t| Some((t.id.0, t.chain.clone()?))).collect();
             uploader.set_floor(upload.floor);
             let outcomes = uploader.upload(upload.birth, targets, UPLOAD_BUDGET).await;

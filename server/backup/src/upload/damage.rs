@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use jangbu_panics::sync::Mutex;
 use jangbu_remote::Error;
 use jangbu_remote::index::Index;
 use jangbu_remote::proto::extent::Kind;

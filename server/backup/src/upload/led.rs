@@ -6,6 +6,7 @@ use std::time::Duration;
 use jangbu_broker::now_ms;
 use jangbu_controller::Topic;
 use jangbu_engine::{Offset, PartitionLog};
+use jangbu_panics::sync::Mutex;
 use jangbu_remote::index::{self, Index};
 use jangbu_remote::proto::extent::Kind;
 use jangbu_remote::proto::{Chain, Extent, PartitionKey};

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use futures_util::TryStreamExt;
 use jangbu_broker::now_ms;
 use jangbu_engine::{Aborted, Entry, Index, Offset, PartitionLog, batch};
+use jangbu_panics::sync::Mutex;
 use jangbu_remote::proto::{Chain, PartitionKey};
 use jangbu_remote::scan::scan;
 use jangbu_remote::section::{Section, SectionIndex, SectionWriter};

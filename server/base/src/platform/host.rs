@@ -9,7 +9,6 @@ use std::task::{Context, Poll};
 
 use futures_util::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, Ready};
-use tokio::task::JoinHandle;
 
 thread_local! {
     static CURRENT: RefCell<Option<Arc<dyn Host>>> = const { RefCell::new(None) };
@@ -63,17 +62,7 @@ pub fn is_simulated() -> bool {
     current().is_some()
 }
 
-/// As [`tokio::task::spawn_blocking`].
-pub fn spawn_blocking<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
-) -> JoinHandle<T> {
-    match current() {
-        Some(host) => tokio::spawn(run(host, Box::new(work))),
-        None => tokio::task::spawn_blocking(work),
-    }
-}
-
-async fn run<T: Send>(host: Arc<dyn Host>, work: Box<dyn FnOnce() -> T + Send>) -> T {
+pub(super) async fn run<T: Send>(host: Arc<dyn Host>, work: Box<dyn FnOnce() -> T + Send>) -> T {
     let mut result = None;
     host.run_blocking(Box::new(|| result = Some(work()))).await;
     result.expect("the host has called the work")

@@ -19,7 +19,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use jangbu_engine::Engine;
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
 pub use self::ballast::Ballast;

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use jangbu_engine::Histogram;
 use jangbu_engine::batch::Header;
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 
 use crate::protocol::Key;
 

@@ -29,7 +29,7 @@ impl Pool {
         Ok(Self { runtime: Some(runtime) })
     }
 
-    /// Queues `work`. Aborting the task cancels it unless it has begun.
+    /// Queues `work`. Aborting the task cancels it unless it has begun. Its panic counts as one of the caller.
     pub fn spawn<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -37,6 +37,7 @@ impl Pool {
         if platform::is_simulated() {
             return platform::spawn_blocking(work);
         }
+        let work: platform::Work<T> = Box::new(jangbu_panics::inherit(work));
         self.runtime.as_ref().expect("it is taken when this is dropped").spawn_blocking(work)
     }
 }

@@ -18,7 +18,7 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 
 pub use account::Account;
 pub use table::{Entity, Name, Scope, Table};

@@ -11,7 +11,8 @@ use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use jangbu_boxed::boxed;
+use jangbu_panics::sync::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 

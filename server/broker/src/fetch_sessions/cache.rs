@@ -13,7 +13,7 @@ use std::{
     sync::Arc,
 };
 
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 
 use super::{Limits, NO_SESSION, Session, Stats};
 use jangbu_base::security::principal::Principal;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 
 use super::Supervisor;
 use super::decide::{DEGRADED, UNFIT};

@@ -1,6 +1,6 @@
 //! The state of the cluster's backup, as the controller last published it to this node.
 
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 
 /// Times are in milliseconds since the Unix epoch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use jangbu_engine::{CleanStep, PartitionId};
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 use tokio::time::Instant;
 
 use super::choice::{Dirt, ratio};

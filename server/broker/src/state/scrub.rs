@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use jangbu_engine::PartitionId;
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 

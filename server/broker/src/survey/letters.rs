@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 use prost::Message;
 
 use jangbu_base::protocol::proto::health::BlockedLetters;

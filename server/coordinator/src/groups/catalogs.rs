@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 
 use super::consumer::{Catalog, Overrides, TopicFacts};
 use super::share::Rules;

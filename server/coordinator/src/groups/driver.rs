@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use jangbu_boxed::boxed;
+use jangbu_panics::sync::Mutex;
 use kafka_protocol::ResponseError;
 use parking_lot::Mutex;
 

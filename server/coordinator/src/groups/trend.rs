@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::Duration;
 
 use jangbu_engine::PartitionId;
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 use uuid::Uuid;
 
 use super::{Coordinator, TopicOffsets, partition_lag};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jangbu_engine::PartitionId;
-use parking_lot::RwLock;
+use jangbu_panics::sync::RwLock;
 
 use super::{Error, Shard, StateMachine, partition_of, queue, tail};
 use jangbu_broker::Broker;

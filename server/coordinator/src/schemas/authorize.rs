@@ -21,6 +21,7 @@ use super::request::{Candidate, Change, Listing, Query, Request, Visibility};
 use super::table::GLOBAL;
 use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_broker::access::Access;
+use jangbu_panics::contained;
 
 impl Registry {
     /// Executes `request` if `access` allows it, and leaves the subjects that it may not read out of lists.
@@ -73,7 +74,7 @@ impl Registry {
         let busy = |_| Code::Store.error("too many writes are waiting; retry");
         let permit = Arc::clone(&self.changes).try_acquire_owned().map_err(busy)?;
         let (registry, access) = (Arc::clone(self), access.clone());
-        let changing = tokio::spawn(async move {
+        let changing = tokio::spawn(contained(async move {
             let _permit = permit;
             let (action, subject, detail) = event(&change);
             let result = registry.call(Request::Change(change)).await;

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
+use jangbu_panics::sync::Mutex;
 use jangbu_schemas::{Import, Schema, SchemaType};
 use lru::LruCache;
 use parking_lot::Mutex;

@@ -10,6 +10,7 @@ use super::records::json;
 use super::request::{Query, Request};
 use super::{Registry, names, register};
 use jangbu_base::protocol::version;
+use jangbu_panics::contained;
 
 impl Registry {
     /// Executes `request` on `store` and returns the response body.
@@ -67,7 +68,7 @@ impl Registry {
         let busy = |_| Code::Store.error("too many writes are waiting; retry");
         let permit = Arc::clone(&self.writes).try_acquire_owned().map_err(busy)?;
         let registry = Arc::clone(self);
-        let writing = tokio::spawn(async move {
+        let writing = tokio::spawn(contained(async move {
             let _permit = permit;
             let turn = registry.turn.lock().await;
             let mut revision = store.settle().await?;

@@ -22,7 +22,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use parking_lot::Mutex;
+use jangbu_boxed::boxed;
+use jangbu_panics::sync::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use uuid::Uuid;

@@ -14,6 +14,7 @@ use jangbu_base::config::kafka::share::ShareSettings;
 use jangbu_base::protocol::proto::share::Key;
 use jangbu_broker::isolation::Isolation;
 use jangbu_engine::clock;
+use jangbu_panics::sync::Mutex;
 use jangbu_replication::mutation::{self, Mutation};
 use jangbu_replication::partition::Partition;
 use kafka_protocol::ResponseError;

@@ -144,6 +144,11 @@ static FAMILIES: &[Family] = &[
          less after storage and peers.",
         |from, page| page.value(from.metrics.connections_limit.get()),
     ),
+    counter(
+        "jangbu_request_panics_total",
+        "Requests that failed because of a panic, which is a bug; the log has the reason.",
+        |_, page| page.value(jangbu_panics::contained_count()),
+    ),
     counter("jangbu_connections_accepted_total", "Client connections accepted.", |from, page| {
         page.value(from.metrics.connections_accepted.get());
     }),

@@ -8,6 +8,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use jangbu_engine::plug;
+use jangbu_panics::contained;
 use tokio_util::task::TaskTracker;
 
 use super::Connection;
@@ -40,7 +41,7 @@ pub async fn connect_locally(
     let (close, origin) =
         (broker.draining.child_token(), Origin::new(peer, listener, Principal::node()));
     let mut connection = Connection::new(broker, services, Stream::Plain(server), origin);
-    tasks.spawn(async move {
+    tasks.spawn(contained(async move {
         if let Err(error) = plug::around(pin!(connection.run(&close))).await {
             jangbu_log::debug!(%error, "local connection closed");
         }

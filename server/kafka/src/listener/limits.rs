@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 
 use jangbu_base::config::kafka::connections::{OVERRIDES, PER_ADDRESS, overrides, parse_address};
 use jangbu_broker::Broker;

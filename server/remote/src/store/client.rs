@@ -12,6 +12,7 @@ use futures_util::future::BoxFuture;
 use jangbu_base::platform;
 use jangbu_base::resources::background::make_way;
 use jangbu_base::resources::descriptors::Descriptors;
+use jangbu_panics::sync::Mutex;
 use object_store::path::Path;
 use object_store::{ObjectStore, RetryError};
 use parking_lot::Mutex;

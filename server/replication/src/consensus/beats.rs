@@ -10,7 +10,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use jangbu_base::platform;
+use jangbu_panics::sync::Mutex;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::transport::Transport;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 use tokio::time::Instant;
 
 use super::ReplicaId;

@@ -17,7 +17,9 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use jangbu_engine::EntryKind;
+use jangbu_boxed::boxed;
+use jangbu_engine::{EntryKind, PartitionLog};
+use jangbu_panics::sync::{Mutex, RwLock};
 use openraft::RaftState;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::Fatal;

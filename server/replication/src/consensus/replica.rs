@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use jangbu_engine::Term;
+use jangbu_panics::sync::{Mutex, RwLock};
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::base::{BoxFuture, BoxStream};

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jangbu_base::platform;
+use jangbu_panics::sync::Mutex;
 use openraft::raft::StreamAppendResult;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;

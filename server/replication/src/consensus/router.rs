@@ -19,6 +19,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use jangbu_engine::{PartitionId, plug};
+use jangbu_panics::sync::{Mutex, RwLock};
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::Fatal;
 use openraft::raft::{

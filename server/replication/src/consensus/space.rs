@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use jangbu_engine::batch::Header;
 use jangbu_engine::{EntryKind, PartitionId};
+use jangbu_panics::sync::Mutex;
 use openraft::EntryPayload;
 use parking_lot::Mutex;
 use tokio::time::Instant;

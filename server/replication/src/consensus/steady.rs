@@ -23,6 +23,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use jangbu_engine::batch::{Header, head_bytes};
 use jangbu_engine::{EntryKind, Index, Offset, PayloadPart};
+use jangbu_panics::sync::{Mutex, MutexGuard};
 use openraft::EntryPayload;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::Handle;

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use jangbu_engine::PartitionId;
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 

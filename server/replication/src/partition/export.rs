@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jangbu_engine::{Offset, PartitionLog};
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;

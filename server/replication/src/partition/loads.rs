@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use jangbu_engine::{Offset, PartitionId};
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
 type Key = (PartitionId, Offset);

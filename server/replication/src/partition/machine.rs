@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use bytes::Bytes;
 use jangbu_engine::batch::{Header, Marker};
 use jangbu_engine::{Aborted, EntryKind, Offset, Term};
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 use prost::Message;
 
 use super::Terms;

@@ -10,7 +10,7 @@ use jangbu_base::resources::journal::{Cursor, Journal};
 /// The term changes of one node's replicas.
 #[derive(Debug, Default)]
 pub struct Terms {
-    journal: parking_lot::Mutex<Journal<PartitionId>>,
+    journal: jangbu_panics::sync::Mutex<Journal<PartitionId>>,
     changed: watch::Sender<()>,
 }
 

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 use tokio::sync::Notify;
 
 use super::machine::Progress;

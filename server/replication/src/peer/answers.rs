@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 use tokio::sync::Notify;
 
 use super::frame::{self, Frame};

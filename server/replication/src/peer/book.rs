@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 
-use parking_lot::{Mutex, RwLock};
+use jangbu_panics::sync::{Mutex, RwLock};
 use tokio::sync::watch;
 use tokio::time::Instant;
 

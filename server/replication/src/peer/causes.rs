@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 
 /// Beyond so many, all are forgotten.
 const CAUSES_MAX: usize = 256;

@@ -11,7 +11,7 @@ use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 use tokio::sync::{Notify, oneshot};
 
 use super::frame::{self, Answer, Frame};

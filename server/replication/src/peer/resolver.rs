@@ -14,7 +14,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io, thread};
 
-use parking_lot::Mutex;
+use jangbu_boxed::boxed;
+use jangbu_panics::sync::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 

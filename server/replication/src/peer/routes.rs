@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 
 use jangbu_base::config::parse_host_port;
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::{mem, thread};
 
+use jangbu_panics::contain;
 use jsonschema::Validator;
 use serde_json::{Map, Value, json};
 
@@ -62,7 +63,7 @@ impl Drop for Compiled {
 /// Runs `work` on a thread with its own stack and waits for it; `None` if that fails.
 fn with_stack<T: Send>(stack_bytes: usize, work: impl FnOnce() -> T + Send) -> Option<T> {
     let builder = thread::Builder::new().name("json-schema".to_owned()).stack_size(stack_bytes);
-    thread::scope(|scope| builder.spawn_scoped(scope, work).ok()?.join().ok())
+    thread::scope(|scope| builder.spawn_scoped(scope, || contain(work)).ok()?.join().flatten().ok())
 }
 
 /// The validator of the root.

@@ -5,7 +5,6 @@
 
 use std::cell::RefCell;
 use std::collections::HashMap;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Weak};
 
 use xsd_schema::parser::frames::ComplexContentResult;
@@ -97,7 +96,7 @@ fn admit(sources: &Arc<Sources>) -> Result<Entry, String> {
 
 /// Turns a panic of the library into an error. The caller drops whatever `task` used.
 fn contain<T>(task: impl FnOnce() -> T) -> Result<T, String> {
-    catch_unwind(AssertUnwindSafe(task))
+    jangbu_panics::contain(task)
         .map_err(|_| "the XML Schema library failed on this input".to_owned())
 }
 

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::RwLock;
+use jangbu_panics::sync::RwLock;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 

@@ -10,7 +10,7 @@ use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair, RSA_PKCS1_SHA256};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use futures_util::future::join_all;
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 use proptest::prelude::{prop_assert, proptest};
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use serde_json::json;

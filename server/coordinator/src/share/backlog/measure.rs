@@ -12,6 +12,7 @@ use std::time::Duration;
 use jangbu_engine::batch::Header;
 use jangbu_engine::records::{RecordAt, first_at};
 use jangbu_engine::{Aborted, Entry, Offset, PartitionId};
+use jangbu_panics::sync::Mutex;
 use kafka_protocol::ResponseError;
 use lru::LruCache;
 use parking_lot::Mutex;

@@ -21,6 +21,7 @@ use crate::v1::error::{ApiError, Kind};
 use jangbu_base::protocol::Key;
 use jangbu_base::security::acl;
 use jangbu_controller::Topic;
+use jangbu_panics::contained;
 use jangbu_produce::check::Rejection;
 use jangbu_produce::order::{ProduceOrder, Target};
 use jangbu_produce::{Destination, Proposed, append};
@@ -187,7 +188,7 @@ pub(super) async fn here(
         }
     };
     // In its own task, so that the batches hold their memory and are counted even if the client disconnects.
-    let appending = tokio::spawn(async move {
+    let appending = tokio::spawn(contained(async move {
         let _admission = admission;
         append_all(&context, &topic, &batches, begun).await
     });

@@ -12,6 +12,7 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::stream;
+use jangbu_panics::contained;
 use serde::Serialize;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -107,7 +108,7 @@ where
     let (sender, receiver) = mpsc::channel(1);
     let running = run(Events { sender: sender.clone(), buffer: Vec::new() });
     let draining = context.broker.draining.clone();
-    tokio::spawn(async move {
+    tokio::spawn(contained(async move {
         let outcome = tokio::select! {
             biased;
             () = draining.cancelled() => return,

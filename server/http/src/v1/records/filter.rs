@@ -16,10 +16,11 @@ mod tests;
 mod variables;
 
 use std::num::NonZeroUsize;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, LazyLock};
 
 use cel::{ExecutionError, Value};
+use jangbu_panics::contain;
+use jangbu_panics::sync::Mutex;
 use lru::LruCache;
 use parking_lot::Mutex;
 
@@ -68,7 +69,8 @@ impl Filter {
         let compiled = std::thread::scope(|scope| {
             let parser = std::thread::Builder::new().name("filter".to_owned());
             let parser = parser.stack_size(PARSER_STACK_BYTES);
-            parser.spawn_scoped(scope, || Program::compile(source)).map(|parser| parser.join())
+            let compile = || contain(|| Program::compile(source));
+            parser.spawn_scoped(scope, compile).map(|parser| parser.join().flatten())
         });
         let program = compiled
             .map_err(|error| ApiError::busy(format!("cannot compile the filter now: {error}")))?
@@ -100,7 +102,7 @@ impl Matcher {
         decoder: &Decoder,
     ) -> Result<bool, String> {
         if !self.has_panicked {
-            match catch_unwind(AssertUnwindSafe(|| evaluate(&self.program, record, decoder))) {
+            match contain(|| evaluate(&self.program, record, decoder)) {
                 Ok(result) => return result,
                 Err(_) => self.has_panicked = true,
             }

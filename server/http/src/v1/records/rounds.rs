@@ -26,6 +26,7 @@ use crate::v1::context::Context;
 use crate::v1::error::ApiError;
 use jangbu_base::security::acl::Operation;
 use jangbu_controller::Topic;
+use jangbu_panics::contained;
 
 /// Up to this many partitions, every record has an id.
 const EXACT_PARTITIONS_MAX: usize = 256;
@@ -200,7 +201,7 @@ impl Rounds {
             ReadRecords { topic_id, selection, spans, mode: Mode::Scan { budget, waits } };
         let timeout = if waits { WAIT + CALL_TIMEOUT } else { CALL_TIMEOUT };
         let (context, not_before) = (self.context.clone(), self.not_before.get(&leader).copied());
-        let task = tokio::spawn(async move {
+        let task = tokio::spawn(contained(async move {
             if let Some(time) = not_before.filter(|time| *time > Instant::now()) {
                 sleep_until(time).await;
             }

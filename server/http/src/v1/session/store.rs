@@ -12,7 +12,7 @@ use std::time::{Duration, SystemTime};
 use aws_lc_rs::rand;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 use sha2::{Digest, Sha256};
 use tokio::sync::Notify;
 

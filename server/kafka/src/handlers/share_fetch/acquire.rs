@@ -21,6 +21,7 @@ use crate::share_sessions::Member;
 use jangbu_base::protocol::legacy::share::Limits;
 use jangbu_broker::Broker;
 use jangbu_coordinator::share::{Delivery, SharePartition, Wanted};
+use jangbu_panics::contained;
 
 /// The acquire mode in which `max_records` is strict (KIP-1206).
 pub(super) const RECORD_LIMIT_MODE: i8 = 1;
@@ -164,7 +165,7 @@ async fn attempt(
 /// Lets slow reads finish, so that a later fetch finds their batches cached. Otherwise busy partitions could starve a slow one.
 fn detach(attempts: FuturesUnordered<impl Future<Output = Attempt> + Send + 'static>) {
     if !attempts.is_empty() {
-        tokio::spawn(timeout(READ_WAIT, attempts.count()));
+        tokio::spawn(contained(timeout(READ_WAIT, attempts.count())));
     }
 }
 

@@ -12,7 +12,7 @@ use jangbu_engine::{
     Aborted, CleanRules, CleanStep, Entry, EntryKind, Epoch, Error, Index, LogId, LogState,
     NewEntry, Offset, PartitionId, PayloadPart, Result, Settled, Term, batch,
 };
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 use tokio::sync::Notify;
 
 use super::GROUP;

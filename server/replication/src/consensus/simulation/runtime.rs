@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use futures_util::FutureExt;
+use jangbu_panics::sync::{RwLock, RwLockReadGuard};
 use openraft_rt::deterministic_rng::DeterministicRng;
 use openraft_rt::watch::{self, RecvError, SendError};
 use openraft_rt::{AsyncRuntime, OptionalSend, OptionalSync};

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use jangbu_engine::Offset;
 use jangbu_engine::batch::{Header, Marker};
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 

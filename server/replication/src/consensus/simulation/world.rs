@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jangbu_engine::{Entry, LogId, Term};
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;

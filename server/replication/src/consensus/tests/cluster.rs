@@ -10,7 +10,7 @@ use jangbu_engine::{
     Engine, Entry, EntryKind, Index, LogState, Offset, Options, PartitionId, PartitionLog,
     PayloadPart, RetentionClass,
 };
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 use tempfile::TempDir;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;

@@ -12,7 +12,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use parking_lot::Mutex;
+use jangbu_base::platform;
+use jangbu_panics::sync::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 

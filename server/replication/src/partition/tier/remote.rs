@@ -8,6 +8,7 @@ use std::time::Duration;
 use jangbu_base::platform::spawn_blocking;
 use jangbu_base::protocol::proto::remote::Extent;
 use jangbu_engine::Entry;
+use jangbu_panics::sync::Mutex;
 use jangbu_remote::section::SectionIndex;
 use jangbu_remote::{Store, index, names};
 use parking_lot::Mutex;

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use jangbu_base::protocol::proto::partition as proto;
 use jangbu_base::protocol::proto::remote::Extent;
 use jangbu_engine::{Offset, Term};
-use parking_lot::Mutex;
+use jangbu_panics::sync::Mutex;
 
 use super::streams::Streams;
 
