@@ -176,8 +176,11 @@ mod tests {
 
         #[test]
         fn frames_come_out_as_they_went_in(
-            bodies in proptest::collection::vec(proptest::collection::vec(any::<u8>(), 4..300_000), 0..4)
+            shapes in proptest::collection::vec((any::<[u8; 31]>(), 4..300_000_usize), 0..4)
         ) {
+            // Repeated patterns, because drawing every byte is slow.
+            let body = |(pattern, bytes): ([u8; 31], usize)| pattern.repeat(bytes / 31 + 1)[..bytes].to_vec();
+            let bodies: Vec<_> = shapes.into_iter().map(body).collect();
             let mut stream = Vec::new();
             for body in &bodies {
                 stream.extend_from_slice(&i32::try_from(body.len()).unwrap().to_be_bytes());

@@ -17,11 +17,9 @@ use crate::fixture::{batch_entry, indexes, log, open, small};
 const CHILD_DIR: &str = "JANGBU_TEST_CRASH_DIR";
 const LOGS: u32 = 20;
 
-/// Not a test of its own: what the process runs that is killed.
-#[test]
-fn child_appends_until_killed() {
-    let Some(dir) = std::env::var_os(CHILD_DIR) else { return };
-    let engine = open(Path::new(&dir), small());
+/// What the process runs that is killed.
+fn append_until_killed(dir: &Path) -> ! {
+    let engine = open(dir, small());
     let out = Arc::new(Mutex::new(std::io::stderr()));
     let logs: Vec<_> = (0..LOGS).map(|id| log(&engine, id)).collect();
     // A killed process loses nothing of a relaxed log either: the kernel has what was written.
@@ -48,7 +46,7 @@ fn child_appends_until_killed() {
 /// acknowledged index of each log.
 fn run_and_kill(dir: &Path, acks: usize) -> BTreeMap<u32, u64> {
     let mut child = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "crash::child_appends_until_killed", "--nocapture"])
+        .args(["--exact", "crash::acknowledged_entries_survive_a_kill", "--nocapture"])
         .env(CHILD_DIR, dir)
         .stdout(Stdio::null())
         .stderr(Stdio::piped())
@@ -74,6 +72,9 @@ fn run_and_kill(dir: &Path, acks: usize) -> BTreeMap<u32, u64> {
 
 #[test]
 fn acknowledged_entries_survive_a_kill() {
+    if let Some(dir) = std::env::var_os(CHILD_DIR) {
+        append_until_killed(Path::new(&dir));
+    }
     let dir = tempfile::tempdir().unwrap();
     for acks in [1, 100, 1500, 4000] {
         let acknowledged = run_and_kill(dir.path(), acks);

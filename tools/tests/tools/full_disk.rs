@@ -1,6 +1,6 @@
 //! A disk that fills up: records are refused before it is full, and taken again once there is room.
 //!
-//! The node runs on a small tmpfs in a mount namespace of its own, which needs root or sudo. Only the mount is
+//! The node runs on a small tmpfs in a mount namespace of its own, which needs a user namespace, root or sudo. Only the mount is
 //! privileged: the node runs as the calling user.
 
 mod budget;
@@ -22,6 +22,34 @@ use serde_json::Value;
 /// Of the tmpfs, in MiB.
 const DISK_MIB: usize = 192;
 const RECORD_BYTES: usize = 100_000;
+const CANNOT_MOUNT: &str =
+    "mounting a tmpfs needs a user namespace, root, or sudo without a prompt";
+
+/// A command that mounts a tmpfs in a new mount namespace, prints its process id, and executes its further arguments.
+fn with_tmpfs(point: &Path, mib: usize) -> Command {
+    let user = point.metadata().unwrap();
+    let unshare = ["unshare", "--mount", "--propagation", "private"];
+    let mount = r#"mount -t tmpfs -o size="$0"m tmpfs "$1" && shift && exec "$@""#;
+    let mounting = |before: &[&str], after: &[&str]| {
+        let mut command = Command::new("env");
+        command.args(before).args(unshare).args(after);
+        command.args(["sh", "-c", mount, &mib.to_string()]).arg(point);
+        command
+    };
+    let unprivileged = || mounting(&[], &["--map-root-user"]);
+    let mut command = if user.uid() == 0 {
+        mounting(&[], &[])
+    } else if unprivileged().arg("true").output().unwrap().status.success() {
+        unprivileged()
+    } else {
+        let mut command = mounting(&["sudo", "-n"], &[]);
+        let (uid, gid) = (format!("--reuid={}", user.uid()), format!("--regid={}", user.gid()));
+        command.args(["setpriv", &uid, &gid, "--clear-groups"]);
+        command
+    };
+    command.args(["sh", "-c", r#"echo $$ && exec "$@""#, "sh"]);
+    command
+}
 
 struct Node {
     child: Child,
@@ -32,26 +60,20 @@ struct Node {
 
 impl Node {
     fn start(dir: &Path) -> Self {
-        let script = "mount -t tmpfs -o size=\"$1\"m tmpfs \"$2\" && echo $$ && \
-                      exec setpriv --reuid \"$5\" --regid \"$6\" --clear-groups \"$3\" serve --json \
-                      --listen 127.0.0.1:0 --http 127.0.0.1:0 --config \"$4\" --data \"$2/data\"";
         let settings = dir.join("node.toml");
         std::fs::write(&settings, "retention_check_ms = 200\n").unwrap();
         let mount = dir.join("disk");
         std::fs::create_dir(&mount).unwrap();
-        let user = mount.metadata().unwrap();
-        let mut child = Command::new("env")
-            .args(if user.uid() == 0 { &[][..] } else { &["sudo", "-n"] })
-            .args(["unshare", "--mount", "--propagation", "private", "sh", "-c", script, "sh"])
-            .arg(DISK_MIB.to_string())
-            .args([mount.as_path(), Path::new(env!("CARGO_BIN_EXE_jangbu")), &settings])
-            .args([user.uid().to_string(), user.gid().to_string()])
+        let mut child = with_tmpfs(&mount, DISK_MIB)
+            .args([env!("CARGO_BIN_EXE_jangbu"), "serve", "--json"])
+            .args(["--listen", "127.0.0.1:0", "--http", "127.0.0.1:0", "--config"])
+            .args([settings.as_path(), Path::new("--data"), &mount.join("data")])
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
         let mut lines = BufReader::new(child.stdout.take().unwrap()).lines().map(Result::unwrap);
-        let pid = lines.next().expect("mounting a tmpfs needs root, or sudo without a prompt");
+        let pid = lines.next().expect(CANNOT_MOUNT);
         let banner: Value = serde_json::from_str(&lines.next().expect("the node starts")).unwrap();
         Self { child, pid, kafka: banner["kafka"].as_str().unwrap().to_owned() }
     }

@@ -100,6 +100,7 @@ mod tests {
         fn a_torn_batch_is_refused_and_a_changed_one_never_panics(cut in 0_usize..100, at in 0_usize..100, with in any::<u8>()) {
             let whole = encode(&[&(Bytes::from_static(b"k"), Some(Bytes::from_static(b"v")))], None, 1);
             let mut bytes = whole[..cut.min(whole.len())].to_vec();
+            prop_assert_eq!(decode(&bytes, |_, _| {}).is_ok(), bytes == whole);
             if let Some(byte) = bytes.get_mut(at) {
                 *byte = with;
             }

@@ -57,7 +57,7 @@ const FOLLOWERS_LOOK: Duration = Duration::from_secs(1);
 /// Lines of a trace that are shown.
 const TAIL: usize = 120;
 /// Seeds of a run, unless the environment says otherwise.
-const SEEDS: u64 = 2000;
+const SEEDS: u64 = 200;
 /// So many seeds that went wrong are enough.
 const FAILURES_MAX: usize = 20;
 

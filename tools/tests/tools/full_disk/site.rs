@@ -10,6 +10,7 @@ use std::time::Duration;
 use jangbu_client::{Client, Config};
 use tempfile::TempDir;
 
+use super::{CANNOT_MOUNT, with_tmpfs};
 use crate::nodes::Cluster;
 
 pub(super) const PATIENCE: Duration = Duration::from_secs(90);
@@ -22,21 +23,14 @@ pub(super) struct Volume {
 
 impl Volume {
     fn mount(point: &Path, mib: usize) -> Self {
-        let script = "mount -t tmpfs -o size=\"$1\"m tmpfs \"$2\" && \
-                      exec setpriv --reuid \"$3\" --regid \"$4\" --clear-groups sh -c 'echo $$; read line'";
-        let user = point.metadata().unwrap();
-        let mut holder = Command::new("env")
-            .args(if user.uid() == 0 { &[][..] } else { &["sudo", "-n"] })
-            .args(["unshare", "--mount", "--propagation", "private", "sh", "-c", script, "sh"])
-            .arg(mib.to_string())
-            .arg(point)
-            .args([user.uid().to_string(), user.gid().to_string()])
+        let mut holder = with_tmpfs(point, mib)
+            .args(["sh", "-c", "read line"])
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
         let pid = BufReader::new(holder.stdout.take().unwrap()).lines().next();
-        let pid = pid.expect("mounting a tmpfs needs root, or sudo without a prompt").unwrap();
+        let pid = pid.expect(CANNOT_MOUNT).unwrap();
         Self { holder, root: format!("/proc/{pid}/root{}", point.display()).into() }
     }
 

@@ -19,7 +19,7 @@ use jangbu_base::resources::pool::Pool;
 /// The same as for the threads that read the disk for consumers.
 const NICE: i32 = 10;
 /// Filters and schemas are evaluated recursively.
-const STACK_BYTES: usize = 8 << 20;
+pub(super) const STACK_BYTES: usize = 8 << 20;
 const THREADS_MAX: usize = 4;
 /// Pages that are assembled at a time.
 const PAGES_MAX: usize = 8;

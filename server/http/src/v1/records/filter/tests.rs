@@ -191,7 +191,8 @@ fn deep_expressions_are_refused_and_the_deepest_accepted_ones_run() {
             assert!(refusal(&nested(longest)).contains("nested deeper"), "{before}{after}");
         }
         let deepest = (1..40).rev().map(nested).find(|source| Filter::parse(source).is_ok());
-        let result = run(&deepest.unwrap(), ORDER);
+        let worker = std::thread::Builder::new().stack_size(super::super::workers::STACK_BYTES);
+        let result = worker.spawn(|| run(&deepest.unwrap(), ORDER)).unwrap().join().unwrap();
         assert!(
             !result.is_err_and(|error| error.contains("interpreter failed")),
             "{before}{after}"
